@@ -71,6 +71,10 @@ pub const GROUPS: &[Group] = &[
         metrics: &[
             timer("api.http", "Time to handle an HTTP request").with_labels(&["method", "path"]),
             counter("rpc.query", "Number of read requests that the server has received"),
+            counter("rpc.request", "Number of RPC requests from other agents, excluding Raft"),
+            counter("rpc.request_error", "Number of RPC requests that the server could not accept"),
+            timer("rpc.consistentRead", "Time to confirm the leader for a consistent read"),
+            counter("client.rpc.failed", "Number of RPC requests that a server did not answer"),
             gauge("rpc.queries_blocking", "Number of blocking queries in progress"),
             counter(
                 "rpc.rate_limit.exceeded",

@@ -8,12 +8,17 @@
 //! replaced.
 
 mod download;
+mod frames;
 mod restore;
 mod save;
+mod transfer;
 mod upload;
 
 pub use restore::RestoreOptions;
-pub(crate) use restore::SnapshotRestorer;
+pub(crate) use restore::{Restored, SnapshotRestorer};
 pub(crate) use save::SnapshotSaver;
 pub use save::{SaveArchive, SavedArchive};
-pub use upload::ArchiveUpload;
+pub use transfer::ArchiveUpload;
+pub(crate) use transfer::{
+    Destination, RESTORE, SAVE, download_from, serve_restore, serve_save, upload_to,
+};

@@ -23,11 +23,10 @@ use state::{
 
 use crate::{
     ArchiveUpload, ClusterStatus, Consistency, Identity, Operate, QueryResult, ReadOptions,
-    RestoreOptions, RpcError, RpcQuery, SaveArchive, SavedArchive, ServerHealth,
+    RestoreOptions, RpcError, RpcQuery, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
 };
 
 pub(crate) use local::LocalBackend;
-pub use local::TxnOutcome;
 pub use remote::ClientOptions;
 use remote::RemoteBackend;
 

@@ -28,7 +28,15 @@ mod gateway_certificate;
 mod grpc;
 mod leader_tasks;
 mod operation;
+mod rpc_service;
 mod server;
+
+// Requests to other agents.
+mod directory;
+mod forward;
+mod leader_request;
+mod links;
+mod remote_writes;
 
 // The read path.
 mod query_engine;
@@ -59,18 +67,20 @@ pub use acl::{
 };
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
-pub use cluster_client::{ClientOptions, ClusterClient, TxnOutcome};
+pub use cluster_client::{ClientOptions, ClusterClient};
 pub use error::RpcError;
+pub use leader_request::TxnOutcome;
+pub use links::{AgentToken, ClusterLinks, Gossip};
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
     TransferLeadership,
 };
-pub use options::ServerOptions;
+pub use options::{Bootstrap, ServerOptions};
 pub use peers::operations::{
     DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, RequestProof,
     RetryPeering,
 };
-pub use query_engine::{Consistency, QueryResult, ReadOptions};
+pub use query_engine::{Consistency, LeaderContact, QueryResult, ReadOptions};
 pub use raft::OpenError;
 pub use result_cache::{CachedResult, Encodings};
 pub use rpc_query::{QueryRequest, QueryResponse, RpcQuery, TopologyQuery};

@@ -30,6 +30,7 @@ use crate::{
         SetToken, TokenWriter,
     },
     ca::{CaManager, SetCa, SignLeaf, SignedLeaf},
+    forward::Effect,
     peers::{
         PeeringManager,
         operations::{
@@ -138,6 +139,31 @@ operations! {
 }
 
 impl Operation {
+    /// Returns the consequence of running the operation twice under one request ID.
+    pub(crate) const fn effect(&self) -> Effect {
+        match self {
+            Self::RequestProof(_)
+            | Self::DiagnosePeerings(_)
+            | Self::RetryPeering(_)
+            | Self::RenewSession(_)
+            | Self::SignLeaf(_)
+            | Self::BeginOidc(_) => Effect::None,
+            Self::GenerateToken(_)
+            | Self::Establish(_)
+            | Self::DeletePeering(_)
+            | Self::ChangeIntention(_)
+            | Self::SetCa(_)
+            | Self::CreateSession(_)
+            | Self::SetPreparedQuery(_)
+            | Self::SetAclObject(_)
+            | Self::SetToken(_)
+            | Self::BootstrapAcl(_)
+            | Self::LogIn(_) => Effect::Deduplicated,
+            // These change Raft itself, where no reply is cached.
+            Self::RemoveServer(_) | Self::TransferLeadership(_) => Effect::Unrepeatable,
+        }
+    }
+
     /// Returns the permissions that the operation requires, given the state in `store`.
     pub fn required_permissions(&self, store: &Store) -> Required {
         let peering_permission = |access, partition: &Str| {

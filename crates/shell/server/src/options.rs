@@ -11,6 +11,19 @@ use std::{
 use metrics::Metrics;
 use model::{AutopilotConfig, Str, acl::AclSettings, connect::CaSettings, peering::PeeringEnabled};
 
+use crate::links::ClusterLinks;
+
+/// The way in which a server without a Raft log becomes part of a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Bootstrap {
+    /// The server forms a cluster of one.
+    Alone,
+    /// The server forms a cluster once this many servers without a log know each other.
+    Expect(u32),
+    /// The server waits for the leader of an existing cluster to add it.
+    Join,
+}
+
 /// Options of one server, derived from the agent's configuration.
 #[derive(Clone, Debug)]
 pub struct ServerOptions {
@@ -59,6 +72,12 @@ pub struct ServerOptions {
     pub version: &'static str,
     /// The agent's metrics registry, which the server also records to.
     pub metrics: Arc<Metrics>,
+    pub links: ClusterLinks,
+    pub bootstrap: Bootstrap,
+    /// `performance.raft_multiplier`: the factor for Raft's heartbeat and election timers.
+    pub raft_multiplier: u32,
+    /// Keeps this server from becoming a voter.
+    pub read_replica: bool,
 }
 
 impl ServerOptions {

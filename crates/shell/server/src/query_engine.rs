@@ -13,6 +13,7 @@ use std::{
 
 use model::{Timestamp, acl::Authorizer};
 use raft::rt;
+use serde::{Deserialize, Serialize};
 use state::{
     Reader,
     query::{LeaderView, Query},
@@ -26,7 +27,7 @@ use crate::{
 };
 
 /// Consul's consistency modes for reads.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Consistency {
     /// Served by the leader, within its lease.
     #[default]
@@ -52,6 +53,20 @@ impl ReadOptions {
     /// A non-blocking read of the local store.
     pub const STALE: Self =
         Self { min_index: 0, wait: Duration::ZERO, consistency: Consistency::Stale };
+}
+
+/// The responding server's contact with the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderContact {
+    pub known_leader: bool,
+    /// Age of the data: the time since the server last applied everything that the leader had
+    /// committed.
+    pub last_contact: Duration,
+}
+
+impl LeaderContact {
+    /// The contact of a read that the leader has served or confirmed.
+    pub const CURRENT: Self = Self { known_leader: true, last_contact: Duration::ZERO };
 }
 
 /// The result of a query, with the metadata that becomes Consul's response headers.

@@ -22,6 +22,7 @@ use crate::{
     peers::PeeringManager,
     query_engine::QueryEngine,
     replica::Replica,
+    rpc_service::RpcService,
     sessions::SessionManager,
     status::StatusReporter,
     tasks::Tasks,
@@ -36,6 +37,7 @@ pub struct Server {
     replica: Replica,
     tasks: Tasks,
     client: ClusterClient,
+    rpc_service: Arc<RpcService>,
     ca: Arc<CaManager>,
     peerings: PeeringManager,
     membership: Membership,
@@ -84,7 +86,7 @@ impl Server {
             sessions: sessions.clone(),
             status: status.clone(),
         };
-        let client = ClusterClient::local(LocalBackend {
+        let backend = Arc::new(LocalBackend {
             replica: replica.clone(),
             acl: AclResolver::new(replica.clone()),
             queries: queries.clone(),
@@ -94,6 +96,8 @@ impl Server {
             saver: SnapshotSaver::new(replica.clone()),
             restorer: restorer.clone(),
         });
+        let client = ClusterClient::local(backend.clone());
+        let rpc_service = Arc::new(RpcService { backend });
         let leader_tasks = LeaderTasks {
             replica: replica.clone(),
             tasks: tasks.clone(),
@@ -109,6 +113,7 @@ impl Server {
             replica,
             tasks,
             client,
+            rpc_service,
             ca,
             peerings,
             membership,
@@ -121,6 +126,11 @@ impl Server {
     /// Returns a client that sends its requests to this server.
     pub fn cluster(&self) -> ClusterClient {
         self.client.clone()
+    }
+
+    /// Returns the handler for the server RPC port.
+    pub fn rpc_handler(&self) -> Arc<dyn rpc::Handler> {
+        self.rpc_service.clone()
     }
 
     /// Returns the services for the gRPC ports. The listener may be plaintext or TLS.

@@ -52,6 +52,10 @@ fn options(data_dir: Option<&Path>) -> ServerOptions {
         connect: true,
         version: "1.22.0",
         metrics: Default::default(),
+        links: crate::ClusterLinks::standalone(),
+        bootstrap: crate::Bootstrap::Alone,
+        raft_multiplier: 1,
+        read_replica: false,
     }
 }
 

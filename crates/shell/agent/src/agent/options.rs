@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
 
-use config::{AgentConfig, ListenAddr};
+use config::{AgentConfig, BootstrapMode, ListenAddr};
 use metrics::Metrics;
 use model::{Node, Str, release::COMPATIBLE_VERSION};
-use server::ServerOptions;
+use server::{Bootstrap, ClusterLinks, ServerOptions};
 
 use crate::{local, net::dns};
 
@@ -38,6 +38,14 @@ pub(super) fn server_options(
         rpc_hold_timeout: config.performance.rpc_hold_timeout,
         version: COMPATIBLE_VERSION,
         metrics,
+        links: ClusterLinks::standalone(),
+        bootstrap: match config.raft.mode {
+            BootstrapMode::Alone => Bootstrap::Alone,
+            BootstrapMode::Expect(servers) => Bootstrap::Expect(servers),
+            BootstrapMode::Join => Bootstrap::Join,
+        },
+        raft_multiplier: config.performance.raft_multiplier,
+        read_replica: config.raft.read_replica,
     }
 }
 

@@ -9,12 +9,11 @@ use model::{
     tenancy::ALL_NAMESPACES,
 };
 use raft::rt::{self, channel::Mutex};
+use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
-use state::{
-    Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Restored, Store, pack_for_log, query,
-};
+use state::{Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, pack_for_log, query};
 
-use super::upload::ArchiveUpload;
+use super::upload::LocalUpload;
 use crate::{
     RpcError, acl::maintenance::write_builtin_acl, initial_state::InitialState,
     membership::Membership, peers::PeeringManager, replica::Replica, tasks::Tasks,
@@ -24,12 +23,23 @@ use crate::{
 /// size of a KV value.
 const PART_BYTES: usize = 512 << 10;
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RestoreOptions {
     /// Grace period before nodes whose agents do not rejoin are removed.
     node_grace: Duration,
     /// Namespaces and IDs of the local agent's services.
     local_services: Vec<(Str, Str)>,
+    /// Node of the agent that has those services; `None` for the agent that holds these options.
+    node: Option<Str>,
+}
+
+/// The result of a restore.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Restored {
+    /// Raft index from which the store has the restored data.
+    pub(crate) index: u64,
+    /// Warnings for the operator, one line each.
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Default for RestoreOptions {
@@ -37,6 +47,7 @@ impl Default for RestoreOptions {
         Self {
             node_grace: Duration::from_millis(DEFAULT_NODE_GRACE_MS),
             local_services: Vec::new(),
+            node: None,
         }
     }
 }
@@ -53,6 +64,11 @@ impl RestoreOptions {
     #[must_use]
     pub fn with_node_grace(self, node_grace: Duration) -> Self {
         Self { node_grace, ..self }
+    }
+
+    /// Records the agent that sent the options, unless it passed them on for another.
+    pub(super) fn requested_by(self, node: &str) -> Self {
+        Self { node: self.node.or_else(|| Some(node.into())), ..self }
     }
 }
 
@@ -85,9 +101,9 @@ impl SnapshotRestorer {
     /// Fails without changing anything if the archive is invalid or cannot be committed in full.
     pub(crate) async fn restore_archive(
         self: Arc<Self>,
-        upload: ArchiveUpload,
+        upload: LocalUpload,
         params: RestoreOptions,
-    ) -> Result<Vec<String>, RpcError> {
+    ) -> Result<Restored, RpcError> {
         let (spool, restore_lock) = (upload.spool, upload.lock);
         let registration = self.membership.local_registration();
         let node_grace = u64::try_from(params.node_grace.as_millis()).unwrap_or(u64::MAX);
@@ -97,7 +113,7 @@ impl SnapshotRestorer {
         // copy.
         let prepared = rt::run_blocking(move || {
             let archive = Archive::open_for_restore(Box::new(spool))?;
-            let Restored { mut store, mut warnings } = archive.to_store()?;
+            let state::Restored { mut store, mut warnings } = archive.to_store()?;
             warnings.extend(state::chain_warnings(&store));
             warnings.extend(discard_unusable_ca(&mut store, Timestamp::from_millis(now)));
             warnings.extend(former_servers_warning(&state::restore::servers_other_than(
@@ -106,7 +122,7 @@ impl SnapshotRestorer {
             )));
             warnings.extend(lost_services_warning(
                 &store,
-                &registration.node.node,
+                params.node.as_ref().unwrap_or(&registration.node.node),
                 &params.local_services,
             ));
             let absent_agents = state::restore::replace_servers(&mut store, registration);
@@ -129,7 +145,7 @@ impl SnapshotRestorer {
         }
         tracing::info!(index = self.replica.store().index(), "restored a snapshot");
         self.reinitialize().await;
-        Ok(warnings)
+        Ok(Restored { index: self.replica.store().index(), warnings })
     }
 
     async fn send_parts(
@@ -188,9 +204,9 @@ impl SnapshotRestorer {
     }
 
     /// Starts an upload, waiting for any running restore to finish.
-    pub(crate) async fn begin_upload(&self) -> ArchiveUpload {
+    pub(crate) async fn begin_upload(&self) -> LocalUpload {
         let lock = self.restore_lock.clone().lock_owned().await;
-        ArchiveUpload::new(lock, self.replica.options().data_dir.clone())
+        LocalUpload::new(lock, self.replica.options().data_dir.clone())
     }
 }
 

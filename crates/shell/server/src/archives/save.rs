@@ -8,7 +8,7 @@ use raft::rt::{self, channel::Semaphore};
 use state::MAX_STATE_BYTES;
 
 use super::download;
-use crate::{RpcError, replica::Replica};
+use crate::{RpcError, query_engine::LeaderContact, replica::Replica};
 
 /// Time without progress after which a download is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
@@ -33,6 +33,7 @@ pub struct SavedArchive {
     pub index: u64,
     /// Reason why a restore would reject the archive, if any.
     pub warning: Option<String>,
+    pub contact: LeaderContact,
 }
 
 impl fmt::Debug for SavedArchive {
@@ -73,7 +74,7 @@ impl SnapshotSaver {
             let _permit = permit;
             prepared.write_to(to)
         });
-        Ok(SavedArchive { chunks, index, warning })
+        Ok(SavedArchive { chunks, index, warning, contact: LeaderContact::CURRENT })
     }
 }
 

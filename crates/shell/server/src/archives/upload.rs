@@ -19,7 +19,7 @@ const BUFFER_BYTES: usize = 1 << 20;
 
 /// An archive being uploaded for a restore. The upload holds the restore lock until it is restored
 /// or dropped, so a server holds at most one uploaded archive at a time.
-pub struct ArchiveUpload {
+pub(crate) struct LocalUpload {
     pub(super) spool: Spool,
     pub(super) lock: OwnedMutexGuard<()>,
     /// Directory for the spool file; `None` if the server keeps everything in memory.
@@ -34,7 +34,7 @@ pub(super) struct Spool {
     buffer: Vec<u8>,
 }
 
-impl ArchiveUpload {
+impl LocalUpload {
     pub(super) fn new(lock: OwnedMutexGuard<()>, data_dir: Option<PathBuf>) -> Self {
         Self { spool: Spool::default(), lock, data_dir, size: 0 }
     }
@@ -44,7 +44,7 @@ impl ArchiveUpload {
     /// # Errors
     ///
     /// [`RpcError::TooLarge`] if `size` exceeds [`MAX_ARCHIVE_BYTES`].
-    pub fn check_size(size: u64) -> Result<(), RpcError> {
+    pub(super) fn check_size(size: u64) -> Result<(), RpcError> {
         if size <= MAX_ARCHIVE_BYTES {
             return Ok(());
         }
@@ -57,7 +57,7 @@ impl ArchiveUpload {
     ///
     /// # Errors
     /// Fails if the archive is too large or cannot be written to the data directory.
-    pub async fn append(mut self, bytes: &[u8]) -> Result<Self, RpcError> {
+    pub(super) async fn append(mut self, bytes: &[u8]) -> Result<Self, RpcError> {
         self.size += bytes.len() as u64;
         Self::check_size(self.size)?;
         self.spool.buffer.extend_from_slice(bytes);
@@ -76,9 +76,9 @@ impl ArchiveUpload {
     }
 }
 
-impl fmt::Debug for ArchiveUpload {
+impl fmt::Debug for LocalUpload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ArchiveUpload").field("size", &self.size).finish_non_exhaustive()
+        f.debug_struct("LocalUpload").field("size", &self.size).finish_non_exhaustive()
     }
 }
 
@@ -118,9 +118,9 @@ mod tests {
     use super::*;
     use raft::rt::channel::Mutex;
 
-    async fn upload(data_dir: &Path, size: u64) -> ArchiveUpload {
+    async fn upload(data_dir: &Path, size: u64) -> LocalUpload {
         let lock = Arc::new(Mutex::new(())).lock_owned().await;
-        ArchiveUpload { spool: Spool::default(), lock, data_dir: Some(data_dir.into()), size }
+        LocalUpload { spool: Spool::default(), lock, data_dir: Some(data_dir.into()), size }
     }
 
     #[tokio::test]

@@ -21,9 +21,9 @@ use state::{
 
 use crate::{
     ArchiveUpload, ClusterStatus, Consistency, Identity, Operation, Outcome, QueryResult,
-    ReadOptions, RestoreOptions, RpcError, SaveArchive, SavedArchive, ServerHealth,
+    ReadOptions, RestoreOptions, RpcError, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
     acl::AclResolver,
-    archives::{SnapshotRestorer, SnapshotSaver},
+    archives::{Destination, SnapshotRestorer, SnapshotSaver},
     gateway_certificate,
     operation::OperationRouter,
     peers::PeeringManager,
@@ -31,8 +31,6 @@ use crate::{
     replica::Replica,
     status::StatusReporter,
 };
-
-pub use transact::TxnOutcome;
 
 static EMPTY_STORE: LazyLock<Store> = LazyLock::new(Store::default);
 
@@ -187,7 +185,7 @@ impl LocalBackend {
     pub(crate) async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
         self.replica.wait_ready().await?;
         self.authorize_snapshot(caller)?;
-        Ok(self.restorer.begin_upload().await)
+        Ok(ArchiveUpload(Destination::Local(self.restorer.begin_upload().await)))
     }
 
     pub(crate) async fn finish_restore(
@@ -200,7 +198,9 @@ impl LocalBackend {
         // Authorize again: the upload may have taken a long time, and an earlier restore may have
         // replaced all tokens.
         self.authorize_snapshot(caller)?;
-        rt::SpawnOnDrop::new(Arc::clone(&self.restorer).restore_archive(upload, params)).await
+        let Destination::Local(upload) = upload.0 else { return Err(RpcError::NoLeader) };
+        let restore = Arc::clone(&self.restorer).restore_archive(upload, params);
+        Ok(rt::SpawnOnDrop::new(restore).await?.warnings)
     }
 
     /// Requires `acl:write`, because an archive contains every secret and a restore can inject any

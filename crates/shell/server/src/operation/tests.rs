@@ -40,6 +40,10 @@ async fn server() -> Server {
         connect: true,
         version: "1.22.0",
         metrics: Default::default(),
+        links: crate::ClusterLinks::standalone(),
+        bootstrap: crate::Bootstrap::Alone,
+        raft_multiplier: 1,
+        read_replica: false,
     });
     let server = server.await.unwrap();
     let deadline = rt::now() + Duration::from_secs(60);

@@ -67,6 +67,10 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         connect: true,
         version: "1.22.0",
         metrics: Default::default(),
+        links: server::ClusterLinks::standalone(),
+        bootstrap: server::Bootstrap::Alone,
+        raft_multiplier: 1,
+        read_replica: false,
     }
 }
 

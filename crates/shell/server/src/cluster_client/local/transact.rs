@@ -7,16 +7,7 @@ use model::{Caller, TxnError, TxnOperation, TxnResult, acl::Authorizer};
 use raft::rt;
 use state::{Accepted, ApplyError, Command, Store, TxnVisibility, query::AclVisible};
 
-use crate::{Consistency, Identity, RpcError, acl::AclResolver, replica::Replica};
-
-/// The result of a successful transaction.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TxnOutcome {
-    /// The rows that the caller may see.
-    pub results: Vec<TxnResult>,
-    /// `true` if ACLs removed rows from the results. Always `false` for anonymous callers.
-    pub filtered_by_acls: bool,
-}
+use crate::{Consistency, Identity, RpcError, TxnOutcome, acl::AclResolver, replica::Replica};
 
 impl TxnOutcome {
     fn filtered(mut results: Vec<TxnResult>, filtered_by_acls: bool, identity: &Identity) -> Self {

@@ -1,0 +1,40 @@
+//! The bodies of RPC calls: msgpack with named fields, so that releases can add fields.
+
+use bytes::Bytes;
+use rpc::{Body, Rejection};
+use serde::{Serialize, de::DeserializeOwned};
+use state::msgpack;
+
+use crate::RpcError;
+
+/// Capacity that fits a small write or its reply, in bytes.
+const INITIAL_CAPACITY: usize = 512;
+
+pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, RpcError> {
+    let failed = |error| RpcError::Internal(format!("failed to encode an RPC message: {error}"));
+    msgpack::write(Vec::with_capacity(INITIAL_CAPACITY), message).map(Bytes::from).map_err(failed)
+}
+
+/// Decodes an untrusted message. The error does not quote it, because it may hold secrets.
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RpcError> {
+    msgpack::read(bytes).map_err(|error| {
+        RpcError::InvalidRequest(format!(
+            "failed to decode an RPC message: {}; upgrade the servers before the client agents",
+            msgpack::describe_error(&error)
+        ))
+    })
+}
+
+/// Serves a method with one request and one response, for [`super::Forwarder::call`].
+pub(crate) async fn unary<Request, Response, F>(
+    body: Body,
+    serve: impl FnOnce(Request) -> F,
+) -> Result<Body, Rejection>
+where
+    Request: DeserializeOwned,
+    Response: Serialize,
+    F: Future<Output = Result<Response, RpcError>>,
+{
+    let request = decode(&body.bytes().await?).map_err(Rejection::invalid)?;
+    encode(&serve(request).await).map(Body::from).map_err(Rejection::internal)
+}

@@ -1,0 +1,37 @@
+//! The form in which a caller crosses the network.
+
+use model::{Caller, Secret};
+use serde::{Deserialize, Serialize};
+
+/// The token of a forwarded request. The receiver derives the caller from it and from the
+/// connection, so no content of a request can grant more than a token does.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Credentials {
+    token: Option<Secret<String>>,
+    /// Set if the sending agent acts for itself, in which case `token` is its agent token.
+    #[serde(default)]
+    is_own_request: bool,
+}
+
+impl Credentials {
+    pub(super) fn new(
+        caller: &Caller,
+        agent_token: impl FnOnce() -> Option<Secret<String>>,
+    ) -> Self {
+        match caller {
+            Caller::Client(token) => Self { token: token.clone(), is_own_request: false },
+            // The recovery token is valid only at its own agent.
+            Caller::Recovery => Self::default(),
+            Caller::Agent | Caller::Server => Self { token: agent_token(), is_own_request: true },
+        }
+    }
+
+    /// Returns the caller of a request from `peer`. A server's own request is unrestricted, as it
+    /// is on the leader, only if a certificate proves that the peer is a server.
+    pub(crate) fn into_caller(self, peer: &rpc::Peer) -> Caller {
+        match self.is_own_request && peer.is_server() && peer.has_server_certificate() {
+            true => Caller::Agent,
+            false => Caller::Client(self.token),
+        }
+    }
+}

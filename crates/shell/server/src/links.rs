@@ -1,0 +1,79 @@
+//! An agent's connections to the other agents of its cluster. The agent implements gossip, so that
+//! a server can also be tested without it.
+
+use std::{fmt, sync::Arc};
+
+use model::{Secret, member::Members};
+use raft::rt::channel::watch;
+
+/// The LAN gossip pool.
+pub trait Gossip: Send + Sync + 'static {
+    /// Subscribes to the members, including this agent.
+    fn members(&self) -> watch::Receiver<Members>;
+
+    /// Marks a failed member as left, like `consul force-leave`.
+    fn remove_failed(&self, name: &str);
+
+    /// Broadcasts an event, such as `consul:new-leader`, without waiting for its delivery.
+    fn fire_event(&self, name: &str, payload: &[u8]);
+}
+
+/// A source of the current agent token, which can change at run time.
+pub type AgentToken = Arc<dyn Fn() -> Option<Secret<String>> + Send + Sync>;
+
+/// The RPC client and the gossip pool of an agent. Clones share both.
+#[derive(Clone)]
+pub struct ClusterLinks {
+    pub rpc: rpc::Client,
+    pub gossip: Arc<dyn Gossip>,
+    agent_token: Option<AgentToken>,
+}
+
+impl ClusterLinks {
+    pub fn new(rpc: rpc::Client, gossip: Arc<dyn Gossip>) -> Self {
+        Self { rpc, gossip, agent_token: None }
+    }
+
+    /// Returns the links of an agent that knows no other agent.
+    pub fn standalone() -> Self {
+        let hello = rpc::Hello {
+            datacenter: "".into(),
+            node_id: "".into(),
+            node_name: "".into(),
+            is_server: true,
+        };
+        let rpc = rpc::Client::new(hello, Arc::new(rpc::TcpDial), rpc::Tls::disabled());
+        Self::new(rpc, Arc::new(NoGossip::default()))
+    }
+
+    /// Sets the token with which the agent's own writes reach a leader on another machine. Without
+    /// it they are anonymous, unless the connection has a verified server certificate.
+    #[must_use]
+    pub fn with_agent_token(self, agent_token: AgentToken) -> Self {
+        Self { agent_token: Some(agent_token), ..self }
+    }
+
+    pub(crate) fn agent_token(&self) -> Option<Secret<String>> {
+        self.agent_token.as_ref().and_then(|current| current())
+    }
+}
+
+impl fmt::Debug for ClusterLinks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ClusterLinks").field("rpc", &self.rpc).finish_non_exhaustive()
+    }
+}
+
+/// A pool without members.
+#[derive(Default)]
+struct NoGossip(watch::Sender<Members>);
+
+impl Gossip for NoGossip {
+    fn members(&self) -> watch::Receiver<Members> {
+        self.0.subscribe()
+    }
+
+    fn remove_failed(&self, _: &str) {}
+
+    fn fire_event(&self, _: &str, _: &[u8]) {}
+}
