@@ -18,7 +18,7 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "limits.txn_max_req_len" => json!(16 << 20),
         "dns_config.recursor_strategy" => json!("random"),
         "limits.request_limits.mode" => json!("enforcing"),
-        "bootstrap_expect" => json!(3),
+        "bootstrap_expect" | "performance.raft_multiplier" => json!(3),
         "ports.sidecar_max_port" => json!(22_000),
         "connect.ca_config.leaf_cert_ttl" => json!("2h"),
         "connect.ca_config.intermediate_cert_ttl" => json!("8000h"),
