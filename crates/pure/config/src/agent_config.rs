@@ -7,6 +7,7 @@
 mod acl;
 mod agent_tokens;
 mod audit;
+mod auto_encrypt;
 mod autopilot;
 mod bootstrap;
 mod cluster;
@@ -14,6 +15,7 @@ mod connect;
 mod definitions;
 mod dns;
 mod gossip;
+mod http_access;
 mod join;
 mod limits;
 mod listeners;
@@ -47,11 +49,13 @@ use crate::watch::Watch;
 pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
 pub use self::bootstrap::{BootstrapMode, RaftConfig};
+pub use self::auto_encrypt::AutoEncrypt;
 pub use self::cluster::ClusterAddresses;
 pub use self::connect::{ConnectConfig, IntentionPolicy};
 pub use self::definitions::{CheckSettings, Definition, Definitions};
 pub use self::dns::{DnsConfig, RecursorStrategy, Soa};
 pub use self::gossip::{GossipConfig, GossipKeys};
+pub use self::http_access::{HttpAccess, UnixSockets};
 pub use self::join::{JoinConfig, JoinTarget};
 pub use self::limits::{LeaveConfig, Limits, Performance};
 pub use self::listeners::{ListenAddr, Listeners, Ports};
@@ -110,6 +114,8 @@ pub struct AgentConfig {
     pub http_use_cache: bool,
     /// `http_config.response_headers`: headers added to every HTTP response.
     pub response_headers: BTreeMap<String, String>,
+    pub http_access: HttpAccess,
+    pub unix_sockets: UnixSockets,
     pub limits: Limits,
     pub performance: Performance,
     /// `default_query_time`: wait time of a blocking query that does not specify one.
@@ -185,7 +191,8 @@ impl AgentConfig {
         let raft = RaftConfig::build(&settings, bootstrap, bootstrap_expect, &mut warnings)?;
         unique::check(&listeners, &cluster)?;
         let checks = CheckSettings::build(&settings)?;
-        if checks.enable_remote_scripts && !denies_by_default {
+        let http_access = HttpAccess::build(&settings)?;
+        if checks.enable_remote_scripts && !denies_by_default && !http_access.restricts_writes() {
             warnings.push(Warning::RemoteScripts);
         }
         let config = Self {
@@ -210,6 +217,8 @@ impl AgentConfig {
             dns: DnsConfig::build(&resolved, &node.datacenter)?,
             http_use_cache: is_enabled(&settings, "http_config.use_cache"),
             response_headers: settings.map("http_config.response_headers"),
+            http_access,
+            unix_sockets: UnixSockets::build(&settings)?,
             limits: Limits::build(&settings)?,
             performance: Performance::build(&settings)?,
             default_query_time: duration(&settings, "default_query_time")?,

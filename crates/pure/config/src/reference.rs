@@ -136,7 +136,7 @@ mod tests {
                 "| `ports.grpc` | port | `-1` (dev: `8502`) | `-grpc-port` |  | yes | gRPC"
             )
         );
-        assert!(page.contains("| `unix_sockets.mode` | string |  |  |  | refused: "));
+        assert!(page.contains("| `auto_config.enabled` | boolean |  |  |  | refused: "));
         let doc = all().find(|key| key.path == "ui").unwrap().doc;
         assert!(page.contains(&format!(
             "| `ui` | boolean |  |  |  | deprecated | {doc} Sets `ui_config.enabled`. |"

@@ -23,6 +23,8 @@ pub enum Warning {
         /// Name of the replacement flag.
         new: &'static str,
     },
+    /// A server that uses TLS for RPC, but with `missing` unset, cannot tell a server from others.
+    UnverifiedServers { missing: &'static str },
     /// An obsolete key that has no effect.
     ObsoleteKey { key: &'static str },
     /// A Consul Enterprise key.
@@ -182,6 +184,11 @@ impl fmt::Display for Warning {
             Self::AuditWithoutSink => f.write_str(
                 "audit.enabled is true, but no audit.sink is configured, so no audit log will \
                  be written",
+            ),
+            Self::UnverifiedServers { missing } => write!(
+                f,
+                "tls.internal_rpc.{missing} is not set, so a client agent could act as a server; \
+                 set it once all agents use TLS"
             ),
             Self::RemoteScripts => f.write_str(
                 "using enable-script-checks without ACLs and without allow_write_http_from is \

@@ -7,4 +7,5 @@ pub(crate) mod grpc;
 pub(crate) mod listeners;
 pub(crate) mod preface;
 pub(crate) mod rate_limiter;
+pub(crate) mod rpc;
 pub(crate) mod socket_files;

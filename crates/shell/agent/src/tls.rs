@@ -2,3 +2,4 @@
 
 pub(crate) mod expiry;
 pub(crate) mod files;
+pub(crate) mod rpc;

@@ -26,7 +26,6 @@ use crate::{
     cert_info,
     check::{self, CaError},
     client_verifier::CaFileClientVerifier,
-    insecure,
     listener::provider_with_suites,
     name_constraints,
     operator::{ClientCaBundle, OperatorIdentity},
@@ -38,7 +37,7 @@ use crate::{
 pub struct RpcSettings {
     /// The certificate to present, as a server and as a client.
     pub identity: Option<OperatorIdentity>,
-    /// The operator's CAs. Without them, outgoing TLS connections do not verify the server.
+    /// The operator's CAs.
     pub authority: Option<ClientCaBundle>,
     pub verify_incoming: bool,
     /// Enables TLS on outgoing connections.
@@ -71,6 +70,8 @@ pub enum RpcRole {
 pub enum RpcTlsError {
     #[error("verify_incoming requires a CA and a certificate: set ca_file, cert_file and key_file")]
     Incomplete,
+    #[error("TLS for outgoing RPC requires a CA: set ca_file")]
+    NoCa,
     #[error("{0:?} is not a valid TLS server name: check datacenter and domain")]
     ServerName(String),
     #[error(transparent)]
@@ -218,16 +219,11 @@ fn client_config(
     let algorithms = provider.signature_verification_algorithms;
     let builder =
         ClientConfig::builder_with_provider(provider).with_protocol_versions(versions(settings))?;
-    let builder = match &settings.authority {
-        None => insecure::accept_any_server(builder),
-        Some(authority) => {
-            builder.dangerous().with_custom_certificate_verifier(Arc::new(RpcServerVerifier {
-                authority: authority.clone(),
-                verify_name: settings.verify_server_hostname,
-                algorithms,
-            }))
-        }
-    };
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(RpcServerVerifier {
+        authority: settings.authority.clone().ok_or(RpcTlsError::NoCa)?,
+        verify_name: settings.verify_server_hostname,
+        algorithms,
+    }));
     let mut config = match &settings.identity {
         Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
         None => builder.with_no_client_auth(),

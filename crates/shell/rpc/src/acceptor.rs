@@ -180,7 +180,7 @@ impl Shared {
     ) -> io::Result<Option<Box<Admitted>>> {
         // TCP health checks connect and close without sending a byte.
         let Ok(mut first) = io.read_u8().await else { return Ok(None) };
-        let config = self.tls.current();
+        let config = self.tls.current().map_err(io::Error::other)?;
         let mut role = config.as_ref().map_or(RpcRole::Unverified, |config| config.role(&[]));
         let mut may_be_anonymous = false;
         if first == TLS_BYTE || first == consul_agent::AUTO_ENCRYPT_BYTE {

@@ -4,6 +4,7 @@ use std::{io, net::SocketAddr};
 
 use bytes::Bytes;
 use h2::client::SendRequest;
+use pki::RpcTlsConfig;
 use tokio::io::AsyncWriteExt;
 use tokio_rustls::TlsConnector;
 
@@ -51,7 +52,7 @@ pub(crate) struct Established {
 }
 
 pub(crate) enum ConnectError {
-    /// The server is down or unreachable, which gossip and Raft report already.
+    /// A cause that other components report already, such as a server that is down.
     Unreachable(String),
     /// The server is reachable, so the cause is probably the configuration.
     Handshake(String),
@@ -63,8 +64,9 @@ pub(crate) async fn connect(
     hello: &Hello,
     address: SocketAddr,
 ) -> Result<Established, ConnectError> {
+    let config = tls.current().map_err(|reason| ConnectError::Unreachable(reason.to_owned()))?;
     let io = dial.connect(address).await.map_err(|e| ConnectError::Unreachable(e.to_string()))?;
-    let (io, reply) = greet(io, tls, hello).await.map_err(|error| {
+    let (io, reply) = greet(io, config.as_deref(), hello).await.map_err(|error| {
         ConnectError::Handshake(match error.kind() {
             io::ErrorKind::UnexpectedEof
             | io::ErrorKind::ConnectionReset
@@ -84,8 +86,8 @@ pub(crate) async fn connect(
     Ok(Established { sender, driver, last_read })
 }
 
-async fn greet(mut io: Box<dyn Io>, tls: &Tls, hello: &Hello) -> io::Result<(Box<dyn Io>, Reply)> {
-    if let Some((config, name)) = tls.current().and_then(|config| config.client()) {
+async fn greet(mut io: Box<dyn Io>, tls: Option<&RpcTlsConfig>, hello: &Hello) -> io::Result<(Box<dyn Io>, Reply)> {
+    if let Some((config, name)) = tls.and_then(RpcTlsConfig::client) {
         io.write_all(&[TLS_BYTE]).await?;
         io = Box::new(TlsConnector::from(config).connect(name, io).await?);
     }

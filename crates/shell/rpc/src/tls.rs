@@ -8,7 +8,15 @@ use rustls::{CertificateError, Error};
 
 /// A handle to the current TLS configuration. The default is plaintext.
 #[derive(Clone, Debug, Default)]
-pub struct Tls(Arc<RwLock<Option<Arc<RpcTlsConfig>>>>);
+pub struct Tls(Arc<RwLock<State>>);
+
+#[derive(Clone, Debug, Default)]
+enum State {
+    #[default]
+    Disabled,
+    AwaitingCertificate,
+    Configured(Arc<RpcTlsConfig>),
+}
 
 impl Tls {
     pub fn disabled() -> Self {
@@ -16,16 +24,27 @@ impl Tls {
     }
 
     pub fn new(config: RpcTlsConfig) -> Self {
-        Self(Arc::new(RwLock::new(Some(Arc::new(config)))))
+        Self(Arc::new(RwLock::new(State::Configured(Arc::new(config)))))
+    }
+
+    /// Creates a handle that permits no connection until [`Self::replace`] is called.
+    pub fn awaiting_certificate() -> Self {
+        Self(Arc::new(RwLock::new(State::AwaitingCertificate)))
     }
 
     /// Replaces the configuration for future connections. Established ones are unaffected.
     pub fn replace(&self, config: RpcTlsConfig) {
-        *self.0.write() = Some(Arc::new(config));
+        *self.0.write() = State::Configured(Arc::new(config));
     }
 
-    pub(crate) fn current(&self) -> Option<Arc<RpcTlsConfig>> {
-        self.0.read().clone()
+    pub(crate) fn current(&self) -> Result<Option<Arc<RpcTlsConfig>>, &'static str> {
+        match &*self.0.read() {
+            State::Disabled => Ok(None),
+            State::AwaitingCertificate => {
+                Err("auto_encrypt has not obtained a certificate yet; see this agent's log")
+            }
+            State::Configured(config) => Ok(Some(Arc::clone(config))),
+        }
     }
 }
 

@@ -30,6 +30,12 @@ pub struct Limits {
     /// `limits.http_max_conns_per_client`: maximum number of HTTP and HTTPS connections per client;
     /// 200 by default. A configured value below 1 means unlimited.
     pub http_max_conns_per_client: usize,
+    /// `limits.rpc_handshake_timeout`: time that an incoming RPC connection has for its handshake;
+    /// 5 s by default. Zero disables the timeout.
+    pub rpc_handshake_timeout: Duration,
+    /// `limits.rpc_max_conns_per_client`: maximum number of RPC connections from one IP address;
+    /// 100 by default. Zero means unlimited.
+    pub rpc_max_conns_per_client: usize,
     /// `limits.request_limits`: server-side rate limits.
     pub requests: RequestLimits,
 }
@@ -78,6 +84,11 @@ impl Limits {
                 .and_then(|limit| usize::try_from(limit).ok())
                 .filter(|limit| *limit > 0)
                 .unwrap_or(usize::MAX),
+            rpc_handshake_timeout: duration(settings, "limits.rpc_handshake_timeout")?,
+            rpc_max_conns_per_client: settings
+                .int("limits.rpc_max_conns_per_client")
+                .and_then(|limit| usize::try_from(limit).ok())
+                .unwrap_or(0),
             requests: RequestLimits::build(settings)?,
         })
     }

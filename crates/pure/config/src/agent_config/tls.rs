@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use crate::error::{ConfigError, TlsSettingError};
+use crate::read::is_enabled;
 use crate::settings::Settings;
 use crate::warning::Warning;
 
+use super::auto_encrypt::AutoEncrypt;
 use super::listeners::Ports;
 
 /// The `tls` sections, with unset keys inherited from `tls.defaults`.
@@ -15,8 +17,13 @@ pub struct TlsConfig {
     pub https: TlsSection,
     /// `tls.grpc`: gRPC connections, except those that request the peering server name through SNI.
     pub grpc: TlsSection,
-    /// `tls.internal_rpc`: validated but unused, because there is no traffic between agents.
+    /// `tls.internal_rpc`: RPC between agents.
     pub internal_rpc: TlsSection,
+    /// Dials servers with TLS. Implies that `internal_rpc.authority` is set.
+    pub verify_outgoing: bool,
+    /// Requires the name `server.<datacenter>.<domain>` in the certificates of servers.
+    pub verify_server_hostname: bool,
+    pub auto_encrypt: AutoEncrypt,
 }
 
 /// TLS settings of one listener. Only file paths are stored; this crate does not read the files.
@@ -162,16 +169,24 @@ impl TlsConfig {
         let outgoing = |names: &SectionKeys| {
             settings.bool(effective_key(settings, names.verify_outgoing)).unwrap_or(false)
         };
-        let config = Self {
-            https: TlsSection::build(settings, &HTTPS_KEYS, outgoing(&HTTPS_KEYS), warnings)?,
-            grpc: TlsSection::build(settings, &GRPC_KEYS, false, warnings)?,
-            internal_rpc: TlsSection::build(
-                settings,
-                &INTERNAL_RPC_KEYS,
-                verify_hostname || outgoing(&INTERNAL_RPC_KEYS),
-                warnings,
-            )?,
+        let auto_encrypt = AutoEncrypt::build(settings)?;
+        let mut section = |names: &SectionKeys, verify_outgoing| {
+            TlsSection::build(settings, names, verify_outgoing, auto_encrypt.tls, warnings)
         };
+        let https = section(&HTTPS_KEYS, outgoing(&HTTPS_KEYS))?;
+        let grpc = section(&GRPC_KEYS, false)?;
+        let verify_outgoing = verify_hostname || outgoing(&INTERNAL_RPC_KEYS);
+        let internal_rpc = section(&INTERNAL_RPC_KEYS, verify_outgoing)?;
+        let config = Self {
+            https,
+            grpc,
+            // Servers that share this setting would reject each other's plaintext connections.
+            verify_outgoing: verify_outgoing || internal_rpc.verify_incoming || auto_encrypt.tls,
+            verify_server_hostname: verify_hostname,
+            internal_rpc,
+            auto_encrypt,
+        };
+        config.check_internal_rpc(is_enabled(settings, "server"), warnings)?;
         let is_configured = |section| {
             let files = ["ca_file", "ca_path", "cert_file", "key_file"];
             settings.bool(&format!("{section}.verify_incoming")).unwrap_or(false)
@@ -181,10 +196,33 @@ impl TlsConfig {
             let sections = ["tls.https", "tls.defaults"].into_iter();
             let unused = sections.filter(|section| is_configured(*section));
             warnings.extend(unused.map(|section| Warning::HttpsDisabled { section }));
-        } else if config.https.identity.is_none() {
+        } else if config.https.identity.is_none() && !config.auto_encrypt.tls {
             warnings.push(Warning::HttpsWithoutCertificate);
         }
         Ok(config)
+    }
+
+    fn check_internal_rpc(
+        &self,
+        is_server: bool,
+        warnings: &mut Vec<Warning>,
+    ) -> Result<(), TlsSettingError> {
+        let TlsSection { identity, authority, verify_incoming, .. } = &self.internal_rpc;
+        if self.auto_encrypt.tls && authority.is_none() {
+            return Err(TlsSettingError::AutoEncryptWithoutCa);
+        }
+        if self.auto_encrypt.allow_tls && identity.is_none() {
+            return Err(TlsSettingError::AllowTlsWithoutCertificate);
+        }
+        if is_server && (self.verify_outgoing || self.auto_encrypt.allow_tls) {
+            let missing = match (verify_incoming, self.verify_server_hostname) {
+                (false, _) => "verify_incoming",
+                (true, false) => "verify_server_hostname",
+                (true, true) => return Ok(()),
+            };
+            warnings.push(Warning::UnverifiedServers { missing });
+        }
+        Ok(())
     }
 }
 
@@ -193,6 +231,7 @@ impl TlsSection {
         settings: &Settings,
         names: &SectionKeys,
         verify_outgoing: bool,
+        has_auto_certificate: bool,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, TlsSettingError> {
         let section = names.section;
@@ -204,7 +243,7 @@ impl TlsSection {
         if verify_incoming && authority.is_none() {
             return Err(TlsSettingError::IncomingWithoutCa { section });
         }
-        if verify_incoming && identity.is_none() {
+        if verify_incoming && identity.is_none() && !has_auto_certificate {
             return Err(TlsSettingError::IncomingWithoutCertificate { section });
         }
         if verify_outgoing && authority.is_none() {

@@ -14,6 +14,18 @@ pub enum TlsSettingError {
     /// `use_auto_cert` is set outside `tls.grpc`.
     #[error("use_auto_cert is only valid in the tls.grpc stanza")]
     MisplacedUseAutoCert,
+    #[error("auto_encrypt.tls can only be used on a client; set auto_encrypt.allow_tls instead")]
+    AutoEncryptOnServer,
+    #[error("auto_encrypt.allow_tls can only be used on a server; set auto_encrypt.tls instead")]
+    AllowTlsOnClient,
+    #[error(
+        "auto_encrypt.tls would send the agent token to an unverified server: set tls.internal_rpc.ca_file to the CA of the servers' certificates"
+    )]
+    AutoEncryptWithoutCa,
+    #[error(
+        "auto_encrypt.allow_tls requires a server certificate: set tls.internal_rpc.cert_file and tls.internal_rpc.key_file"
+    )]
+    AllowTlsWithoutCertificate,
     /// An unknown TLS version.
     #[error(
         "{key}: invalid TLS version: no matching TLS version found for {text}, please specify one of [TLS_AUTO, TLSv1_2, TLSv1_3]"

@@ -3,9 +3,6 @@
 use crate::key::Kind::{Port, String};
 use crate::key::{Key, key};
 
-/// Reason why `unix_sockets` is rejected.
-const SOCKET_PERMISSIONS_REASON: &str = "the agent cannot set the owner or mode of socket files";
-
 /// Creates a key whose value is one or more addresses, optionally as templates.
 const fn address_key(path: &'static str, doc: &'static str) -> Key {
     key(path, String, doc).templated()
@@ -126,10 +123,7 @@ pub(super) const KEYS: &[Key] = &[
     key("ports.expose_max_port", Port, "Highest port assigned to exposed check paths.")
         .default("21755")
         .unimplemented("exposing health checks through proxies"),
-    key("unix_sockets.user", String, "User that owns Unix socket files.")
-        .rejected(SOCKET_PERMISSIONS_REASON),
-    key("unix_sockets.group", String, "Group that owns Unix socket files.")
-        .rejected(SOCKET_PERMISSIONS_REASON),
-    key("unix_sockets.mode", String, "Permission bits of Unix socket files.")
-        .rejected(SOCKET_PERMISSIONS_REASON),
+    key("unix_sockets.user", String, "Name or ID of the user that owns Unix socket files."),
+    key("unix_sockets.group", String, "Name or ID of the group that owns Unix socket files."),
+    key("unix_sockets.mode", String, "Permission bits of Unix socket files, in octal."),
 ];

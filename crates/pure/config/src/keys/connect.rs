@@ -3,8 +3,8 @@
 use crate::key::Kind::{Any, Bool, Duration, Float, Int, Secret, String, StringList, StringMap};
 use crate::key::{Key, key};
 
-/// Reason why auto-encrypt and auto-config are rejected.
-const UNENCRYPTED_REASON: &str = "the agent does not support TLS between agents";
+/// Reason why auto-config is rejected.
+const AUTO_CONFIG_REASON: &str = "the agent does not support auto-config; use `auto_encrypt`";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -121,16 +121,12 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("30s")
     .unimplemented("WAN federation"),
-    key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers.")
-        .rejected(UNENCRYPTED_REASON),
-    key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients.")
-        .rejected(UNENCRYPTED_REASON),
-    key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates.")
-        .unimplemented("auto-encrypt"),
-    key("auto_encrypt.ip_san", StringList, "Additional IP SANs for auto-encrypt certificates.")
-        .unimplemented("auto-encrypt"),
+    key("auto_encrypt.tls", Bool, "Requests a client TLS certificate from the servers."),
+    key("auto_encrypt.allow_tls", Bool, "Allows this server to issue TLS certificates to clients."),
+    key("auto_encrypt.dns_san", StringList, "Additional DNS SANs for auto-encrypt certificates."),
+    key("auto_encrypt.ip_san", StringList, "Additional IP SANs for auto-encrypt certificates."),
     key("auto_config.enabled", Bool, "Fetches this client's configuration from the servers.")
-        .rejected(UNENCRYPTED_REASON),
+        .rejected(AUTO_CONFIG_REASON),
     key("auto_config.intro_token", Secret, "JWT that authorizes the auto-config request.")
         .unimplemented("auto-config"),
     key("auto_config.intro_token_file", String, "Path to a file that contains the intro token.")
@@ -150,7 +146,7 @@ pub(super) const KEYS: &[Key] = &[
         Bool,
         "Allows this server to serve auto-config requests.",
     )
-    .rejected(UNENCRYPTED_REASON),
+    .rejected(AUTO_CONFIG_REASON),
     key(
         "auto_config.authorization.static.claim_mappings",
         StringMap,

@@ -10,14 +10,12 @@ pub(super) const KEYS: &[Key] = &[
         StringList,
         "Networks (CIDR) that are allowed to call write endpoints.",
     )
-    .flags(&["allow-write-http-from"])
-    .rejected("the agent cannot restrict write requests by source address"),
+    .flags(&["allow-write-http-from"]),
     key(
         "http_config.block_endpoints",
         StringList,
         "Path prefixes of HTTP API endpoints to block. Blocked requests receive status 403.",
-    )
-    .rejected("the agent cannot block HTTP endpoints"),
+    ),
     key(
         "http_config.use_cache",
         Bool,

@@ -59,8 +59,7 @@ pub(super) const KEYS: &[Key] = &[
         Duration,
         "Handshake timeout for RPC connections between agents.",
     )
-    .default("5s")
-    .unimplemented("RPC connection limits"),
+    .default("5s"),
     key("limits.rpc_max_burst", Int, "Maximum burst of RPCs from a client agent.")
         .default("1000")
         .reloadable()
@@ -68,11 +67,10 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "limits.rpc_max_conns_per_client",
         Int,
-        "Maximum concurrent RPC connections from one agent to a server.",
+        "Maximum concurrent RPC connections to a server from one IP address; 0 means unlimited.",
     )
     .default("100")
-    .reloadable()
-    .unimplemented("RPC connection limits"),
+    .reloadable(),
     key(
         "limits.rpc_rate",
         Float,

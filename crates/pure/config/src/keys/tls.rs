@@ -3,8 +3,6 @@
 use crate::key::Kind::{Bool, String};
 use crate::key::{Key, key};
 
-/// The missing feature that the internal RPC keys depend on.
-const AGENT_TRAFFIC_FEATURE: &str = "RPC between agents";
 /// The missing feature that `tls.https.verify_outgoing` depends on.
 const CHECK_TLS_FEATURE: &str = "using the agent's TLS settings for health checks";
 /// Reason why `use_auto_cert` is rejected outside `tls.grpc`.
@@ -96,8 +94,8 @@ const DEFAULTS_KEYS: [Key; 10] = section!(
     "defaults",
     "The `tls.defaults` section provides defaults for the other `tls` sections",
     supported,
-    unimplemented_agent_traffic,
-    unimplemented_agent_traffic,
+    supported,
+    supported,
     reject_outside_grpc
 );
 const HTTPS_KEYS: [Key; 10] = section!(
@@ -120,9 +118,9 @@ const GRPC_KEYS: [Key; 10] = section!(
 const INTERNAL_RPC_KEYS: [Key; 10] = section!(
     "internal_rpc",
     "The `tls.internal_rpc` section configures RPC between agents",
-    unimplemented_agent_traffic,
-    unimplemented_agent_traffic,
-    unimplemented_agent_traffic,
+    supported,
+    supported,
+    supported,
     reject_outside_grpc
 );
 
@@ -132,10 +130,6 @@ const fn supported(key: Key) -> Key {
 
 const fn auto_cert_no_op(key: Key) -> Key {
     key.reloadable().no_op("this behavior is always enabled")
-}
-
-const fn unimplemented_agent_traffic(key: Key) -> Key {
-    key.reloadable().unimplemented(AGENT_TRAFFIC_FEATURE)
 }
 
 const fn unimplemented_check_tls(key: Key) -> Key {

@@ -46,6 +46,8 @@ enum Cause {
 pub(crate) struct TlsFiles {
     https: ListenerSettings,
     grpc: ListenerSettings,
+    /// Unlike the other sections, this one has `client_ca` even without `verify_incoming`.
+    pub(super) internal_rpc: ListenerSettings,
     /// Validity period of each certificate file, without duplicates.
     pub(crate) certificates: Vec<CertificateValidity>,
     /// One-line warnings about likely mistakes.
@@ -60,18 +62,21 @@ struct LoadReport {
 }
 
 impl TlsFiles {
-    /// Reads all configured TLS files. The files of `tls.internal_rpc` are not used yet, but are
-    /// also read so that mistakes surface early.
+    /// Reads all configured TLS files.
     ///
     /// # Errors
     /// Fails on the first missing or unreadable file, or mismatched certificate and key.
     pub(crate) fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
         let mut report = LoadReport::default();
-        let grpc = read_section(&config.grpc, &mut report)?;
-        let https = read_section(&config.https, &mut report)?;
-        read_section(&config.internal_rpc, &mut report)?;
+        let mut read_listener = |section: &TlsSection| {
+            let mut settings = read_section(section, &mut report)?;
+            settings.client_ca.take_if(|_| !section.verify_incoming);
+            Ok(settings)
+        };
+        let (grpc, https) = (read_listener(&config.grpc)?, read_listener(&config.https)?);
+        let internal_rpc = read_section(&config.internal_rpc, &mut report)?;
         let LoadReport { certificates, warnings } = report;
-        Ok(Self { https, grpc, certificates, warnings })
+        Ok(Self { https, grpc, internal_rpc, certificates, warnings })
     }
 
     /// Builds the listeners' TLS configurations. `certificate` is the cluster's own peering
@@ -94,7 +99,7 @@ fn read_section(
         section.authority.as_ref().map(|from| read_client_authority(from, report)).transpose()?;
     Ok(ListenerSettings {
         identity,
-        client_ca: authority.filter(|_| section.verify_incoming),
+        client_ca: authority,
         tls13_only: section.min_version == TlsVersion::V1_3,
         cipher_suites: section.cipher_suites.clone(),
     })

@@ -386,11 +386,6 @@ fn rejects_each_unsupported_security_setting() {
     for hcl in [
         "acl_datacenter = \"dc1\"",
         "auto_config { enabled = true }",
-        "auto_encrypt { allow_tls = true }",
-        "auto_encrypt { tls = true }",
-        "http_config { allow_write_http_from = [\"127.0.0.0/8\"] }",
-        "http_config { block_endpoints = [\"/v1/acl\"] }",
-        "unix_sockets { mode = \"0600\" }",
     ] {
         assert!(
             build_error(CLIENT_FLAGS, hcl).starts_with("these security settings are not supported"),

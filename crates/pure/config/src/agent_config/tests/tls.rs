@@ -174,12 +174,9 @@ fn warns_about_ineffective_tls_settings() {
         "server = true data_dir = \"/d\" ca_file = \"/ca\" cert_file = \"/c\" key_file = \"/k\"
         tls { internal_rpc { verify_incoming = true verify_server_hostname = true } }";
     let (_, warnings) = build(&[], https_disabled).unwrap();
-    let no_effect = "has no effect: this version does not support RPC between agents";
     assert_eq!(
         warnings,
         [
-            format!("\"tls.internal_rpc.verify_incoming\" (a.hcl line 2) {no_effect}"),
-            format!("\"tls.internal_rpc.verify_server_hostname\" (a.hcl line 2) {no_effect}"),
             "tls.defaults does not apply to the HTTP API: HTTPS is disabled; set ports.https to \
              enable it"
                 .to_owned(),
@@ -187,4 +184,41 @@ fn warns_about_ineffective_tls_settings() {
     );
     let (_, warnings) = build_tls("");
     assert!(warnings[0].starts_with("the HTTPS API is using the cluster's internal certificate"));
+}
+
+#[test]
+fn server_warns_unless_it_can_identify_other_servers() {
+    for (verify, missing) in
+        [("verify_outgoing", "verify_incoming"), ("verify_incoming", "verify_server_hostname")]
+    {
+        let hcl = format!(
+            r#"server = true data_dir = "/d"
+            tls {{ internal_rpc {{ ca_file = "/a" cert_file = "/c" key_file = "/k" {verify} = true }} }}"#
+        );
+        let (config, warnings) = build(&[], &hcl).unwrap();
+        assert!(config.tls.verify_outgoing);
+        let expected = format!("tls.internal_rpc.{missing} is not set");
+        assert!(warnings.iter().any(|warning| warning.starts_with(&expected)), "{warnings:?}");
+    }
+}
+
+#[test]
+fn auto_encrypt_replaces_the_certificate_but_not_the_ca() {
+    let hcl = r#"data_dir = "/d" auto_encrypt { tls = true ip_san = ["10.0.0.1"] }
+        tls { defaults { ca_file = "/a" verify_incoming = true } }"#;
+    let tls = build(&[], hcl).unwrap().0.tls;
+    assert!(tls.verify_outgoing && tls.auto_encrypt.ip_san.len() == 1);
+    for (hcl, expected) in [
+        ("auto_encrypt { tls = true }", "unverified server"),
+        ("auto_encrypt { allow_tls = true }", "only be used on a server"),
+        ("server = true auto_encrypt { tls = true }", "only be used on a client"),
+        ("server = true auto_encrypt { allow_tls = true }", "requires a server certificate"),
+        (r#"auto_encrypt { ip_san = ["x"] }"#, "auto_encrypt.ip_san"),
+        (r#"http_config { block_endpoints = ["v1/acl"] }"#, "block_endpoints"),
+        (r#"http_config { allow_write_http_from = ["10.0.0.0/33"] }"#, "allow_write_http_from"),
+        (r#"unix_sockets { mode = "0680" }"#, "unix_sockets.mode"),
+    ] {
+        let error = build_error(&["-data-dir", "/d"], hcl);
+        assert!(error.contains(expected), "{hcl}: {error}");
+    }
 }
