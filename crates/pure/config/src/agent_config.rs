@@ -48,8 +48,8 @@ use crate::watch::Watch;
 
 pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
-pub use self::bootstrap::{BootstrapMode, RaftConfig};
 pub use self::auto_encrypt::AutoEncrypt;
+pub use self::bootstrap::{BootstrapMode, RaftConfig};
 pub use self::cluster::ClusterAddresses;
 pub use self::connect::{ConnectConfig, IntentionPolicy};
 pub use self::definitions::{CheckSettings, Definition, Definitions};

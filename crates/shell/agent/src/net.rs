@@ -9,3 +9,4 @@ pub(crate) mod preface;
 pub(crate) mod rate_limiter;
 pub(crate) mod rpc;
 pub(crate) mod socket_files;
+mod unix_socket;

@@ -4,6 +4,7 @@
 //! endpoint, check the method, reject cross-site writes, apply the rate limit, parse the query
 //! string and tenancy, resolve the token, and read the body within its size limit.
 
+mod access;
 pub(crate) mod audit;
 mod csrf;
 mod large_body;
@@ -89,6 +90,9 @@ impl HttpApi {
         B::Error: std::fmt::Display,
     {
         let (parts, body) = request.into_parts();
+        if let Err(rejection) = access::check(&self.agent().startup_config().http_access, &parts) {
+            return DispatchOutcome::Done(rejection.into());
+        }
         if let Some(page) = web::ui_request(self, &parts) {
             return DispatchOutcome::Page(Box::pin(page.reply()));
         }

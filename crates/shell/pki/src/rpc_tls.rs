@@ -219,11 +219,12 @@ fn client_config(
     let algorithms = provider.signature_verification_algorithms;
     let builder =
         ClientConfig::builder_with_provider(provider).with_protocol_versions(versions(settings))?;
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(RpcServerVerifier {
-        authority: settings.authority.clone().ok_or(RpcTlsError::NoCa)?,
-        verify_name: settings.verify_server_hostname,
-        algorithms,
-    }));
+    let builder =
+        builder.dangerous().with_custom_certificate_verifier(Arc::new(RpcServerVerifier {
+            authority: settings.authority.clone().ok_or(RpcTlsError::NoCa)?,
+            verify_name: settings.verify_server_hostname,
+            algorithms,
+        }));
     let mut config = match &settings.identity {
         Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
         None => builder.with_no_client_auth(),

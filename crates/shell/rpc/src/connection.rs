@@ -86,7 +86,11 @@ pub(crate) async fn connect(
     Ok(Established { sender, driver, last_read })
 }
 
-async fn greet(mut io: Box<dyn Io>, tls: Option<&RpcTlsConfig>, hello: &Hello) -> io::Result<(Box<dyn Io>, Reply)> {
+async fn greet(
+    mut io: Box<dyn Io>,
+    tls: Option<&RpcTlsConfig>,
+    hello: &Hello,
+) -> io::Result<(Box<dyn Io>, Reply)> {
     if let Some((config, name)) = tls.and_then(RpcTlsConfig::client) {
         io.write_all(&[TLS_BYTE]).await?;
         io = Box::new(TlsConnector::from(config).connect(name, io).await?);

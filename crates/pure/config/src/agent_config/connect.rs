@@ -67,7 +67,9 @@ impl ConnectConfig {
             Some(other) => return Err(ConfigError::CaProvider(other.to_owned())),
         }
         Ok(Self {
-            enabled: settings.bool("connect.enabled").unwrap_or(true),
+            // Auto-encrypt needs the CA, so it enables the service mesh, as in Consul.
+            enabled: settings.bool("connect.enabled").unwrap_or(true)
+                || settings.bool("auto_encrypt.allow_tls").unwrap_or(false),
             cluster_id: settings.text("connect.ca_config.cluster_id").map(str::to_owned),
             ca: CaSettings::read("connect.ca_config", &collect_ca_config(settings))
                 .map_err(ConfigError::CaConfig)?,

@@ -9,7 +9,7 @@ use pki::PeeringCertificate;
 use server::{ClusterClient, Server};
 
 use super::options::server_options;
-use crate::{StartError, net::listeners::ClusterSockets};
+use crate::{StartError, net::listeners::ClusterSockets, tls::rpc::RpcTls};
 
 /// The components that connect an agent to its cluster.
 #[derive(Clone, Debug)]
@@ -19,6 +19,7 @@ pub(super) struct ClusterNode {
     pub(super) cluster: ClusterClient,
     /// The certificate for peers. It stays empty on a client agent.
     pub(super) certificate: Arc<PeeringCertificate>,
+    pub(super) rpc_tls: RpcTls,
 }
 
 impl ClusterNode {
@@ -27,6 +28,7 @@ impl ClusterNode {
         config: &AgentConfig,
         node_id: &str,
         sockets: ClusterSockets,
+        rpc_tls: RpcTls,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
         let ClusterSockets { rpc, gossip_udp, gossip_tcp } = sockets;
@@ -36,7 +38,7 @@ impl ClusterNode {
         }
         let server = Server::open(server_options(config, node_id, Arc::clone(metrics))).await?;
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
-        Ok(Self { server: Some(server), cluster, certificate })
+        Ok(Self { server: Some(server), cluster, certificate, rpc_tls })
     }
 
     /// Closes peering streams, so that the listeners can drain.

@@ -29,13 +29,15 @@ impl Agent {
         let tls_configs = tls
             .build_listener_configs(certificate)
             .map_err(|error| LoadError::Tls(error.to_string()))?;
+        let rpc_tls = &self.shared.node.rpc_tls;
+        rpc_tls.check(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
         // Keep the current partition until a restart: services are registered in it, so reads must
         // use it too.
         next.node.partition.clone_from(&self.config().node.partition);
         let definitions = FileDefinitions::read(&next)?;
         let FileDefinitions { services, checks, config_entries, .. } = definitions;
         let warnings = warnings.iter().chain(&definitions.warnings).map(ToString::to_string);
-        for warning in warnings.chain(tls.warnings) {
+        for warning in warnings.chain(tls.warnings.iter().cloned()) {
             tracing::warn!("{warning}");
         }
         for restart in config::needs_restart(&self.config(), &next) {
@@ -47,6 +49,7 @@ impl Agent {
             .map_err(|error| LoadError::Dns(error.to_string()))?;
         // Replace the certificates even if no setting has changed, because the contents of their
         // files may have changed.
+        rpc_tls.reload(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
         self.shared.tls.replace(tls_configs);
         self.shared.certificates.replace(tls.certificates);
         self.shared.certificates.warn_of_expiry();

@@ -36,7 +36,7 @@ use crate::{
         node_id,
         partitions::FormerPartitions,
     },
-    tls::{expiry::Certificates, files::TlsFiles},
+    tls::{expiry::Certificates, files::TlsFiles, rpc::RpcTls},
 };
 
 /// Everything that exists before the [`ClusterNode`] is opened.
@@ -63,6 +63,8 @@ impl Agent {
         let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
         let definitions = FileDefinitions::read(&config)?;
         let tls = TlsFiles::read(&config.tls)?;
+        let rpc_tls =
+            RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
         let data_dir = config.data_dir.clone();
         let bound = Listeners::bind(&config);
         let Listeners { api, dns, grpc, grpc_tls, cluster } =
@@ -73,7 +75,8 @@ impl Agent {
         let node_id = resolved_id.id.clone();
         let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
         let metrics = Arc::default();
-        let node = Box::pin(ClusterNode::open(&config, &node_id, cluster, &metrics)).await?;
+        let node =
+            Box::pin(ClusterNode::open(&config, &node_id, cluster, rpc_tls, &metrics)).await?;
         if let Some(server) = &node.server {
             resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
         }

@@ -2,19 +2,17 @@
 //! started.
 
 use std::{
-    fs, io,
+    io,
     net::{IpAddr, SocketAddr, UdpSocket},
-    os::unix::fs::FileTypeExt,
-    path::PathBuf,
 };
 
-use config::{AgentConfig, ListenAddr};
+use config::{AgentConfig, ListenAddr, UnixSockets};
 use socket2::{Protocol, Type};
 use tokio::net::{TcpListener, UdpSocket as AsyncUdpSocket, UnixListener};
 
 use crate::{
     StartError,
-    net::{bind, dns::DnsSockets},
+    net::{bind, dns::DnsSockets, unix_socket},
     system::interfaces,
 };
 
@@ -85,10 +83,10 @@ impl Listeners {
         }
         let mut api = ApiListeners { http: Vec::new(), https: Vec::new() };
         for address in &config.listeners.http {
-            api.http.push(bind("HTTP", "ports.http", address)?);
+            api.http.push(bind("HTTP", "ports.http", address, &config.unix_sockets)?);
         }
         for address in &config.listeners.https {
-            api.https.push(bind("HTTPS", "ports.https", address)?);
+            api.https.push(bind("HTTPS", "ports.https", address, &config.unix_sockets)?);
         }
         let dns = &config.listeners.dns;
         let dns = DnsSockets::bind(dns).map_err(|cause| StartError::BindDns { cause })?;
@@ -141,7 +139,7 @@ fn bind_tcp_listeners(
 ) -> Result<Vec<TcpListener>, StartError> {
     let mut listeners = Vec::new();
     for address in addresses {
-        match bind(name, setting, address)? {
+        match bind(name, setting, address, &UnixSockets::default())? {
             Listener::Tcp(listener) => listeners.push(listener),
             Listener::Unix(_) => {
                 return Err(StartError::UnixGrpc { address: address.to_string() });
@@ -155,11 +153,14 @@ fn bind(
     name: &'static str,
     setting: &'static str,
     address: &ListenAddr,
+    unix: &UnixSockets,
 ) -> Result<Listener, StartError> {
     let failed = |cause| StartError::Bind { name, setting, address: address.to_string(), cause };
     match address {
         ListenAddr::Tcp(address) => bind_tcp(*address).map(Listener::Tcp).map_err(failed),
-        ListenAddr::Unix(path) => bind_unix(path).map(Listener::Unix).map_err(failed),
+        ListenAddr::Unix(path) => {
+            unix_socket::listen(path, unix).map(Listener::Unix).map_err(failed)
+        }
     }
 }
 
@@ -171,16 +172,6 @@ fn bind_udp(address: SocketAddr) -> io::Result<AsyncUdpSocket> {
     let socket =
         bind::bind(address, Type::DGRAM, Protocol::UDP, |socket| socket.set_nonblocking(true))?;
     AsyncUdpSocket::from_std(socket.into())
-}
-
-/// Binds a Unix socket, replacing a stale socket file left by a crash.
-fn bind_unix(path: &PathBuf) -> io::Result<UnixListener> {
-    let is_socket =
-        fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket());
-    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
-        fs::remove_file(path)?;
-    }
-    UnixListener::bind(path)
 }
 
 #[cfg(test)]

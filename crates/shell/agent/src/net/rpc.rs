@@ -19,7 +19,11 @@ pub(crate) struct RpcListener {
 }
 
 impl RpcListener {
-    pub(crate) fn start(listener: TcpListener, acceptor: Acceptor, limits: &config::Limits) -> Self {
+    pub(crate) fn start(
+        listener: TcpListener,
+        acceptor: Acceptor,
+        limits: &config::Limits,
+    ) -> Self {
         let this = Self { acceptor, tasks: TaskTracker::new(), stop: CancellationToken::new() };
         this.reload(limits);
         let task = this.clone();

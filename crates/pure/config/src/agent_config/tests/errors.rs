@@ -383,10 +383,7 @@ fn lists_all_unsupported_security_settings_without_values() {
 
 #[test]
 fn rejects_each_unsupported_security_setting() {
-    for hcl in [
-        "acl_datacenter = \"dc1\"",
-        "auto_config { enabled = true }",
-    ] {
+    for hcl in ["acl_datacenter = \"dc1\"", "auto_config { enabled = true }"] {
         assert!(
             build_error(CLIENT_FLAGS, hcl).starts_with("these security settings are not supported"),
             "{hcl}"

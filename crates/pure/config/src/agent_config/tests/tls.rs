@@ -176,11 +176,9 @@ fn warns_about_ineffective_tls_settings() {
     let (_, warnings) = build(&[], https_disabled).unwrap();
     assert_eq!(
         warnings,
-        [
-            "tls.defaults does not apply to the HTTP API: HTTPS is disabled; set ports.https to \
+        ["tls.defaults does not apply to the HTTP API: HTTPS is disabled; set ports.https to \
              enable it"
-                .to_owned(),
-        ]
+            .to_owned(),]
     );
     let (_, warnings) = build_tls("");
     assert!(warnings[0].starts_with("the HTTPS API is using the cluster's internal certificate"));
@@ -218,7 +216,7 @@ fn auto_encrypt_replaces_the_certificate_but_not_the_ca() {
         (r#"http_config { allow_write_http_from = ["10.0.0.0/33"] }"#, "allow_write_http_from"),
         (r#"unix_sockets { mode = "0680" }"#, "unix_sockets.mode"),
     ] {
-        let error = build_error(&["-data-dir", "/d"], hcl);
+        let error = build(&["-data-dir", "/d"], hcl).unwrap_err().to_string();
         assert!(error.contains(expected), "{hcl}: {error}");
     }
 }
