@@ -139,6 +139,9 @@ pub struct AgentConfig {
     pub join: JoinConfig,
     /// `disable_remote_exec`: ignores `consul exec` requests.
     pub disable_remote_exec: bool,
+    /// Maximum age of the data in a DNS answer: `dns_config.max_stale`, or zero if
+    /// `dns_config.allow_stale` is disabled. `None` is unlimited.
+    pub dns_max_stale: Option<std::time::Duration>,
     /// `translate_wan_addrs`: returns WAN addresses for nodes in other datacenters.
     pub translate_wan_addrs: bool,
     /// Enables network coordinates; the inverse of `disable_coordinates`.
@@ -234,6 +237,7 @@ impl AgentConfig {
             gossip: GossipConfig::build(&settings, server)?,
             join: JoinConfig::build(&resolved, &mut warnings)?,
             disable_remote_exec: is_enabled(&settings, "disable_remote_exec"),
+            dns_max_stale: dns::max_stale(&settings)?,
             translate_wan_addrs: is_enabled(&settings, "translate_wan_addrs"),
             coordinates: !is_enabled(&settings, "disable_coordinates"),
             definitions: Definitions::build(&settings),

@@ -27,6 +27,7 @@ mod config;
 mod coordinate;
 mod filter;
 mod gateway;
+mod intention;
 mod kv;
 mod mesh;
 mod multi_catalog;
@@ -52,6 +53,7 @@ pub use self::{
     coordinate::*,
     filter::{AclFilter, Filter},
     gateway::*,
+    intention::*,
     kv::*,
     mesh::*,
     multi_catalog::*,

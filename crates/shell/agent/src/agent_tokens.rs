@@ -13,6 +13,8 @@ use std::{
 use config::{AgentTokenConfig as TokenConfig, AgentTokenKind};
 use model::{Caller, Secret};
 use parking_lot::{RwLock, RwLockReadGuard};
+use server::RpcError;
+use tokio::sync::Notify;
 
 use crate::{StartError, storage::small_file};
 
@@ -30,6 +32,7 @@ struct Shared {
     file: Option<PathBuf>,
     tokens: RwLock<Tokens>,
     is_server: bool,
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -61,7 +64,14 @@ impl AgentTokens {
         };
         let tokens = Tokens { configured: configured.secrets.clone(), overrides: persisted };
         tokens.warn_of_overrides();
-        Ok(Self { shared: Arc::new(Shared { file, tokens: RwLock::new(tokens), is_server }) })
+        Ok(Self {
+            shared: Arc::new(Shared {
+                file,
+                tokens: RwLock::new(tokens),
+                is_server,
+                changed: Notify::new(),
+            }),
+        })
     }
 
     /// Applies a reloaded configuration. Tokens set through the API survive only if persistence is
@@ -72,6 +82,7 @@ impl AgentTokens {
         if self.shared.file.is_none() {
             tokens.overrides.clear();
         }
+        self.shared.changed.notify_one();
         tokens.warn_of_overrides();
     }
 
@@ -87,7 +98,13 @@ impl AgentTokens {
             small_file::replace_secret(path, &file::encode(&set))?;
         }
         tokens.overrides = set;
+        self.shared.changed.notify_one();
         Ok(())
+    }
+
+    /// Waits until a token may have changed. Only one task may call this.
+    pub(crate) async fn changed(&self) {
+        self.shared.changed.notified().await;
     }
 
     fn tokens(&self) -> RwLockReadGuard<'_, Tokens> {
@@ -125,12 +142,24 @@ impl AgentTokens {
         if self.shared.is_server { Caller::Agent } else { self.agent_caller() }
     }
 
+    /// Returns the caller for a definition from a configuration file that has no token.
+    pub(crate) fn file_registration_caller(&self) -> Caller {
+        let tokens = self.tokens();
+        let token = tokens.get(AgentTokenKind::FileRegistration);
+        Caller::Client(token.or_else(|| tokens.get(AgentTokenKind::Default)).cloned())
+    }
+
     /// Returns the caller for DNS queries.
     pub fn dns_caller(&self) -> Caller {
         let tokens = self.tokens();
         let token = tokens.get(AgentTokenKind::Dns).or_else(|| tokens.get(AgentTokenKind::Default));
         Caller::Client(token.cloned())
     }
+}
+
+/// Returns `true` if the request failed because of its token.
+pub(crate) const fn is_denial(error: &RpcError) -> bool {
+    matches!(error, RpcError::PermissionDenied(_) | RpcError::TokenNotFound { .. })
 }
 
 impl Tokens {

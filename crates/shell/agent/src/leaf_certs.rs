@@ -19,7 +19,7 @@ use model::{
     intention::Service,
 };
 use parking_lot::{Mutex, MutexGuard};
-use server::{ClusterClient, ReadOptions, RpcError, SignLeaf};
+use server::{ClusterClient, ReadOptions, RpcError, SignLeaf, SignedLeaf};
 use state::query;
 use tokio::{
     sync::{Mutex as AsyncMutex, watch},
@@ -29,7 +29,7 @@ use tokio::{
 pub use leaf::Leaf;
 pub(crate) use renewal::run_renewals;
 
-use crate::system::wall_clock::now;
+use crate::{agent_tokens::is_denial, system::wall_clock::now};
 
 /// Cache of leaf certificates by service. Clones share it.
 #[derive(Clone, Debug)]
@@ -41,6 +41,9 @@ pub struct LeafCertCache {
 struct Shared {
     cluster: ClusterClient,
     datacenter: Str,
+    is_server: bool,
+    /// The roots as last read, used while no server is reachable.
+    last_roots: Mutex<Option<CaRoots>>,
     slots: Mutex<BTreeMap<Service, Arc<Slot>>>,
 }
 
@@ -52,11 +55,21 @@ struct Slot {
     /// Held during signing, so that concurrent callers share one request.
     signing_lock: AsyncMutex<()>,
     last_used: Mutex<Instant>,
+    /// The last authorized caller, whose token the servers check when they sign.
+    caller: Mutex<Caller>,
 }
 
 impl LeafCertCache {
-    pub(crate) fn new(cluster: ClusterClient, datacenter: Str) -> Self {
-        Self { shared: Arc::new(Shared { cluster, datacenter, slots: Mutex::default() }) }
+    pub(crate) fn new(cluster: ClusterClient, datacenter: Str, is_server: bool) -> Self {
+        Self {
+            shared: Arc::new(Shared {
+                cluster,
+                datacenter,
+                is_server,
+                last_roots: Mutex::default(),
+                slots: Mutex::default(),
+            }),
+        }
     }
 
     /// Returns the service's certificate, signed by the active root.
@@ -65,7 +78,7 @@ impl LeafCertCache {
     /// [`RpcError::PermissionDenied`] without `service:write`, and the errors of [`SignLeaf`].
     pub async fn get(&self, caller: &Caller, service: &Service) -> Result<Arc<Leaf>, RpcError> {
         self.authorize(caller, service)?;
-        let slot = self.slot(service);
+        let slot = self.slot(service, caller);
         let roots = self.roots().await?;
         let is_valid = |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
         if let Some(leaf) = slot.current().filter(|leaf| is_valid(leaf)) {
@@ -90,7 +103,7 @@ impl LeafCertCache {
         wait: Duration,
     ) -> Result<Arc<Leaf>, RpcError> {
         self.authorize(caller, service)?;
-        let slot = self.slot(service);
+        let slot = self.slot(service, caller);
         let mut current = slot.current.subscribe();
         let has_changed = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
         let identity = self.shared.cluster.identify(caller)?;
@@ -99,6 +112,7 @@ impl LeafCertCache {
             _ = timeout(wait, current.wait_for(has_changed)) => {}
             () = identity.changed() => {}
         }
+        self.shared.cluster.prepare(caller).await;
         self.authorize(caller, service)?;
         let found = current.borrow().clone();
         match found {
@@ -130,8 +144,7 @@ impl LeafCertCache {
         });
         let key = pki::generate_service_csr(&uri)
             .map_err(|error| RpcError::Internal(error.to_string()))?;
-        let request = SignLeaf { csr_pem: key.csr_pem };
-        let signed = self.shared.cluster.operate(&Caller::Agent, request).await?;
+        let signed = self.sign(slot, &key.csr_pem).await?;
         let previous_index = slot.current().map_or(0, |leaf| leaf.index);
         let leaf = Leaf::new(signed, key.private_key, previous_index, rand::random());
         let leaf = Arc::new(leaf);
@@ -139,22 +152,38 @@ impl LeafCertCache {
         Ok(leaf)
     }
 
+    /// Requests a signature. A server's agent first uses its own permissions, so that renewal
+    /// outlasts the caller's token.
+    async fn sign(&self, slot: &Slot, csr_pem: &str) -> Result<SignedLeaf, RpcError> {
+        let request = || SignLeaf { csr_pem: csr_pem.to_owned() };
+        if self.shared.is_server {
+            match self.shared.cluster.operate(&Caller::Agent, request()).await {
+                Err(error) if is_denial(&error) => {}
+                signed => return signed,
+            }
+        }
+        let caller = slot.caller.lock().clone();
+        self.shared.cluster.operate(&caller, request()).await
+    }
+
     async fn roots(&self) -> Result<CaRoots, RpcError> {
-        let read = self
-            .shared
-            .cluster
-            .query(&Caller::Agent, &query::CaRootsGet, ReadOptions::STALE)
-            .await?;
-        match read.result.into_value() {
-            Some(roots) => Ok(roots),
-            None => Err(RpcError::Unavailable("CA has not finished initializing".into())),
+        let Shared { cluster, last_roots, .. } = &*self.shared;
+        match cluster.query(&Caller::ANONYMOUS, &query::CaRootsGet, ReadOptions::STALE).await {
+            Ok(read) => {
+                let roots = read.result.into_value();
+                last_roots.lock().clone_from(&roots);
+                roots
+                    .ok_or_else(|| RpcError::Unavailable("CA has not finished initializing".into()))
+            }
+            Err(error) => last_roots.lock().clone().ok_or(error),
         }
     }
 
-    fn slot(&self, service: &Service) -> Arc<Slot> {
+    fn slot(&self, service: &Service, caller: &Caller) -> Arc<Slot> {
         let mut slots = self.slots();
         let slot = slots.entry(service.clone()).or_insert_with(|| Arc::new(Slot::new(service)));
         *slot.last_used.lock() = Instant::now();
+        slot.caller.lock().clone_from(caller);
         Arc::clone(slot)
     }
 
@@ -170,6 +199,7 @@ impl Slot {
             current: watch::Sender::new(None),
             signing_lock: AsyncMutex::default(),
             last_used: Mutex::new(Instant::now()),
+            caller: Mutex::new(Caller::ANONYMOUS),
         }
     }
 

@@ -18,6 +18,7 @@ mod status_log;
 
 mod aliases;
 mod desired;
+mod registrant;
 mod registry;
 mod reserved;
 mod tag_override;
@@ -40,19 +41,24 @@ mod report;
 mod open;
 mod run;
 mod sync;
+mod sync_control;
+mod written;
 
-pub use catalog::{Catalog, WriteResult};
+pub use catalog::{Catalog, WriteError, WriteResult};
 pub use desired::{DesiredCheck, DesiredState};
 pub use diff::{CatalogRows, Plan, diff, leave_partition_commands};
 pub use error::LocalError;
 pub use files::FileRegistrationError;
 pub use flush::FlushTimeout;
+pub use maintenance::Maintenance;
 pub use open::OpenError;
 pub use register::RegisterOptions;
+pub use registrant::{Author, Registrant};
 pub use registry_files::StoreError;
 pub(crate) use reserved::has_server_id;
 pub use settings::{Settings, Source};
 pub use shared::Local;
+pub use sync_control::SyncControl;
 
 #[cfg(test)]
 mod test_catalog;

@@ -67,7 +67,7 @@ impl RegistrationAcl<'_> {
     /// Authorizes a service registration. Requires write access to its name, to any service it
     /// replaces, to a proxy's destination, and to any checks it replaces. A sidecar with its own
     /// token is authorized with that token.
-    pub fn authorize_service(
+    pub async fn authorize_service(
         &self,
         caller: &Caller,
         definition: &ServiceDefinition,
@@ -80,6 +80,9 @@ impl RegistrationAcl<'_> {
         let has_token = !sidecar.token.expose().is_empty();
         let token =
             has_token.then(|| self.agent.agent_tokens().caller(Some(sidecar.token.clone())));
+        if let Some(token) = &token {
+            self.agent.cluster().prepare(token).await;
+        }
         self.authorize_instance(token.as_ref().unwrap_or(caller), &sidecar)
     }
 

@@ -9,6 +9,7 @@ mod process;
 mod sinks;
 
 use config::TelemetryConfig;
+use server::ServerStatus;
 
 pub use gauges::{Gauge, Labels};
 pub use process::{ProcessMetric, process_metrics};
@@ -74,7 +75,12 @@ impl Agent {
     /// Collects the gauges, without prefix or host name.
     async fn raw_gauges(&self) -> Vec<Gauge> {
         let mut gauges = gauges::agent_gauges(self);
-        gauges.extend(peerings::collect_peering_gauges(self.cluster()).await);
+        // Only the leader knows the status of the peering streams.
+        let servers = self.server().map(|_| self.cluster().known_status().servers);
+        let is_self = |server: &ServerStatus| server.is_leader && *server.id == *self.node_id();
+        if servers.is_some_and(|servers| servers.iter().any(is_self)) {
+            gauges.extend(peerings::collect_peering_gauges(self.cluster()).await);
+        }
         gauges
     }
 }

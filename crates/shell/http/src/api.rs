@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use agent::Agent;
 use bytes::Bytes;
+use futures_util::future::Either;
 use http::{HeaderName, HeaderValue, Request, Response, header::VARY};
 use hyper::body::Body;
 
@@ -72,6 +73,26 @@ impl HttpApi {
     /// The future is kept small because a blocking query holds it for minutes: it retains only the
     /// parts of the request that the response needs.
     pub fn respond<B>(
+        &self,
+        request: Request<B>,
+    ) -> impl Future<Output = Response<ReplyBody>> + Send + use<B>
+    where
+        B: Body<Data = Bytes> + Unpin + Send + 'static,
+        B::Error: std::fmt::Display,
+    {
+        match self.unresolved_auditor(&request) {
+            None => Either::Left(self.respond_now(request)),
+            Some(caller) => {
+                let api = self.clone();
+                Either::Right(Box::pin(async move {
+                    api.agent().cluster().prepare(&caller).await;
+                    api.respond_now(request).await
+                }))
+            }
+        }
+    }
+
+    fn respond_now<B>(
         &self,
         request: Request<B>,
     ) -> impl Future<Output = Response<ReplyBody>> + Send + use<B>

@@ -179,10 +179,11 @@ impl HttpApi {
             true => self.agent().agent_tokens().caller(token),
             false => Caller::Client(token),
         };
-        if cluster.acls_enabled() && !endpoint.skips_token_check {
-            cluster.identify(&caller)?;
-        }
-        let mut call = Call {
+        // A server that knows the token needs no help from the cluster to resolve it.
+        let is_resolved = !cluster.acls_enabled()
+            || endpoint.skips_token_check
+            || self.agent().server().is_some() && cluster.identify(&caller).is_ok();
+        let call = Call {
             api: self.clone(),
             method: parts.method,
             path_suffix,
@@ -195,21 +196,37 @@ impl HttpApi {
             body: ReceivedBody::Complete(Bytes::new()),
             upload: None,
         };
-        if call.method == Method::GET {
-            return Ok((endpoint.handler)(call));
+        if is_resolved {
+            return Ok(Self::run_handler(endpoint, call, body));
         }
-        let Some(limit) = self.body_limit(endpoint) else {
-            call.upload = Some(Box::new(Upload::new(body)));
-            return Ok((endpoint.handler)(call));
-        };
         Ok(Box::pin(async move {
+            Box::pin(call.cluster().prepare(&call.caller)).await;
+            call.identity()?;
+            Self::run_handler(endpoint, call, body).await
+        }))
+    }
+
+    /// Receives the request's body, if it has one, and runs the endpoint's handler.
+    fn run_handler<B>(endpoint: &'static Endpoint, mut call: Call, body: B) -> HandlerFuture
+    where
+        B: Body<Data = Bytes> + Unpin + Send + 'static,
+        B::Error: std::fmt::Display,
+    {
+        if call.method == Method::GET {
+            return (endpoint.handler)(call);
+        }
+        let Some(limit) = call.api.body_limit(endpoint) else {
+            call.upload = Some(Box::new(Upload::new(body)));
+            return (endpoint.handler)(call);
+        };
+        Box::pin(async move {
             let content_length =
                 body.size_hint().upper().and_then(|size| usize::try_from(size).ok());
             let admit =
                 large_body::admit(&call, endpoint.body_type, content_length.unwrap_or(limit));
             call.body = receive(body, limit, admit).await?;
             (endpoint.handler)(call).await
-        }))
+        })
     }
 
     /// Returns the maximum size of a buffered body, in bytes, or `None` if the handler streams the

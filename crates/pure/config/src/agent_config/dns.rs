@@ -168,3 +168,14 @@ fn service_ttl(settings: &Settings) -> Result<BTreeMap<String, Duration>, Config
         })
         .collect()
 }
+
+/// Returns the maximum age of the data in an answer. A `max_stale` of zero, or of a year or more
+/// such as the default, is unlimited.
+pub(super) fn max_stale(settings: &Settings) -> Result<Option<Duration>, ConfigError> {
+    const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3_600);
+    let limit = duration(settings, "dns_config.max_stale")?;
+    Ok(match is_enabled(settings, "dns_config.allow_stale") {
+        true => Some(limit).filter(|limit| !limit.is_zero() && *limit < UNLIMITED),
+        false => Some(Duration::ZERO),
+    })
+}

@@ -51,9 +51,13 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key("acl.tokens.default", Secret, "Token used for requests that do not provide one.")
         .reloadable(),
-    key("acl.tokens.agent", Secret, "Token used for the agent's internal operations.")
-        .reloadable()
-        .no_op("a server agent does not need a token for its own operations"),
+    key(
+        "acl.tokens.agent",
+        Secret,
+        "Token used for the agent's internal operations; needs `node:write` on its node. A single \
+         server does not need it.",
+    )
+    .reloadable(),
     key(
         "acl.tokens.agent_recovery",
         Secret,
@@ -72,8 +76,7 @@ pub(super) const KEYS: &[Key] = &[
         Secret,
         "Token used to register services and checks defined in configuration files.",
     )
-    .reloadable()
-    .no_op("a server agent does not need a token for its own operations"),
+    .reloadable(),
     key("acl.tokens.dns", Secret, "Token used for DNS queries.").reloadable(),
     key("acl.tokens.managed_service_provider", Blocks, "Tokens of a managed service provider.")
         .enterprise("acl.tokens.managed_service_provider"),

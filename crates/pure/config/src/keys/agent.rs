@@ -6,12 +6,16 @@ use crate::key::{Key, key};
 /// Reason why update check keys have no effect.
 const NO_UPDATE_CHECK_REASON: &str = "the agent never checks for updates";
 
+/// Reason why the streaming keys have no effect.
+const SHARED_QUERIES_REASON: &str =
+    "a client agent always shares one upstream query among identical blocking queries";
+
 pub(super) const KEYS: &[Key] = &[
     key(
         "server",
         Bool,
         "Runs the agent as a server, which stores cluster state and takes part in leader \
-         elections. Required except with `-dev`, because client agents are not supported yet.",
+         elections. Otherwise it is a client agent, which forwards requests to the servers.",
     )
     .default("false")
     .dev("true")
@@ -82,12 +86,14 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "leave_on_terminate",
         Bool,
-        "Makes the agent leave the cluster gracefully on SIGTERM. Defaults to false.",
+        "Makes the agent leave the cluster gracefully on SIGTERM. Defaults to false on \
+         servers and true on client agents.",
     ),
     key(
         "skip_leave_on_interrupt",
         Bool,
-        "Makes the agent stop on SIGINT without leaving the cluster. Defaults to true.",
+        "Makes the agent stop on SIGINT without leaving the cluster. Defaults to true on \
+         servers and false on client agents.",
     ),
     key("default_query_time", Duration, "Wait time for blocking queries that do not specify one.")
         .default("300s")
@@ -147,16 +153,16 @@ pub(super) const KEYS: &[Key] = &[
         "Uses streaming instead of blocking queries on client agents.",
     )
     .default("true")
-    .unimplemented("client agents"),
+    .no_op(SHARED_QUERIES_REASON),
     key("rpc.enable_streaming", Bool, "Enables the streaming endpoint for client agents.")
-        .unimplemented("client agents"),
+        .no_op(SHARED_QUERIES_REASON),
     key("cache.entry_fetch_rate", Float, "Maximum fetches per second for each cache entry.")
         .reloadable()
-        .unimplemented("client agents"),
+        .unimplemented("a rate limit for each cache entry"),
     key("cache.entry_fetch_max_burst", Int, "Maximum burst of fetches for each cache entry.")
         .default("2")
         .reloadable()
-        .unimplemented("client agents"),
+        .unimplemented("a rate limit for each cache entry"),
     key("protocol", Int, "Agent protocol version.")
         .default("2")
         .flags(&["protocol"])

@@ -3,9 +3,9 @@
 use crate::key::Kind::{Bool, Duration, Int, String, StringList, StringMap};
 use crate::key::{Key, key};
 
-/// Reason why the staleness and cache keys have no effect.
-const LOCAL_STORE_REASON: &str =
-    "DNS queries are served directly from this server's up-to-date state store";
+/// Reason why the cache keys have no effect.
+const LOCAL_STORE_REASON: &str = "DNS is always served from the server's store, or from results that a client agent keeps up to \
+     date";
 
 pub(super) const KEYS: &[Key] = &[
     key("domain", String, "DNS domain that this agent is authoritative for.")
@@ -33,16 +33,14 @@ pub(super) const KEYS: &[Key] = &[
         "Allows any server, not only the leader, to answer DNS queries.",
     )
     .default("true")
-    .reloadable()
-    .no_op(LOCAL_STORE_REASON),
+    .reloadable(),
     key(
         "dns_config.max_stale",
         Duration,
         "Maximum staleness of results when `allow_stale` is enabled.",
     )
     .default("87600h")
-    .reloadable()
-    .no_op(LOCAL_STORE_REASON),
+    .reloadable(),
     key("dns_config.node_ttl", Duration, "TTL for node lookups.").default("0s").reloadable(),
     key(
         "dns_config.service_ttl",

@@ -236,7 +236,7 @@ impl AclFilter<'_> {
     /// Filters a `service-intentions` entry by ACLs. The entire entry is kept if the caller may
     /// read its destination. Otherwise only the local sources that the caller may read are kept,
     /// and `None` is returned if there are none.
-    fn filter_intentions(&self, row: Arc<ConfigEntry>) -> Option<Arc<ConfigEntry>> {
+    pub(super) fn filter_intentions(&self, row: Arc<ConfigEntry>) -> Option<Arc<ConfigEntry>> {
         let entry = ServiceIntentions::of(&row)?;
         let may_read = |partition: &Str, namespace: &Str, name: &Str| {
             self.authorizer.allows(&read_permission(

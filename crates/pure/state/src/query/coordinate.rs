@@ -1,14 +1,15 @@
 //! Network coordinate queries.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
     NodeCoordinate, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
+    coordinate::Distances,
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Filter, KeyListPolicy, StoreQuery};
+use super::{Filter, KeyListPolicy, LeaderView, Query, StoreQuery};
 use crate::{
     Reader,
     keys::{coordinate_key, scope_prefix},
@@ -62,6 +63,59 @@ impl StoreQuery for NodeCoordinates {
 
     fn filter(&self) -> Filter<Self> {
         Filter::none()
+    }
+}
+
+/// Query for the order of `nodes` by estimated round-trip time from another node. It needs no
+/// permission on `from`, because it reveals only relative distances.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct NodesByDistance {
+    pub tenancy: Tenancy,
+    pub from: Str,
+    pub nodes: BTreeSet<Str>,
+}
+
+impl Query for NodesByDistance {
+    /// Groups of equally distant nodes, nearest first. Nodes that are hidden by ACLs or have no
+    /// known distance are omitted.
+    type Output = Vec<Vec<Str>>;
+
+    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
+        let Tenancy { partition, namespace } = &self.tenancy;
+        let scope = Scope::local(partition);
+        let is_visible = |node: &&Str| {
+            reader.authorizer.is_none_or(|acl| acl.can_read_node_in(&scope, namespace, node))
+        };
+        let nodes = self.nodes.iter().filter(is_visible);
+        let coordinates: Vec<_> = nodes
+            .clone()
+            .chain([&self.from])
+            .flat_map(|node| reader.coordinates_of_node(partition, node))
+            .collect();
+        let Some(distances) = Distances::new(&self.from, &coordinates) else { return Vec::new() };
+        // Differences below one nanosecond are ignored.
+        let with_nanos =
+            |node: &Str| Some(((distances.distance_to(node)? * 1e9) as u64, node.clone()));
+        let mut known: Vec<(u64, Str)> = nodes.filter_map(with_nanos).collect();
+        known.sort();
+        let groups = known.chunk_by(|left, right| left.0 == right.0);
+        groups.map(|group| group.iter().map(|(_, node)| node.clone()).collect()).collect()
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    fn is_cacheable(&self) -> bool {
+        false
+    }
+
+    fn row_count(groups: &Self::Output) -> usize {
+        groups.iter().map(Vec::len).sum()
     }
 }
 

@@ -9,8 +9,8 @@ use model::{
         Permission, Required, Resource,
     },
     connect::{CaConfiguration, CaRoots, CaState},
-    peering::{PeeringSecrets, StoredPeering, TrustBundle},
-    tenancy::ALL_PARTITIONS,
+    peering::{Peering, PeeringSecrets, StoredPeering, TrustBundle},
+    tenancy::{ALL_PARTITIONS, default_name},
 };
 use serde::{Deserialize, Serialize};
 
@@ -97,6 +97,9 @@ impl StoreQuery for PeeringList {
 
 /// Query for the live state of the peering through which `scope` is imported. The result omits
 /// `StreamStatus`, so the query's cost does not grow with the number of services.
+///
+/// A caller that may read imported services but lacks `peering:read` sees only the peering's name,
+/// state and live status.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PeerState {
     pub scope: Scope,
@@ -109,16 +112,20 @@ impl Query for PeerState {
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
         let Scope { partition, peer } = self.scope.clone();
-        let row = reader.query(&PeeringGet { partition, name: peer })?;
-        Some(Arc::new(leader.with_live_state(&row)))
+        let query = PeeringGet { partition, name: peer };
+        let row = leader.with_live_state(&*reader.query_unfiltered(&query)?);
+        if reader.missing_permission(&query.permissions(KeyListPolicy::Disabled)).is_none() {
+            return Some(Arc::new(row));
+        }
+        may_read_imports(reader, &self.scope).then(|| Arc::new(state_only(row)))
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
-        Permission::unnamed(Resource::Peering, Read, &Tenancy::of_partition(&self.scope.partition))
+        Required::Nothing
     }
 
     fn is_filtered(&self) -> bool {
-        false
+        true
     }
 
     fn is_cacheable(&self) -> bool {
@@ -127,6 +134,62 @@ impl Query for PeerState {
 
     fn row_count(_: &Self::Output) -> usize {
         1
+    }
+}
+
+fn may_read_imports(reader: &Reader<'_>, scope: &Scope) -> bool {
+    reader.authorizer.is_none_or(|acl| acl.can_read_service(scope, &default_name(), &"".into()))
+}
+
+fn state_only(row: StoredPeering) -> StoredPeering {
+    let peering = Peering {
+        id: Str::default(),
+        name: row.peering.name,
+        partition: row.peering.partition,
+        deleted_at: None,
+        meta: Default::default(),
+        state: row.peering.state,
+        peer_id: Str::default(),
+        peer_ca_pems: Vec::new(),
+        peer_server_name: Str::default(),
+        peer_server_addresses: Vec::new(),
+        stream_status: Default::default(),
+        create_index: 0,
+        modify_index: 0,
+        remote: Default::default(),
+    };
+    StoredPeering { peering, manual_addresses: Vec::new(), live: row.live }
+}
+
+/// Query for the name and the remote partition of each peer. A caller that may read imported
+/// services may also learn where they come from.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ImportSources {
+    pub partition: Str,
+}
+
+impl StoreQuery for ImportSources {
+    type Rows = Vec<(Str, Str)>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let source = |row: &Arc<StoredPeering>| {
+            (row.peering.name.clone(), row.peering.remote.partition.clone())
+        };
+        reader.peerings(&self.partition).iter().map(source).collect()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|query, rows, acl| {
+            acl.retain(rows, |(peer, _)| {
+                may_read_imports(acl.reader, &Scope::peer(&query.partition, peer))
+            })
+        })
     }
 }
 

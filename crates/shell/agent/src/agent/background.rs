@@ -17,6 +17,14 @@ fn spawn<F: Future<Output = ()> + Send + 'static>(agent: &Agent, task: impl FnOn
 /// Writes the bootstrap config entries that are missing from the store. Cancels writes still
 /// pending from before a reload.
 pub(super) fn write_bootstrap_entries(agent: &Agent, entries: Vec<ConfigEntry>) {
+    if agent.server().is_none() {
+        if !entries.is_empty() {
+            tracing::warn!(
+                "config_entries.bootstrap has no effect on a client agent; move it to the servers' configuration"
+            );
+        }
+        return;
+    }
     let stop = agent.stopping().child_token();
     let mut previous = agent.shared.bootstrap_cancel.lock();
     std::mem::replace(&mut *previous, stop.clone()).cancel();
@@ -30,7 +38,8 @@ pub(super) fn write_bootstrap_entries(agent: &Agent, entries: Vec<ConfigEntry>) 
 /// Deregisters this node from its previous partitions.
 pub(super) fn deregister_from_former_partitions(agent: &Agent, former: FormerPartitions) {
     spawn(agent, |agent| async move {
-        let leaving = Box::pin(former.leave(agent.local().node(), agent.cluster()));
+        let leaving =
+            Box::pin(former.leave(agent.local().node(), agent.cluster(), agent.agent_tokens()));
         // Cleanup that is interrupted by shutdown resumes after the next start.
         agent.stopping().run_until_cancelled(leaving).await;
     });

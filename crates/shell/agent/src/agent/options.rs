@@ -66,6 +66,7 @@ pub(super) fn dns_settings(config: &AgentConfig) -> dns::Settings {
         node: config.node.name.as_str().into(),
         partition: config.node.partition.clone(),
         translate_wan: config.translate_wan_addrs,
+        max_stale: config.dns_max_stale,
     }
 }
 

@@ -110,8 +110,11 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     let local = Local::open(local_settings(&config, &node_id))?;
     let agent_tokens =
         AgentTokens::open(&config.agent_tokens, config.data_dir.as_deref(), config.server)?;
-    let leaf_certs =
-        LeafCertCache::new(node.cluster.clone(), config.node.datacenter.as_str().into());
+    let leaf_certs = LeafCertCache::new(
+        node.cluster.clone(),
+        config.node.datacenter.as_str().into(),
+        config.server,
+    );
     let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
     for warning in &tls.warnings {
         tracing::warn!("{warning}");
@@ -128,6 +131,7 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     let rate_limiter = RateLimiter::new(Arc::clone(&metrics), config.limits.requests);
     let dns_context = DnsContext {
         cluster: node.cluster.clone(),
+        is_server: config.server,
         tokens: agent_tokens.clone(),
         limiter: rate_limiter.clone(),
         metrics: Arc::clone(&metrics),
@@ -198,8 +202,11 @@ async fn start_local_state(agent: &Agent, definitions: FileDefinitions) -> Resul
         }
     }
     let (local, stop) = (agent.local().clone(), agent.stopping().child_token());
-    let partition = local.node().partition.clone();
-    let catalog = Arc::new(ClusterCatalog { cluster: agent.cluster().clone(), partition });
+    let catalog = Arc::new(ClusterCatalog::new(
+        agent.cluster().clone(),
+        agent.agent_tokens().clone(),
+        local.clone(),
+    ));
     agent.spawn(async move { local.run(catalog, stop).await });
     background::write_bootstrap_entries(agent, config_entries);
     Ok(())

@@ -7,6 +7,8 @@ use model::{Caller, ConfigEntry, Str, Tenancy};
 use server::{ClusterClient, RpcError};
 use state::{Accepted, ApplyError, Command, query};
 
+use crate::agent_tokens::is_denial;
+
 /// Delay between retries.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -15,7 +17,7 @@ struct PendingEntry {
     kind: String,
     name: Str,
     command: Command,
-    /// `true` once a warning has been logged that the entry's partition does not exist.
+    /// `true` once a warning has been logged about this entry.
     has_warned: bool,
 }
 
@@ -63,6 +65,14 @@ impl PendingEntry {
             Err(RpcError::Rejected(ApplyError::UnknownPartition(partition))) => {
                 if !std::mem::replace(has_warned, true) {
                     tracing::warn!(%kind, %name, %partition, "an entry of config_entries.bootstrap is waiting for its partition to be created");
+                }
+                return false;
+            }
+            // Only a follower can be denied. It waits until the leader has written the entry, or
+            // until it leads.
+            Err(error) if is_denial(&error) => {
+                if !std::mem::replace(has_warned, true) {
+                    tracing::warn!(%kind, %name, %error, "a follower cannot write an entry of config_entries.bootstrap; add the entry to the leader's configuration, or grant the permission to acl.tokens.agent");
                 }
                 return false;
             }

@@ -7,7 +7,7 @@ use server::{Consistency, ReadOptions, RpcError};
 use state::query;
 
 use super::{LeafCertCache, Slot};
-use crate::system::wall_clock::now;
+use crate::{agent_tokens::is_denial, system::wall_clock::now};
 
 /// Maximum interval between renewal scans. The interval is bounded because renewal times are
 /// wall-clock times, and the wall clock may jump.
@@ -37,7 +37,7 @@ pub(crate) async fn run_renewals(cache: &LeafCertCache) {
             wait: pause.min(MAX_SCAN_INTERVAL),
             consistency: Consistency::Stale,
         };
-        match cache.shared.cluster.query(&Caller::Agent, &query::CaRootsGet, options).await {
+        match cache.shared.cluster.query(&Caller::ANONYMOUS, &query::CaRootsGet, options).await {
             Ok(read) => last_index = read.index,
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
@@ -69,7 +69,14 @@ async fn renew_due_certificates(
             let _guard = slot.signing_lock.lock().await;
             // A request may have renewed the certificate while this task waited for the lock.
             if due(&slot).is_some_and(|due| due <= now()) {
-                cache.renew(&slot, &roots).await?;
+                match cache.renew(&slot, &roots).await {
+                    // Dropping the certificate wakes its readers, which present their own tokens.
+                    Err(error) if is_denial(&error) => {
+                        tracing::warn!(service = %slot.service.name, %error, "leaf certificate renewal blocked by ACLs; request the certificate with a valid token");
+                        slot.current.send_replace(None);
+                    }
+                    renewed => drop(renewed?),
+                }
             }
         }
         next = next.min(due(&slot).map_or(i64::MAX, |due| due.0));

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, future::Future};
 use model::{Str, mesh::central_config::CachedEntries};
 use state::{ApplyError, Command};
 
-use super::CatalogRows;
+use super::{Author, CatalogRows};
 
 /// Catalog operations needed to sync local state. The caller retries after any `Err`.
 pub trait Catalog: Send + Sync + 'static {
@@ -25,9 +25,24 @@ pub trait Catalog: Send + Sync + 'static {
     /// consistency as [`Self::node_rows`].
     fn has_partition(&self) -> bool;
 
-    /// Applies a command. On success it is committed and visible to [`Self::node_rows`].
-    fn apply(&self, command: Command) -> impl Future<Output = Result<WriteResult, String>> + Send;
+    /// Returns `true` if ACLs can hide rows or deny commands.
+    fn has_acls(&self) -> bool;
+
+    /// Applies a command on behalf of `author`. On success it is committed and visible to [`Self::node_rows`].
+    fn apply(
+        &self,
+        command: Command,
+        author: &Author,
+    ) -> impl Future<Output = Result<WriteResult, String>> + Send;
 }
 
 /// Result of a command that reached the catalog: applied or rejected.
-pub type WriteResult = Result<(), ApplyError>;
+pub type WriteResult = Result<(), WriteError>;
+
+/// The reason why the catalog did not apply a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum WriteError {
+    Rejected(ApplyError),
+    /// The token is unknown or lacks a permission. Holds the server's message.
+    Denied(String),
+}

@@ -1,42 +1,106 @@
-//! [`Catalog`] implementation backed by the cluster client.
+//! [`Catalog`] implementation backed by the cluster client. It chooses the token of each request.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use model::{
-    Caller, Scope, Str, Tenancy, mesh::central_config::CachedEntries, tenancy::ALL_NAMESPACES,
+    Caller, ConfigEntry, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
+    tenancy::ALL_NAMESPACES,
 };
+use parking_lot::Mutex;
 use server::{ClusterClient, ReadOptions, RpcError};
 use state::{ApplyError, Command, query};
 
-use crate::local::{Catalog, CatalogRows, WriteResult};
+use crate::{
+    AgentTokens,
+    agent_tokens::is_denial,
+    local::{Author, Catalog, CatalogRows, Local, Registrant, Source, WriteError, WriteResult},
+};
 
 /// Maximum wait time of the blocking query for config entries.
 const MAX_QUERY_WAIT: Duration = Duration::from_secs(600);
 
-/// A catalog client scoped to one partition.
+/// The index, partitions and callers for which config entries were read.
+type EntriesKey = (u64, BTreeSet<Str>, Vec<Caller>);
+
+/// A catalog client for the agent's partition.
 #[derive(Debug)]
 pub(crate) struct ClusterCatalog {
-    pub(crate) cluster: ClusterClient,
-    /// The agent's partition.
-    pub(crate) partition: Str,
+    cluster: ClusterClient,
+    tokens: AgentTokens,
+    local: Local,
+    /// The config entries that were last read with the tokens of the proxies.
+    proxy_entries: Mutex<Option<(EntriesKey, Vec<Arc<ConfigEntry>>)>>,
+}
+
+impl ClusterCatalog {
+    pub(crate) fn new(cluster: ClusterClient, tokens: AgentTokens, local: Local) -> Self {
+        Self { cluster, tokens, local, proxy_entries: Mutex::default() }
+    }
+
+    fn registrant_caller(&self, Registrant { source, token }: &Registrant) -> Caller {
+        match (token, source) {
+            (Some(token), _) => Caller::Client(Some(token.clone())),
+            (None, Source::File) => self.tokens.file_registration_caller(),
+            (None, Source::Api) => self.tokens.caller(None),
+        }
+    }
+
+    /// Returns the caller for a command, and a second one to try if the first is denied.
+    ///
+    /// A server's agent goes first, because it has already authorized the registration and needs no
+    /// token while it leads. A client agent lends its own token only to its configuration files.
+    fn callers(&self, author: &Author) -> (Caller, Option<Caller>) {
+        let own = self.tokens.own_caller();
+        match author {
+            Author::Agent | Author::Removal(None) => (own, None),
+            Author::Registration(registrant) if own != Caller::Agent => {
+                let may_borrow = registrant.source == Source::File && registrant.token.is_none();
+                (self.registrant_caller(registrant), may_borrow.then_some(own))
+            }
+            Author::Registration(registrant) | Author::Removal(Some(registrant)) => {
+                (own, Some(self.registrant_caller(registrant)))
+            }
+        }
+    }
+
+    /// Reads the entries that the tokens of the local proxies may see.
+    async fn entries_of_proxies(
+        &self,
+        index: u64,
+        partitions: &BTreeSet<Str>,
+    ) -> Result<Vec<Arc<ConfigEntry>>, RpcError> {
+        let registrants = self.local.proxy_registrants();
+        let callers = registrants.iter().map(|registrant| self.registrant_caller(registrant));
+        let key: EntriesKey = (index, partitions.clone(), callers.collect());
+        if let Some((_, entries)) =
+            self.proxy_entries.lock().as_ref().filter(|(old, _)| *old == key)
+        {
+            return Ok(entries.clone());
+        }
+        let (queries, mut entries) = (entry_queries(partitions), Vec::new());
+        for caller in &key.2 {
+            match self.cluster.query(caller, &queries, ReadOptions::STALE).await {
+                Ok(read) => entries.extend(read.result.into_value().into_iter().flatten()),
+                // The sync of the proxy reports its invalid token.
+                Err(error) if is_denial(&error) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        *self.proxy_entries.lock() = Some((key, entries.clone()));
+        Ok(entries)
+    }
 }
 
 impl Catalog for ClusterCatalog {
     async fn node_rows(&self, node: &str) -> Result<CatalogRows, String> {
-        let scope = Scope::local(&self.partition);
-        let (namespace, node) = (Str::from(ALL_NAMESPACES), Str::from(node));
-        let query = (
-            query::NodeServices {
-                scope: scope.clone(),
-                namespace: namespace.clone(),
-                node: node.clone(),
-            },
-            query::NodeChecks { scope, namespace, node },
-        );
-        let read = self.cluster.query(&Caller::Agent, &query, ReadOptions::STALE).await;
-        let (found, checks) = read.map_err(|error| error.to_string())?.result.into_value();
-        let (node, services) = found.unzip();
-        Ok(CatalogRows { node, services: services.unwrap_or_default(), checks })
+        let (caller, partition) = (self.tokens.own_caller(), &self.local.node().partition);
+        match read_node_rows(&self.cluster, &caller, partition, node).await {
+            // Services are synced with their own tokens, even if the agent token is invalid.
+            Err(error) if is_denial(&error) => {
+                Ok(CatalogRows { is_partial: true, ..CatalogRows::default() })
+            }
+            read => read.map_err(|error| error.to_string()),
+        }
     }
 
     async fn central_entries(
@@ -44,31 +108,83 @@ impl Catalog for ClusterCatalog {
         partitions: &BTreeSet<Str>,
         last_index: u64,
     ) -> Result<(u64, CachedEntries), String> {
-        let partition_queries = |partition: &Str| {
-            let tenancy = Tenancy::all_namespaces(partition);
-            CachedEntries::KINDS
-                .map(|kind| query::ConfigEntryList { tenancy: tenancy.clone(), kind: kind.into() })
-        };
-        let queries: Vec<_> = partitions.iter().flat_map(partition_queries).collect();
+        let queries = entry_queries(partitions);
         let options =
             ReadOptions { min_index: last_index, wait: MAX_QUERY_WAIT, ..ReadOptions::STALE };
-        let read = self.cluster.query(&Caller::Agent, &queries, options).await;
+        let mut read = self.cluster.query(&self.tokens.own_caller(), &queries, options).await;
+        if read.as_ref().is_err_and(is_denial) {
+            // Hidden entries also raise the index, so any valid token detects changes.
+            read = self.cluster.query(&Caller::ANONYMOUS, &queries, options).await;
+        }
         let read = read.map_err(|error| error.to_string())?;
-        Ok((read.index, read.result.into_value().into_iter().flatten().collect()))
+        let mut entries = Vec::new();
+        if read.filtered_by_acls {
+            let hidden = self.entries_of_proxies(read.index, partitions).await;
+            entries = hidden.map_err(|error| error.to_string())?;
+        }
+        entries.extend(read.result.into_value().into_iter().flatten());
+        Ok((read.index, entries.into_iter().collect()))
     }
 
     fn has_partition(&self) -> bool {
-        self.cluster.require_partition(&self.partition).is_ok()
+        self.cluster.require_partition(&self.local.node().partition).is_ok()
     }
 
-    async fn apply(&self, command: Command) -> Result<WriteResult, String> {
-        match self.cluster.command(&Caller::Agent, command).await {
+    fn has_acls(&self) -> bool {
+        self.cluster.acls_enabled()
+    }
+
+    async fn apply(&self, command: Command, author: &Author) -> Result<WriteResult, String> {
+        let (first, second) = self.callers(author);
+        let second = second.filter(|second| self.has_acls() && *second != first);
+        let retry = second.map(|caller| (caller, command.clone()));
+        let mut result = self.cluster.command(&first, command).await;
+        if let Some((caller, command)) = retry.filter(|_| result.as_ref().is_err_and(is_denial)) {
+            result = self.cluster.command(&caller, command).await;
+        }
+        match result {
             Ok(_) => Ok(Ok(())),
-            Err(RpcError::Rejected(rejection)) => Ok(Err(rejection)),
+            Err(RpcError::Rejected(rejection)) => Ok(Err(WriteError::Rejected(rejection))),
             // Report this as a rejection rather than a retryable error, because a retry would be
             // just as large.
-            Err(RpcError::TooLarge(text)) => Ok(Err(ApplyError::Registration(text))),
+            Err(RpcError::TooLarge(text)) => {
+                Ok(Err(WriteError::Rejected(ApplyError::Registration(text))))
+            }
+            Err(error) if is_denial(&error) => Ok(Err(WriteError::Denied(error.to_string()))),
             Err(error) => Err(error.to_string()),
         }
     }
+}
+
+/// Reads a node's rows, including every write that was acknowledged before the call.
+pub(crate) async fn read_node_rows(
+    cluster: &ClusterClient,
+    caller: &Caller,
+    partition: &str,
+    node: &str,
+) -> Result<CatalogRows, RpcError> {
+    let (scope, namespace, node) =
+        (Scope::local(partition), Str::from(ALL_NAMESPACES), Str::from(node));
+    let query = (
+        query::NodeServices {
+            scope: scope.clone(),
+            namespace: namespace.clone(),
+            node: node.clone(),
+        },
+        query::NodeChecks { scope, namespace, node },
+    );
+    let read = cluster.query(caller, &query, ReadOptions::default()).await?;
+    let (found, checks) = read.result.into_value();
+    let (node, services) = found.unzip();
+    let is_partial = read.filtered_by_acls;
+    Ok(CatalogRows { node, services: services.unwrap_or_default(), checks, is_partial })
+}
+
+fn entry_queries(partitions: &BTreeSet<Str>) -> Vec<query::ConfigEntryList> {
+    let partition_queries = |partition: &Str| {
+        let tenancy = Tenancy::all_namespaces(partition);
+        CachedEntries::KINDS
+            .map(|kind| query::ConfigEntryList { tenancy: tenancy.clone(), kind: kind.into() })
+    };
+    partitions.iter().flat_map(partition_queries).collect()
 }

@@ -28,6 +28,8 @@ pub struct CatalogRows {
     pub services: Vec<Arc<NodeService>>,
     /// The checks of the node and of its instances.
     pub checks: Vec<Arc<HealthCheck>>,
+    /// `true` if ACLs may have hidden rows from the agent.
+    pub is_partial: bool,
 }
 
 /// The changes needed to sync the catalog.

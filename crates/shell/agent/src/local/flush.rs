@@ -26,4 +26,21 @@ impl Local {
             _ => Err(FlushTimeout),
         }
     }
+
+    /// Like [`Self::flush`], but returns as soon as anti-entropy is failing or has stopped. After a
+    /// timeout, later calls do not wait until a sync has succeeded.
+    ///
+    /// # Errors
+    /// Fails if the sync is incomplete at `deadline`.
+    pub async fn flush_unless_failing(&self, deadline: Instant) -> Result<(), FlushTimeout> {
+        let control = &self.shared.sync;
+        let mut is_failing = control.is_failing.subscribe();
+        tokio::select! {
+            flushed = self.flush(deadline) => flushed.inspect_err(|_| {
+                control.is_failing.send_replace(true);
+            }),
+            _ = is_failing.wait_for(|is_failing| *is_failing) => Ok(()),
+            () = control.stopped.cancelled() => Ok(()),
+        }
+    }
 }

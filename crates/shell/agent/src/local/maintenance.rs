@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    HealthCheck, NodeService,
+    HealthCheck, NodeService, Secret,
     agent::ScopedId,
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
 };
@@ -14,8 +14,17 @@ use super::{
     shared::{Disk, Shared},
 };
 
+/// A request to enable maintenance mode.
+#[derive(Clone, Debug, Default)]
+pub struct Maintenance {
+    /// The operator's explanation; may be empty.
+    pub reason: String,
+    /// The ACL token of the request, which authorizes syncing the maintenance check.
+    pub token: Option<Secret<String>>,
+}
+
 impl Local {
-    /// Enables or disables maintenance mode for an instance. Idempotent.
+    /// Enables maintenance mode for an instance, or disables it if `mode` is `None`. Idempotent.
     ///
     /// # Errors
     /// Fails if the instance is not registered or the change cannot be persisted.
@@ -23,34 +32,31 @@ impl Local {
         &self,
         namespace: &str,
         id: &str,
-        enable: bool,
-        reason: &str,
+        mode: Option<Maintenance>,
     ) -> Result<(), LocalError> {
-        let (id, reason) = (ScopedId::new(namespace, id), reason.to_owned());
+        let id = ScopedId::new(namespace, id);
         self.run_change(move |shared, disk| {
             let service =
                 shared.with_registry(|state| Some(Arc::clone(&state.services.get(&id)?.row)));
             let service = service.ok_or_else(|| LocalError::UnknownService(id.clone()))?;
             let check =
                 ScopedId::new(&id.namespace, &format!("{SERVICE_MAINTENANCE_PREFIX}:{}", id.id));
-            shared.set_maintenance(disk, &check, Some(&service), enable, &reason)
+            shared.set_maintenance(disk, &check, Some(&service), mode)
         })
         .await
     }
 
-    /// Enables or disables maintenance mode for the node. Idempotent.
+    /// Enables maintenance mode for the node, or disables it if `mode` is `None`. Idempotent.
     ///
     /// # Errors
     /// Fails if the change cannot be persisted.
-    pub async fn set_node_maintenance(&self, enable: bool, reason: &str) -> Result<(), LocalError> {
-        let reason = reason.to_owned();
+    pub async fn set_node_maintenance(&self, mode: Option<Maintenance>) -> Result<(), LocalError> {
         self.run_change(move |shared, disk| {
             shared.set_maintenance(
                 disk,
                 &ScopedId::in_default_namespace(NODE_MAINTENANCE),
                 None,
-                enable,
-                &reason,
+                mode,
             )
         })
         .await
@@ -63,21 +69,23 @@ impl Shared {
         disk: &mut Disk,
         id: &ScopedId,
         service: Option<&NodeService>,
-        enable: bool,
-        reason: &str,
+        mode: Option<Maintenance>,
     ) -> Result<(), LocalError> {
         let existing = self.with_registry(|state| Some(state.checks.get(id)?.definition.is_none()));
-        match (existing == Some(true), enable) {
-            (false, true) => {
+        match (existing == Some(true), mode) {
+            (false, Some(Maintenance { reason, token })) => {
                 if existing.is_some() {
                     // Earlier releases let a client register an ordinary check with this ID. Remove
                     // that check first, so that the maintenance check does not inherit its status.
                     self.deregister_check(disk, id)?;
                 }
-                let row = self.maintenance_row(id, service, reason);
-                self.add_check(disk, NewCheck { row, definition: None, source: Source::File })
+                let row = self.maintenance_row(id, service, &reason);
+                self.add_check(
+                    disk,
+                    NewCheck { row, definition: None, source: Source::File, token },
+                )
             }
-            (true, false) => self.deregister_check(disk, id),
+            (true, None) => self.deregister_check(disk, id),
             _ => Ok(()),
         }
     }

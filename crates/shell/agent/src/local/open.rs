@@ -55,12 +55,12 @@ impl Shared {
         let tag_overrides = self.settings.data_dir.as_deref().map(TagOverrides::load);
         let started = self.with_registry(|state| {
             state.tag_overrides = tag_overrides.unwrap_or_default();
-            for StoredService { mut row, source, sidecar, has_empty_tags } in services {
+            for StoredService { mut row, source, token, sidecar, has_empty_tags } in services {
                 // The agent may have moved to another partition since the service was stored.
                 row.partition = self.node.partition.clone();
                 let row = Arc::new(row);
                 state.put_service(
-                    ServiceEntry { row: Arc::clone(&row), source, sidecar, has_empty_tags },
+                    ServiceEntry { row: Arc::clone(&row), source, token, sidecar, has_empty_tags },
                     change_time,
                 );
                 let version = state.version();
@@ -83,11 +83,11 @@ impl Shared {
     /// Converts a persisted check into a check to register. Its status is reset to critical,
     /// because the current state of its target is unknown.
     pub(super) fn restore_check(&self, check: StoredCheck) -> NewCheck {
-        let StoredCheck { mut row, definition, source } = check;
+        let StoredCheck { mut row, definition, source, token } = check;
         row.node = self.node.node.clone();
         row.partition = self.node.partition.clone();
         row.status = CheckStatus::Critical.as_str().into();
         row.output = "".into();
-        NewCheck { row, definition, source }
+        NewCheck { row, definition, source, token }
     }
 }

@@ -3,12 +3,13 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    NodeService,
+    NodeService, Secret,
     agent::{PlannedCheck, ScopedId, ServiceDefinition, default_sidecar_checks},
 };
 
 use super::{
     Local, LocalError, Source,
+    registrant::non_empty,
     registry::{NewCheck, Registry, Removal, ServiceEntry},
     registry_files::Change,
     reserved::has_reserved_service_id,
@@ -28,6 +29,7 @@ pub struct RegisterOptions {
 pub(super) struct PlannedService {
     pub(super) row: NodeService,
     pub(super) checks: Vec<PlannedCheck>,
+    token: Option<Secret<String>>,
     sidecar: bool,
     has_empty_tags: bool,
     /// IDs of existing checks that `replace-existing-checks` removes.
@@ -143,7 +145,14 @@ impl Shared {
         } else {
             Vec::new()
         };
-        PlannedService { row, checks, sidecar, has_empty_tags: definition.has_empty_tags, replaced }
+        PlannedService {
+            row,
+            checks,
+            token: non_empty(&definition.token),
+            sidecar,
+            has_empty_tags: definition.has_empty_tags,
+            replaced,
+        }
     }
 
     /// Returns the sidecar's current port, or else the lowest unused port in the range. `parent` is
@@ -172,13 +181,20 @@ impl Shared {
         planned: PlannedService,
         source: Source,
     ) {
-        let PlannedService { row, checks, sidecar, has_empty_tags, replaced } = planned;
+        let PlannedService { row, checks, token, sidecar, has_empty_tags, replaced } = planned;
         let change_time = self.change_time();
-        let entry = ServiceEntry { row: Arc::new(row), source, sidecar, has_empty_tags };
+        let entry = ServiceEntry {
+            row: Arc::new(row),
+            source,
+            token: token.clone(),
+            sidecar,
+            has_empty_tags,
+        };
         let new = |check: PlannedCheck| NewCheck {
             row: check.row,
             definition: Some(check.definition),
             source,
+            token: token.clone(),
         };
         let mut checks: Vec<NewCheck> = checks.into_iter().map(new).collect();
         // Checks in the definition replace persisted checks with the same ID.
@@ -257,6 +273,7 @@ impl PlannedService {
                 file_changes.push(Change::PutService(Box::new(StoredService {
                     row: self.row.clone(),
                     source,
+                    token: self.token.clone(),
                     sidecar: self.sidecar,
                     has_empty_tags: self.has_empty_tags,
                 })));
@@ -265,6 +282,7 @@ impl PlannedService {
                         row: check.row.clone(),
                         definition: Some(check.definition.clone()),
                         source,
+                        token: self.token.clone(),
                     }))
                 }));
             }

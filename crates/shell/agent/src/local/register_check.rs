@@ -9,6 +9,7 @@ use model::{
 
 use super::{
     Local, LocalError, Source,
+    registrant::non_empty,
     registry::{ChangeTime, NewCheck, Registry},
     registry_files::Change,
     report::RegistrySink,
@@ -73,7 +74,8 @@ impl Shared {
         }
         let mut row = definition.row(&self.node.node, service.as_deref());
         row.partition = self.node.partition.clone();
-        self.add_check(disk, NewCheck { row, definition: Some(definition), source })
+        let token = non_empty(&definition.token);
+        self.add_check(disk, NewCheck { row, definition: Some(definition), source, token })
     }
 
     /// Persists a check, adds it to the registry and starts its runner.
@@ -94,6 +96,7 @@ impl Shared {
                     row: check.row.clone(),
                     definition: check.definition.clone(),
                     source: check.source,
+                    token: check.token.clone(),
                 })),
             }])?;
         }

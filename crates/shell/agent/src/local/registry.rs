@@ -8,7 +8,7 @@ use std::{
 };
 
 use model::{
-    CheckStatus, HealthCheck, NodeService, Str,
+    CheckStatus, HealthCheck, NodeService, Secret, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
     catalog::{SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
     mesh::central_config::CachedEntries,
@@ -23,6 +23,8 @@ use crate::checks::{Generation, Outcome, TtlClock, deregistration_delay, is_over
 pub(super) struct ServiceEntry {
     pub(super) row: Arc<NodeService>,
     pub(super) source: Source,
+    /// The ACL token of the registration, if it had one.
+    pub(super) token: Option<Secret<String>>,
     /// `true` if the instance was registered as another instance's sidecar, and is therefore
     /// deregistered with that instance.
     pub(super) sidecar: bool,
@@ -38,6 +40,8 @@ pub(super) struct CheckEntry {
     /// The check's definition; `None` for maintenance checks.
     pub(super) definition: Option<Arc<CheckDefinition>>,
     pub(super) source: Source,
+    /// The ACL token of the registration, if it had one.
+    pub(super) token: Option<Secret<String>>,
     /// Generation of the current runner. Results from other generations are ignored.
     pub(super) generation: Generation,
     pub(super) ttl: Option<TtlClock>,
@@ -54,6 +58,8 @@ pub(super) struct NewCheck {
     pub(super) row: HealthCheck,
     pub(super) definition: Option<CheckDefinition>,
     pub(super) source: Source,
+    /// The ACL token of the registration, if it had one.
+    pub(super) token: Option<Secret<String>>,
 }
 
 /// Timing of a registry change: the current time, and how long to defer syncing output-only
@@ -195,7 +201,7 @@ impl Registry {
         restored: Option<(Str, Str)>,
         change_time: ChangeTime,
     ) -> Option<Generation> {
-        let NewCheck { mut row, definition, source } = new;
+        let NewCheck { mut row, definition, source, token } = new;
         let id = ScopedId::from_check(&row);
         let previous = self.unlink_check(&id);
         if let Some((status, output)) = restored.filter(|_| previous.is_none()) {
@@ -207,6 +213,7 @@ impl Registry {
             ttl: definition.as_ref().and_then(|definition| ttl_clock(definition, change_time.now)),
             definition: definition.map(Arc::new),
             source,
+            token,
             generation: 0,
             critical_since: None,
             output_deferred_until: None,

@@ -18,6 +18,7 @@ use super::{
     registry::{ChangeTime, Registry},
     registry_files::RegistryFiles,
     stored::{StoredCheck, StoredState},
+    sync_control::SyncControl,
 };
 use crate::checks::Runners;
 
@@ -45,6 +46,7 @@ pub(super) struct Shared {
     pub(super) synced: watch::Sender<u64>,
     /// Notified when the next deadline may have become earlier.
     pub(super) deadlines_moved: Notify,
+    pub(super) sync: SyncControl,
 }
 
 /// On-disk state of the registry: its files, and persisted data whose service or check has not been
@@ -69,6 +71,7 @@ impl Shared {
             state: Mutex::new(state),
             runners: Runners::default(),
             deadlines_moved: Notify::new(),
+            sync: SyncControl::default(),
             settings,
         }
     }
@@ -179,6 +182,10 @@ impl Local {
             let matching = state.checks.iter().filter(|(other, _)| other.eq_ignore_case(id));
             matching.map(|(_, entry)| Arc::clone(&entry.row)).collect()
         })
+    }
+
+    pub fn sync_control(&self) -> &SyncControl {
+        &self.shared.sync
     }
 
     /// Subscribes to the registry version, which increases with every change that must be synced.

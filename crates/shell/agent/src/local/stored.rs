@@ -1,8 +1,8 @@
 //! Formats of the registry's files. They match Consul's, so that its data directories can be read.
-//! Check headers may contain secrets, so the files are readable only by the agent's user.
+//! They hold ACL tokens and check headers, so they are readable only by the agent's user.
 
 use model::{
-    HealthCheck, NodeService, Str,
+    HealthCheck, NodeService, Secret, Str,
     agent::{CheckDefinition, ScopedId},
     tenancy::{DEFAULT, default_name},
 };
@@ -17,6 +17,8 @@ use super::Source;
 pub(super) struct StoredService {
     pub(super) row: NodeService,
     pub(super) source: Source,
+    /// The ACL token of the registration, if it had one.
+    pub(super) token: Option<Secret<String>>,
     /// `true` if the instance was registered as another instance's sidecar, and is therefore
     /// deregistered with that instance.
     pub(super) sidecar: bool,
@@ -31,6 +33,8 @@ pub(super) struct StoredCheck {
     pub(super) row: HealthCheck,
     pub(super) definition: Option<CheckDefinition>,
     pub(super) source: Source,
+    /// The ACL token of the registration, if it had one.
+    pub(super) token: Option<Secret<String>>,
 }
 
 /// The persisted state of a TTL check, as of its last update.
@@ -78,6 +82,8 @@ struct ServiceFile<S> {
     service: S,
     #[serde(default)]
     source: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
     #[serde(default)]
     locally_registered_as_sidecar: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -92,6 +98,8 @@ struct CheckFile<C> {
     chk_type: Option<Value>,
     #[serde(default)]
     source: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
 }
 
 impl StoredService {
@@ -99,6 +107,7 @@ impl StoredService {
         serde_json::to_vec_pretty(&ServiceFile {
             service: &self.row,
             source: self.source.as_str().to_owned(),
+            token: self.token.as_ref().map(|token| token.expose().clone()),
             locally_registered_as_sidecar: self.sidecar,
             has_empty_tags: self.has_empty_tags,
         })
@@ -117,6 +126,7 @@ impl StoredService {
         Ok(Self {
             row,
             source: Source::parse(&file.source).ok_or(DecodeError::Source(file.source))?,
+            token: file.token.filter(|token| !token.is_empty()).map(Secret::new),
             sidecar: file.locally_registered_as_sidecar,
             has_empty_tags: file.has_empty_tags,
         })
@@ -129,6 +139,7 @@ impl StoredCheck {
             check: &self.row,
             chk_type: self.definition.as_ref().map(CheckDefinition::to_stored),
             source: self.source.as_str().to_owned(),
+            token: self.token.as_ref().map(|token| token.expose().clone()),
         })
     }
 
@@ -146,6 +157,7 @@ impl StoredCheck {
             row: file.check,
             definition: file.chk_type.as_ref().map(CheckDefinition::from_stored).transpose()?,
             source: Source::parse(&file.source).ok_or(DecodeError::Source(file.source))?,
+            token: file.token.filter(|token| !token.is_empty()).map(Secret::new),
         })
     }
 }
@@ -168,12 +180,22 @@ mod tests {
         let definition = definition.unwrap();
         let row = definition.instance();
         let check = definition.planned_checks("n", &row).remove(0);
-        let service =
-            StoredService { row, source: Source::Api, sidecar: true, has_empty_tags: true };
+        let service = StoredService {
+            row,
+            source: Source::Api,
+            token: Some(Secret::new("s".into())),
+            sidecar: true,
+            has_empty_tags: true,
+        };
         let bytes = service.encode().unwrap();
         assert_eq!(StoredService::decode(&bytes).unwrap(), service);
         let definition = Some(check.definition);
-        let check = StoredCheck { row: check.row, definition, source: Source::File };
+        let check = StoredCheck {
+            row: check.row,
+            definition,
+            source: Source::File,
+            token: Some(Secret::new("c".into())),
+        };
         assert_eq!(StoredCheck::decode(&check.encode().unwrap()).unwrap(), check);
     }
 
@@ -187,8 +209,7 @@ mod tests {
                 "CreateIndex": 0, "ModifyIndex": 0},
         });
         let service = StoredService::decode(service.to_string().as_bytes()).unwrap();
-        // The registration token is never used, so it is not written back.
-        assert!(!String::from_utf8(service.encode().unwrap()).unwrap().contains("t0ken"));
+        assert_eq!(service.token.as_ref().unwrap().expose(), "t0ken");
         assert_eq!(
             (&*service.row.id, service.row.port, service.source),
             ("web-1", 80, Source::Api)
@@ -211,7 +232,7 @@ mod tests {
     #[test]
     fn maintenance_checks_have_no_definition() {
         let row = HealthCheck::new("n".into(), "_node_maintenance".into());
-        let check = StoredCheck { row, definition: None, source: Source::File };
+        let check = StoredCheck { row, definition: None, source: Source::File, token: None };
         assert_eq!(StoredCheck::decode(&check.encode().unwrap()).unwrap().definition, None);
     }
 
@@ -225,7 +246,7 @@ mod tests {
         #[test]
         fn rejects_truncated_files(length in 0..120usize) {
             let row = NodeService::new("web".into(), "web".into());
-            let bytes = StoredService { row, source: Source::Api, sidecar: false, has_empty_tags: false }.encode().unwrap();
+            let bytes = StoredService { row, source: Source::Api, token: None, sidecar: false, has_empty_tags: false }.encode().unwrap();
             prop_assert!(StoredService::decode(&bytes[..length]).is_err());
         }
     }

@@ -1,18 +1,19 @@
-//! Anti-entropy: syncs this node's rows to the catalog after every local change, and at least once
-//! a minute to repair external changes.
+//! Anti-entropy: syncs this node's rows to the catalog after every local change, and in full at
+//! intervals and on request, to repair external changes.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{StreamExt, stream};
-use model::{Node, agent::ScopedId, catalog::Registration};
+use model::{HealthCheck, agent::ScopedId, catalog::Registration};
 use state::{ApplyError, Command};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{
-    Catalog, Local, central::desired_state, diff, diff::node_command, tag_override::TagOverrides,
+    Author, Catalog, Local, Registrant, WriteError, central::desired_state, diff,
+    diff::node_command, registry::Registry, tag_override::TagOverrides, written::Written,
 };
 
-/// Maximum interval between full syncs.
+/// Maximum interval between full syncs in a small cluster.
 const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Fraction of [`FULL_SYNC_INTERVAL`] that is randomized, so that nodes that started together do
 /// not sync at the same time.
@@ -25,47 +26,117 @@ const MAX_BACKOFF: Duration = Duration::from_secs(15);
 const PARTITION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of commands in flight. The Raft log batches them.
 const MAX_IN_FLIGHT: usize = 8;
+/// Interval at which the warning about a persisting failure is repeated.
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
+
+/// State that is carried from one sync to the next.
+#[derive(Default)]
+struct Progress {
+    is_node_registered: bool,
+    /// Commands that the catalog rejected or denied. They would fail again until the catalog
+    /// changes, so they are not retried before the next full sync.
+    rejected: Vec<(Command, Author)>,
+    /// `true` if ACLs denied one of the `rejected` commands.
+    is_blocked: bool,
+    written: Written,
+    /// Warnings that were logged within the last [`WARNING_INTERVAL`].
+    warnings: Vec<(Instant, String)>,
+}
+
+impl Progress {
+    fn warn(&mut self, message: String) {
+        self.warnings.retain(|(at, _)| at.elapsed() < WARNING_INTERVAL);
+        if self.warnings.iter().all(|(_, logged)| *logged != message) {
+            tracing::warn!("{message}");
+            self.warnings.push((Instant::now(), message));
+        }
+    }
+
+    fn record_denial(&mut self, command: Command, author: Author, cause: &str) {
+        let fix = match &author {
+            Author::Agent | Author::Removal(_) => {
+                "set acl.tokens.agent to a token with node:write on this node (consul acl set-agent-token agent TOKEN)"
+            }
+            Author::Registration(Registrant { token: Some(_), .. }) => {
+                "grant the permission to the token of the registration, or register again with another token"
+            }
+            Author::Registration(Registrant { token: None, .. }) => {
+                "register it with a token, or for a configuration file set acl.tokens.config_file_service_registration"
+            }
+        };
+        self.warn(format!(
+            "sync of {} blocked by ACLs: {cause}; {fix}",
+            describe_command(&command)
+        ));
+        self.rejected.push((command, author));
+        self.is_blocked = true;
+    }
+}
 
 /// Keeps the catalog in sync with the local registry. Never returns.
 pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
+    local.shared.sync.stopped.run_until_cancelled(sync_forever(local, catalog)).await;
+    std::future::pending().await
+}
+
+async fn sync_forever(local: &Local, catalog: &impl Catalog) {
+    let control = &local.shared.sync;
     let mut changes = local.shared.changes.subscribe();
-    // A rejected command would be rejected again until the catalog changes, so it is not retried
-    // before the next full sync.
-    let mut rejected_commands = Vec::new();
-    let mut node_registered = false;
-    let mut failures = 0;
+    let mut progress = Progress::default();
+    let (mut failures, mut blocked_syncs) = (0, 0);
     let mut next_full_sync = Instant::now();
     loop {
         changes.mark_unchanged();
-        if Instant::now() >= next_full_sync {
-            rejected_commands.clear();
-            next_full_sync = Instant::now()
-                + FULL_SYNC_INTERVAL.mul_f64(1.0 - STAGGER_FRACTION * rand::random::<f64>());
+        let is_full = Instant::now() >= next_full_sync;
+        if is_full {
+            blocked_syncs = if progress.is_blocked { blocked_syncs + 1 } else { 0 };
+            (progress.rejected, progress.is_blocked) = (Vec::new(), false);
+            let interval = control.scale(FULL_SYNC_INTERVAL);
+            next_full_sync =
+                Instant::now() + interval.mul_f64(1.0 - STAGGER_FRACTION * rand::random::<f64>());
         }
-        let wake = match sync_once(local, catalog, &mut node_registered, &mut rejected_commands)
-            .await
-        {
+        let in_progress = control.in_progress.lock().await;
+        if control.stopped.is_cancelled() {
+            return;
+        }
+        let result = sync_once(local, catalog, &mut progress, is_full).await;
+        drop(in_progress);
+        control.is_failing.send_replace(result.is_err());
+        let retry_at =
+            |attempts| Instant::now() + control.scale(backoff_delay(attempts, rand::random()));
+        match result {
             Ok(version) => {
                 local.shared.synced.send_replace(version);
                 failures = 0;
-                next_full_sync
+                if progress.is_blocked {
+                    // The token or its policy may be about to be created.
+                    next_full_sync = next_full_sync.min(retry_at(blocked_syncs));
+                }
             }
             Err(SyncError::PartitionMissing) => {
                 wait_for_partition(local, catalog).await;
-                node_registered = false;
+                progress.is_node_registered = false;
                 continue;
             }
             Err(SyncError::Transient(error)) => {
-                tracing::warn!(%error, "failed to sync local services and checks to the catalog; will retry");
-                let wait = backoff_delay(failures, rand::random());
+                progress.warn(format!(
+                    "failed to sync local services and checks to the catalog; will retry: {error}"
+                ));
+                next_full_sync = retry_at(failures);
                 failures = failures.saturating_add(1);
                 sleep(MIN_BACKOFF).await;
-                Instant::now() + wait.saturating_sub(MIN_BACKOFF)
             }
-        };
-        tokio::select! {
-            _ = changes.changed() => {}
-            () = sleep_until(wake) => {}
+        }
+        loop {
+            tokio::select! {
+                _ = changes.changed() => break,
+                () = sleep_until(next_full_sync) => break,
+                () = control.full_sync_requested.notified() => {
+                    let due = Instant::now() + control.stagger().mul_f64(rand::random());
+                    next_full_sync = next_full_sync.min(due);
+                    failures = 0;
+                }
+            }
         }
     }
 }
@@ -108,81 +179,146 @@ fn backoff_delay(failures: u32, jitter: f64) -> Duration {
 
 /// Runs one sync and returns the registry version that is now synced.
 ///
-/// The first sync writes the node row unconditionally, as a barrier. A newly started server serves
-/// a stale catalog until its log is replayed, so without the barrier a difference could go
-/// unnoticed until the next full sync.
+/// The first sync writes the node row unconditionally, which verifies that the partition exists and
+/// that the name is this node's.
 async fn sync_once(
     local: &Local,
     catalog: &impl Catalog,
-    node_registered: &mut bool,
-    rejected_commands: &mut Vec<Command>,
+    progress: &mut Progress,
+    is_full: bool,
 ) -> Result<u64, SyncError> {
-    if !*node_registered {
-        let node = &local.shared.node;
-        register_node(node, catalog).await?;
-        *node_registered = true;
+    if !progress.is_node_registered {
+        register_node(local, catalog, progress).await?;
+        progress.is_node_registered = true;
     }
-    apply_diff(local, catalog, rejected_commands).await
-}
-
-/// Registers the node. A rejection means that the name belongs to another node, whose rows must not
-/// be modified.
-async fn register_node(node: &Node, catalog: &impl Catalog) -> Result<(), SyncError> {
-    match catalog.apply(node_command(node)).await? {
-        Ok(()) => Ok(()),
-        Err(ApplyError::UnknownPartition(_)) => Err(SyncError::PartitionMissing),
-        Err(rejection) => Err(format!("node registration was rejected: {rejection}").into()),
-    }
-}
-
-/// Computes and applies one diff. Returns the registry version that is now synced.
-async fn apply_diff(
-    local: &Local,
-    catalog: &impl Catalog,
-    rejected_commands: &mut Vec<Command>,
-) -> Result<u64, SyncError> {
     let node = &local.shared.node;
     let (version, desired) = desired_state(local, catalog).await?;
-    let plan = diff(&desired, &catalog.node_rows(&node.node).await?);
+    let mut rows = catalog.node_rows(&node.node).await?;
+    if catalog.has_acls() {
+        progress.written.complete(&mut rows, &desired, is_full);
+    }
+    let plan = diff(&desired, &rows);
     local.shared.with_registry(|state| {
         for (id, tags) in plan.adopted_tags {
             state.adopt_tags(&id, tags);
         }
     });
     if plan.node.is_some() {
-        register_node(node, catalog).await?;
-        tracing::info!(node = %node.node, "Synced node info");
-    }
-    let commands: Vec<Command> =
-        plan.commands.into_iter().filter(|command| !rejected_commands.contains(command)).collect();
-    let apply = |command: Command| async move {
-        let reply = catalog.apply(command.clone()).await;
-        (command, reply)
-    };
-    let mut replies = stream::iter(commands).map(apply).buffer_unordered(MAX_IN_FLIGHT);
-    let mut failed = None;
-    while let Some((command, reply)) = replies.next().await {
-        match reply {
-            Ok(Err(ApplyError::UnknownPartition(_))) => return Err(SyncError::PartitionMissing),
-            Ok(Err(rejection)) => {
-                tracing::warn!(error = %rejection, "the catalog rejected {}", describe_command(&command));
-                rejected_commands.push(command);
-            }
-            Ok(Ok(())) => log_applied(&command),
-            Err(error) => failed = Some(SyncError::Transient(error)),
+        if register_node(local, catalog, progress).await? {
+            tracing::info!(node = %node.node, "Synced node info");
+        } else if rows.node.is_some_and(|stored| !stored.id.is_empty() && stored.id != node.id) {
+            return Err(
+                format!("node name {:?} belongs to a node with another ID", node.node).into()
+            );
         }
     }
-    if let Some(failure) = failed {
-        return Err(failure);
-    }
-    confirm_tags(local, version, rejected_commands).await;
+    let mut commands = local.shared.with_registry(|state| {
+        let with_authors = |command| with_authors(command, state, &progress.written);
+        plan.commands.into_iter().flat_map(with_authors).collect::<Vec<_>>()
+    });
+    commands.retain(|command| !progress.rejected.contains(command));
+    apply_commands(catalog, commands, progress).await?;
+    confirm_tags(local, version, &progress.rejected).await;
     Ok(version)
+}
+
+/// Registers the node, and returns `false` if ACLs deny that. The services can then still be
+/// synced, because the leader registers every member's node. A rejection means that the name
+/// belongs to another node, whose rows must not be modified.
+async fn register_node(
+    local: &Local,
+    catalog: &impl Catalog,
+    progress: &mut Progress,
+) -> Result<bool, SyncError> {
+    if progress.rejected.iter().any(|(_, author)| *author == Author::Agent) {
+        return Ok(false);
+    }
+    let node = &local.shared.node;
+    match catalog.apply(node_command(node), &Author::Agent).await? {
+        Ok(()) => Ok(true),
+        Err(WriteError::Denied(cause)) => {
+            progress.record_denial(node_command(node), Author::Agent, &cause);
+            Ok(false)
+        }
+        Err(WriteError::Rejected(ApplyError::UnknownPartition(_))) => {
+            Err(SyncError::PartitionMissing)
+        }
+        Err(WriteError::Rejected(rejection)) => {
+            Err(format!("node registration was rejected: {rejection}").into())
+        }
+    }
+}
+
+/// Pairs a command with its author. Checks of different registrants are split into separate
+/// commands. A row that was deregistered after the diff is dropped; the next sync covers it.
+fn with_authors(command: Command, state: &Registry, written: &Written) -> Vec<(Command, Author)> {
+    let Command::Register(mut registration) = command else {
+        let author = Author::Removal(written.registrant_of_removal(&command));
+        return vec![(command, author)];
+    };
+    if let Some(service) = &registration.service {
+        // Permission to write a service includes its checks.
+        let author = state.service_registrant(&ScopedId::from_service(service));
+        let command = Command::Register(registration);
+        return author.map(|author| (command, Author::Registration(author))).into_iter().collect();
+    }
+    let mut groups: Vec<(Registrant, Vec<HealthCheck>)> = Vec::new();
+    for check in std::mem::take(&mut registration.checks) {
+        let Some(registrant) = state.check_registrant(&ScopedId::from_check(&check)) else {
+            continue;
+        };
+        match groups.iter_mut().find(|(other, _)| *other == registrant) {
+            Some((_, checks)) => checks.push(check),
+            None => groups.push((registrant, vec![check])),
+        }
+    }
+    let command = |(registrant, checks)| {
+        let command = Command::Register(Registration { checks, ..registration.clone() });
+        (command, Author::Registration(registrant))
+    };
+    groups.into_iter().map(command).collect()
+}
+
+async fn apply_commands(
+    catalog: &impl Catalog,
+    commands: Vec<(Command, Author)>,
+    progress: &mut Progress,
+) -> Result<(), SyncError> {
+    let apply = |(command, author): (Command, Author)| async move {
+        let reply = catalog.apply(command.clone(), &author).await;
+        (command, author, reply)
+    };
+    let mut replies = stream::iter(commands).map(apply).buffer_unordered(MAX_IN_FLIGHT);
+    let mut result = Ok(());
+    while let Some((command, author, reply)) = replies.next().await {
+        match reply {
+            Ok(Err(WriteError::Rejected(ApplyError::UnknownPartition(_)))) => {
+                return Err(SyncError::PartitionMissing);
+            }
+            Ok(Err(WriteError::Rejected(rejection))) => {
+                tracing::warn!(error = %rejection, "the catalog rejected {}", describe_command(&command));
+                progress.rejected.push((command, author));
+            }
+            Ok(Err(WriteError::Denied(cause))) => progress.record_denial(command, author, &cause),
+            Ok(Ok(())) => {
+                log_applied(&command);
+                progress.written.record_removal(&command);
+                if let Author::Registration(registrant) = &author
+                    && catalog.has_acls()
+                {
+                    progress.written.record_registration(command, registrant);
+                }
+            }
+            Err(error) => result = Err(SyncError::Transient(error)),
+        }
+    }
+    result
 }
 
 /// Marks the registrations up to `version` as synced and persists their tags. From then on, the
 /// catalog's tags take precedence for instances with `EnableTagOverride`.
-async fn confirm_tags(local: &Local, version: u64, rejected_commands: &[Command]) {
-    let service = |command: &Command| match command {
+async fn confirm_tags(local: &Local, version: u64, rejected_commands: &[(Command, Author)]) {
+    let service = |(command, _): &(Command, Author)| match command {
         Command::Register(registration) => {
             registration.service.as_ref().map(ScopedId::from_service)
         }
@@ -226,6 +362,9 @@ fn describe_command(command: &Command) -> String {
     match command {
         Command::Register(Registration { service: Some(service), .. }) => {
             format!("service {}", ScopedId::from_service(service))
+        }
+        Command::Register(Registration { checks, .. }) if checks.is_empty() => {
+            "node info".to_owned()
         }
         Command::Register(Registration { checks, .. }) => {
             let ids: Vec<String> =

@@ -16,7 +16,7 @@ use model::{
 use serde_json::json;
 use state::{Command, Envelope, FORMAT, Reply, RequestId, Store, query};
 
-use super::{Catalog, CatalogRows, Settings, WriteResult};
+use super::{Author, Catalog, CatalogRows, Settings, WriteError, WriteResult};
 
 /// Returns settings without a data directory and with scripts disabled.
 pub(super) fn settings() -> Settings {
@@ -51,6 +51,8 @@ pub(super) struct TestCatalog {
     pub(super) remaining_failures: AtomicUsize,
     /// Number of commands that were applied.
     pub(super) applied: AtomicUsize,
+    /// Enables ACLs: only this token may write, and the agent may read nothing.
+    pub(super) valid_token: Option<&'static str>,
 }
 
 impl Default for TestCatalog {
@@ -61,6 +63,7 @@ impl Default for TestCatalog {
             stale_rows: Mutex::default(),
             remaining_failures: AtomicUsize::default(),
             applied: AtomicUsize::default(),
+            valid_token: None,
         }
     }
 }
@@ -105,13 +108,16 @@ impl TestCatalog {
             Some((node, services)) => (Some(node), services),
             None => (None, Vec::new()),
         };
-        CatalogRows { node, services, checks: store.0.query(&checks) }
+        CatalogRows { node, services, checks: store.0.query(&checks), is_partial: false }
     }
 }
 
 impl Catalog for TestCatalog {
     async fn node_rows(&self, node: &str) -> Result<CatalogRows, String> {
-        Ok(self.node_rows(node))
+        Ok(match self.has_acls() {
+            true => CatalogRows { is_partial: true, ..CatalogRows::default() },
+            false => self.node_rows(node),
+        })
     }
 
     async fn central_entries(
@@ -142,7 +148,20 @@ impl Catalog for TestCatalog {
         self.store.lock().unwrap().0.require_partition(&self.partition).is_ok()
     }
 
-    async fn apply(&self, command: Command) -> Result<WriteResult, String> {
+    fn has_acls(&self) -> bool {
+        self.valid_token.is_some()
+    }
+
+    async fn apply(&self, command: Command, author: &Author) -> Result<WriteResult, String> {
+        let token = match author {
+            Author::Registration(registrant) | Author::Removal(Some(registrant)) => {
+                registrant.token.as_ref().map(|token| token.expose().as_str())
+            }
+            Author::Agent | Author::Removal(None) => None,
+        };
+        if self.has_acls() && token != self.valid_token {
+            return Ok(Err(WriteError::Denied("Permission denied".to_owned())));
+        }
         let fails = |remaining_failures: usize| remaining_failures.checked_sub(1);
         if self.remaining_failures.fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails).is_ok() {
             return Err("No cluster leader".to_owned());
@@ -151,6 +170,6 @@ impl Catalog for TestCatalog {
         tokio::task::yield_now().await;
         *self.stale_rows.lock().unwrap() = None;
         self.applied.fetch_add(1, Ordering::SeqCst);
-        Ok(self.write(command).into_result().map(drop))
+        Ok(self.write(command).into_result().map(drop).map_err(WriteError::Rejected))
     }
 }

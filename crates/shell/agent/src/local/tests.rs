@@ -110,7 +110,13 @@ async fn acknowledged_registrations_survive_a_kill() {
     register(&local, json!({"Name": "db", "Check": {"TTL": "1m"}})).await.unwrap();
     register_check(&local, json!({"Name": "mem", "TTL": "1m", "Notes": "n"})).await.unwrap();
     local.deregister_service(DEFAULT, "db").await.unwrap();
-    local.set_node_maintenance(true, "moving").await.unwrap();
+    local
+        .set_node_maintenance(Some(crate::local::Maintenance {
+            reason: "moving".into(),
+            token: None,
+        }))
+        .await
+        .unwrap();
     let (services, checks) = (local.services(DEFAULT), local.checks(DEFAULT));
     // Simulate a kill by skipping orderly shutdown.
     std::mem::forget(local);
@@ -196,7 +202,11 @@ async fn error_messages_match_consul() {
     let orphan = json!({"Name": "d", "ServiceID": "web", "TTL": "1s"});
     assert_eq!(text(register_check(&local, orphan).await), "ServiceID \"web\" does not exist");
     assert_eq!(
-        text(local.set_service_maintenance(DEFAULT, "web", true, "").await),
+        text(
+            local
+                .set_service_maintenance(DEFAULT, "web", Some(crate::local::Maintenance::default()))
+                .await
+        ),
         "Unknown service ID \"web\". Ensure that the service ID is passed, not the service name."
     );
 }
@@ -282,7 +292,14 @@ async fn toggles_maintenance_mode() {
     let local = open_in_memory();
     register(&local, json!({"Name": "web", "Tags": ["a"]})).await.unwrap();
     for _ in 0..2 {
-        local.set_service_maintenance(DEFAULT, "web", true, "upgrade").await.unwrap();
+        local
+            .set_service_maintenance(
+                DEFAULT,
+                "web",
+                Some(crate::local::Maintenance { reason: "upgrade".into(), token: None }),
+            )
+            .await
+            .unwrap();
     }
     let checks = local.checks(DEFAULT);
     let check = &checks[&ScopedId::in_default_namespace("_service_maintenance:web")];
@@ -293,8 +310,8 @@ async fn toggles_maintenance_mode() {
     assert_eq!((&*check.name, &*check.service_id), ("Service Maintenance Mode", "web"));
     let health = local.service_health_by_id(DEFAULT, "web").unwrap();
     assert_eq!(health.aggregated_status, CheckStatus::Maintenance);
-    local.set_service_maintenance(DEFAULT, "web", false, "").await.unwrap();
-    local.set_node_maintenance(true, "").await.unwrap();
+    local.set_service_maintenance(DEFAULT, "web", None).await.unwrap();
+    local.set_node_maintenance(Some(crate::local::Maintenance::default())).await.unwrap();
     assert_eq!(ids(&local.checks(DEFAULT)), ["_node_maintenance"]);
     assert!(
         !local.checks(DEFAULT)[&ScopedId::in_default_namespace("_node_maintenance")]
@@ -306,7 +323,7 @@ async fn toggles_maintenance_mode() {
         CheckStatus::Maintenance
     );
     for _ in 0..2 {
-        local.set_node_maintenance(false, "").await.unwrap();
+        local.set_node_maintenance(None).await.unwrap();
     }
     assert!(local.checks(DEFAULT).is_empty());
 }
@@ -405,7 +422,7 @@ async fn a_reload_removes_what_files_no_longer_define() {
     let problems =
         local.register_file_definitions(vec![service("a"), service("b")], vec![check("c")]).await;
     assert!(problems.is_empty());
-    local.set_node_maintenance(true, "").await.unwrap();
+    local.set_node_maintenance(Some(crate::local::Maintenance::default())).await.unwrap();
     let broken = check("");
     let problems = local.register_file_definitions(vec![service("b")], vec![broken]).await;
     let texts: Vec<String> = problems.iter().map(ToString::to_string).collect();

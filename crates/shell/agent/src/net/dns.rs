@@ -1,45 +1,47 @@
 //! The DNS server, which adds sockets, threads and recursion to the sans-I/O `dns` crate. Answers
-//! come from the embedded server's local store, because DNS allows stale reads by default.
+//! come from the local store on a server, and from held subscriptions on a client agent, because
+//! DNS allows stale reads by default. A request that needs the network is completed by a task.
 
 mod datagrams;
 mod framing;
 mod metric;
+mod reads;
 mod recursors;
 mod sockets;
 mod tcp;
 mod udp;
 
 use std::{
-    cell::{Cell, OnceCell},
     fmt, io,
     net::IpAddr,
     sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
+    time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
 use config::DnsConfig;
-use dns::{
-    AnswerContext, InvalidDomain, Lookup, PendingAnswer, PreparedQueryCall, Resolved, Responder,
-    Step, Transport, Zone,
-};
-use metrics::Metrics;
-use model::{Caller, Str};
+use dns::{AnswerContext, InvalidDomain, PreparedQueryCall, Responder, Step, Transport, Zone};
+use model::Str;
 use parking_lot::RwLock;
-use server::ClusterClient;
-use state::{
-    ExecuteRequest, Executed, ServiceQuery,
-    query::{self, QueryLookupError, Rows, StoreQuery},
+use state::ExecuteRequest;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, timeout_at},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{AgentTokens, RateLimiter, Rpc};
+use self::reads::{DnsSource, Fetched, Misses, RequestReads};
 
+pub(crate) use reads::DnsContext;
 pub(crate) use sockets::DnsSockets;
 
-/// Maximum number of concurrent recursive queries. Queries beyond the limit fail immediately with
-/// SERVFAIL.
-const MAX_RECURSIONS: usize = 1_024;
+/// Maximum number of concurrent requests that wait for a recursor, and likewise for a server.
+/// Requests beyond the limit fail immediately with SERVFAIL.
+const MAX_WAITING_REQUESTS: usize = 1_024;
+/// Maximum time that a request waits for a server. Stub resolvers give up after five seconds.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(4);
+/// Maximum number of times that a response is rebuilt. Each result can lead to further lookups,
+/// such as those of CNAME targets.
+const MAX_FETCH_ROUNDS: usize = 8;
 
 /// DNS server settings, excluding the listen addresses.
 #[derive(Clone, Debug)]
@@ -55,48 +57,14 @@ pub(crate) struct Settings {
     pub(crate) partition: String,
     /// Value of the `translate_wan_addrs` setting.
     pub(crate) translate_wan: bool,
+    /// Maximum age of the data in an answer; `None` is unlimited.
+    pub(crate) max_stale: Option<Duration>,
 }
 
 /// Handle to the running DNS server.
 #[derive(Clone, Debug)]
 pub(crate) struct DnsServer {
     shared: Arc<Shared>,
-}
-
-/// Dependencies of the DNS server. DNS requests carry no ACL token, so the agent's DNS token is
-/// used.
-#[derive(Clone, Debug)]
-pub(crate) struct DnsContext {
-    pub(crate) cluster: ClusterClient,
-    pub(crate) tokens: AgentTokens,
-    /// Rate limiter. A DNS request that reads the store counts as one read.
-    pub(crate) limiter: RateLimiter,
-    pub(crate) metrics: Arc<Metrics>,
-}
-
-/// Local data source for DNS answers. Lookups return `None` if the agent's token is unknown.
-trait DnsSource:
-    TryLookup<ServiceQuery>
-    + TryLookup<query::IngressInstances>
-    + TryLookup<query::NodeList>
-    + TryLookup<query::NodeServices>
-    + TryLookup<query::NodeServicesByNameOrId>
-    + TryLookup<query::VirtualAddressGet>
-    + TryLookup<query::NamespaceGet>
-    + Send
-    + Sync
-{
-    fn execute(&self, request: ExecuteRequest) -> Option<Result<Executed, QueryLookupError>>;
-
-    /// Returns `true` if the rate limiter admits this read.
-    fn admit_read(&self, _read: &'static str) -> bool {
-        true
-    }
-
-    /// Returns the metrics registry in which query timings are recorded, if any.
-    fn metrics(&self) -> Option<&Metrics> {
-        None
-    }
 }
 
 /// Transport and source address of a query.
@@ -110,9 +78,19 @@ struct Shared {
     source: Box<dyn DnsSource>,
     /// This node's name.
     node: Str,
-    /// DNS zone and settings, replaced on reload.
-    zone: RwLock<Arc<Zone>>,
+    /// DNS zone and [`Settings::max_stale`], replaced on reload.
+    zone: RwLock<(Arc<Zone>, Option<Duration>)>,
     recursions: Arc<Semaphore>,
+    fetches: Arc<Semaphore>,
+}
+
+/// The first attempt to answer a request.
+struct Attempt {
+    /// The next action. If there are misses, it is the failure to send if they cannot be fetched.
+    step: Step,
+    misses: Misses,
+    context: AnswerContext,
+    started: std::time::Instant,
 }
 
 impl fmt::Debug for Shared {
@@ -136,41 +114,6 @@ pub(crate) fn serve(
     serve_from_source(sockets, Box::new(context), settings, tasks, stopping)
 }
 
-/// Runs store queries of one type for a [`DnsSource`]. A lookup returns `None` if the agent's DNS
-/// token is unknown.
-trait TryLookup<Q: StoreQuery> {
-    fn try_lookup(&self, query: &Q) -> Option<Q::Rows>;
-}
-
-impl<Q: StoreQuery + server::RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q>
-    for DnsContext
-{
-    fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
-        let Self { cluster, tokens, .. } = self;
-        if !cluster.acls_enabled() {
-            return cluster.query_stale(&Caller::ANONYMOUS, query).ok();
-        }
-        let caller = tokens.dns_caller();
-        cluster.identify(&caller).ok()?;
-        // Data that the token may not read is treated as nonexistent.
-        Some(cluster.query_stale(&caller, query).unwrap_or_else(|_| Q::Rows::denied()))
-    }
-}
-
-impl DnsSource for DnsContext {
-    fn metrics(&self) -> Option<&Metrics> {
-        Some(&self.metrics)
-    }
-
-    fn execute(&self, request: ExecuteRequest) -> Option<Result<Executed, QueryLookupError>> {
-        self.cluster.execute_stale(&self.tokens.dns_caller(), &request).ok()
-    }
-
-    fn admit_read(&self, read: &'static str) -> bool {
-        self.limiter.admit(Rpc::Read(read)).is_ok()
-    }
-}
-
 fn serve_from_source(
     sockets: DnsSockets,
     source: Box<dyn DnsSource>,
@@ -178,14 +121,15 @@ fn serve_from_source(
     tasks: &TaskTracker,
     stopping: &CancellationToken,
 ) -> io::Result<DnsServer> {
-    let node = settings.node.clone();
+    let (node, max_stale) = (settings.node.clone(), settings.max_stale);
     let zone =
         zone(settings).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
     let shared = Arc::new(Shared {
         source,
         node,
-        zone: RwLock::new(Arc::new(zone)),
-        recursions: Arc::new(Semaphore::new(MAX_RECURSIONS)),
+        zone: RwLock::new((Arc::new(zone), max_stale)),
+        recursions: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)),
+        fetches: Arc::new(Semaphore::new(MAX_WAITING_REQUESTS)),
     });
     let DnsSockets { udp, tcp } = sockets;
     for listener in tcp {
@@ -193,53 +137,6 @@ fn serve_from_source(
     }
     udp::serve(&shared, udp, tasks, stopping)?;
     Ok(DnsServer { shared })
-}
-
-/// A query that DNS resolution runs.
-trait DnsQuery: StoreQuery {
-    /// Name of the RPC that Consul makes for this lookup, used to label rate limit metrics.
-    const RPC: &'static str = "Health.ServiceNodes";
-}
-
-impl DnsQuery for query::NodeServices {
-    const RPC: &'static str = "Catalog.NodeServices";
-}
-
-impl DnsQuery for query::NodeList {
-    const RPC: &'static str = "Catalog.ListNodes";
-}
-
-impl DnsQuery for ServiceQuery {}
-impl DnsQuery for query::IngressInstances {}
-impl DnsQuery for query::NodeServicesByNameOrId {}
-impl DnsQuery for query::VirtualAddressGet {}
-impl DnsQuery for query::NamespaceGet {}
-
-/// Store access for one DNS request. All reads of the request together count as a single read
-/// against the rate limit.
-struct RequestReads<'s> {
-    source: &'s (dyn DnsSource + 'static),
-    admitted: OnceCell<bool>,
-    /// `false` once a read has failed, so that the response is an error rather than NXDOMAIN.
-    reads_succeeded: Cell<bool>,
-}
-
-impl RequestReads<'_> {
-    fn admit(&self, rpc: &'static str) -> Option<&(dyn DnsSource + 'static)> {
-        self.admitted.get_or_init(|| self.source.admit_read(rpc)).then_some(self.source)
-    }
-}
-
-impl<Q: DnsQuery> Lookup<Q> for RequestReads<'_>
-where
-    dyn DnsSource: TryLookup<Q>,
-{
-    fn lookup(&self, query: &Q) -> Q::Rows {
-        self.admit(Q::RPC).and_then(|source| source.try_lookup(query)).unwrap_or_else(|| {
-            self.reads_succeeded.set(false);
-            Q::Rows::denied()
-        })
-    }
 }
 
 fn zone(settings: Settings) -> Result<Zone, InvalidDomain> {
@@ -253,58 +150,115 @@ impl DnsServer {
     /// # Errors
     /// Fails on an invalid domain, leaving the old settings in effect.
     pub(crate) fn reload(&self, settings: Settings) -> Result<(), InvalidDomain> {
-        let next = Arc::new(zone(settings)?);
-        *self.shared.zone.write() = next;
+        let max_stale = settings.max_stale;
+        *self.shared.zone.write() = (Arc::new(zone(settings)?), max_stale);
         Ok(())
     }
 }
 
 impl Shared {
     fn zone(&self) -> Arc<Zone> {
-        self.zone.read().clone()
+        Arc::clone(&self.zone.read().0)
     }
 
-    /// Acquires a recursion permit, unless the limit is reached.
-    fn try_acquire_recursion(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.recursions).try_acquire_owned().ok()
+    /// Processes a packet without waiting.
+    fn handle_packet(&self, packet: &[u8], origin: QueryOrigin) -> Attempt {
+        let (context, started) = (Self::answer_context(), raft::rt::now());
+        let (step, misses) =
+            self.with_responder(context, origin, &Fetched::default(), |responder| {
+                responder.respond(packet, origin.transport)
+            });
+        if misses.is_empty() {
+            self.measure(packet, &step, started);
+        }
+        Attempt { step, misses, context, started }
     }
 
-    /// Processes a packet and returns the next action.
-    fn handle_packet(&self, packet: &[u8], origin: QueryOrigin) -> Step {
-        let (transport, started) = (origin.transport, raft::rt::now());
-        let step = self.with_responder(Self::answer_context(), origin, |responder| {
-            responder.respond(packet, transport)
-        });
-        if let Some((metrics, name)) =
-            self.source.metrics().zip(metric::query_metric(packet, &step))
+    fn measure(&self, packet: &[u8], step: &Step, started: std::time::Instant) {
+        if let Some((metrics, name)) = self.source.metrics().zip(metric::query_metric(packet, step))
         {
             metrics.measure_since(name, started);
         }
-        step
     }
 
-    fn finish_answer(
+    /// Reserves capacity to wait for what `attempt` needs. At the limit, returns the reply to send
+    /// instead, if any.
+    fn admit(&self, attempt: &Attempt) -> Result<OwnedSemaphorePermit, Option<Vec<u8>>> {
+        let limit = if attempt.misses.is_empty() { &self.recursions } else { &self.fetches };
+        Arc::clone(limit).try_acquire_owned().map_err(|_| recursors::failure_reply(&attempt.step))
+    }
+
+    /// Fetches the missing results, queries the recursors, and returns the reply for the client.
+    /// The caller must hold a permit from [`Self::admit`].
+    async fn complete(
         &self,
-        pending: &PendingAnswer,
-        resolved: &Resolved,
+        attempt: Attempt,
+        packet: &[u8],
         origin: QueryOrigin,
     ) -> Option<Vec<u8>> {
-        self.with_responder(pending.context, origin, |responder| {
-            responder.finish(&pending.request, resolved, origin.transport)
-        })
+        let Attempt { step, misses, context, started } = attempt;
+        let mut fetched = Fetched::default();
+        let step = if misses.is_empty() {
+            step
+        } else {
+            let respond = |responder: &Responder<'_>| responder.respond(packet, origin.transport);
+            let Some(step) = self.refetch(misses, context, origin, &mut fetched, respond).await
+            else {
+                return recursors::failure_reply(&step);
+            };
+            self.measure(packet, &step, started);
+            step
+        };
+        let zone = self.zone();
+        match step {
+            Step::Reply(reply) => Some(reply),
+            Step::Ignore => None,
+            Step::Forward(request) => {
+                recursors::forward(&zone, &request, packet, origin.transport).await
+            }
+            Step::Resolve(pending) => {
+                let resolved = recursors::resolve(&zone, &pending).await;
+                let finish = |responder: &Responder<'_>| {
+                    responder.finish(&pending.request, &resolved, origin.transport)
+                };
+                let reply = self.refetch(Vec::new(), pending.context, origin, &mut fetched, finish);
+                reply.await.unwrap_or_else(|| dns::recurse::servfail(&pending.request))
+            }
+        }
+    }
+
+    /// Fetches `misses` and runs `respond`, until it lacks no result. Returns `None` on timeout.
+    async fn refetch<T>(
+        &self,
+        mut misses: Misses,
+        context: AnswerContext,
+        origin: QueryOrigin,
+        fetched: &mut Fetched,
+        respond: impl Fn(&Responder<'_>) -> T,
+    ) -> Option<T> {
+        let deadline = Instant::now() + FETCH_TIMEOUT;
+        for _ in 0..MAX_FETCH_ROUNDS {
+            timeout_at(deadline, fetched.fetch(misses)).await.ok()?;
+            let (response, lacking) = self.with_responder(context, origin, fetched, &respond);
+            if lacking.is_empty() {
+                return Some(response);
+            }
+            misses = lacking;
+        }
+        None
     }
 
     /// Runs `respond` with one snapshot of the configuration, so that a concurrent reload cannot
-    /// affect the response.
+    /// affect the response. Also returns the reads that could not be completed without waiting.
     fn with_responder<T>(
         &self,
         context: AnswerContext,
         origin: QueryOrigin,
+        fetched: &Fetched,
         respond: impl FnOnce(&Responder<'_>) -> T,
-    ) -> T {
-        let (source, admitted) = (&*self.source, OnceCell::new());
-        let reads = RequestReads { source, admitted, reads_succeeded: Cell::new(true) };
-        let (zone, reads_succeeded) = (self.zone(), &reads.reads_succeeded);
+    ) -> (T, Misses) {
+        let (zone, max_stale) = self.zone.read().clone();
+        let reads = RequestReads::new(&*self.source, max_stale, fetched);
         let execute = |request: &PreparedQueryCall<'_>| {
             let execution = ExecuteRequest {
                 partition: request.partition.into(),
@@ -316,13 +270,10 @@ impl Shared {
                 address: Some(request.subnet.unwrap_or(origin.address)),
                 seed: context.seed,
             };
-            let found =
-                reads.admit("PreparedQuery.Execute").and_then(|source| source.execute(execution));
-            reads_succeeded.set(reads_succeeded.get() && found.is_some());
-            found?.ok()
+            reads.execute(&execution)?.ok()
         };
         let responder = Responder::new(&zone, &reads, context).with_prepared_queries(&execute);
-        respond(&responder.with_token_validity(reads_succeeded))
+        (respond(&responder.with_token_validity(&reads.succeeded)), reads.take_misses())
     }
 
     fn answer_context() -> AnswerContext {

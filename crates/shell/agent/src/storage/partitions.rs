@@ -7,12 +7,14 @@ use std::{
     time::Duration,
 };
 
-use model::{Caller, Node, Str};
+use model::{Caller, Node, Scope, Str, catalog::Deregistration, tenancy::default_name};
 use server::{ClusterClient, RpcError};
+use state::Command;
 
 use crate::{
-    StartError,
-    local::{Catalog, cluster_catalog::ClusterCatalog, leave_partition_commands},
+    AgentTokens, StartError,
+    agent_tokens::is_denial,
+    local::{cluster_catalog::read_node_rows, leave_partition_commands},
     storage::small_file,
 };
 
@@ -46,11 +48,15 @@ impl FormerPartitions {
 
     /// Deregisters `node` from its previous partitions once there is a leader. The `partition`
     /// field of `node` already holds the new partition.
-    pub(crate) async fn leave(self, node: &Node, cluster: &ClusterClient) {
+    pub(crate) async fn leave(self, node: &Node, cluster: &ClusterClient, tokens: &AgentTokens) {
         let Some(file) = self.file.filter(|_| !self.partitions.is_empty()) else { return };
         let mut has_warned = false;
         for partition in &self.partitions {
-            while let Err(error) = leave(partition, node, cluster).await {
+            while let Err(error) = leave(partition, node, cluster, &tokens.own_caller()).await {
+                if is_denial(&error) {
+                    tracing::warn!(%error, %partition, "the agent token cannot deregister this node from its former partition; remove the node with /v1/catalog/deregister, or it is tried again at the next start");
+                    return;
+                }
                 if !std::mem::replace(&mut has_warned, true) {
                     tracing::warn!(%error, %partition, "failed to deregister this node from its former partition; retrying");
                 }
@@ -64,13 +70,31 @@ impl FormerPartitions {
     }
 }
 
-async fn leave(partition: &Str, node: &Node, cluster: &ClusterClient) -> Result<(), RpcError> {
-    // Until the server is ready, its store may lack the newest rows.
-    cluster.wait_ready().await?;
-    let catalog = ClusterCatalog { cluster: cluster.clone(), partition: partition.clone() };
-    let rows = catalog.node_rows(&node.node).await.map_err(RpcError::Internal)?;
-    for command in leave_partition_commands(node, partition, &rows) {
-        cluster.command(&Caller::Agent, command).await?;
+async fn leave(
+    partition: &Str,
+    node: &Node,
+    cluster: &ClusterClient,
+    caller: &Caller,
+) -> Result<(), RpcError> {
+    let rows = read_node_rows(cluster, caller, partition, &node.node).await?;
+    let commands = match &rows.node {
+        None if rows.is_partial => {
+            return Err(RpcError::PermissionDenied("Permission denied: node:read".to_owned()));
+        }
+        // Only a server keeps a node in the default partition.
+        Some(stored) if *caller != Caller::Agent && stored.id == node.id => {
+            vec![Command::Deregister(Deregistration {
+                scope: Scope::local(partition),
+                node: node.node.clone(),
+                namespace: default_name(),
+                service_id: "".into(),
+                check_id: "".into(),
+            })]
+        }
+        _ => leave_partition_commands(node, partition, &rows),
+    };
+    for command in commands {
+        cluster.command(caller, command).await?;
     }
     Ok(())
 }

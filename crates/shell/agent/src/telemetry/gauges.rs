@@ -112,7 +112,8 @@ fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
 fn certificate_gauges(agent: &Agent) -> Vec<Gauge> {
     let seconds_until = |end: Timestamp| end.0.saturating_sub(now().0).max(0) / 1_000_000_000;
     let mut gauges = Vec::new();
-    if let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
+    if agent.server().is_some()
+        && let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
         && let Some(root) = roots.roots.iter().find(|root| root.active)
     {
         // The root certificate is also the signing certificate.

@@ -12,10 +12,19 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Call {
     /// Waits until local changes are in the catalog, so that a client can read its own
-    /// registration. Gives up after [`SYNC_TIMEOUT`], since there may be no leader; the agent then
-    /// syncs in the background.
+    /// registration. Does not wait while there is no leader or syncing fails; the agent then syncs
+    /// in the background.
     pub(crate) async fn flush_local(&self) {
-        if let Err(error) = self.api.agent().local().flush(Instant::now() + SYNC_TIMEOUT).await {
+        let agent = self.api.agent();
+        if agent.server().is_some() {
+            // A sole server is elected within moments of its start.
+            let status = agent.cluster().known_status();
+            if status.leader.is_none() && status.servers.len() != 1 {
+                return;
+            }
+        }
+        if let Err(error) = agent.local().flush_unless_failing(Instant::now() + SYNC_TIMEOUT).await
+        {
             tracing::warn!(%error, "local service changes have not been synced to the catalog yet");
         }
     }

@@ -1,10 +1,10 @@
 //! `?near=NODE`: sorts results by estimated round-trip time.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
-use model::{Caller, Str, coordinate::Distances, prepared_query::NEAR_AGENT};
+use model::{Str, Tenancy, prepared_query::NEAR_AGENT};
 use server::Encodings;
-use state::query;
+use state::query::NodesByDistance;
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
@@ -12,25 +12,27 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 pub(crate) struct DistanceSorter<'c> {
     call: &'c Call,
     node: Str,
-    partition: Str,
+    tenancy: Tenancy,
 }
 
 impl DistanceSorter<'_> {
-    /// Sorts rows nearest first. Rows with unknown distance keep their order. `node` returns a
-    /// row's node name.
-    pub(crate) fn sort<T>(&self, rows: &mut [T], node: impl Fn(&T) -> &str) {
-        let nodes: BTreeSet<&str> = rows.iter().map(&node).chain([&*self.node]).collect();
-        // Read the coordinates with the agent's privileges instead of the caller's. This is safe
-        // because the sort order reveals only relative distances.
-        let coordinates = |node: &str| {
-            let (partition, node) = (self.partition.clone(), node.into());
-            let query = query::NodeCoordinates { partition, node };
-            self.call.cluster().query_stale(&Caller::Agent, &query).unwrap_or_default()
-        };
-        let coordinates: Vec<_> = nodes.into_iter().flat_map(coordinates).collect();
-        if let Some(distances) = Distances::new(&self.node, &coordinates) {
-            distances.sort(rows, node);
-        }
+    /// Sorts rows nearest first. Rows with unknown distance come last and keep their order. `node`
+    /// returns a row's node name.
+    pub(crate) async fn sort<T>(
+        &self,
+        rows: &mut [T],
+        node: impl Fn(&T) -> &Str,
+    ) -> Result<(), HttpError> {
+        let nodes = rows.iter().map(&node).cloned().collect();
+        let query =
+            NodesByDistance { tenancy: self.tenancy.clone(), from: self.node.clone(), nodes };
+        let request = self.call.read_options()?.non_blocking().stale();
+        let (groups, _) = Box::pin(self.call.query(&query, request)).await?.into_parts();
+        let ranked =
+            |(rank, group): (usize, Vec<Str>)| group.into_iter().map(move |node| (node, rank));
+        let ranks: BTreeMap<Str, usize> = groups.into_iter().enumerate().flat_map(ranked).collect();
+        rows.sort_by_cached_key(|row| ranks.get(node(row)).copied().unwrap_or(usize::MAX));
+        Ok(())
     }
 }
 
@@ -44,7 +46,9 @@ impl Call {
             NEAR_AGENT => self.api.agent().local().node().node.clone(),
             name => name.into(),
         };
-        Ok(Some(DistanceSorter { call: self, node, partition: self.partition()? }))
+        let (scope, namespace) = self.scope().catalog_namespace_for_list()?;
+        let tenancy = Tenancy { partition: scope.partition, namespace };
+        Ok(Some(DistanceSorter { call: self, node, tenancy }))
     }
 
     /// Like [`Self::cached_json_filtered`], but bypasses the cache if `?near` makes the order

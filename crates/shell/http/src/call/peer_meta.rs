@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use model::{
-    Caller, Scope, Tenancy, Timestamp,
+    Scope, Tenancy, Timestamp,
     acl::{Access, Names, Permission, Resource},
     peering::{
         Freshness, LiveStatus, StoredPeering,
@@ -89,8 +89,7 @@ impl Call {
     ) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
         let request = self.read_options()?.non_blocking();
         let query = PeerState { scope: scope.clone() };
-        let (stored, meta) =
-            Box::pin(self.query_as(&Caller::Agent, &query, request)).await?.into_parts();
+        let (stored, meta) = Box::pin(self.query(&query, request)).await?.into_parts();
         Ok(stored.map(|stored| (stored, meta)))
     }
 }

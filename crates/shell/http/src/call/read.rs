@@ -7,7 +7,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use model::Caller;
 use server::{CachedResult, Consistency, Encodings, QueryResult, RpcQuery};
 use state::query::MergeCentralConfig;
 
@@ -123,20 +122,9 @@ impl Call {
         query: &Q,
         request: ReadRequest,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
-        self.query_as(&self.caller, query, request).await
-    }
-
-    /// Like [`Self::query`], but on behalf of `caller`. Lets the agent look up supplementary data
-    /// that the client could not query itself.
-    pub(crate) async fn query_as<Q: RpcQuery>(
-        &self,
-        caller: &Caller,
-        query: &Q,
-        request: ReadRequest,
-    ) -> Result<ReadResult<Q::Output>, HttpError> {
-        let mut result = self.query_once(caller, query, request).await?;
+        let mut result = self.query_once(query, request).await?;
         if request.max_stale.is_some_and(|bound| result.last_contact > bound) {
-            result = self.query_once(caller, query, request.on_leader()).await?;
+            result = self.query_once(query, request.on_leader()).await?;
         }
         let meta = Meta::from_result(&result);
         Ok(ReadResult { result: result.result, meta })
@@ -144,14 +132,13 @@ impl Call {
 
     async fn query_once<Q: RpcQuery>(
         &self,
-        caller: &Caller,
         query: &Q,
         request: ReadRequest,
     ) -> Result<QueryResult<Q::Output>, HttpError> {
         let options = request.to_read_options(rand::random());
         tokio::select! {
             biased;
-            result = self.cluster().query(caller, query, options) => Ok(result?),
+            result = self.cluster().query(&self.caller, query, options) => Ok(result?),
             () = self.api.stopping() => Err(HttpError::shutting_down()),
         }
     }

@@ -7,11 +7,25 @@ use http::{
     Request,
     header::{HOST, USER_AGENT},
 };
+use model::Caller;
 
 pub(crate) use crate::request::client_address::ClientAddress;
 use crate::{api::HttpApi, request::token, uri::query::Params, web};
 
 impl HttpApi {
+    /// Returns the request's caller if its token must be resolved before the audit record can name
+    /// it.
+    pub(crate) fn unresolved_auditor<B>(&self, request: &Request<B>) -> Option<Caller> {
+        let agent = self.agent();
+        if !agent.audit().is_enabled() || !agent.cluster().acls_enabled() {
+            return None;
+        }
+        let params = Params::parse(request.uri().query().unwrap_or_default()).unwrap_or_default();
+        let secret = token::find(&params, request.headers())?.secret;
+        let caller = agent.agent_tokens().caller(Some(secret));
+        agent.cluster().identify(&caller).is_err().then_some(caller)
+    }
+
     /// Starts an audit record if auditing is enabled and the request is for the API or a UI page
     /// with cluster data. `path` must already be redacted.
     pub(crate) fn begin_audit<B>(

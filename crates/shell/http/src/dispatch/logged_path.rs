@@ -83,7 +83,11 @@ impl HttpApi {
         if is_public { raw.to_owned() } else { format!("/{}/…", list.join("/")) }
     }
 
+    /// Looks up an accessor ID in the local store. A client agent has none, and redacts every ID.
     fn has_token(&self, tenancy: Tenancy, id: &str) -> bool {
+        if self.agent().server().is_none() {
+            return false;
+        }
         let query = query::TokenGet { tenancy, accessor: id.into() };
         let found = self.agent().cluster().query_stale(&Caller::Agent, &query);
         matches!(found, Ok(Some(_)))

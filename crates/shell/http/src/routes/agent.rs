@@ -1,6 +1,6 @@
 //! `/v1/agent/…`: endpoints that inspect and control the local agent.
 
-use agent::{AgentAction, AgentTokenKind};
+use agent::{AgentAction, AgentTokenKind, local::Maintenance};
 use model::{Scope, Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
 use state::query;
 
@@ -64,9 +64,16 @@ pub(super) async fn maintenance(call: Call) -> Result<Reply, HttpError> {
     let enable = parse_enable(&call)?;
     call.authorize(AgentAction::WriteNode)?;
     let local = call.api.agent().local();
-    local.set_node_maintenance(enable, call.params.get("reason")).await?;
+    local.set_node_maintenance(enable.then(|| maintenance_mode(&call))).await?;
     call.flush_local().await;
     Ok(Reply::empty_ok())
+}
+
+pub(super) fn maintenance_mode(call: &Call) -> Maintenance {
+    Maintenance {
+        reason: call.params.get("reason").to_owned(),
+        token: call.caller.token().cloned(),
+    }
 }
 
 /// Parses `?enable=`, which the node and service maintenance endpoints require.

@@ -48,6 +48,7 @@ pub(super) async fn monitor(call: Call) -> Result<Reply, HttpError> {
 impl LogStream {
     async fn next(&mut self) -> Option<String> {
         let line = loop {
+            self.agent.cluster().prepare(&self.caller).await;
             let identity = self.agent.cluster().identify(&self.caller).ok()?;
             self.agent.authorize(&self.caller, AgentAction::ReadAgent).ok()?;
             tokio::select! {

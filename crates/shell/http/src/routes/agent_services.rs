@@ -19,7 +19,7 @@ use crate::{
     filter::fields::AGENT_SERVICE,
     request::{decode::DECODE_FAILED, tenancy::BodyTenancy},
     response::reply::Reply,
-    routes::agent::parse_enable,
+    routes::agent::{maintenance_mode, parse_enable},
 };
 
 /// Default wait time of a blocking query with `?hash=`.
@@ -81,6 +81,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
             let hash = service.content_hash.clone();
             return Ok(call.json(&service)?.with_header("x-consul-contenthash", &hash));
         }
+        call.cluster().prepare(&call.caller).await;
     }
 }
 
@@ -92,7 +93,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
         source: Source::Api,
         replace_existing_checks: call.flag_param("replace-existing-checks")?,
     };
-    call.api.agent().registration_acl().authorize_service(&call.caller, &definition)?;
+    call.api.agent().registration_acl().authorize_service(&call.caller, &definition).await?;
     call.api.agent().local().register_service(definition, options).await?;
     call.flush_local().await;
     Ok(Reply::empty_ok())
@@ -145,7 +146,8 @@ pub(super) async fn maintenance(call: Call) -> Result<Reply, HttpError> {
     let enable = parse_enable(&call)?;
     call.api.agent().registration_acl().authorize_service_id(&call.caller, &namespace, &id)?;
     let local = call.api.agent().local();
-    local.set_service_maintenance(&namespace, &id, enable, call.params.get("reason")).await?;
+    let mode = enable.then(|| maintenance_mode(&call));
+    local.set_service_maintenance(&namespace, &id, mode).await?;
     call.flush_local().await;
     Ok(Reply::empty_ok())
 }

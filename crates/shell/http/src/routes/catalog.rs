@@ -67,7 +67,7 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
     let meta_filter = call.node_meta_filter();
     nodes.retain(|node| meta_filter.matches(&node.meta));
     if let Some(near) = call.distance_sorter()? {
-        near.sort(&mut nodes, |node| &node.node);
+        near.sort(&mut nodes, |node| &node.node).await?;
     }
     let nodes = call.apply_filter(nodes, NODE).await?;
     with_meta_headers(&call, call.json(&nodes)?, &meta).await
@@ -171,7 +171,7 @@ async fn serialize_instances(
     let matching = instances.iter().filter(|instance| meta_filter.matches(&instance.node.meta));
     let mut rows: Vec<ServiceNode> = matching.map(row).collect();
     if let Some(near) = near {
-        near.sort(&mut rows, |row| &row.node);
+        near.sort(&mut rows, |row| &row.node).await?;
     }
     call.serialize_json(&call.apply_filter(rows, SERVICE_NODE).await?)
 }

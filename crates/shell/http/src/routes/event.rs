@@ -54,6 +54,7 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
             && let Ok(changed) = timeout_at(deadline, changed).await
         {
             changed?;
+            call.cluster().prepare(&call.caller).await;
             continue;
         }
         let reply = call.json(&events)?.with_header("x-consul-index", &index.to_string());

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    Caller, Scope, Str, Tenancy,
+    Scope, Str, Tenancy,
     config_entry::ExportedServices,
     tenancy::{ALL_NAMESPACES, namespace_matches},
 };
@@ -81,23 +81,20 @@ pub(super) async fn list_imported(call: Call) -> Result<Reply, HttpError> {
     let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let query = query::AllImportedInstances { partition: partition.clone(), namespace };
     let (instances, meta) = call.read(&query).await?.into_parts();
-    // List the peerings with the agent's privileges. A caller that may read an imported service may
-    // also learn which peer it comes from.
-    let query = query::PeeringList { partition: partition.clone() };
-    let read = call.query_as(&Caller::Agent, &query, call.read_options()?.non_blocking()).await?;
-    let (peers, _) = read.into_parts();
+    let query = query::ImportSources { partition: partition.clone() };
+    let (peers, _) = call.read_non_blocking(&query).await?.into_parts();
     let mut rows: BTreeSet<ImportedService> = BTreeSet::new();
     for instance in instances {
         let name = &instance.service.peer_name;
-        let mut peerings = peers.iter().map(|stored| &stored.peering);
-        let peer = peerings.find(|peer| peer.name.eq_ignore_ascii_case(name));
-        if let Some(peer) = peer.filter(|_| instance.service.kind.is_empty()) {
+        let source = peers.iter().find(|(peer, _)| peer.eq_ignore_ascii_case(name));
+        if let Some((peer, remote_partition)) = source.filter(|_| instance.service.kind.is_empty())
+        {
             rows.insert(ImportedService {
                 service: instance.service.service.clone(),
                 partition: partition.clone(),
                 namespace: instance.service.namespace.clone(),
-                source_peer: peer.name.clone(),
-                source_partition: peer.remote.partition.clone(),
+                source_peer: peer.clone(),
+                source_partition: remote_partition.clone(),
             });
         }
     }

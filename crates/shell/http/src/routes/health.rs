@@ -97,7 +97,7 @@ async fn serialize_instances(
     near: Option<&DistanceSorter<'_>>,
 ) -> Result<Vec<u8>, HttpError> {
     if let Some(near) = near {
-        near.sort(&mut instances, |instance| &instance.node.node);
+        near.sort(&mut instances, |instance| &instance.node.node).await?;
     }
     let (passing_only, meta_filter) = (call.flag_param("passing")?, call.node_meta_filter());
     instances.retain(|instance| {
@@ -177,7 +177,7 @@ async fn serialize_checks(
 ) -> Result<Vec<u8>, HttpError> {
     checks.sort_by(|a, b| sort_key(a).cmp(&sort_key(b)));
     if let Some(near) = near {
-        near.sort(&mut checks, |check| &check.node);
+        near.sort(&mut checks, |check| &check.node).await?;
     }
     call.serialize_json(&call.apply_filter(checks, HEALTH_CHECK).await?)
 }

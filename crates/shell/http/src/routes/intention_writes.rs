@@ -3,14 +3,14 @@
 
 use http::Method;
 use model::{
-    Caller as AclCaller, ConfigEntry, Tenancy,
-    acl::{Access, Permission, Required, Resource},
+    ConfigEntry, Tenancy,
+    acl::MissingPermission,
     config_entry::Source,
     intention::{self as intention_model, Caller, IntentionChange, Service, iter_intentions},
 };
 use serde_json::json;
-use server::ChangeIntention;
-use state::query;
+use server::{ChangeIntention, RpcError};
+use state::query::{self, IntentionGet, IntentionLookup};
 
 use super::{
     ca::require_connect,
@@ -39,20 +39,8 @@ pub(super) async fn by_source_and_destination(call: Call) -> Result<Reply, HttpE
             call.json(&true)
         }
         _ => {
-            let IntentionPair { caller, destination } = &pair;
-            let Service { name, tenancy } = destination.clone();
-            let query = query::ConfigEntryGet { tenancy, kind: INTENTIONS_KIND.into(), name };
-            // Read with the agent's privileges, so that a missing intention is a 404 for any
-            // caller. `intention_reply` checks the caller's permissions against the intention that
-            // is found.
-            let read = call.query_as(&AclCaller::Agent, &query, call.read_options()?).await?;
-            let (entry, meta) = read.into_parts();
-            // Match against the stored destination name, because the config entry lookup ignores
-            // case, as writes do.
-            let mut all = iter_intentions(entry.as_deref());
-            let intention =
-                all.find(|intention| intention.is_between(caller, &intention.destination()));
-            intention_reply(&call, intention.as_ref(), &meta)
+            let IntentionPair { caller, destination } = pair;
+            read(&call, IntentionGet::Between { source: caller, destination }).await
         }
     }
 }
@@ -79,37 +67,30 @@ pub(super) async fn by_id(call: Call) -> Result<Reply, HttpError> {
             call.json(&true)
         }
         _ => {
-            let wildcard = Tenancy::all_namespaces(&call.partition()?);
-            let query = query::IntentionList { tenancy: wildcard };
-            let read = call.query_as(&AclCaller::Agent, &query, call.read_options()?).await?;
-            let (entries, meta) = read.into_parts();
-            let intention = iter_intentions(entries.iter().map(|entry| &**entry))
-                .find(|intention| intention.has_id(id));
-            intention_reply(&call, intention.as_ref(), &meta)
+            let query = IntentionGet::ById { partition: call.partition()?, id: id.as_str().into() };
+            read(&call, query).await
         }
     }
 }
 
 /// Responds with the intention if the caller has intention read permission on its source or
 /// destination.
-fn intention_reply(
-    call: &Call,
-    intention: Option<&intention_model::Intention<'_>>,
-    meta: &Meta,
-) -> Result<Reply, HttpError> {
-    let Some(intention) = intention else {
-        return Ok(Reply::from(HttpError::not_found(NOT_FOUND)).with_meta(meta));
+async fn read(call: &Call, query: IntentionGet) -> Result<Reply, HttpError> {
+    let (lookup, meta) = call.read(&query).await?.into_parts();
+    // The response shows none of the entry's other sources, so their removal is not reported.
+    let meta = Meta { filtered_by_acls: false, ..meta };
+    let intention = match &lookup {
+        IntentionLookup::Found(entry) => query.find_in(entry),
+        IntentionLookup::Missing => None,
+        IntentionLookup::Hidden => {
+            let message = MissingPermission::Unnamed.message(call.identity()?.accessor());
+            return Err(RpcError::PermissionDenied(message).into());
+        }
     };
-    let read_permission = |Service { name, tenancy }: &Service| {
-        Permission::named(Resource::Intention, Access::Read, tenancy, name)
-    };
-    let caller = intention.caller();
-    let mut alternatives = vec![read_permission(&intention.destination())];
-    if caller.peer.is_empty() {
-        alternatives.push(read_permission(&caller.service));
-    }
-    call.cluster().require(&call.caller, &Required::Any(alternatives).concealed())?;
-    Ok(call.json(&Intention::from(intention))?.with_meta(meta))
+    Ok(match intention {
+        Some(intention) => call.json(&Intention::from(&intention))?.with_meta(&meta),
+        None => Reply::from(HttpError::not_found(NOT_FOUND)).with_meta(&meta),
+    })
 }
 
 /// `POST /v1/connect/intentions`: creates a legacy intention with a new UUID.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
-use model::{Caller, PreparedQuery};
+use model::PreparedQuery;
 use server::SetPreparedQuery;
 use state::{
     Command, ExecuteRequest,
@@ -78,11 +78,12 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
 }
 
 async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, HttpError> {
-    // Check that the prepared query exists first, with the agent's privileges. A missing query must
-    // return 404 to any caller, without blocking.
-    let request = call.read_options()?.non_blocking();
-    let existing = call.query_as(&Caller::Agent, &query, request).await?;
-    existing.into_parts().0.map_err(lookup_error)?;
+    // A missing query must return 404 without blocking.
+    if let (Err(error), _) = call.read_non_blocking(&query).await?.into_parts()
+        && !matches!(error, QueryLookupError::Hidden)
+    {
+        return Err(lookup_error(error));
+    }
     let (found, meta) = call.read_with_consistency(&query).await?.into_parts();
     let found = found.map_err(lookup_error)?;
     Ok(call.json(&[PreparedQueryView::from(&*found)])?.with_meta(&meta))

@@ -63,7 +63,7 @@ impl UiRequest {
         if self.method == Method::HEAD {
             return Ok(Reply::from_content("text/event-stream", Bytes::new()));
         }
-        let UiCaller { caller, visitor } = self.ui_caller();
+        let UiCaller { caller, visitor } = self.ui_caller().await;
         if visitor == UserIdentity::InvalidToken {
             // Reject the stream. The HTML page already reports the invalid token and shows the
             // anonymous view.
@@ -151,6 +151,7 @@ impl Subscription {
     async fn render_update(&mut self) -> Option<String> {
         // Resolve the identity before reading the page, so that no permission change is missed. An
         // unknown token ends the stream.
+        self.api.agent().cluster().prepare(&self.caller).await;
         let identity = self.api.agent().cluster().identify(&self.caller).ok()?;
         let read = page::query_page(&self.api, &self.caller, &self.page).await.ok()?;
         let view = self.api.views().get_or_create(&self.view_key, &read.result);

@@ -14,7 +14,7 @@ const OIDC_CALLBACK_PATH: &str = "oidc/callback";
 
 impl UiRequest {
     pub(super) async fn page_reply(&self) -> Reply {
-        let UiCaller { caller, visitor } = self.ui_caller();
+        let UiCaller { caller, visitor } = self.ui_caller().await;
         let (shell, now) = (self.render_context(visitor), self.api.agent().cluster().now());
         let Some(page) = self.resolve_page(&self.path, &self.query) else {
             let data = PageData::not_found(self.datacenter(), &self.path, now);

@@ -17,7 +17,7 @@ pub(super) struct UiCaller {
 impl UiRequest {
     /// Identifies the client from its headers. Tokens in the URL are ignored, because they would
     /// persist in browser histories and logs.
-    pub(super) fn ui_caller(&self) -> UiCaller {
+    pub(super) async fn ui_caller(&self) -> UiCaller {
         let (cluster, agent_tokens) = (self.api.agent().cluster(), self.api.agent().agent_tokens());
         let anonymous = |visitor| UiCaller { caller: agent_tokens.caller(None), visitor };
         if !cluster.acls_enabled() {
@@ -27,6 +27,7 @@ impl UiRequest {
             return anonymous(UserIdentity::Anonymous);
         };
         let caller = agent_tokens.caller(Some(token.secret));
+        cluster.prepare(&caller).await;
         let (accessor, name) = match cluster.identify(&caller) {
             Ok(identity) => {
                 let name = identity.token().map(|token| token.description.clone());

@@ -139,6 +139,10 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(PeeringGet { partition: default_name(), name: peer() });
     checker.check(PeerState { scope: Scope::peer("default", "beta") });
     checker.check(TrustBundleGet { partition: default_name(), peer: peer() });
+    checker.check(ImportSources { partition: default_name() });
+    checker.check(IntentionGet::ById { partition: default_name(), id: "1".into() });
+    let nodes = BTreeSet::from(["node-1".into()]);
+    checker.check(NodesByDistance { tenancy: tenancy(), from: "node-1".into(), nodes });
     checker.check(CaRootsGet);
     checker.check(CaConfigurationGet);
     checker.check(VirtualAddressGet {

@@ -28,6 +28,7 @@ impl Fixture {
         let checks = definition.planned_checks("n", &row);
         let sidecar = row.id.ends_with("-sidecar-proxy");
         let entry = ServiceEntry {
+            token: None,
             row: Arc::new(row),
             source: Source::Api,
             sidecar,
@@ -46,7 +47,7 @@ impl Fixture {
 
     fn put_check(&mut self, row: HealthCheck, definition: CheckDefinition) -> Option<Generation> {
         let definition = Some(definition);
-        let new = NewCheck { row, definition, source: Source::Api };
+        let new = NewCheck { token: None, row, definition, source: Source::Api };
         self.state.put_check(new, None, time_at(self.start, 0))
     }
 
@@ -87,6 +88,7 @@ fn restored_state_applies_only_to_new_check() {
     fixture.register(json!({"Name": "web"}));
     let definition = CheckDefinition::decode(&json!({"Name": "c", "TTL": "10s"})).unwrap();
     let new = || NewCheck {
+        token: None,
         row: definition.row("n", None),
         definition: Some(definition.clone()),
         source: Source::Api,

@@ -9,6 +9,7 @@ use crate::local::{Source, test_dir::TestDir};
 
 fn service(id: &str) -> Box<StoredService> {
     Box::new(StoredService {
+        token: None,
         row: NodeService::new(id.into(), "web".into()),
         source: Source::Api,
         sidecar: false,
@@ -18,6 +19,7 @@ fn service(id: &str) -> Box<StoredService> {
 
 fn check(id: &str) -> Box<StoredCheck> {
     Box::new(StoredCheck {
+        token: None,
         row: HealthCheck::new("n".into(), id.into()),
         definition: None,
         source: Source::Api,

@@ -125,12 +125,58 @@ async fn merges_central_config_into_proxies() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn syncs_and_removes_services_that_the_agent_token_cannot_read() {
+    let mut catalog = TestCatalog::default();
+    catalog.valid_token = Some("valid");
+    let fixture = Fixture::start(catalog);
+    fixture.register(json!({"Name": "web", "Token": "valid", "Check": {"TTL": "1h"}})).await;
+    fixture.register(json!({"Name": "db", "Token": "other"})).await;
+    assert!(fixture.flush(5).await);
+    assert_eq!(fixture.catalog.service_ids(), ["web"]);
+    fixture.local.update_check(DEFAULT, "service:web", Outcome::warning("slow"));
+    fixture.register(json!({"Name": "db", "Token": "valid"})).await;
+    assert!(fixture.flush(5).await);
+    assert_eq!(fixture.catalog.service_ids(), ["db", "web"]);
+    assert_eq!(fixture.catalog.check_statuses()[0].1, CheckStatus::Warning);
+    fixture.local.deregister_service(DEFAULT, "web").await.unwrap();
+    assert!(fixture.flush(5).await);
+    assert_eq!(fixture.catalog.service_ids(), ["db"]);
+    fixture.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn syncs_on_request_and_never_after_it_is_stopped() {
+    let fixture = Fixture::start(TestCatalog::default());
+    fixture.register(json!({"Name": "web"})).await;
+    assert!(fixture.flush(5).await);
+    let is_repaired = async || {
+        fixture.catalog.write(Command::Deregister(Deregistration {
+            scope: model::Scope::default(),
+            node: "alpha-node".into(),
+            namespace: "default".into(),
+            service_id: "".into(),
+            check_id: "".into(),
+        }));
+        fixture.local.sync_control().request_full_sync();
+        tokio::time::timeout(Duration::from_secs(3), std::future::pending::<()>())
+            .await
+            .unwrap_err();
+        fixture.catalog.node_rows("alpha-node").node.is_some()
+    };
+    assert!(is_repaired().await);
+    fixture.local.sync_control().stop().await;
+    assert!(!is_repaired().await);
+    fixture.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn retries_after_failures() {
     let catalog = TestCatalog::default();
     catalog.remaining_failures.store(7, Ordering::SeqCst);
     let fixture = Fixture::start(catalog);
     fixture.register(web_definition()).await;
     assert!(!fixture.flush(1).await, "flush must time out while commands fail");
+    assert_eq!(fixture.local.flush_unless_failing(Instant::now() + MIN_BACKOFF).await, Ok(()));
     assert!(fixture.flush(60).await);
     assert_eq!(fixture.catalog.service_ids(), ["web"]);
     fixture.shutdown().await;

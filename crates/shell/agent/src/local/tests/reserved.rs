@@ -24,10 +24,16 @@ async fn stored_reserved_ids_are_loaded_but_not_synced() {
         let definition = ServiceDefinition::decode(&body).unwrap();
         let (row, source) = (definition.instance(), Source::Api);
         for check in definition.planned_checks("alpha-node", &row) {
-            let stored = StoredCheck { row: check.row, definition: Some(check.definition), source };
+            let stored = StoredCheck {
+                token: None,
+                row: check.row,
+                definition: Some(check.definition),
+                source,
+            };
             changes.push(Change::PutCheck(Box::new(stored)));
         }
         changes.push(Change::PutService(Box::new(StoredService {
+            token: None,
             row,
             source,
             sidecar: false,
@@ -51,7 +57,7 @@ async fn stored_reserved_ids_are_loaded_but_not_synced() {
             local.shared.change_time(),
         );
     });
-    local.set_node_maintenance(true, "").await.unwrap();
+    local.set_node_maintenance(Some(crate::local::Maintenance::default())).await.unwrap();
     assert_eq!(published_checks(&local), [("_node_maintenance".into(), "critical".into())]);
 }
 

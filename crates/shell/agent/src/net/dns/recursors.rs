@@ -20,45 +20,26 @@ use tokio::{
     time::timeout,
 };
 
-use super::{QueryOrigin, Shared, framing::frame_message};
+use super::framing::frame_message;
 
 /// Timeout used when `recursor_timeout` is 0.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of a UDP datagram, in bytes.
 const MAX_PACKET_BYTES: usize = 65_535;
 
-/// Builds the SERVFAIL reply that is sent when the recursion limit is reached, so that the client
-/// tries another server.
-pub(super) fn overloaded_reply(step: &Step) -> Option<Vec<u8>> {
+/// Builds the SERVFAIL reply for a request that cannot be completed, so that the client tries
+/// another server. A reply that lacks a result is already a failure.
+pub(super) fn failure_reply(step: &Step) -> Option<Vec<u8>> {
     match step {
         Step::Forward(request) => recurse::servfail(request),
         Step::Resolve(pending) => recurse::servfail(&pending.request),
-        Step::Reply(_) | Step::Ignore => None,
-    }
-}
-
-/// Queries the recursors as `step` requires, and returns the reply for the client. `packet` is the
-/// client's query. The caller must hold a permit from [`Shared::try_acquire_recursion`].
-pub(super) async fn complete_step(
-    shared: &Shared,
-    step: Step,
-    packet: &[u8],
-    origin: QueryOrigin,
-) -> Option<Vec<u8>> {
-    let zone = shared.zone();
-    match step {
-        Step::Reply(reply) => Some(reply),
+        Step::Reply(reply) => Some(reply.clone()),
         Step::Ignore => None,
-        Step::Forward(request) => forward(&zone, &request, packet, origin.transport).await,
-        Step::Resolve(pending) => {
-            let resolved = resolve(&zone, &pending).await;
-            shared.finish_answer(&pending, &resolved, origin)
-        }
     }
 }
 
 /// Relays the first recursor answer, or returns SERVFAIL if all fail.
-async fn forward(
+pub(super) async fn forward(
     zone: &Zone,
     request: &Request,
     packet: &[u8],
@@ -75,7 +56,7 @@ async fn forward(
 }
 
 /// Resolves several names concurrently. Unresolvable names yield no records.
-async fn resolve(zone: &Zone, pending: &PendingAnswer) -> Resolved {
+pub(super) async fn resolve(zone: &Zone, pending: &PendingAnswer) -> Resolved {
     let lookups = pending.names.iter().map(async |name| {
         let records: Vec<Record> = resolve_addresses(zone, name, pending.kind).await;
         (name.clone(), records)

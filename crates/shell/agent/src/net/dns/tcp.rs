@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{QueryOrigin, Shared, framing::frame_message, recursors};
+use super::{Attempt, QueryOrigin, Shared, framing::frame_message};
 use crate::Connections;
 
 /// Maximum number of connections per listener. Further connections wait in the accept backlog.
@@ -97,11 +97,11 @@ async fn serve_connection(
         let mut packet = vec![0; length];
         timeout(MESSAGE_TIMEOUT, stream.read_exact(&mut packet)).await??;
         let reply = match shared.handle_packet(&packet, origin) {
-            Step::Reply(reply) => Some(reply),
-            Step::Ignore => None,
-            step => match shared.try_acquire_recursion() {
-                Some(_slot) => recursors::complete_step(shared, step, &packet, origin).await,
-                None => recursors::overloaded_reply(&step),
+            Attempt { step: Step::Reply(reply), misses, .. } if misses.is_empty() => Some(reply),
+            Attempt { step: Step::Ignore, .. } => None,
+            attempt => match shared.admit(&attempt) {
+                Ok(_permit) => shared.complete(attempt, &packet, origin).await,
+                Err(reply) => reply,
             },
         };
         // The packet was not a query: close the connection without a response.

@@ -10,14 +10,17 @@ use config::{RecursorStrategy, Soa};
 use dns::{DomainName, RecordData, RecordType, codec, recurse};
 use model::{Node, NodeService, Scope, catalog::Registration};
 use product_tests::{poll::WAIT_TIMEOUT, ports};
-use state::{Command, Envelope, FORMAT, RequestId, Store};
+use state::{Command, Envelope, FORMAT, RequestId, Store, query::StoreQuery};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
     time::timeout,
 };
 
-use super::*;
+use super::{
+    reads::{Execution, Read, TryLookup},
+    *,
+};
 
 const LOOPBACK: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -43,6 +46,7 @@ fn settings(recursors: &[SocketAddr]) -> Settings {
         node: "n1".into(),
         partition: "default".into(),
         translate_wan: false,
+        max_stale: None,
     }
 }
 
@@ -71,14 +75,18 @@ fn store() -> Arc<Store> {
 struct StoreSource(Arc<Store>);
 
 impl<Q: StoreQuery> TryLookup<Q> for StoreSource {
-    fn try_lookup(&self, query: &Q) -> Option<Q::Rows> {
-        Some(self.0.query(query))
+    fn try_lookup(&self, query: &Q, max_stale: Option<Duration>) -> Read<Q::Rows> {
+        let rows = Some(self.0.query(query));
+        match max_stale {
+            None => Read::Done(rows),
+            Some(_) => Read::Pending(Box::pin(async { rows })),
+        }
     }
 }
 
 impl DnsSource for StoreSource {
-    fn execute(&self, execution: ExecuteRequest) -> Option<Result<Executed, QueryLookupError>> {
-        Some(state::Reader::new(&self.0).execute(&execution, &|_| true))
+    fn execute(&self, execution: &ExecuteRequest, _: Option<Duration>) -> Read<Execution> {
+        Read::Done(Some(state::Reader::new(&self.0).execute(execution, &|_| true)))
     }
 }
 

@@ -1,5 +1,5 @@
-//! DNS over UDP. One thread per socket answers queries inline; only recursive queries are spawned
-//! as tasks.
+//! DNS over UDP. One thread per socket answers queries inline; only queries that wait for a
+//! recursor or a server are spawned as tasks.
 
 use std::{
     io,
@@ -16,9 +16,8 @@ use tokio::runtime::Handle;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
-    QueryOrigin, Shared,
+    Attempt, QueryOrigin, Shared,
     datagrams::{Client, DatagramSocket},
-    recursors,
 };
 
 /// Maximum size of a UDP datagram, in bytes.
@@ -101,26 +100,27 @@ impl Worker {
             self.shared.handle_packet(packet, query_origin(client))
         }));
         match step {
-            Ok(Step::Reply(reply)) => send(&self.socket, &reply, client),
-            Ok(Step::Ignore) => {}
-            Ok(step) => self.recurse(step, packet.to_vec(), *client),
+            Ok(Attempt { step: Step::Reply(reply), misses, .. }) if misses.is_empty() => {
+                send(&self.socket, &reply, client);
+            }
+            Ok(Attempt { step: Step::Ignore, .. }) => {}
+            Ok(attempt) => self.complete_later(attempt, packet.to_vec(), *client),
             Err(_) => {
                 tracing::error!(%client, "panic while handling a DNS query; please report this bug")
             }
         }
     }
 
-    fn recurse(&self, step: Step, packet: Vec<u8>, client: Client) {
-        let Some(slot) = self.shared.try_acquire_recursion() else {
-            if let Some(reply) = recursors::overloaded_reply(&step) {
-                send(&self.socket, &reply, &client);
-            }
-            return;
+    fn complete_later(&self, attempt: Attempt, packet: Vec<u8>, client: Client) {
+        let slot = match self.shared.admit(&attempt) {
+            Ok(slot) => slot,
+            Err(Some(reply)) => return send(&self.socket, &reply, &client),
+            Err(None) => return,
         };
         let (shared, socket) = (Arc::clone(&self.shared), Arc::clone(&self.socket));
         let stopping = self.stopping.clone();
         let task = async move {
-            let reply = recursors::complete_step(&shared, step, &packet, query_origin(&client));
+            let reply = shared.complete(attempt, &packet, query_origin(&client));
             if let Some(Some(reply)) = stopping.run_until_cancelled(reply).await {
                 send(&socket, &reply, &client);
             }

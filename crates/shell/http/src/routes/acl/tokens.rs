@@ -90,6 +90,7 @@ pub(crate) async fn create_token(call: Call) -> Result<Reply, HttpError> {
 pub(crate) async fn self_token(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
     // Resolve the token first, to distinguish an unknown token from a token that lacks permissions.
+    call.cluster().prepare(&call.caller).await;
     let identity = call.cluster().identify(&call.caller);
     let is_known = identity.is_ok();
     let secret = caller_secret(&call.caller).filter(|_| is_known);

@@ -1,0 +1,254 @@
+//! Cluster reads for DNS answers.
+//!
+//! A response is built synchronously, on a thread that must not wait. If a read needs the network,
+//! the response is discarded, a task fetches the result into the request's [`Fetched`], and the
+//! response is built again.
+
+use std::{
+    any::Any,
+    cell::{Cell, OnceCell, RefCell},
+    sync::Arc,
+    time::Duration,
+};
+
+use dns::Lookup;
+use futures_util::future::{BoxFuture, join_all};
+use metrics::Metrics;
+use model::Caller;
+use server::{ClusterClient, ReadOptions, RpcError, RpcQuery};
+use state::{
+    ExecuteRequest, Executed, ServiceQuery,
+    query::{self, QueryLookupError, Rows, StoreQuery},
+};
+
+use crate::{AgentTokens, RateLimiter, Rpc};
+
+pub(super) type Execution = Result<Executed, QueryLookupError>;
+
+/// The outcome of a synchronous read. `None` is a failure, which is answered with SERVFAIL.
+pub(super) enum Read<T> {
+    Done(Option<T>),
+    Pending(BoxFuture<'static, Option<T>>),
+}
+
+/// Dependencies of the DNS server. DNS requests carry no ACL token, so the agent's DNS token is
+/// used.
+#[derive(Clone, Debug)]
+pub(crate) struct DnsContext {
+    pub(crate) cluster: ClusterClient,
+    pub(crate) is_server: bool,
+    pub(crate) tokens: AgentTokens,
+    /// Rate limiter. A DNS request that reads the store counts as one read.
+    pub(crate) limiter: RateLimiter,
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+/// Data source for DNS answers. `max_stale` limits the age of the data; `None` is unlimited.
+pub(super) trait DnsSource:
+    TryLookup<ServiceQuery>
+    + TryLookup<query::IngressInstances>
+    + TryLookup<query::NodeList>
+    + TryLookup<query::NodeServices>
+    + TryLookup<query::NodeServicesByNameOrId>
+    + TryLookup<query::VirtualAddressGet>
+    + TryLookup<query::NamespaceGet>
+    + Send
+    + Sync
+{
+    fn execute(&self, request: &ExecuteRequest, max_stale: Option<Duration>) -> Read<Execution>;
+
+    /// Returns `true` if the rate limiter admits this read.
+    fn admit_read(&self, _read: &'static str) -> bool {
+        true
+    }
+
+    /// Returns the metrics registry in which query timings are recorded, if any.
+    fn metrics(&self) -> Option<&Metrics> {
+        None
+    }
+}
+
+/// Runs store queries of one type for a [`DnsSource`].
+pub(super) trait TryLookup<Q: StoreQuery> {
+    fn try_lookup(&self, query: &Q, max_stale: Option<Duration>) -> Read<Q::Rows>;
+}
+
+impl DnsContext {
+    fn caller(&self) -> Caller {
+        if self.cluster.acls_enabled() { self.tokens.dns_caller() } else { Caller::ANONYMOUS }
+    }
+}
+
+impl<Q: StoreQuery + RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q> for DnsContext {
+    fn try_lookup(&self, query: &Q, max_stale: Option<Duration>) -> Read<Q::Rows> {
+        let caller = self.caller();
+        if max_stale.is_none() {
+            match self.cluster.query_stale(&caller, query) {
+                Err(error) if error.is_retry_safe() => {}
+                read => return Read::Done(rows_or_denied(read)),
+            }
+        }
+        let (cluster, query) = (self.cluster.clone(), query.clone());
+        Read::Pending(Box::pin(async move {
+            cluster.prepare(&caller).await;
+            rows_or_denied(match max_stale {
+                None => cluster.fetch_stale(&caller, &query).await,
+                Some(_) => read_within(&cluster, &caller, &query, max_stale).await,
+            })
+        }))
+    }
+}
+
+impl DnsSource for DnsContext {
+    fn metrics(&self) -> Option<&Metrics> {
+        Some(&self.metrics)
+    }
+
+    fn execute(&self, request: &ExecuteRequest, max_stale: Option<Duration>) -> Read<Execution> {
+        let caller = self.caller();
+        // A client agent does not subscribe to the result, because each request has its own seed.
+        if self.is_server && max_stale.is_none() {
+            return Read::Done(self.cluster.execute_stale(&caller, request).ok());
+        }
+        let (cluster, request) = (self.cluster.clone(), request.clone());
+        Read::Pending(Box::pin(async move {
+            read_within(&cluster, &caller, &request, max_stale).await.ok()
+        }))
+    }
+
+    fn admit_read(&self, read: &'static str) -> bool {
+        self.limiter.admit(Rpc::Read(read)).is_ok()
+    }
+}
+
+/// Treats data that the token may not read as nonexistent. Any other error is a failure, because a
+/// resolver would cache NXDOMAIN.
+fn rows_or_denied<R: Rows>(read: Result<R, RpcError>) -> Option<R> {
+    match read {
+        Ok(rows) => Some(rows),
+        Err(RpcError::PermissionDenied(_)) => Some(R::denied()),
+        Err(error) => {
+            tracing::debug!(%error, "failed to read the data for a DNS answer");
+            None
+        }
+    }
+}
+
+/// Reads from any server, and through the leader if that result is older than `max_stale`.
+async fn read_within<Q: RpcQuery>(
+    cluster: &ClusterClient,
+    caller: &Caller,
+    query: &Q,
+    max_stale: Option<Duration>,
+) -> Result<Q::Output, RpcError> {
+    if max_stale != Some(Duration::ZERO) {
+        let read = cluster.query(caller, query, ReadOptions::STALE).await?;
+        if max_stale.is_none_or(|limit| read.last_contact <= limit) {
+            return Ok(read.result.into_value());
+        }
+    }
+    Ok(cluster.query(caller, query, ReadOptions::default()).await?.result.into_value())
+}
+
+/// A query that DNS resolution runs.
+pub(super) trait DnsQuery: StoreQuery {
+    /// Name of the RPC that Consul makes for this lookup, used to label rate limit metrics.
+    const RPC: &'static str = "Health.ServiceNodes";
+}
+
+impl DnsQuery for query::NodeServices {
+    const RPC: &'static str = "Catalog.NodeServices";
+}
+
+impl DnsQuery for query::NodeList {
+    const RPC: &'static str = "Catalog.ListNodes";
+}
+
+impl DnsQuery for ServiceQuery {}
+impl DnsQuery for query::IngressInstances {}
+impl DnsQuery for query::NodeServicesByNameOrId {}
+impl DnsQuery for query::VirtualAddressGet {}
+impl DnsQuery for query::NamespaceGet {}
+
+/// A query with its result, as `(Q, Option<T>)`.
+type FetchedResult = Box<dyn Any + Send + Sync>;
+
+/// The reads that a response lacks.
+pub(super) type Misses = Vec<BoxFuture<'static, FetchedResult>>;
+
+/// The results that were fetched for one request.
+#[derive(Default)]
+pub(super) struct Fetched(Vec<FetchedResult>);
+
+impl Fetched {
+    pub(super) async fn fetch(&mut self, misses: Misses) {
+        self.0.extend(join_all(misses).await);
+    }
+}
+
+/// Store access for one attempt to build a response. All reads of a request together count as a
+/// single read against the rate limit.
+pub(super) struct RequestReads<'s> {
+    source: &'s (dyn DnsSource + 'static),
+    max_stale: Option<Duration>,
+    fetched: &'s Fetched,
+    admitted: OnceCell<bool>,
+    misses: RefCell<Misses>,
+    /// `false` once a read has failed or is pending, so that the response is an error rather than
+    /// NXDOMAIN.
+    pub(super) succeeded: Cell<bool>,
+}
+
+impl<'s> RequestReads<'s> {
+    pub(super) fn new(
+        source: &'s (dyn DnsSource + 'static),
+        max_stale: Option<Duration>,
+        fetched: &'s Fetched,
+    ) -> Self {
+        let admitted = if fetched.0.is_empty() { OnceCell::new() } else { OnceCell::from(true) };
+        let (misses, succeeded) = (RefCell::default(), Cell::new(true));
+        Self { source, max_stale, fetched, admitted, misses, succeeded }
+    }
+
+    pub(super) fn execute(&self, request: &ExecuteRequest) -> Option<Execution> {
+        self.read("PreparedQuery.Execute", request, || self.source.execute(request, self.max_stale))
+    }
+
+    pub(super) fn take_misses(&self) -> Misses {
+        self.misses.take()
+    }
+
+    fn read<Q, T>(&self, rpc: &'static str, query: &Q, read: impl FnOnce() -> Read<T>) -> Option<T>
+    where
+        Q: Clone + PartialEq + Send + Sync + 'static,
+        T: Clone + Send + Sync + 'static,
+    {
+        let mut fetched =
+            self.fetched.0.iter().filter_map(|it| it.downcast_ref::<(Q, Option<T>)>());
+        let result = match fetched.find(|(other, _)| other == query) {
+            Some((_, result)) => result.clone(),
+            None if !self.admitted.get_or_init(|| self.source.admit_read(rpc)) => None,
+            None => match read() {
+                Read::Done(result) => result,
+                Read::Pending(result) => {
+                    let query = query.clone();
+                    let miss = async move { Box::new((query, result.await)) as FetchedResult };
+                    self.misses.borrow_mut().push(Box::pin(miss));
+                    None
+                }
+            },
+        };
+        self.succeeded.set(self.succeeded.get() && result.is_some());
+        result
+    }
+}
+
+impl<Q: DnsQuery> Lookup<Q> for RequestReads<'_>
+where
+    dyn DnsSource: TryLookup<Q>,
+{
+    fn lookup(&self, query: &Q) -> Q::Rows {
+        let read = || self.source.try_lookup(query, self.max_stale);
+        self.read(Q::RPC, query, read).unwrap_or_else(Q::Rows::denied)
+    }
+}
