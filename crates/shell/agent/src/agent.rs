@@ -25,7 +25,7 @@ use model::{Caller, Timestamp};
 use parking_lot::Mutex;
 use pki::ListenerTls;
 use server::{ClusterClient, Server};
-use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio::sync::{Mutex as AsyncMutex, OnceCell, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::cluster_node::ClusterNode;
@@ -73,6 +73,8 @@ struct Shared {
     stopping: CancellationToken,
     /// Cancelled when a graceful leave is requested.
     leaving: CancellationToken,
+    /// Set once the agent has left the cluster.
+    has_left: OnceCell<()>,
     connections: Connections,
     events: Events,
     keyrings: Keyrings,

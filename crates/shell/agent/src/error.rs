@@ -102,11 +102,6 @@ pub enum StartError {
     /// Persisted services and checks cannot be restored.
     #[error(transparent)]
     Local(#[from] crate::local::OpenError),
-    /// Client mode is unsupported.
-    #[error(
-        "client agents are not supported by this version: start with -server or set server = true"
-    )]
-    ClientMode,
 }
 
 fn format_addresses(addresses: &[IpAddr]) -> String {

@@ -104,8 +104,14 @@ async fn serve(
         ShutdownMode::Immediate => tracing::info!("Graceful shutdown disabled. Exiting"),
     }
     manager.notify_stopping();
+    let stop = async {
+        if matches!(mode, ShutdownMode::Leave) {
+            agent.leave_cluster().await;
+        }
+        agent.shutdown().await;
+    };
     tokio::select! {
-        () = agent.shutdown() => {}
+        () = stop => {}
         () = wait_for_second_signal() => return 1,
     }
     match mode {
@@ -126,7 +132,8 @@ fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
 }
 
 /// Notifies the service manager once the leader has initialized the management token, the Autopilot
-/// configuration and the CA. The listeners are already serving by then.
+/// configuration and the CA. The listeners are already serving by then. A client agent is ready at
+/// once, because it accepts registrations without a server.
 fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let (server, stopping) = (agent.server().cloned(), agent.stopping().clone());
     agent.spawn(async move {

@@ -35,12 +35,13 @@ pub(crate) fn print_started(agent: &Agent) {
     let ports = &config.ports;
     let clients: Vec<String> =
         config.listeners.client_addrs.iter().map(ToString::to_string).collect();
+    let segment = if config.server { "<all>" } else { "" };
     let rows = [
         ("Version", format!("'{COMPATIBLE_VERSION}'")),
         ("Proconsul", format!("'{}'", env!("CARGO_PKG_VERSION"))),
         ("Node ID", format!("'{}'", agent.node_id())),
         ("Node name", format!("'{}'", config.node.name)),
-        ("Datacenter", format!("'{}' (Segment: '<all>')", config.node.datacenter)),
+        ("Datacenter", format!("'{}' (Segment: '{segment}')", config.node.datacenter)),
         ("Server", format!("{} (Bootstrap: {})", config.server, config.bootstrap)),
         (
             "Client Addr",

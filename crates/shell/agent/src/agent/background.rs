@@ -1,6 +1,8 @@
 //! The agent's background tasks. Each ends when the agent stops.
 
-use model::ConfigEntry;
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{ConfigEntry, member::MemberStatus};
 
 use super::{Agent, coordinate};
 use crate::{
@@ -85,5 +87,31 @@ pub(super) fn spawn_coordinate_updates(agent: &Agent) {
     spawn(agent, |agent| async move {
         let publish = coordinate::run(agent.local().node(), agent.cluster());
         agent.stopping().run_until_cancelled(publish).await;
+    });
+}
+
+/// Requests a full sync when a server appears or an agent token changes, and keeps anti-entropy
+/// informed of the cluster's size.
+pub(super) fn spawn_sync_triggers(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        let control = agent.local().sync_control();
+        let mut members = agent.shared.node.links.gossip.members();
+        let mut known_servers = BTreeSet::new();
+        loop {
+            let current = Arc::clone(&members.borrow_and_update());
+            let alive = || current.values().filter(|member| member.status == MemberStatus::Alive);
+            control.set_cluster_size(alive().count());
+            let servers: BTreeSet<_> =
+                alive().filter_map(|member| member.server_address()).collect();
+            if !servers.is_subset(&known_servers) {
+                control.request_full_sync();
+            }
+            known_servers = servers;
+            tokio::select! {
+                () = agent.stopping().cancelled() => return,
+                Ok(()) = members.changed() => {}
+                () = agent.agent_tokens().changed() => control.request_full_sync(),
+            }
+        }
     });
 }

@@ -6,10 +6,14 @@ use std::sync::Arc;
 use config::AgentConfig;
 use metrics::Metrics;
 use pki::PeeringCertificate;
-use server::{ClusterClient, Server};
+use server::{ClusterClient, ClusterLinks, Server};
 
-use super::options::server_options;
-use crate::{StartError, net::listeners::ClusterSockets, tls::rpc::RpcTls};
+use super::options::{client_options, server_options};
+use crate::{
+    AgentTokens, StartError,
+    net::{listeners::ClusterSockets, rpc::RpcListener},
+    tls::rpc::RpcTls,
+};
 
 /// The components that connect an agent to its cluster.
 #[derive(Clone, Debug)]
@@ -20,6 +24,9 @@ pub(super) struct ClusterNode {
     /// The certificate for peers. It stays empty on a client agent.
     pub(super) certificate: Arc<PeeringCertificate>,
     pub(super) rpc_tls: RpcTls,
+    pub(super) links: ClusterLinks,
+    /// `None` on a client agent.
+    pub(super) rpc_listener: Option<RpcListener>,
 }
 
 impl ClusterNode {
@@ -29,16 +36,45 @@ impl ClusterNode {
         node_id: &str,
         sockets: ClusterSockets,
         rpc_tls: RpcTls,
+        tokens: &AgentTokens,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
-        let ClusterSockets { rpc, gossip_udp, gossip_tcp } = sockets;
-        drop((rpc, gossip_udp, gossip_tcp));
-        if !config.server {
-            return Err(StartError::ClientMode);
-        }
-        let server = Server::open(server_options(config, node_id, Arc::clone(metrics))).await?;
+        let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp } = sockets;
+        drop((gossip_udp, gossip_tcp));
+        let gossip = ClusterLinks::standalone().gossip;
+        let hello = rpc::Hello {
+            datacenter: config.node.datacenter.as_str().into(),
+            node_id: node_id.into(),
+            node_name: config.node.name.as_str().into(),
+            is_server: config.server,
+        };
+        let rpc = rpc::Client::new(hello.clone(), Arc::new(rpc::TcpDial), rpc_tls.handle());
+        let tokens = tokens.clone();
+        let agent_token = Arc::new(move || tokens.agent_caller().token().cloned());
+        let links = ClusterLinks::new(rpc, gossip).with_agent_token(agent_token);
+        let Some(rpc_socket) = rpc_socket else {
+            let cluster = ClusterClient::remote(client_options(config, &links, metrics));
+            let certificate = Arc::default();
+            return Ok(Self {
+                server: None,
+                cluster,
+                certificate,
+                rpc_tls,
+                links,
+                rpc_listener: None,
+            });
+        };
+        let server = Server::open(server_options(config, node_id, &links, metrics)).await?;
+        let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), server.rpc_handler());
+        let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
-        Ok(Self { server: Some(server), cluster, certificate, rpc_tls })
+        Ok(Self { server: Some(server), cluster, certificate, rpc_tls, links, rpc_listener })
+    }
+
+    pub(super) fn reload(&self, config: &AgentConfig) {
+        if let Some(listener) = &self.rpc_listener {
+            listener.reload(&config.limits);
+        }
     }
 
     /// Closes peering streams, so that the listeners can drain.
@@ -49,8 +85,13 @@ impl ClusterNode {
     }
 
     pub(super) async fn shutdown(&self) {
+        if let Some(listener) = &self.rpc_listener {
+            listener.shutdown().await;
+        }
         if let Some(server) = &self.server {
             server.shutdown().await;
         }
+        self.cluster.shutdown().await;
+        self.links.rpc.shutdown().await;
     }
 }

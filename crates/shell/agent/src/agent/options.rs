@@ -5,14 +5,15 @@ use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
 use config::{AgentConfig, BootstrapMode, ListenAddr};
 use metrics::Metrics;
 use model::{Node, Str, release::COMPATIBLE_VERSION};
-use server::{Bootstrap, ClusterLinks, ServerOptions};
+use server::{Bootstrap, ClientOptions, ClusterLinks, ServerOptions};
 
 use crate::{local, net::dns};
 
 pub(super) fn server_options(
     config: &AgentConfig,
     node_id: &str,
-    metrics: Arc<Metrics>,
+    links: &ClusterLinks,
+    metrics: &Arc<Metrics>,
 ) -> ServerOptions {
     ServerOptions {
         node_name: config.node.name.as_str().into(),
@@ -37,8 +38,8 @@ pub(super) fn server_options(
         connect: config.connect.enabled,
         rpc_hold_timeout: config.performance.rpc_hold_timeout,
         version: COMPATIBLE_VERSION,
-        metrics,
-        links: ClusterLinks::standalone(),
+        metrics: Arc::clone(metrics),
+        links: links.clone(),
         bootstrap: match config.raft.mode {
             BootstrapMode::Alone => Bootstrap::Alone,
             BootstrapMode::Expect(servers) => Bootstrap::Expect(servers),
@@ -46,6 +47,22 @@ pub(super) fn server_options(
         },
         raft_multiplier: config.performance.raft_multiplier,
         read_replica: config.raft.read_replica,
+    }
+}
+
+pub(super) fn client_options(
+    config: &AgentConfig,
+    _links: &ClusterLinks,
+    metrics: &Arc<Metrics>,
+) -> ClientOptions {
+    ClientOptions {
+        node_name: config.node.name.as_str().into(),
+        datacenter: config.node.datacenter.as_str().into(),
+        acl: config.acl.clone(),
+        token_ttl: std::time::Duration::from_secs(30),
+        rpc_hold_timeout: config.performance.rpc_hold_timeout,
+        rpc_client_timeout: std::time::Duration::from_secs(60),
+        metrics: Arc::clone(metrics),
     }
 }
 

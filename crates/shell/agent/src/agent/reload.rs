@@ -54,6 +54,7 @@ impl Agent {
         self.shared.certificates.replace(tls.certificates);
         self.shared.certificates.warn_of_expiry();
         self.shared.agent_tokens.reload(&next.agent_tokens);
+        self.shared.node.reload(&next);
         self.shared.rate_limiter.reload(next.limits.requests);
         self.shared.config.send_replace(Arc::new(next));
         let local = self.local().clone();

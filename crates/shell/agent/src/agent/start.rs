@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use pki::ListenerTls;
 use tokio::{
     net::TcpListener,
-    sync::{Mutex as AsyncMutex, watch},
+    sync::{Mutex as AsyncMutex, OnceCell, watch},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -45,6 +45,7 @@ struct Prepared {
     config: AgentConfig,
     node_id: String,
     metrics: Arc<Metrics>,
+    agent_tokens: AgentTokens,
     dns: DnsSockets,
     tls: TlsFiles,
 }
@@ -75,12 +76,17 @@ impl Agent {
         let node_id = resolved_id.id.clone();
         let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
         let metrics = Arc::default();
-        let node =
-            Box::pin(ClusterNode::open(&config, &node_id, cluster, rpc_tls, &metrics)).await?;
+        let agent_tokens =
+            AgentTokens::open(&config.agent_tokens, data_dir.as_deref(), config.server)?;
+        let node = ClusterNode::open(&config, &node_id, cluster, rpc_tls, &agent_tokens, &metrics);
+        let node = Box::pin(node).await?;
         if let Some(server) = &node.server {
             resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
         }
-        let agent = match assemble(&node, Prepared { args, config, node_id, metrics, dns, tls }) {
+        let agent = match assemble(
+            &node,
+            Prepared { args, config, node_id, metrics, agent_tokens, dns, tls },
+        ) {
             Ok(agent) => agent,
             Err(error) => {
                 node.shutdown().await;
@@ -96,6 +102,7 @@ impl Agent {
         }
         background::deregister_from_former_partitions(&agent, former);
         background::spawn_auto_reload(&agent, watcher);
+        background::spawn_sync_triggers(&agent);
         background::spawn_expiry_warnings(&agent);
         background::spawn_leaf_cert_renewal(&agent);
         background::spawn_coordinate_updates(&agent);
@@ -106,10 +113,8 @@ impl Agent {
 
 /// Creates the components that depend on the cluster node, and starts DNS.
 fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError> {
-    let Prepared { args, config, node_id, metrics, dns, tls } = prepared;
+    let Prepared { args, config, node_id, metrics, agent_tokens, dns, tls } = prepared;
     let local = Local::open(local_settings(&config, &node_id))?;
-    let agent_tokens =
-        AgentTokens::open(&config.agent_tokens, config.data_dir.as_deref(), config.server)?;
     let leaf_certs = LeafCertCache::new(
         node.cluster.clone(),
         config.node.datacenter.as_str().into(),
@@ -158,6 +163,7 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         tasks,
         stopping,
         leaving: CancellationToken::new(),
+        has_left: OnceCell::new(),
         connections: Connections::default(),
         events: Events::default(),
         keyrings,

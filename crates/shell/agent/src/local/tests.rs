@@ -111,10 +111,7 @@ async fn acknowledged_registrations_survive_a_kill() {
     register_check(&local, json!({"Name": "mem", "TTL": "1m", "Notes": "n"})).await.unwrap();
     local.deregister_service(DEFAULT, "db").await.unwrap();
     local
-        .set_node_maintenance(Some(crate::local::Maintenance {
-            reason: "moving".into(),
-            token: None,
-        }))
+        .set_node_maintenance(Some(Maintenance { reason: "moving".into(), token: None }))
         .await
         .unwrap();
     let (services, checks) = (local.services(DEFAULT), local.checks(DEFAULT));
@@ -202,11 +199,7 @@ async fn error_messages_match_consul() {
     let orphan = json!({"Name": "d", "ServiceID": "web", "TTL": "1s"});
     assert_eq!(text(register_check(&local, orphan).await), "ServiceID \"web\" does not exist");
     assert_eq!(
-        text(
-            local
-                .set_service_maintenance(DEFAULT, "web", Some(crate::local::Maintenance::default()))
-                .await
-        ),
+        text(local.set_service_maintenance(DEFAULT, "web", Some(Maintenance::default())).await),
         "Unknown service ID \"web\". Ensure that the service ID is passed, not the service name."
     );
 }
@@ -296,7 +289,7 @@ async fn toggles_maintenance_mode() {
             .set_service_maintenance(
                 DEFAULT,
                 "web",
-                Some(crate::local::Maintenance { reason: "upgrade".into(), token: None }),
+                Some(Maintenance { reason: "upgrade".into(), token: None }),
             )
             .await
             .unwrap();
@@ -311,7 +304,7 @@ async fn toggles_maintenance_mode() {
     let health = local.service_health_by_id(DEFAULT, "web").unwrap();
     assert_eq!(health.aggregated_status, CheckStatus::Maintenance);
     local.set_service_maintenance(DEFAULT, "web", None).await.unwrap();
-    local.set_node_maintenance(Some(crate::local::Maintenance::default())).await.unwrap();
+    local.set_node_maintenance(Some(Maintenance::default())).await.unwrap();
     assert_eq!(ids(&local.checks(DEFAULT)), ["_node_maintenance"]);
     assert!(
         !local.checks(DEFAULT)[&ScopedId::in_default_namespace("_node_maintenance")]
@@ -422,7 +415,7 @@ async fn a_reload_removes_what_files_no_longer_define() {
     let problems =
         local.register_file_definitions(vec![service("a"), service("b")], vec![check("c")]).await;
     assert!(problems.is_empty());
-    local.set_node_maintenance(Some(crate::local::Maintenance::default())).await.unwrap();
+    local.set_node_maintenance(Some(Maintenance::default())).await.unwrap();
     let broken = check("");
     let problems = local.register_file_definitions(vec![service("b")], vec![broken]).await;
     let texts: Vec<String> = problems.iter().map(ToString::to_string).collect();

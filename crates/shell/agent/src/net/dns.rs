@@ -90,7 +90,7 @@ struct Attempt {
     step: Step,
     misses: Misses,
     context: AnswerContext,
-    started: std::time::Instant,
+    started: Instant,
 }
 
 impl fmt::Debug for Shared {
@@ -174,7 +174,7 @@ impl Shared {
         Attempt { step, misses, context, started }
     }
 
-    fn measure(&self, packet: &[u8], step: &Step, started: std::time::Instant) {
+    fn measure(&self, packet: &[u8], step: &Step, started: Instant) {
         if let Some((metrics, name)) = self.source.metrics().zip(metric::query_metric(packet, step))
         {
             metrics.measure_since(name, started);

@@ -14,7 +14,6 @@ use crate::{
 };
 
 /// The config entry kind that stores intentions.
-pub(super) const INTENTIONS_KIND: &str = "service-intentions";
 
 /// The source and destination of an intention.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,19 +3,16 @@
 
 use http::Method;
 use model::{
-    ConfigEntry, Tenancy,
+    ConfigEntry,
     acl::MissingPermission,
     config_entry::Source,
-    intention::{self as intention_model, Caller, IntentionChange, Service, iter_intentions},
+    intention::{Caller, IntentionChange},
 };
 use serde_json::json;
 use server::{ChangeIntention, RpcError};
-use state::query::{self, IntentionGet, IntentionLookup};
+use state::query::{IntentionGet, IntentionLookup};
 
-use super::{
-    ca::require_connect,
-    intention_names::{INTENTIONS_KIND, IntentionPair},
-};
+use super::{ca::require_connect, intention_names::IntentionPair};
 use crate::{
     call::Call,
     error::HttpError,

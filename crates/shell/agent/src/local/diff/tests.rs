@@ -37,6 +37,7 @@ fn desired(services: &[Value]) -> DesiredState {
 
 fn matching_rows(desired: &DesiredState) -> CatalogRows {
     CatalogRows {
+        is_partial: false,
         node: Some(Arc::clone(&desired.node)),
         services: desired.services.clone(),
         checks: desired.checks.iter().map(|check| Arc::clone(&check.row)).collect(),
@@ -277,7 +278,7 @@ fn read_rows(store: &Store) -> CatalogRows {
         None => (None, Vec::new()),
     };
     let checks = store.query(&checks);
-    CatalogRows { node, services, checks }
+    CatalogRows { node, services, checks, is_partial: false }
 }
 
 fn apply(store: &mut Store, index: &mut u64, mut plan: Plan, backwards: bool) {

@@ -279,7 +279,7 @@ async fn node_name_conflict_blocks_sync() {
     let catalog = TestCatalog::default();
     let mut other = settings().node;
     other.id = "22222222-2222-2222-2222-222222222222".into();
-    let mut alive = model::HealthCheck::new("alpha-node".into(), "serfHealth".into());
+    let mut alive = HealthCheck::new("alpha-node".into(), "serfHealth".into());
     alive.status = "passing".into();
     catalog.write(Command::Register(Registration {
         scope: model::Scope::default(),
@@ -391,9 +391,8 @@ async fn syncs_same_id_in_two_namespaces() {
     assert!(fixture.flush(5).await);
     let statuses = || {
         let rows = fixture.catalog.node_rows("alpha-node");
-        let status = |row: &Arc<model::HealthCheck>| {
-            format!("{}: {}", ScopedId::from_check(row), row.status)
-        };
+        let status =
+            |row: &Arc<HealthCheck>| format!("{}: {}", ScopedId::from_check(row), row.status);
         rows.checks.iter().map(status).collect::<Vec<_>>()
     };
     assert_eq!(statuses(), ["service:web: passing", "team/service:web: warning"]);

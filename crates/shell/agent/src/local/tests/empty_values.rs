@@ -13,6 +13,7 @@ async fn empty_meta_and_tags_survive_a_restart_and_cause_no_further_sync() {
     register(&local, body).await.unwrap();
     let before = desired(&local);
     let catalog = CatalogRows {
+        is_partial: false,
         node: Some(before.node.clone()),
         services: before.services.clone(),
         checks: before.checks.iter().map(|check| check.row.clone()).collect(),

@@ -57,7 +57,7 @@ async fn stored_reserved_ids_are_loaded_but_not_synced() {
             local.shared.change_time(),
         );
     });
-    local.set_node_maintenance(Some(crate::local::Maintenance::default())).await.unwrap();
+    local.set_node_maintenance(Some(Maintenance::default())).await.unwrap();
     assert_eq!(published_checks(&local), [("_node_maintenance".into(), "critical".into())]);
 }
 

@@ -43,10 +43,7 @@ async fn same_id_coexists_in_two_namespaces() {
     };
     assert_eq!((alias(DEFAULT).as_str(), alias("team").as_str()), ("critical", "passing"));
 
-    local
-        .set_service_maintenance("team", "web", Some(crate::local::Maintenance::default()))
-        .await
-        .unwrap();
+    local.set_service_maintenance("team", "web", Some(Maintenance::default())).await.unwrap();
     assert_eq!(
         (health(DEFAULT), health("team")),
         (CheckStatus::Critical, CheckStatus::Maintenance)

@@ -333,12 +333,28 @@ async fn bind_error_names_transport_and_address() {
 async fn too_many_recursions_fail_at_once() {
     let (_socket, silent_address) = bind_silent_recursor().await;
     let running = start(&[silent_address]);
-    let slots: Vec<_> = std::iter::from_fn(|| running.dns.shared.try_acquire_recursion()).collect();
-    assert_eq!(slots.len(), MAX_RECURSIONS);
+    let _permits = Arc::clone(&running.dns.shared.recursions)
+        .try_acquire_many_owned(MAX_WAITING_REQUESTS as u32)
+        .unwrap();
     let packet = question("example.com", RecordType::A);
     assert_eq!(rcode(&query_udp(running.address, &packet).await), 2);
     let mut stream = TcpStream::connect(running.address).await.unwrap();
     stream.write_all(&framing::frame_message(&packet).unwrap()).await.unwrap();
     assert_eq!(rcode(&read_tcp_message(&mut stream).await), 2);
+    running.stop().await;
+}
+
+#[tokio::test]
+async fn pending_reads_are_fetched_by_a_task_within_a_limit() {
+    let running = start(&[]);
+    let fetching = Settings { max_stale: Some(Duration::ZERO), ..settings(&[]) };
+    running.dns.reload(fetching).unwrap();
+    let packet = question("web.service.consul", RecordType::A);
+    assert_eq!(rcode(&query_udp(running.address, &packet).await), 0);
+    let unknown = question("db.service.consul", RecordType::A);
+    assert_eq!(rcode(&query_udp(running.address, &unknown).await), 3);
+    let fetches = Arc::clone(&running.dns.shared.fetches);
+    let _permits = fetches.acquire_many_owned(MAX_WAITING_REQUESTS as u32).await.unwrap();
+    assert_eq!(rcode(&query_udp(running.address, &packet).await), 2);
     running.stop().await;
 }
