@@ -22,6 +22,11 @@ impl HttpError {
         Self { status, text: text.into() }
     }
 
+    /// Returns the error for a path in `http_config.block_endpoints`.
+    pub(crate) fn blocked() -> Self {
+        Self::new(StatusCode::FORBIDDEN, "Endpoint is blocked by agent configuration")
+    }
+
     pub(crate) fn bad_request(text: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)
     }

@@ -1,5 +1,6 @@
 //! Serves the web UI under `ui_config.content_path`: pages, live updates and static assets.
 
+mod blocked;
 mod file;
 mod live;
 mod page;

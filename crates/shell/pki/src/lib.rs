@@ -1,6 +1,6 @@
 //! Keys, certificates and TLS configurations.
 //!
-//! The crate covers three uses of TLS:
+//! The crate covers four uses of TLS:
 //!
 //! - **Peering.** [`new_root`] creates or imports the cluster's CA root, and [`issue_server_leaf`]
 //!   issues the leaf that servers present through [`PeeringCertificate`]. Dialers verify it with
@@ -10,6 +10,8 @@
 //!   that authenticate both ends by SPIFFE URI.
 //! - **Operator certificates.** [`ListenerTls`] holds the reloadable configurations of the HTTPS
 //!   and gRPC listeners, and [`issue_agent_certificate`] backs `consul tls`.
+//! - **RPC between agents.** [`RpcTlsConfig`] configures both ends and derives a role from the
+//!   caller's certificate. [`LeafCsr`] signs the certificates of client agents.
 //!
 //! It also verifies JWT signatures for auth methods.
 //!
@@ -39,6 +41,7 @@ pub mod insecure;
 mod tls;
 
 // Service mesh certificates and mutual TLS.
+mod agent_leaf;
 mod service_leaf;
 mod service_tls;
 
@@ -54,6 +57,7 @@ mod server_verifier;
 mod https_client;
 mod jwt_key;
 
+pub use agent_leaf::{AgentCsr, AgentId, LeafCsr};
 pub use agent_tls::{
     AgentCaParams, AgentCertParams, CertAndKey, issue_agent_certificate, new_agent_ca,
 };

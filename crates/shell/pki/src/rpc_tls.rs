@@ -23,6 +23,7 @@ use rustls::{
 use x509_parser::extensions::GeneralName;
 
 use crate::{
+    agent_leaf::AgentId,
     cert_info,
     check::{self, CaError},
     client_verifier::CaFileClientVerifier,
@@ -157,15 +158,9 @@ impl RpcTlsConfig {
 fn has_agent_uri(leaf: &CertificateDer<'_>) -> bool {
     let Ok(leaf) = cert_info::parse(leaf) else { return false };
     let Ok(Some(names)) = leaf.subject_alternative_name() else { return false };
-    names.value.general_names.iter().any(|name| {
-        let GeneralName::URI(uri) = name else { return false };
-        let segments: Vec<&str> = uri.split('/').collect();
-        matches!(
-            segments.as_slice(),
-            ["spiffe:", "", _, "agent", "client", ..]
-                | ["spiffe:", "", _, "ap", _, "agent", "client", ..]
-        )
-    })
+    let is_agent =
+        |name: &_| matches!(name, GeneralName::URI(uri) if AgentId::parse(uri).is_some());
+    names.value.general_names.iter().any(is_agent)
 }
 
 fn versions(settings: &RpcSettings) -> &'static [&'static SupportedProtocolVersion] {

@@ -1,6 +1,6 @@
 //! Service leaf certificates: CSR creation on the agent, and signing by the root.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use aws_lc_rs::{
     encoding::{AsDer, EcPrivateKeyRfc5915Der},
@@ -42,6 +42,16 @@ pub struct ServiceCsr {
     uri: String,
     /// DER of the SubjectPublicKeyInfo.
     public_key_der: Vec<u8>,
+}
+
+/// The contents of a validly signed CSR with one URI SAN.
+#[derive(Clone, Debug)]
+pub(crate) struct VerifiedCsr {
+    pub(crate) uri: String,
+    pub(crate) dns_names: Vec<String>,
+    pub(crate) addresses: Vec<IpAddr>,
+    /// DER of the SubjectPublicKeyInfo.
+    pub(crate) public_key_der: Vec<u8>,
 }
 
 /// A signed service leaf certificate. It does not include the private key, which never leaves the
@@ -87,6 +97,10 @@ pub enum IssueError {
     /// The request is for another datacenter.
     #[error("the CSR is for datacenter {requested:?}, but this datacenter is {expected:?}")]
     Datacenter { requested: String, expected: String },
+    #[error("the DNS name {0:?} is reserved for servers; remove it from auto_encrypt.dns_san")]
+    ReservedName(String),
+    #[error("the CSR has more than {limit} names; shorten auto_encrypt.dns_san and ip_san")]
+    TooManyNames { limit: usize },
     /// The root has expired, so no verifier would accept the leaf.
     #[error("the CA root has expired: configure a new one with `consul connect ca set-config`")]
     RootExpired,
@@ -100,10 +114,15 @@ pub enum IssueError {
 /// # Errors
 /// Fails if the URI is not ASCII or key generation fails.
 pub fn generate_service_csr(uri: &str) -> Result<ServiceKeyAndCsr, SignError> {
+    generate_csr(uri, Vec::new())
+}
+
+pub(crate) fn generate_csr(uri: &str, names: Vec<SanType>) -> Result<ServiceKeyAndCsr, SignError> {
     let key = KeyPair::generate()?;
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
+    params.subject_alt_names.extend(names);
     let csr_pem = params.serialize_request(&key)?.pem()?;
     let sec1 = to_sec1_der(&key).ok_or(SignError::Random)?;
     Ok(ServiceKeyAndCsr { csr_pem, private_key: Secret::new(pem::encode("EC PRIVATE KEY", sec1)) })
@@ -125,6 +144,25 @@ impl ServiceCsr {
     /// # Errors
     /// Fails unless the CSR is validly signed and identifies exactly one service.
     pub fn from_pem(csr_pem: &str) -> Result<Self, CsrError> {
+        Self::from_verified(VerifiedCsr::from_pem(csr_pem)?)
+    }
+
+    pub(crate) fn from_verified(request: VerifiedCsr) -> Result<Self, CsrError> {
+        let VerifiedCsr { uri, public_key_der, .. } = request;
+        let Some(SpiffeId::Service(service)) = SpiffeId::parse(&uri) else {
+            return Err(CsrError::NotAService(uri.chars().take(255).collect()));
+        };
+        Ok(Self { service, uri, public_key_der })
+    }
+
+    /// Returns the requested identity. The caller must authorize the sender for this service.
+    pub const fn service(&self) -> &ServiceId {
+        &self.service
+    }
+}
+
+impl VerifiedCsr {
+    pub(crate) fn from_pem(csr_pem: &str) -> Result<Self, CsrError> {
         let block = pem::parse_blocks(csr_pem).next().filter(|block| block.label == CSR_LABEL);
         let block = block.ok_or(CsrError::Malformed)?;
         let (rest, request) =
@@ -132,29 +170,28 @@ impl ServiceCsr {
         if !rest.is_empty() || request.verify_signature().is_err() {
             return Err(CsrError::Malformed);
         }
-        let mut uris = Vec::new();
+        let (mut uris, mut dns_names, mut addresses) = (Vec::new(), Vec::new(), Vec::new());
         for extension in request.requested_extensions().into_iter().flatten() {
             let ParsedExtension::SubjectAlternativeName(names) = extension else { continue };
             for name in &names.general_names {
                 match name {
                     GeneralName::URI(uri) => uris.push(*uri),
+                    GeneralName::DNSName(name) => dns_names.push((*name).to_owned()),
+                    GeneralName::IPAddress(bytes) => addresses.extend(to_address(bytes)),
                     GeneralName::RFC822Name(_) => return Err(CsrError::InvalidSans),
                     _ => {}
                 }
             }
         }
         let [uri] = uris[..] else { return Err(CsrError::InvalidSans) };
-        let Some(SpiffeId::Service(service)) = SpiffeId::parse(uri) else {
-            return Err(CsrError::NotAService(uri.chars().take(255).collect()));
-        };
         let public_key_der = request.certification_request_info.subject_pki.raw.to_vec();
-        Ok(Self { service, uri: uri.to_owned(), public_key_der })
+        Ok(Self { uri: uri.to_owned(), dns_names, addresses, public_key_der })
     }
+}
 
-    /// Returns the requested identity. The caller must authorize the sender for this service.
-    pub const fn service(&self) -> &ServiceId {
-        &self.service
-    }
+fn to_address(bytes: &[u8]) -> Option<IpAddr> {
+    let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+    v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
 
 /// Signs a CSR for a service in `datacenter`.
@@ -178,6 +215,17 @@ pub fn issue_service_leaf(
     if !host.eq_ignore_ascii_case(&expected) {
         return Err(IssueError::TrustDomain { requested: host.to_string(), expected });
     }
+    check_issuer(root, requested, datacenter, now)?;
+    Ok(sign(root, root_key, &request.public_key_der, &request.uri, Vec::new(), now, ttl)?)
+}
+
+/// Checks that `root`, in `datacenter`, can certify an identity in the `requested` datacenter.
+pub(crate) fn check_issuer(
+    root: &CaRoot,
+    requested: &str,
+    datacenter: &str,
+    now: u64,
+) -> Result<(), IssueError> {
     if !requested.eq_ignore_ascii_case(datacenter) {
         let (requested, expected) = (requested.to_string(), datacenter.to_owned());
         return Err(IssueError::Datacenter { requested, expected });
@@ -185,27 +233,30 @@ pub fn issue_service_leaf(
     if cert_info::is_expired(&root.root_cert, now) {
         return Err(IssueError::RootExpired);
     }
-    Ok(sign(root, root_key, request, now, ttl)?)
+    Ok(())
 }
 
-fn sign(
+pub(crate) fn sign(
     root: &CaRoot,
     root_key: &Secret<String>,
-    request: &ServiceCsr,
+    public_key_der: &[u8],
+    uri: &str,
+    names: Vec<SanType>,
     now: u64,
     ttl: Duration,
 ) -> Result<ServiceLeaf, SignError> {
     let issuer = leaf::load_issuer(&root.root_cert, root_key)?;
-    let key = SubjectPublicKeyInfo::from_der(&request.public_key_der)?;
+    let key = SubjectPublicKeyInfo::from_der(public_key_der)?;
     let mut params = leaf::base_params(&key)?;
-    params.subject_alt_names = vec![SanType::URI(request.uri.as_str().try_into()?)];
+    params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
+    params.subject_alt_names.extend(names);
     validity::set_period(&mut params, now, ttl)
         .ok_or(SignError::Validity { now, seconds: ttl.as_secs() })?;
     let chain_pem = leaf::chain_pem(&params.signed_by(&key, &issuer)?, root, now);
     let info = describe_certificate(&chain_pem)?;
     Ok(ServiceLeaf {
         chain_pem,
-        uri: request.uri.clone(),
+        uri: uri.to_owned(),
         root_id: root.id.clone(),
         serial_hex: info.serial_hex,
         not_before: info.not_before,

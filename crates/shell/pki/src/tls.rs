@@ -18,6 +18,7 @@ use crate::{
     check::{self, CaError},
     leaf::ServerLeaf,
     name_constraints,
+    operator::OperatorIdentity,
 };
 
 /// ALPN identifier of HTTP/2, as used by gRPC.
@@ -53,6 +54,8 @@ pub enum TlsError {
 #[derive(Default)]
 pub struct PeeringCertificate {
     current: ArcSwapOption<InstalledLeaf>,
+    /// The `auto_encrypt` certificate of a client agent, which never has a server leaf.
+    agent: ArcSwapOption<CertifiedKey>,
 }
 
 struct InstalledLeaf {
@@ -74,6 +77,11 @@ impl PeeringCertificate {
         let installed = InstalledLeaf { leaf: leaf.clone(), certified: Arc::new(certified) };
         self.current.store(Some(Arc::new(installed)));
         Ok(())
+    }
+
+    /// Installs the certificate that the listeners of a client agent present.
+    pub fn replace_with_agent_identity(&self, identity: &OperatorIdentity) {
+        self.agent.store(Some(Arc::clone(&identity.certified)));
     }
 
     /// Returns `true` once a certificate is installed.
@@ -123,7 +131,8 @@ impl ResolvesServerCert for PeeringCertificate {
     /// chooses between this resolver and an operator-provided certificate before this method is
     /// called.
     fn resolve(&self, _hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        self.current.load().as_ref().map(|leaf| Arc::clone(&leaf.certified))
+        let leaf = self.current.load().as_ref().map(|leaf| Arc::clone(&leaf.certified));
+        leaf.or_else(|| self.agent.load_full())
     }
 }
 

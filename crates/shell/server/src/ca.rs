@@ -17,7 +17,7 @@ mod signing_limiter;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use model::{Timestamp, connect::CaState};
-use pki::{PeeringCertificate, ServiceCsr};
+use pki::{LeafCsr, PeeringCertificate};
 use raft::rt;
 use state::{Command, RequestId, TableId};
 use uuid::Uuid;
@@ -241,7 +241,7 @@ impl CaManager {
     /// exceeded.
     pub(crate) async fn sign_leaf(&self, params: SignLeaf) -> Result<SignedLeaf, RpcError> {
         let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
-        let request = ServiceCsr::from_pem(&params.csr_pem).map_err(|error| invalid(&error))?;
+        let request = LeafCsr::from_pem(&params.csr_pem).map_err(|error| invalid(&error))?;
         self.replica.wait_ready().await?;
         let ca = self.wait_for_ca().await?;
         let index = self.replica.store().index();
@@ -252,7 +252,8 @@ impl CaManager {
         let signed = rt::run_blocking(move || {
             let root = ca.active_root().ok_or_else(|| "no CA root is active".to_owned())?;
             let ttl = ca.settings().leaf_cert_ttl.to_std().unwrap_or_default();
-            pki::issue_service_leaf(root, &ca.private_key, &request, &datacenter, now, ttl)
+            request
+                .issue(root, &ca.private_key, &datacenter, now, ttl)
                 .map_err(|error| error.to_string())
         });
         let leaf = signed.await.map_err(|error| RpcError::internal(&error))?;

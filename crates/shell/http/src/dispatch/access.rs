@@ -6,7 +6,6 @@ use percent_encoding::percent_decode_str;
 
 use crate::{error::HttpError, request::client_address::ClientAddress};
 
-const BLOCKED_MESSAGE: &str = "Endpoint is blocked by agent configuration";
 const WRITE_DENIED_MESSAGE: &str = "Access is restricted";
 
 pub(super) fn check(access: &HttpAccess, parts: &Parts) -> Result<(), HttpError> {
@@ -14,7 +13,7 @@ pub(super) fn check(access: &HttpAccess, parts: &Parts) -> Result<(), HttpError>
     if access.blocks_endpoints()
         && access.blocks(&percent_decode_str(parts.uri.path()).collect::<Vec<u8>>())
     {
-        return Err(HttpError::new(StatusCode::FORBIDDEN, BLOCKED_MESSAGE));
+        return Err(HttpError::blocked());
     }
     let client = || parts.extensions.get::<ClientAddress>().map(|client| client.0.ip());
     if access.restricts_writes()

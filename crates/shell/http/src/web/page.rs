@@ -6,7 +6,7 @@ use model::Caller;
 use server::{QueryResult, ReadOptions};
 use ui::{CONTENT_SECURITY_POLICY, Page, PageData, Shell};
 
-use super::{UiRequest, visitor::UiCaller};
+use super::{UiRequest, blocked, visitor::UiCaller};
 use crate::{api::HttpApi, error::HttpError, response::reply::Reply};
 
 /// OIDC redirect path, the same as in Consul's UI.
@@ -57,6 +57,9 @@ pub(super) async fn query_page(
     caller: &Caller,
     page: &Page,
 ) -> Result<QueryResult<PageData>, HttpError> {
+    if blocked::is_blocked(&api.agent().startup_config().http_access, &page.topic) {
+        return Err(HttpError::blocked());
+    }
     tokio::select! {
         biased;
         read = api.agent().cluster().query_local(caller, page, ReadOptions::default()) => Ok(read?),

@@ -1,16 +1,16 @@
-//! Request and response types for signing a service's leaf certificate.
+//! Request and response types for signing the leaf certificate of a service or client agent.
 
 use model::{
     Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
 };
-use pki::ServiceCsr;
+use pki::LeafCsr;
 use serde::{Deserialize, Serialize};
 
 /// A certificate signing request. The private key stays on the requesting agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SignLeaf {
-    /// PEM-encoded PKCS#10 request that identifies the service; see [`pki::generate_service_csr`].
+    /// PEM-encoded PKCS#10 request that identifies a service or a client agent.
     pub csr_pem: String,
 }
 
@@ -34,9 +34,14 @@ pub struct SignedLeaf {
 impl SignLeaf {
     /// Returns the permissions needed to sign the CSR: `service:write` on its service. Agents are
     /// exempt, because they renew certificates on behalf of callers that were already authorized.
+    /// The certificate of a client agent requires `node:write`.
     pub(crate) fn required_permissions(&self) -> Required {
-        match ServiceCsr::from_pem(&self.csr_pem) {
-            Ok(request) => {
+        match LeafCsr::from_pem(&self.csr_pem) {
+            Ok(LeafCsr::Agent(request)) => {
+                let tenancy = Tenancy::of_partition(&request.id.partition);
+                Permission::named(Resource::Node, Write, &tenancy, &request.id.node)
+            }
+            Ok(LeafCsr::Service(request)) => {
                 let service = request.service();
                 let tenancy = Tenancy {
                     partition: service.partition.clone(),

@@ -1,0 +1,142 @@
+//! The client agent's half of `auto_encrypt`: it obtains a certificate and renews it.
+
+use std::{
+    net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use config::AutoEncrypt;
+use model::{
+    Secret,
+    member::{MemberStatus, Members},
+};
+use pki::{AgentId, OperatorChain, PeeringCertificate};
+use rand::seq::IteratorRandom;
+use rpc::{AUTO_ENCRYPT_METHOD, Hello, Lane, TcpDial};
+use server::{ClusterClient, SignedLeaf};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
+
+use super::{ROOTS_RETRY_DELAY, SignRequest, SignResponse, read_roots};
+use crate::{AgentTokens, leaf_certs::Leaf, system::wall_clock::now, tls::rpc::RpcTls};
+
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
+/// Limit for one wait, because renewal times are wall-clock times and that clock may jump.
+const MAX_WAIT: Duration = Duration::from_secs(60);
+/// Time without a response from the servers after which the certificate is replaced. The servers
+/// may no longer trust its CA, for example after a snapshot was restored.
+const MAX_DISCONNECTED: Duration = Duration::from_secs(15);
+/// Minimum time between two certificates, so that a wrong clock does not flood the leader.
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+
+pub(crate) struct Requester {
+    pub(crate) settings: AutoEncrypt,
+    pub(crate) id: AgentId,
+    pub(crate) hello: Hello,
+    pub(crate) members: watch::Receiver<Members>,
+    pub(crate) tokens: AgentTokens,
+    pub(crate) cluster: ClusterClient,
+    pub(crate) rpc_tls: RpcTls,
+    /// The certificate of the HTTPS and gRPC listeners that have no `cert_file`.
+    pub(crate) listener_certificate: Arc<PeeringCertificate>,
+}
+
+impl Requester {
+    /// Runs until gossip stops.
+    pub(crate) async fn run(mut self) {
+        let mut delay = MIN_RETRY_DELAY;
+        while let Some(server) = self.choose_server().await {
+            match self.obtain(server).await {
+                Ok(leaf) => {
+                    tracing::info!(
+                        serial = leaf.serial_hex,
+                        "auto_encrypt: obtained a certificate"
+                    );
+                    delay = MIN_RETRY_DELAY;
+                    sleep(MIN_RENEWAL_INTERVAL).await;
+                    self.wait_until_due(&leaf).await;
+                }
+                Err(error) => {
+                    tracing::warn!(
+                        "auto_encrypt: failed to obtain a certificate; will retry: {error}"
+                    );
+                    sleep(delay.mul_f64(0.5 + rand::random::<f64>())).await;
+                    delay = MAX_RETRY_DELAY.min(delay * 2);
+                }
+            }
+        }
+    }
+
+    /// Waits until gossip knows a live server, and returns one at random.
+    async fn choose_server(&mut self) -> Option<SocketAddr> {
+        loop {
+            let members = Arc::clone(&self.members.borrow_and_update());
+            let alive = members.values().filter(|member| member.status == MemberStatus::Alive);
+            let server =
+                alive.filter_map(|member| member.server_address()).choose(&mut rand::rng());
+            if server.is_some() {
+                return server;
+            }
+            self.members.changed().await.ok()?;
+        }
+    }
+
+    async fn obtain(&self, server: SocketAddr) -> Result<Leaf, String> {
+        let names = [&["localhost".to_owned()], self.settings.dns_san.as_slice()].concat();
+        let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
+        let addresses = [&loopback, self.settings.ip_san.as_slice()].concat();
+        let csr = self.id.generate_csr(&names, &addresses).map_err(|error| error.to_string())?;
+        let signed = self.request_signature(server, csr.csr_pem).await?;
+        self.install(&signed, &csr.private_key)?;
+        Ok(Leaf::new(signed, csr.private_key, 0, rand::random()))
+    }
+
+    async fn request_signature(&self, server: SocketAddr, csr_pem: String) -> SignResponse {
+        let token = self.tokens.agent_caller().token().cloned();
+        let request = serde_json::to_vec(&SignRequest { token, csr_pem });
+        let request = request.map_err(|error| error.to_string())?;
+        let tls = self.rpc_tls.without_identity().map_err(|error| error.to_string())?;
+        let client = rpc::Client::new(self.hello.clone(), Arc::new(TcpDial), tls);
+        let call = client.call(server, Lane::Request, AUTO_ENCRYPT_METHOD, request.into());
+        let response = timeout(REQUEST_TIMEOUT, call).await;
+        client.shutdown().await;
+        let response = response.map_err(|_| format!("the server at {server} did not respond"))?;
+        serde_json::from_slice::<SignResponse>(&response.map_err(|error| error.to_string())?)
+            .map_err(|error| format!("malformed response from {server}: {error}"))?
+    }
+
+    fn install(&self, signed: &SignedLeaf, key: &Secret<String>) -> Result<(), String> {
+        let identity = OperatorChain::from_pem(signed.chain_pem.as_bytes())
+            .and_then(|chain| chain.with_key(key.expose().as_bytes()))
+            .map_err(|error| error.to_string())?;
+        self.listener_certificate.replace_with_agent_identity(&identity);
+        self.rpc_tls.set_auto_identity(identity).map_err(|error| error.to_string())
+    }
+
+    /// Returns when `leaf` is old, its root is no longer active, or the servers stop responding.
+    async fn wait_until_due(&self, leaf: &Leaf) {
+        let (mut index, mut last_response) = (0, Instant::now());
+        let (mut root, mut root_seen_at) = (leaf.root_id.clone(), now());
+        loop {
+            let remaining = leaf.renew_at(&root, root_seen_at, now()).0.saturating_sub(now().0);
+            let Ok(remaining @ 1..) = u64::try_from(remaining) else { return };
+            let wait = MAX_WAIT.min(Duration::from_nanos(remaining));
+            // The roots are public, and the agent token may have been deleted.
+            match read_roots(&self.cluster, &model::Caller::ANONYMOUS, index, wait).await {
+                Ok((roots, next)) => {
+                    (index, last_response) = (next.max(1), Instant::now());
+                    if let Some(roots) = roots.filter(|roots| roots.active_root_id != root) {
+                        (root, root_seen_at) = (roots.active_root_id, now());
+                    }
+                }
+                Err(_) if Instant::now() >= last_response + MAX_DISCONNECTED => return,
+                Err(_) => sleep(ROOTS_RETRY_DELAY).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,27 @@
+//! Applies `http_config.block_endpoints` to UI pages, which are rendered without calling the API.
+
+use config::HttpAccess;
+use ui::page::PageKind;
+
+/// Returns `true` if an endpoint that serves the data of `page` is blocked.
+pub(super) fn is_blocked(access: &HttpAccess, page: &PageKind) -> bool {
+    if !access.blocks_endpoints() {
+        return false;
+    }
+    let (endpoints, name): (&[&str], &str) = match page {
+        PageKind::Peers => (&["peerings"], ""),
+        PageKind::Peer { name, .. } => (&["peering/"], name),
+        PageKind::Exports { .. } => (&["config/exported-services"], ""),
+        PageKind::Services => (&["internal/ui/services"], ""),
+        PageKind::Service { name } => (&["health/service/"], name),
+        PageKind::Nodes => (&["internal/ui/nodes"], ""),
+        PageKind::Node { name } => (&["internal/ui/node/"], name),
+        PageKind::Intentions(_) => (&["connect/intentions"], ""),
+        PageKind::Keys { folder: key }
+        | PageKind::NewKey { folder: key }
+        | PageKind::Key { key } => (&["kv/"], key),
+        PageKind::Acl(_) => (&["acl/tokens", "acl/policies", "acl/roles"], ""),
+        PageKind::Login => (&[], ""),
+    };
+    endpoints.iter().any(|endpoint| access.blocks(format!("/v1/{endpoint}{name}").as_bytes()))
+}

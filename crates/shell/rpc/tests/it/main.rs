@@ -1,0 +1,6 @@
+//! Tests of the client and the acceptor together, over in-memory connections in virtual time.
+
+mod calls;
+mod fixture;
+mod tls;
+mod untrusted_input;
