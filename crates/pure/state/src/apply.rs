@@ -95,7 +95,14 @@ impl Store {
                 Applied { reply: Reply::Rejected(error), touched: Vec::new() }
             }
         };
-        self.replies.put(self.index, self.now, envelope.request_id, applied.reply.clone());
+        let evicted =
+            self.replies.put(self.index, self.now, envelope.request_id, applied.reply.clone());
+        // Snapshots from before this version lack the index, so a replay must not record it either.
+        if let Some(index) =
+            evicted.filter(|_| self.apply_version >= crate::apply_version::EVICTED_REPLIES_VERSION)
+        {
+            self.replies.evicted_index = index;
+        }
         applied
     }
 }

@@ -22,6 +22,9 @@ pub(crate) const NODE_RENAMES_VERSION: u32 = 5;
 /// size of the chains that one write affects.
 pub(crate) const CHAIN_LIMITS_VERSION: u32 = 5;
 
+/// First version that records the eviction of cached replies.
+pub(crate) const EVICTED_REPLIES_VERSION: u32 = 6;
+
 /// First version in which a recursive KV delete leaves a single tombstone.
 pub(crate) const PREFIX_TOMBSTONE_VERSION: u32 = 4;
 

@@ -35,6 +35,15 @@ pub struct Envelope {
     pub command: Command,
 }
 
+/// Optional facts that a log entry records next to its [`Envelope`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Annotations {
+    /// The leader's wall clock in milliseconds since the Unix epoch, if it differs from log time.
+    pub wall_clock: Option<u64>,
+    /// For a retry, a store index that the sender had seen before its first attempt.
+    pub first_attempt_index: Option<u64>,
+}
+
 /// Serialized form of an [`Envelope`], generic over a borrowed or owned command.
 #[derive(Serialize, Deserialize)]
 struct StoredEnvelope<C> {
@@ -44,6 +53,8 @@ struct StoredEnvelope<C> {
     command: C,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     wall_clock: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_attempt_index: Option<u64>,
 }
 
 /// Error encoding or decoding a log entry.
@@ -65,6 +76,29 @@ pub enum EnvelopeError {
     },
 }
 
+impl Command {
+    /// Encodes this command as an [`Envelope`] with `annotations`, without taking ownership.
+    pub fn encode_entry(
+        &self,
+        format: u16,
+        now: u64,
+        request_id: RequestId,
+        annotations: Annotations,
+    ) -> Result<Vec<u8>, EnvelopeError> {
+        let Annotations { wall_clock, first_attempt_index } = annotations;
+        let stored = StoredEnvelope {
+            format,
+            now,
+            request_id,
+            command: self,
+            wall_clock,
+            first_attempt_index,
+        };
+        msgpack::write(Vec::with_capacity(INITIAL_CAPACITY), &stored)
+            .map_err(|error| EnvelopeError::Damaged(error.to_string()))
+    }
+}
+
 impl Envelope {
     /// Encodes the envelope for the log.
     ///
@@ -84,10 +118,8 @@ impl Envelope {
         &self,
         wall_clock: Option<u64>,
     ) -> Result<Vec<u8>, EnvelopeError> {
-        let Self { format, now, request_id, ref command } = *self;
-        let stored = StoredEnvelope { format, now, request_id, command, wall_clock };
-        msgpack::write(Vec::with_capacity(INITIAL_CAPACITY), &stored)
-            .map_err(|error| EnvelopeError::Damaged(error.to_string()))
+        let annotations = Annotations { wall_clock, first_attempt_index: None };
+        self.command.encode_entry(self.format, self.now, self.request_id, annotations)
     }
 
     /// Decodes the output of [`Self::encode`] from this or an earlier release.
@@ -97,14 +129,30 @@ impl Envelope {
 
     /// Decodes the output of [`Self::encode_with_wall_clock`].
     pub fn decode_with_wall_clock(bytes: &[u8]) -> Result<(Self, Option<u64>), EnvelopeError> {
+        Self::decode_annotated(bytes)
+            .map(|(envelope, annotations)| (envelope, annotations.wall_clock))
+    }
+
+    /// Decodes the output of [`Command::encode_entry`].
+    pub fn decode_annotated(bytes: &[u8]) -> Result<(Self, Annotations), EnvelopeError> {
         #[derive(Deserialize)]
         struct Version {
             format: u16,
         }
         let damaged = |error| EnvelopeError::Damaged(msgpack::describe_error(&error));
         let read = msgpack::read::<StoredEnvelope<Command>>(bytes).map(|stored| {
-            let StoredEnvelope { format, now, request_id, command, wall_clock } = stored;
-            (Self { format, now, request_id, command }, wall_clock)
+            let StoredEnvelope {
+                format,
+                now,
+                request_id,
+                command,
+                wall_clock,
+                first_attempt_index,
+            } = stored;
+            (
+                Self { format, now, request_id, command },
+                Annotations { wall_clock, first_attempt_index },
+            )
         });
         if let Ok((envelope, _)) = &read
             && envelope.format <= FORMAT

@@ -81,7 +81,7 @@ pub use archive::{
 };
 pub use chain_warnings::chain_warnings;
 pub use command::{Accepted, AclCommand, Command, DEFAULT_NODE_GRACE_MS, ImportedService, Reply};
-pub use envelope::{Envelope, EnvelopeError, FORMAT, RequestId};
+pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
 pub use execution::{ExecuteRequest, Executed};
 pub use key::Key;
 pub use permissions::TxnVisibility;

@@ -22,7 +22,7 @@ const MAX_REPLY_BYTES: usize = 16 << 10;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct CachedReply {
-    /// Raft index of the command that produced the reply.
+    /// Store index of the command that produced the reply.
     pub(crate) index: u64,
     /// The leader's clock when the command was applied, in milliseconds.
     #[serde(default)]
@@ -38,6 +38,9 @@ pub(crate) struct ReplyCache {
     by_index: OrdMap<u64, CachedReply>,
     index_of: OrdMap<RequestId, u64>,
     bytes: usize,
+    /// Store index of the last reply that was evicted before it expired. Expired replies do not
+    /// count, because no retry lasts that long.
+    pub(crate) evicted_index: u64,
 }
 
 impl ReplyCache {
@@ -48,20 +51,27 @@ impl ReplyCache {
     }
 
     /// Caches a reply, then evicts the oldest replies until the cache is within its age, count and
-    /// size limits.
-    pub(crate) fn put(&mut self, index: u64, now: u64, request: RequestId, reply: Reply) {
+    /// size limits. Returns the index of the last reply that was evicted before it expired.
+    pub(crate) fn put(
+        &mut self,
+        index: u64,
+        now: u64,
+        request: RequestId,
+        reply: Reply,
+    ) -> Option<u64> {
         // Do not cache large transaction results. A transaction can return entire key trees, and
         // caching those would evict all other replies.
         let should_keep =
             reply_bytes(&reply) <= MAX_REPLY_BYTES || !matches!(reply, Reply::Results(_));
         let reply = if should_keep { reply } else { Reply::Rejected(ApplyError::TxnResultEvicted) };
         self.insert(CachedReply { index, applied_at: now, request, reply });
+        let mut evicted = None;
         while let Some((_, oldest)) = self.by_index.get_min() {
-            let should_keep = oldest.applied_at.saturating_add(TTL_MILLIS) > now
-                && self.by_index.len() <= MAX_REPLIES
-                && self.bytes <= MAX_BYTES;
-            if should_keep {
-                break;
+            if oldest.applied_at.saturating_add(TTL_MILLIS) > now {
+                if self.by_index.len() <= MAX_REPLIES && self.bytes <= MAX_BYTES {
+                    break;
+                }
+                evicted = Some(oldest.index);
             }
             let (index, request, bytes) =
                 (oldest.index, oldest.request, reply_bytes(&oldest.reply));
@@ -69,6 +79,7 @@ impl ReplyCache {
             self.index_of.remove(&request);
             self.bytes -= bytes;
         }
+        evicted
     }
 
     /// Iterates over the replies, oldest first.

@@ -70,6 +70,8 @@ macro_rules! document {
             apply_version: u32,
             #[serde(rename = "remembered")]
             reply_cache: Vec<CachedReply>,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            evicted_reply: Option<u64>,
         }
 
         impl Document {
@@ -83,6 +85,7 @@ macro_rules! document {
                     $($table: (&store.$table).into(),)*
                     apply_version: store.apply_version,
                     reply_cache: store.replies.iter().cloned().collect(),
+                    evicted_reply: Some(store.replies.evicted_index).filter(|index| *index > 0),
                 }
             }
 
@@ -100,6 +103,7 @@ macro_rules! document {
                     replies: self.reply_cache.into_iter().collect(),
                     config_index: Default::default(),
                 };
+                store.replies.evicted_index = self.evicted_reply.unwrap_or_default();
                 crate::backfill::fill_derived_indexes(&mut store);
                 store
             }

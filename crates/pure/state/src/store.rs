@@ -90,6 +90,12 @@ impl Store {
         self.replies.get(request)
     }
 
+    /// Returns `true` if `request` has no cached reply but may have been applied after the store
+    /// index `first_attempt_index`. Applying a retry could then repeat the write.
+    pub fn may_have_evicted(&self, request: RequestId, first_attempt_index: u64) -> bool {
+        self.replies.evicted_index > first_attempt_index && self.replies.get(request).is_none()
+    }
+
     /// Returns the log time of the last command, in milliseconds since the Unix epoch.
     pub const fn now(&self) -> u64 {
         self.now

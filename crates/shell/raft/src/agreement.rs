@@ -1,38 +1,41 @@
 //! Negotiates the cluster's apply version, which is the newest command version that all servers
-//! support. A single-server cluster uses the highest version that its server supports.
+//! support. The version never falls; a server that is too old for it rejects the leader's messages.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use state::Command;
 
 use crate::{
-    failure::HealthTracker,
-    leadership::Leadership,
-    machine::StateMachine,
-    propose::Proposer,
-    rt::{self, channel::watch},
+    failure::HealthTracker, leadership::ClusterView, propose::Proposer, rt,
+    timers::HEARTBEAT_INTERVAL,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Waits until this server is the leader, then raises the cluster's apply version to
-/// `supported_version`.
+/// Raises the cluster's apply version whenever this server leads, until the version is the highest
+/// that this server supports.
 pub(crate) async fn raise_apply_version(
     proposer: Proposer,
-    machine: StateMachine,
-    mut leadership: watch::Receiver<Leadership>,
-    supported_version: u32,
+    view: Arc<ClusterView>,
     health: HealthTracker,
 ) {
+    let mut leadership = view.leadership.clone();
     while leadership.wait_for(|now| now.is_leader).await.is_ok() {
-        if machine.publisher().version().store.apply_version() >= supported_version {
+        let current = view.publisher.version().store.apply_version();
+        if current >= view.max_apply_version {
             return;
         }
-        let raise_apply_version = Command::RaiseApplyVersion { version: supported_version };
-        match proposer.propose(rt::request_id(), raise_apply_version).await {
-            Ok(_) => return,
+        let Some(version) = common_version(&view).filter(|version| *version > current) else {
+            rt::sleep(HEARTBEAT_INTERVAL).await;
+            continue;
+        };
+        match proposer
+            .propose(rt::request_id(), &Command::RaiseApplyVersion { version }, None)
+            .await
+        {
+            Ok(_) => continue,
             Err(error) => {
-                tracing::warn!(%error, known = supported_version, "failed to raise the command version; retrying");
+                tracing::warn!(%error, known = version, "failed to raise the command version; retrying");
             }
         }
         // Wait until the disk recovers before retrying. Waiting for a leader change would not work,
@@ -43,4 +46,14 @@ pub(crate) async fn raise_apply_version(
         }
         rt::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Returns the lowest version among all voters and learners, or `None` until each has reported one.
+fn common_version(view: &ClusterView) -> Option<u32> {
+    let (stored, followers) = (view.membership(), view.followers());
+    let mut others = stored.membership().nodes().filter(|(id, _)| **id != view.local.raft_id);
+    others.try_fold(view.max_apply_version, |lowest, (raft_id, _)| {
+        let (_, report) = followers.get(raft_id)?.last_report?;
+        Some(lowest.min(report.max_version))
+    })
 }

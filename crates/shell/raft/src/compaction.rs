@@ -1,12 +1,19 @@
 //! Log compaction: once the entries after the last snapshot exceed a size threshold, takes a
-//! snapshot and purges the entries it covers.
+//! snapshot and purges the entries it covers. A leader keeps the entries that a slow follower still
+//! needs, for a bounded number of snapshots, so that the follower does not fall from one snapshot
+//! transfer into the next.
 
-use std::time::Duration;
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use crate::{log::LogStore, machine::StateMachine, rt, types::TypeConfig};
+use crate::{leadership::ClusterView, log::LogStore, machine::StateMachine, rt, types::TypeConfig};
 
 /// Time to wait for a requested snapshot before requesting it again.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Maximum number of snapshots by which a follower can delay a purge.
+const MAX_DELAYED_PURGES: usize = 8;
+/// Silence after which a follower no longer delays purges.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs the compaction loop until Raft stops. A failed snapshot write is retried after
 /// `retry_after`.
@@ -14,14 +21,20 @@ pub(crate) async fn run(
     raft: openraft::Raft<TypeConfig, StateMachine>,
     log: LogStore,
     machine: StateMachine,
+    view: Arc<ClusterView>,
     snapshot_after: u64,
     retry_after: Duration,
 ) {
     let mut finished = machine.subscribe_snapshot_attempts();
+    let mut purgeable = VecDeque::new();
     loop {
         // Purge before waiting, including on the first iteration: the previous process may have
         // crashed between a snapshot and its purge.
-        if let Some(upto) = machine.purgeable_index()
+        purgeable.extend(machine.purgeable_index());
+        let overdue =
+            if purgeable.len() > MAX_DELAYED_PURGES { purgeable.pop_front() } else { None };
+        let unneeded = purgeable.back().and_then(|upto| limit_to_followers(&view, *upto));
+        if let Some(upto) = unneeded.max(overdue)
             && raft.trigger().purge_log(upto).await.is_err()
         {
             return;
@@ -44,4 +57,14 @@ pub(crate) async fn run(
             }
         }
     }
+}
+
+/// Lowers `upto` to the last index that every responsive follower has stored.
+fn limit_to_followers(view: &ClusterView, upto: u64) -> Option<u64> {
+    let now = view.now();
+    let mut responsive = view
+        .followers()
+        .into_values()
+        .filter(|follower| follower.last_report.is_some_and(|(at, _)| now < at + FOLLOWER_TIMEOUT));
+    responsive.try_fold(upto, |upto, follower| Some(upto.min(follower.matched?.index)))
 }

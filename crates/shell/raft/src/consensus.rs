@@ -10,9 +10,10 @@
 //! A write is acknowledged only after it is committed. Startup restores the latest snapshot,
 //! replays the log after it, and holds an election.
 
+pub(crate) mod cluster;
+
 use std::{fmt, sync::Arc};
 
-use openraft::async_runtime::watch::WatchReceiver;
 use state::{Command, Reply, RequestId, Store, TableId};
 
 use crate::{
@@ -83,7 +84,23 @@ impl Consensus {
         request: RequestId,
         command: Command,
     ) -> Result<Reply, ProposeError> {
-        self.inner.proposer.propose(request, command).await
+        self.inner.proposer.propose(request, &command, None).await
+    }
+
+    /// Like [`Self::propose`], for a request whose earlier attempt may have been applied.
+    /// `first_attempt_index` is a [`Store::index`], not a Raft index, that the sender had seen
+    /// before its first attempt. Pass `None` if no attempt can have been applied.
+    ///
+    /// # Errors
+    /// [`ProposeError::ReplyEvicted`] if the request is not in the reply cache, but replies after
+    /// that index were evicted.
+    pub async fn propose_retry(
+        &self,
+        request: RequestId,
+        command: &Command,
+        first_attempt_index: Option<u64>,
+    ) -> Result<Reply, ProposeError> {
+        self.inner.proposer.propose(request, command, first_attempt_index).await
     }
 
     /// Waits until this server is the leader and has applied all entries committed before its
@@ -93,6 +110,8 @@ impl Consensus {
     /// Returns [`NotReady`] at `deadline`, or earlier if Raft has stopped or writes are being
     /// rejected.
     pub async fn ready(&self, deadline: Instant) -> Result<(), NotReady> {
+        // The published state is outdated right after this process was paused.
+        self.inner.view.refresh();
         let mut leadership = self.leadership();
         let leads = tokio::select! {
             biased;
@@ -108,43 +127,28 @@ impl Consensus {
         if leads.is_ok() {
             return Err(NotReady::Stopped);
         }
-        Err(self
-            .leader_address()
-            .map_or(NotReady::NoLeader, |leader| NotReady::NotLeader { leader }))
+        Err(self.inner.view.not_ready())
     }
 
     /// Returns `true` if this server is the leader and has applied all previously acknowledged
-    /// writes.
+    /// writes. Equivalent to [`Self::has_lease`].
     pub fn is_ready(&self) -> bool {
-        self.inner.leadership.borrow().is_leader
+        self.has_lease()
     }
 
-    /// Returns `true` if [`Self::leader_address`] would return an address.
+    /// Returns `true` if [`Self::leader`] would return a server.
     pub fn has_leader(&self) -> bool {
-        let metrics = self.inner.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.current_leader.is_some_and(|leader| match leader == metrics.id {
-            true => self.is_ready(),
-            false => metrics.membership_config.membership().get_node(&leader).is_some(),
-        })
+        self.has_lease() || self.inner.view.leader.borrow().is_some()
     }
 
     /// Returns the leader's server address, if known.
     pub fn leader_address(&self) -> Option<String> {
-        let metrics = self.inner.raft.server_metrics();
-        let metrics = metrics.borrow_watched();
-        let leader = metrics.current_leader?;
-        if leader == metrics.id {
-            // This server is the leader. Use its configured address, because the address recorded
-            // in the log may be outdated.
-            return self.leadership().borrow().is_leader.then(|| self.inner.server_address.clone());
-        }
-        metrics.membership_config.membership().get_node(&leader).map(|node| node.addr.clone())
+        self.leader().map(|leader| leader.address)
     }
 
     /// Subscribes to leadership and term changes. The channel closes when Raft stops.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
-        self.inner.leadership.clone()
+        self.inner.view.leadership.clone()
     }
 
     /// Subscribes to all batches of commands committed from now on.
@@ -182,6 +186,7 @@ impl Consensus {
     pub async fn shutdown(&self) {
         // Stop retrying failed commits first, so that a full disk cannot block shutdown.
         self.inner.log.stop_retrying();
+        self.inner.view.stop();
         // Ignore the result: `shutdown` fails only if Raft has already stopped.
         let _ = self.inner.raft.shutdown().await;
         self.inner.tasks.iter().for_each(AbortHandle::abort);
@@ -196,8 +201,8 @@ impl Consensus {
 impl fmt::Debug for Consensus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Consensus")
-            .field("server_address", &self.inner.server_address)
-            .field("leadership", &*self.inner.leadership.borrow())
+            .field("server_address", &self.inner.view.local.address)
+            .field("leadership", &*self.inner.view.leadership.borrow())
             .finish_non_exhaustive()
     }
 }

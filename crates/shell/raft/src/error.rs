@@ -31,6 +31,9 @@ pub enum OpenError {
         path: PathBuf,
         source: io::Error,
     },
+    /// `raft/peers.json` cannot be applied. Nothing was changed.
+    #[error("Failed to start Raft: {0}")]
+    Recovery(String),
     /// The Raft library failed to start.
     #[error("failed to start Raft: {0}")]
     Start(String),
@@ -81,6 +84,12 @@ pub enum ProposeError {
         /// The cluster's current apply version.
         current: u32,
     },
+    /// A retry was not applied, because an earlier attempt may have been applied and its reply
+    /// evicted. Retrying again cannot help.
+    #[error(
+        "the outcome of the write is unknown: it was interrupted, and too many writes have followed to tell whether it was applied; read the data before repeating it"
+    )]
+    ReplyEvicted,
     /// This server is shutting down. An in-flight write may still be applied.
     #[error("this server is shutting down")]
     Stopped,
@@ -98,4 +107,22 @@ pub enum NotReady {
     Failed { reason: Arc<str> },
     #[error("this server is shutting down")]
     Stopped,
+}
+
+/// Error changing the Raft configuration or transferring leadership.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum MembershipError {
+    /// This server does not lead. Nothing was changed.
+    #[error(transparent)]
+    NotReady(#[from] NotReady),
+    #[error("Raft ID {raft_id:016x} was not found in the Raft configuration")]
+    UnknownServer { raft_id: u64 },
+    /// The request is invalid or unsafe at present. Holds the cause and the fix.
+    #[error("{0}")]
+    Rejected(String),
+    /// Leadership or quorum was lost during the change.
+    #[error(
+        "the change was not confirmed by a quorum and may still take effect; check the Raft configuration"
+    )]
+    Unconfirmed,
 }

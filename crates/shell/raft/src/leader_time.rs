@@ -1,30 +1,49 @@
 //! Log time, which is the timestamp assigned to commands. The store uses log time to measure
 //! durations such as lock delays. It therefore follows the monotonic clock and ignores steps of the
-//! wall clock.
+//! wall clock. A follower aligns its log time with the entries that it applies, so a new leader
+//! continues where the last one stopped, whatever its own clock says.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use crate::clock::Clock;
 
 #[derive(Debug)]
 pub(crate) struct LogClock {
     pub(crate) clock: Clock,
-    /// Offset of log time from steady time, in milliseconds. Never decreases.
-    offset: AtomicU64,
+    /// Offset of log time from steady time, in milliseconds. Never decreases on a leader.
+    offset: AtomicI64,
+    /// Last value passed to [`Self::follow`].
+    followed: AtomicU64,
 }
 
 impl LogClock {
     pub(crate) fn start() -> Self {
-        Self { clock: Clock::anchored_now(), offset: AtomicU64::new(0) }
+        Self {
+            clock: Clock::anchored_now(),
+            offset: AtomicI64::new(0),
+            followed: AtomicU64::new(0),
+        }
+    }
+
+    /// Restarts log time from `stored`, the log time of the latest applied command, if that has
+    /// changed. Log time then lags by the delay of replication, which only prolongs lock delays.
+    pub(crate) fn follow(&self, stored: u64) {
+        if self.followed.swap(stored, Ordering::Relaxed) != stored {
+            self.offset
+                .store(stored.wrapping_sub(self.clock.millis()).cast_signed(), Ordering::Relaxed);
+        }
     }
 
     /// Returns the current log time and wall time, in milliseconds since the Unix epoch. `stored`
     /// is the log time of the latest applied command; the returned log time is never earlier.
     pub(crate) fn now(&self, stored: u64) -> (u64, u64) {
         let steady = self.clock.millis();
-        let offset = stored.saturating_sub(steady);
-        let log_time = steady + offset.max(self.offset.fetch_max(offset, Ordering::Relaxed));
-        (log_time, steady.saturating_add_signed(self.clock.wall_offset()))
+        let offset = stored.wrapping_sub(steady).cast_signed();
+        let offset = offset.max(self.offset.fetch_max(offset, Ordering::Relaxed));
+        (
+            steady.saturating_add_signed(offset),
+            steady.saturating_add_signed(self.clock.wall_offset()),
+        )
     }
 }
 

@@ -17,7 +17,10 @@
 //!
 //! | Modules | Role |
 //! |---|---|
-//! | `propose`, `leadership`, `agreement` | back pressure, readiness, the agreed command version |
+//! | `propose`, `agreement` | back pressure, the agreed command version |
+//! | `leadership`, `freshness`, `supervisor`, `timers` | the lease, the age of state, heartbeats |
+//! | `transport`, `message`, `network`, `inbound` | messages between servers |
+//! | `identity`, `membership`, [`recovery`] | server and cluster IDs, the configuration |
 //! | `log`, `stored` | segment files with group commit, and their record format |
 //! | `machine`, `published`, [`watch`] | the state machine and change notification |
 //! | `snapshot`, `compaction`, `reclaim` | snapshots, log truncation, freeing disk space |
@@ -28,6 +31,9 @@
 
 mod consensus;
 
+mod identity;
+mod timers;
+mod transport;
 mod types;
 
 mod stored;
@@ -38,6 +44,7 @@ pub mod records;
 mod fsm_metrics;
 mod log;
 mod machine;
+mod message;
 mod network;
 mod published;
 mod reclaim;
@@ -46,11 +53,15 @@ mod snapshot_file;
 
 mod agreement;
 mod compaction;
+mod freshness;
+mod inbound;
 mod leader_time;
 mod leadership;
+mod membership;
 mod options;
 mod propose;
 mod start;
+mod supervisor;
 
 mod error;
 mod failure;
@@ -59,13 +70,19 @@ pub mod clock;
 pub mod rt;
 pub mod watch;
 
-pub use consensus::{Consensus, Counters};
-pub use error::{NotReady, OpenError, ProposeError};
+pub use consensus::{
+    Consensus, Counters,
+    cluster::{RaftStats, ReadMode},
+};
+pub use error::{MembershipError, NotReady, OpenError, ProposeError};
 pub use failure::Health;
+pub use identity::{ClusterId, RaftIdentity, ServerInfo};
 pub use leadership::Leadership;
+pub use membership::ReplicationStatus;
 pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
 pub use options::{Options, Storage};
 pub use published::{Change, CommittedBatch, Subscription};
+pub use transport::{Channel, Transport, TransportError};
 
 #[cfg(test)]
 mod tests;

@@ -27,6 +27,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     failure::HealthTracker,
+    identity::ClusterId,
     rt::{
         self, CancellableSleep, Closed, Worker,
         channel::{Notify, oneshot},
@@ -38,7 +39,7 @@ use disk::Change;
 use tail::Tail;
 use writer::{CompletionSender, FlushCallback, Job, Writer};
 
-pub(crate) use disk::{DiskLog, MetadataKey};
+pub(crate) use disk::{DiskLog, MetadataKey, RecoveredState};
 
 /// Maximum size of a batched read, in bytes.
 const MAX_READ_BYTES: usize = 1 << 20;
@@ -118,7 +119,7 @@ impl LogStore {
         let shared =
             Arc::new(Shared { disk, tail, counters, growth, health, retry_delay, metrics });
         let mut writer = Writer::new(shared.clone());
-        let writer = Arc::new(Worker::start("raft-log", move |jobs| writer.write(jobs))?);
+        let writer = Arc::new(Worker::start_resumable("raft-log", move |jobs| writer.write(jobs))?);
         Ok(Self { shared, writer })
     }
 
@@ -140,6 +141,10 @@ impl LogStore {
             growth.reached.notified().await;
         }
         growth.bytes.store(0, Ordering::SeqCst);
+    }
+
+    pub(crate) async fn save_cluster_id(&self, id: ClusterId) -> io::Result<()> {
+        self.send_and_wait(|done| Job::SaveClusterId { id, done }).await
     }
 
     /// Disables retries of failed commits, for shutdown.

@@ -11,6 +11,7 @@ mod builder;
 use std::{
     fmt, io,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use futures_util::{Stream, TryStreamExt};
@@ -27,7 +28,7 @@ use crate::{
         self, Worker,
         channel::{oneshot, watch},
     },
-    snapshot::{self, SnapshotData, Snapshots},
+    snapshot::{SnapshotData, Snapshots},
     types::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
     version::StoreVersion,
 };
@@ -38,6 +39,8 @@ pub(crate) use applier::check_apply_version;
 
 /// Approximate maximum size of an apply batch, in bytes.
 const MAX_BATCH_BYTES: usize = 1 << 20;
+
+const INSTALL_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Shared handle to the state machine.
 #[derive(Clone)]
@@ -82,8 +85,12 @@ impl StateMachine {
         }
     }
 
-    pub(crate) fn publisher(&self) -> &Publisher {
+    pub(crate) const fn publisher(&self) -> &Arc<Publisher> {
         &self.publisher
+    }
+
+    pub(crate) const fn snapshots(&self) -> &Snapshots {
+        self.builder.snapshots()
     }
 
     /// Subscribes to the count of finished snapshot attempts, including failures.
@@ -185,16 +192,26 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         data: SnapshotData,
     ) -> io::Result<()> {
-        let (meta, snapshots) = (meta.clone(), self.builder.snapshots().clone());
-        let loaded = rt::run_blocking(move || {
-            let version = snapshot::load(&meta, data)?;
-            snapshots.save(&version)?;
-            Ok(version)
-        });
-        let version = loaded
-            .await
-            .map_err(io::Error::other)?
-            .map_err(|error| self.health.record_fatal(error))?;
+        // Raft has already accepted the snapshot and would stop for good on an error, so retry.
+        let mut has_failed = false;
+        let version = loop {
+            let (meta, data, snapshots) = (meta.clone(), data.clone(), self.snapshots().clone());
+            let installed = rt::run_blocking(move || snapshots.install(&meta, data)).await;
+            match installed.map_err(io::Error::other)? {
+                Ok(version) => break version,
+                Err(error) => self.health.set_degraded(&format!(
+                    "cannot install a snapshot: {error}; free disk space or fix the disk, and the server will resume automatically"
+                )),
+            }
+            has_failed = true;
+            rt::sleep(INSTALL_RETRY_INTERVAL).await;
+            if self.worker.is_closed() {
+                return Err(self.stopped_error());
+            }
+        };
+        if has_failed {
+            self.health.clear_degraded();
+        }
         self.submit(|done| Job::Install { version, done }).await
     }
 

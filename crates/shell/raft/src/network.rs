@@ -1,70 +1,298 @@
-//! Stub Raft transport for single-server clusters. Every RPC fails as unreachable, which Raft
-//! treats as a server that is down.
+//! Outgoing Raft messages. Adapts a [`Transport`] to openraft, and reports every acknowledgement to
+//! the [`ClusterView`], which derives the lease from them.
 
-use std::future::Future;
+use std::{sync::Arc, time::Duration};
 
 use openraft::{
-    BasicNode, OptionalSend, RaftNetworkFactory, RaftNetworkV2,
-    alias::{SnapshotOf, VoteOf},
+    OptionalSend, RaftNetworkFactory, RaftNetworkV2,
+    alias::SnapshotOf,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::RPCOption,
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 
-use crate::{snapshot::SnapshotData, types::TypeConfig};
+use crate::{
+    identity::ServerInfo,
+    leadership::ClusterView,
+    message::{
+        Append, Candidacy, Report, Request, RequestBody, Response, ResponseBody, SnapshotChunk,
+    },
+    rt,
+    snapshot::{SnapshotData, transfer::SnapshotSource},
+    stored,
+    transport::{Channel, Transport},
+    types::{SnapshotMeta, TypeConfig, Vote},
+};
 
-/// Stub Raft network for a single-server cluster. Every RPC fails as unreachable.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct StubNetwork;
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Additional time allowed for the last chunk, per MiB of the snapshot, because the receiver loads
+/// the snapshot before it responds.
+const INSTALL_TIMEOUT_PER_MIB: Duration = Duration::from_secs(1);
 
-fn unreachable_error() -> Unreachable<TypeConfig> {
-    Unreachable::from_string("multi-server Raft transport is not implemented")
+const UNEXPECTED_RESPONSE: &str = "its response does not match the request";
+
+#[derive(Clone, Debug)]
+pub(crate) struct Network {
+    pub(crate) transport: Arc<dyn Transport>,
+    pub(crate) view: Arc<ClusterView>,
 }
 
-impl RaftNetworkFactory<TypeConfig> for StubNetwork {
-    type Network = Self;
+impl Network {
+    /// Checks that `target` is reachable and able to join this cluster.
+    pub(crate) async fn probe(&self, target: &ServerInfo) -> Result<(), String> {
+        let connection = self.connect(target, Channel::Heartbeat);
+        connection.call(RequestBody::Probe, self.view.timers.append_timeout()).await.map(drop)
+    }
 
-    async fn new_client(&mut self, _target: u64, _node: &BasicNode) -> Self {
-        *self
+    fn connect(&self, target: &ServerInfo, channel: Channel) -> Connection {
+        Connection { network: self.clone(), target: target.clone(), channel }
     }
 }
 
-impl RaftNetworkV2<TypeConfig> for StubNetwork {
+impl RaftNetworkFactory<TypeConfig> for Network {
+    type Network = Connection;
+
+    async fn new_client(&mut self, _: u64, target: &ServerInfo) -> Connection {
+        self.connect(target, Channel::Replication)
+    }
+
+    async fn new_heartbeat_client(&mut self, _: u64, target: &ServerInfo) -> Connection {
+        self.connect(target, Channel::Heartbeat)
+    }
+
+    async fn new_snapshot_client(&mut self, _: u64, target: &ServerInfo) -> Connection {
+        self.connect(target, Channel::Snapshot)
+    }
+}
+
+/// Sender of one kind of message to one server.
+#[derive(Debug)]
+pub(crate) struct Connection {
+    network: Network,
+    target: ServerInfo,
+    channel: Channel,
+}
+
+impl Connection {
+    /// Sends a message. A rejection is returned as an error.
+    async fn call(
+        &self,
+        body: RequestBody<'_>,
+        timeout: Duration,
+    ) -> Result<(Report, ResponseBody), String> {
+        let Network { transport, view } = &self.network;
+        let channel = match body {
+            RequestBody::Append(_) => Channel::Replication,
+            RequestBody::Snapshot(_) => Channel::Snapshot,
+            _ => Channel::Heartbeat,
+        };
+        let request = Request {
+            cluster: *view.cluster_id.get().ok_or("this server belongs to no cluster")?,
+            to: self.target.raft_id,
+            version: view.publisher.version().store.apply_version(),
+            time: rt::unix_millis(),
+            body,
+        };
+        // openraft keeps a connection when the address in the configuration changes.
+        let membership = view.membership();
+        let target = match request.body {
+            RequestBody::Probe => &self.target,
+            _ => membership.membership().get_node(&request.to).unwrap_or(&self.target),
+        };
+        let call = transport.call(target, channel, stored::encode(&request).into());
+        let response = rt::timeout_at(rt::now() + timeout, call).await;
+        let bytes = response.map_err(|_| "it did not respond in time")?.map_err(|error| error.0)?;
+        match stored::decode(&bytes).map_err(|error| format!("invalid response: {error}"))? {
+            Response { body: ResponseBody::Rejected(reason), .. } => Err(reason),
+            Response { report, body } => Ok((report, body)),
+        }
+    }
+
+    /// Records a failure of replication in `term`. Logs it unless it repeats the previous one.
+    fn failed(&self, term: u64, reason: &str) -> Unreachable<TypeConfig> {
+        let is_new = self.network.view.update_follower(self.target.raft_id, term, |follower| {
+            follower.error.replace(reason.into()).is_none_or(|before| *before != *reason)
+        });
+        if is_new == Some(true) {
+            let ServerInfo { name, address, .. } = &self.target;
+            tracing::warn!(server = %name, %address, error = reason, "failed to replicate the Raft log");
+        }
+        Unreachable::from_string(reason)
+    }
+
+    async fn request_vote(
+        &self,
+        request: VoteRequest<TypeConfig>,
+        kind: fn(Candidacy) -> RequestBody<'static>,
+    ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let body = kind(Candidacy {
+            vote: (&request.vote).into(),
+            last: request.last_log_id.as_ref().map(Into::into),
+            is_transfer: request.leadership_transfer,
+        });
+        let reason = match self.call(body, self.network.view.timers.lease()).await {
+            Ok((_, ResponseBody::Vote { vote, is_granted, last })) => {
+                return Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), is_granted));
+            }
+            Ok(_) => UNEXPECTED_RESPONSE.to_owned(),
+            Err(reason) => reason,
+        };
+        // Elections repeat several times per second, so log once per term and cause.
+        let term = request.vote.leader_id.term;
+        let is_new = self.network.view.update_follower(self.target.raft_id, term, |follower| {
+            follower.error.replace(reason.as_str().into()).is_none_or(|before| *before != *reason)
+        });
+        if is_new == Some(true) {
+            let ServerInfo { name, address, .. } = &self.target;
+            tracing::warn!(server = %name, %address, error = reason, "failed to request a vote");
+        }
+        Err(Unreachable::from_string(reason).into())
+    }
+
+    /// Sends a snapshot and returns the receiver's vote.
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        meta: SnapshotMeta,
+        data: SnapshotData,
+    ) -> Result<Vote, String> {
+        let unreadable = |error| format!("cannot read the snapshot to send: {error}");
+        let source = SnapshotSource::open(meta, data).await.map_err(unreadable)?;
+        let (transfer, mut offset) = (rt::random(), 0);
+        loop {
+            let (data, is_last) = source.read_chunk(offset).await.map_err(unreadable)?;
+            let mebibytes =
+                if is_last { u32::try_from(offset >> 20).unwrap_or(u32::MAX) } else { 0 };
+            let chunk = SnapshotChunk {
+                vote: (&vote).into(),
+                transfer,
+                offset,
+                is_last,
+                data: serde_bytes::Bytes::new(&data),
+            };
+            let timeout = CHUNK_TIMEOUT + INSTALL_TIMEOUT_PER_MIB * mebibytes;
+            offset += data.len() as u64;
+            match self.call(RequestBody::Snapshot(chunk), timeout).await?.1 {
+                ResponseBody::Accepted if is_last => {
+                    tracing::info!(server = %self.target.name, bytes = offset, "sent a snapshot");
+                    return Ok(vote);
+                }
+                ResponseBody::Accepted => {}
+                ResponseBody::HigherVote(higher) if Vote::from(higher) > vote => {
+                    return Ok(higher.into());
+                }
+                _ => return Err(UNEXPECTED_RESPONSE.into()),
+            }
+        }
+    }
+}
+
+impl RaftNetworkV2<TypeConfig> for Connection {
     type SnapshotData = SnapshotData;
 
+    /// Ignores openraft's timeout, which is too short for large entries and slow disks.
     async fn append_entries(
         &mut self,
-        _request: AppendEntriesRequest<TypeConfig>,
-        _option: RPCOption,
+        request: AppendEntriesRequest<TypeConfig>,
+        _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable_error().into())
+        let view = &self.network.view;
+        let (target, term) = (self.target.raft_id, request.vote.leader_id.term);
+        let is_heartbeat = self.channel == Channel::Heartbeat;
+        let append = Append::new(&request);
+        let body =
+            if is_heartbeat { RequestBody::Heartbeat(append) } else { RequestBody::Append(append) };
+        let matched = view.update_follower(target, term, |follower| follower.matched).flatten();
+        let sent_at = view.now();
+        let response = self.call(body, view.timers.append_timeout()).await;
+        let (report, body) = response.map_err(|reason| self.failed(term, &reason))?;
+        let response = match body {
+            ResponseBody::Accepted => {
+                let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+                view.update_follower(target, term, |follower| {
+                    if !is_heartbeat {
+                        follower.matched = follower.matched.max(last);
+                    }
+                    // A heartbeat says nothing about a failure to send the missing entries.
+                    if !is_heartbeat || request.prev_log_id >= request.leader_commit {
+                        follower.error = None;
+                    }
+                });
+                AppendEntriesResponse::Success
+            }
+            // openraft would panic on this conflict.
+            ResponseBody::Conflict if request.prev_log_id <= matched => {
+                let reason = "it has lost log entries that it had acknowledged, as after restoring a copy of its data directory; stop it, remove the raft subdirectory of its data_dir and start it again";
+                return Err(self.failed(term, reason).into());
+            }
+            ResponseBody::Conflict => AppendEntriesResponse::Conflict,
+            ResponseBody::HigherVote(vote) => {
+                view.revoke_lease(term);
+                return Ok(AppendEntriesResponse::HigherVote(vote.into()));
+            }
+            _ => return Err(self.failed(term, UNEXPECTED_RESPONSE).into()),
+        };
+        view.record_ack(target, term, sent_at, report);
+        Ok(response)
     }
 
     async fn vote(
         &mut self,
-        _request: VoteRequest<TypeConfig>,
-        _option: RPCOption,
+        request: VoteRequest<TypeConfig>,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable_error().into())
+        self.request_vote(request, RequestBody::Vote).await
     }
 
     async fn pre_vote(
         &mut self,
-        _request: VoteRequest<TypeConfig>,
-        _option: RPCOption,
+        request: VoteRequest<TypeConfig>,
+        _: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Err(unreachable_error().into())
+        self.request_vote(request, RequestBody::PreVote).await
     }
 
     async fn full_snapshot(
         &mut self,
-        _vote: VoteOf<TypeConfig>,
-        _snapshot: SnapshotOf<TypeConfig, SnapshotData>,
-        _cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
-        _option: RPCOption,
+        vote: Vote,
+        snapshot: SnapshotOf<TypeConfig, SnapshotData>,
+        cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
+        _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        Err(StreamingError::Unreachable(unreachable_error()))
+        let (term, last) = (vote.leader_id.term, snapshot.meta.last_log_id);
+        let sent = tokio::select! {
+            biased;
+            closed = cancel => return Err(StreamingError::Closed(closed)),
+            sent = self.send_snapshot(vote, snapshot.meta, snapshot.snapshot) => sent,
+        };
+        let theirs =
+            sent.map_err(|reason| StreamingError::Unreachable(self.failed(term, &reason)))?;
+        if theirs == vote {
+            self.network.view.update_follower(self.target.raft_id, term, |follower| {
+                (follower.matched, follower.error) = (follower.matched.max(last), None);
+            });
+        }
+        Ok(SnapshotResponse::new(theirs))
+    }
+
+    async fn transfer_leader(
+        &mut self,
+        request: TransferLeaderRequest<TypeConfig>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
+        let view = &self.network.view;
+        // This message releases the receiver from its promise. openraft also sends it unasked,
+        // when the leader has removed itself.
+        view.revoke_lease(request.from_leader().leader_id.term);
+        let body = RequestBody::Transfer {
+            vote: request.from_leader().into(),
+            to: *request.to_node_id(),
+            last: request.last_log_id().map(Into::into),
+        };
+        self.call(body, view.timers.lease()).await.map_err(Unreachable::from_string)?;
+        Ok(Ok(()))
     }
 }

@@ -3,6 +3,9 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use metrics::Metrics;
+use model::Str;
+
+use crate::transport::{Disconnected, Transport};
 
 /// Default maximum size of an encoded command, in bytes: the maximum KV value (512 KiB) plus
 /// [`COMMAND_OVERHEAD_BYTES`].
@@ -25,6 +28,11 @@ pub struct Options {
     pub storage: Storage,
     /// The `host:port` address at which other servers reach this server.
     pub server_address: String,
+    pub node_id: Str,
+    pub node_name: Str,
+    pub transport: Arc<dyn Transport>,
+    /// Factor for the lease and the election timeout, from 1 to 10.
+    pub raft_multiplier: u32,
     /// If `true` and the log is empty, bootstraps a single-server cluster. If `false`, a server
     /// with an empty log waits to be added to a cluster.
     pub bootstrap: bool,
@@ -46,12 +54,16 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns the defaults: bootstrap enabled, a snapshot every 16 MiB, 64 MiB in flight and 64
-    /// MiB queued.
+    /// Returns the defaults: bootstrap enabled, no transport, a snapshot every 16 MiB, 64 MiB in
+    /// flight and 64 MiB queued.
     pub fn new(storage: Storage, server_address: impl Into<String>) -> Self {
         Self {
             storage,
             server_address: server_address.into(),
+            node_id: Str::default(),
+            node_name: Str::default(),
+            transport: Arc::new(Disconnected),
+            raft_multiplier: 1,
             bootstrap: true,
             snapshot_after_bytes: 16 << 20,
             snapshot_retry_after: Duration::from_secs(30),

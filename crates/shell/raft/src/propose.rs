@@ -7,12 +7,13 @@ use openraft::{
     Raft,
     errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError},
 };
-use state::{Command, Envelope, FORMAT, Reply, RequestId, WALL_CLOCK_VERSION};
+use state::{Annotations, Command, FORMAT, Reply, RequestId, WALL_CLOCK_VERSION};
 
 use crate::{
     error::ProposeError,
     failure::HealthTracker,
     leader_time::LogClock,
+    leadership::ClusterView,
     machine::StateMachine,
     options::Options,
     rt::{
@@ -35,7 +36,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 #[derive(Clone)]
 pub(crate) struct Proposer {
     raft: Raft<TypeConfig, StateMachine>,
-    machine: StateMachine,
+    view: Arc<ClusterView>,
     health: HealthTracker,
     /// Capacity for in-flight commands, one permit per byte.
     in_flight: Arc<Semaphore>,
@@ -53,14 +54,14 @@ pub(crate) struct Proposer {
 impl Proposer {
     pub(crate) fn new(
         raft: Raft<TypeConfig, StateMachine>,
-        machine: StateMachine,
+        view: Arc<ClusterView>,
         health: HealthTracker,
         options: &Options,
     ) -> Self {
         let Options { max_in_flight_bytes, max_queued_bytes, .. } = *options;
         Self {
             raft,
-            machine,
+            view,
             health,
             in_flight: Arc::new(Semaphore::new(max_in_flight_bytes as usize)),
             in_flight_capacity: max_in_flight_bytes,
@@ -75,19 +76,20 @@ impl Proposer {
     pub(crate) async fn propose(
         &self,
         request_id: RequestId,
-        command: Command,
+        command: &Command,
+        first_attempt_index: Option<u64>,
     ) -> Result<Reply, ProposeError> {
-        let current = self.machine.publisher().version().store.apply_version();
+        let current = self.view.publisher.version().store.apply_version();
         // Check `RaiseApplyVersion` against this server's highest supported version, because
         // applying a higher version would stop this server.
-        let (required, current) = match command {
+        let (required, current) = match *command {
             Command::RaiseApplyVersion { version } => (version, self.apply_version),
             _ => (command.since(), current),
         };
         check_version(required, command.name(), current)?;
         let (now, wall_clock) = self.now();
-        let envelope = Envelope { format: FORMAT, now, request_id, command };
-        let bytes = envelope.encode_with_wall_clock(wall_clock)?;
+        let annotations = Annotations { wall_clock, first_attempt_index };
+        let bytes = command.encode_entry(FORMAT, now, request_id, annotations)?;
         let size = bytes.len();
         if size > self.max_command_bytes {
             return Err(ProposeError::TooLarge { size, limit: self.max_command_bytes });
@@ -104,7 +106,31 @@ impl Proposer {
             biased;
             result = attempt => result,
             reason = self.health.wait_for_rejection() => Err(ProposeError::Unconfirmed { reason }),
+            error = self.wait_for_quorum_loss() => Err(error),
         }
+    }
+
+    /// Resolves once a proposal should stop waiting for other servers: this server has lacked the
+    /// lease for a lease period, or a quorum responds but does not commit.
+    async fn wait_for_quorum_loss(&self) -> ProposeError {
+        // A sole voter waits only for its own disk, and needs no timer.
+        if self.view.is_sole_voter() {
+            return std::future::pending().await;
+        }
+        let (timers, mut leadership) = (self.view.timers, self.view.leadership.clone());
+        let lost = async {
+            while leadership.wait_for(|now| !now.is_leader).await.is_ok() {
+                let regained = leadership.wait_for(|now| now.is_leader);
+                if rt::timeout_at(rt::now() + timers.lease(), regained).await.is_err() {
+                    return ProposeError::NoLeader;
+                }
+            }
+            ProposeError::Stopped
+        };
+        let lost = Box::pin(rt::timeout_at(rt::now() + timers.commit_timeout(), lost)).await;
+        lost.unwrap_or_else(|_| ProposeError::Unconfirmed {
+            reason: "a quorum of servers did not store it in time; check their disks".into(),
+        })
     }
 
     /// Acquires in-flight capacity for `size` bytes. Waits in the queue if none is available, and
@@ -122,6 +148,7 @@ impl Proposer {
             biased;
             permit = self.in_flight.clone().acquire_many_owned(permits) => permit,
             reason = self.health.wait_for_rejection() => return Err(ProposeError::Failed { reason }),
+            error = self.wait_for_quorum_loss() => return Err(error),
         };
         drop(queue_permit);
         permit.map_err(|_| ProposeError::Stopped)
@@ -130,7 +157,7 @@ impl Proposer {
     /// Returns the current log time and wall time, in milliseconds. The wall time is `None` if it
     /// equals the log time, or if the cluster's apply version predates `WALL_CLOCK_VERSION`.
     pub(crate) fn now(&self) -> (u64, Option<u64>) {
-        let store = self.machine.publisher().version().store.clone();
+        let store = self.view.publisher.version().store.clone();
         let (now, wall) = self.time.now(store.now());
         (now, (wall != now && store.apply_version() >= WALL_CLOCK_VERSION).then_some(wall))
     }
@@ -148,6 +175,7 @@ impl Proposer {
             let error = match self.raft.client_write(write.clone()).await {
                 Ok(written) => match written.data {
                     Outcome::Reply(reply) => break Ok(reply),
+                    Outcome::ReplyEvicted => break Err(ProposeError::ReplyEvicted),
                     // Unreachable: applying a command always produces a reply.
                     Outcome::NoReply => break Err(ProposeError::Stopped),
                 },
@@ -191,7 +219,7 @@ impl Proposer {
         let local_id = Some(*self.raft.node_id());
         match to.leader_node {
             Some(leader) if to.leader_id != local_id => {
-                Err(ProposeError::NotLeader { leader: leader.addr })
+                Err(ProposeError::NotLeader { leader: leader.address })
             }
             _ if rt::now() < deadline => Ok(()),
             _ => Err(ProposeError::NoLeader),

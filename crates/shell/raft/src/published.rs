@@ -7,7 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use state::{Store, TableId, Touched};
 
 use crate::{
-    rt::channel::{broadcast, watch},
+    rt::channel::{Notify, broadcast, watch},
     version::StoreVersion,
     watch::Watchers,
 };
@@ -76,6 +76,7 @@ pub(crate) struct Publisher {
     watchers: Watchers,
     groups: Mutex<Vec<SubscriberGroup>>,
     applied_term: watch::Sender<u64>,
+    advanced: Notify,
 }
 
 impl Publisher {
@@ -85,11 +86,27 @@ impl Publisher {
             watchers: Watchers::default(),
             groups: Mutex::default(),
             applied_term: watch::channel(0).0,
+            advanced: Notify::new(),
         }
     }
 
     pub(crate) fn version(&self) -> Arc<StoreVersion> {
         self.version.load_full()
+    }
+
+    pub(crate) fn applied_index(&self) -> u64 {
+        self.version.load().applied.map_or(0, |id| id.index)
+    }
+
+    pub(crate) async fn wait_applied(&self, index: u64) {
+        loop {
+            // Created before the check, so that no wakeup is lost.
+            let advanced = self.advanced.notified();
+            if self.applied_index() >= index {
+                return;
+            }
+            advanced.await;
+        }
     }
 
     pub(crate) const fn watchers(&self) -> &Watchers {
@@ -129,6 +146,8 @@ impl Publisher {
                 interested.iter().for_each(|group| group.notify(&batch));
             }
         }
+        // Last, so that a read that waited finds the results that it depends on invalidated.
+        self.advanced.notify_waiters();
     }
 
     /// Publishes a store version that does not derive from the current one, such as one restored
@@ -137,6 +156,7 @@ impl Publisher {
         self.swap(version);
         self.watchers.fire_all();
         self.groups().iter().for_each(|group| group.notify(&Change::Rescan));
+        self.advanced.notify_waiters();
     }
 
     fn groups(&self) -> MutexGuard<'_, Vec<SubscriberGroup>> {

@@ -47,6 +47,9 @@ impl<T> Default for Reclaimer<T> {
 impl<T: Reclaimable> Reclaimer<T> {
     /// Queues a file for release, or frees it immediately if the thread could not be spawned.
     pub(crate) fn free(&self, removed: T) {
+        if crate::rt::is_simulated() {
+            return;
+        }
         let start = || {
             let pause = self.pause.clone();
             Worker::start("raft-purge", move |files| free_all(files, || _ = pause.wait(STEP_DELAY)))

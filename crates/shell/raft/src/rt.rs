@@ -3,6 +3,8 @@
 //! OS.
 
 mod pause;
+#[cfg(any(test, feature = "test-util"))]
+pub mod simulation;
 mod uncancelled;
 mod worker;
 
@@ -28,6 +30,14 @@ pub mod channel {
     };
 }
 
+/// Returns `true` if this thread runs a simulation, in which nothing may block.
+pub(crate) fn is_simulated() -> bool {
+    #[cfg(any(test, feature = "test-util"))]
+    return simulation::is_active();
+    #[cfg(not(any(test, feature = "test-util")))]
+    false
+}
+
 /// Spawns a future as a task.
 pub fn spawn<F>(future: F) -> Task<F::Output>
 where
@@ -51,11 +61,18 @@ where
     F: FnOnce() -> T + Send + 'static,
     T: Send + 'static,
 {
+    if is_simulated() {
+        return Ok(work());
+    }
     tokio::task::spawn_blocking(work).await.map_err(|_| Closed)
 }
 
 /// Returns the total system suspend time since boot, which [`now`] excludes.
 pub fn suspended_time() -> Duration {
+    #[cfg(any(test, feature = "test-util"))]
+    if let Some(clocks) = simulation::clocks() {
+        return clocks.suspended;
+    }
     #[cfg(target_os = "linux")]
     {
         use rustix::time::{ClockId, clock_gettime};
@@ -74,6 +91,10 @@ pub fn suspended_time() -> Duration {
 /// paused test clock.
 pub fn uptime() -> Duration {
     use rustix::time::{ClockId, clock_gettime};
+    #[cfg(any(test, feature = "test-util"))]
+    if let Some(clocks) = simulation::clocks() {
+        return clocks.uptime;
+    }
     #[cfg(target_os = "linux")]
     let clock = ClockId::Boottime;
     #[cfg(not(target_os = "linux"))]
@@ -106,7 +127,9 @@ pub fn unix_millis() -> u64 {
         .duration_since(SystemTime::UNIX_EPOCH)
         .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(u64::MAX));
     #[cfg(any(test, feature = "test-util"))]
-    let millis = millis.saturating_add_signed(CLOCK_SKEW_MS.get());
+    let millis = simulation::clocks()
+        .map_or(millis, |clocks| clocks.wall.as_millis() as u64)
+        .saturating_add_signed(CLOCK_SKEW_MS.get());
     millis
 }
 
@@ -118,6 +141,10 @@ thread_local! {
 
 /// Returns 64 random bits.
 pub fn random() -> u64 {
+    #[cfg(any(test, feature = "test-util"))]
+    if let Some(random) = simulation::random() {
+        return random;
+    }
     rand::random()
 }
 

@@ -5,10 +5,13 @@
 //! snapshot can be removed without data loss. An in-memory server uses the version itself as its
 //! snapshot.
 
+pub(crate) mod transfer;
+
 use std::{
-    fs, io,
+    fs::{self, File},
+    io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Weak},
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -22,13 +25,36 @@ use crate::{
     version::StoreVersion,
 };
 
+/// A complete and verified snapshot from the leader that is not installed yet.
+#[derive(Debug)]
+pub(crate) struct ReceivedSnapshot {
+    pub(crate) version: StoreVersion,
+    /// The synced file, or `None` on an in-memory server.
+    file: Option<TemporaryFile>,
+}
+
+/// A file that is removed when dropped, unless it has been renamed.
+#[derive(Debug)]
+struct TemporaryFile {
+    path: PathBuf,
+    file: Arc<File>,
+}
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        // A leftover file is removed at the next startup.
+        let _ = fs::remove_file(&self.path);
+    }
+}
+
 /// The content of a snapshot.
 #[derive(Clone, Debug)]
 pub(crate) enum SnapshotData {
-    /// The path of a complete file.
-    File(PathBuf),
+    /// A complete file. It is open, so that it stays readable after it has been replaced.
+    File(Arc<File>),
     /// The store itself, for an in-memory server.
     Memory(Arc<Store>),
+    Received(Arc<ReceivedSnapshot>),
 }
 
 /// Shared handle to this server's snapshots.
@@ -45,6 +71,8 @@ struct RetainedSnapshots {
     newest: Option<(SnapshotMeta, SnapshotData)>,
     /// The index of the snapshot before the newest.
     older: Option<u64>,
+    /// Replaced snapshots that are still being sent, by index.
+    in_transfer: Vec<(u64, Weak<File>)>,
 }
 
 impl Snapshots {
@@ -68,11 +96,12 @@ impl Snapshots {
         let mut indexes = listing.indexes.into_iter();
         if let Some(newest) = indexes.next() {
             let path = snapshot_path(directory, newest);
-            version = snapshot_file::read(&path).map_err(|error| open_error(&path, error))?;
+            let mut file = File::open(&path).map_err(|error| io_error("read", &path, error))?;
+            version = snapshot_file::parse(&mut file).map_err(|error| open_error(&path, error))?;
             if version.applied.map(|id| id.index) != Some(newest) {
                 return Err(open_error(&path, snapshot_file::ReadError::IndexMismatch));
             }
-            retained.newest = Some((version.meta(), SnapshotData::File(path)));
+            retained.newest = Some((version.meta(), SnapshotData::File(Arc::new(file))));
             retained.older = indexes.next();
         }
         let retained = Arc::new(Mutex::new(retained));
@@ -91,21 +120,58 @@ impl Snapshots {
             Some(directory) => {
                 let path = snapshot_path(directory, index);
                 snapshot_file::write(&path, version)?;
-                SnapshotData::File(path)
+                SnapshotData::File(Arc::new(File::open(path)?))
             }
         };
-        let mut retained = self.lock();
-        let before = retained.newest.replace((version.meta(), data));
-        let before = before.and_then(|(meta, _)| meta.last_log_id).map(|id| id.index);
-        if before.is_some_and(|before| before < index) {
-            retained.older = before;
+        self.retain(index, version.meta(), data);
+        Ok(())
+    }
+
+    /// Makes a snapshot from the leader the latest one and returns its version. May be repeated
+    /// after an error. Blocks on file I/O.
+    pub(crate) fn install(
+        &self,
+        meta: &SnapshotMeta,
+        data: SnapshotData,
+    ) -> io::Result<StoreVersion> {
+        let version = load(meta, data.clone())?;
+        if let (SnapshotData::Received(received), Some(directory)) = (&data, &self.directory)
+            && let (Some(temporary), Some(LogId { index, .. })) = (&received.file, version.applied)
+        {
+            let path = snapshot_path(directory, index);
+            if temporary.path.try_exists()? {
+                fs::rename(&temporary.path, &path)?;
+            }
+            snapshot_file::sync_directory(&path)?;
+            self.retain(index, version.meta(), SnapshotData::File(Arc::new(File::open(path)?)));
+        } else {
+            self.save(&version)?;
         }
-        let older = retained.older;
+        Ok(version)
+    }
+
+    /// Records a durable snapshot and removes the obsolete ones. A build that finishes after a
+    /// later snapshot was installed is itself obsolete.
+    fn retain(&self, index: u64, meta: SnapshotMeta, data: SnapshotData) {
+        let mut retained = self.lock();
+        let before =
+            retained.newest.as_ref().and_then(|(meta, _)| meta.last_log_id).map(|id| id.index);
+        if before <= Some(index) {
+            let replaced = retained.newest.replace((meta, data));
+            if let (Some(before), Some((_, SnapshotData::File(file)))) = (before, replaced) {
+                retained.in_transfer.push((before, Arc::downgrade(&file)));
+            }
+            if before.is_some_and(|before| before < index) {
+                retained.older = before;
+            }
+        }
+        retained.in_transfer.retain(|(_, file)| file.strong_count() > 0);
+        let in_transfer: Vec<u64> = retained.in_transfer.iter().map(|(index, _)| *index).collect();
+        let (newest, older) = (index.max(before.unwrap_or_default()), retained.older);
         drop(retained);
         if let Some(directory) = &self.directory {
-            remove_obsolete_snapshots(directory, index, older, &self.reclaimer);
+            remove_obsolete_snapshots(directory, (newest, older), &in_transfer, &self.reclaimer);
         }
-        Ok(())
     }
 
     pub(crate) fn newest(&self) -> Option<(SnapshotMeta, SnapshotData)> {
@@ -115,8 +181,8 @@ impl Snapshots {
     /// Returns the size of the latest snapshot file, in bytes.
     pub(crate) fn newest_bytes(&self) -> u64 {
         match self.newest() {
-            Some((_, SnapshotData::File(path))) => fs::metadata(path).map_or(0, |file| file.len()),
-            Some((_, SnapshotData::Memory(_))) | None => 0,
+            Some((_, SnapshotData::File(file))) => file.metadata().map_or(0, |file| file.len()),
+            _ => 0,
         }
     }
 
@@ -146,29 +212,30 @@ impl Snapshots {
 pub(crate) fn load(meta: &SnapshotMeta, data: SnapshotData) -> io::Result<StoreVersion> {
     let store = match data {
         SnapshotData::Memory(store) => store,
-        SnapshotData::File(path) => {
-            let read = snapshot_file::read(&path);
-            read.map_err(|error| io::Error::other(open_error(&path, error).to_string()))?.store
+        SnapshotData::File(file) => {
+            snapshot_file::parse(&mut &*file).map_err(io::Error::other)?.store
         }
+        SnapshotData::Received(received) => received.version.store.clone(),
     };
     Ok(StoreVersion { store, applied: meta.last_log_id, membership: meta.last_membership.clone() })
 }
 
-/// Removes all snapshots except `newest` and `older`. Failures only waste disk space and do not
+/// Removes the snapshots before `newest`, except `older`. Failures only waste disk space and do not
 /// fail the new snapshot.
 fn remove_obsolete_snapshots(
     directory: &Path,
-    newest: u64,
-    older: Option<u64>,
+    (newest, older): (u64, Option<u64>),
+    in_transfer: &[u64],
     reclaimer: &Reclaimer<UnlinkedFile>,
 ) {
-    let retained = |index: &u64| *index == newest || Some(*index) == older;
+    let retained = |index: &u64| *index >= newest || Some(*index) == older;
     let listing = list_snapshots(directory).map(|listing| listing.indexes).unwrap_or_default();
     for old in listing.into_iter().filter(|index| !retained(index)) {
         let path = snapshot_path(directory, old);
         match UnlinkedFile::remove(&path) {
-            Ok(Some(file)) => reclaimer.free(file),
-            Ok(None) => {}
+            // The reclaimer truncates a file, which would break a transfer.
+            Ok(Some(file)) if !in_transfer.contains(&old) => reclaimer.free(file),
+            Ok(_) => {}
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "failed to remove an old snapshot; delete it manually");
             }

@@ -101,7 +101,7 @@ fn write_to(to: &mut (impl Write + Seek), version: &StoreVersion) -> io::Result<
     to.write_all(&header(meta.len(), length, &hasher))
 }
 
-fn sync_directory(path: &Path) -> io::Result<()> {
+pub(crate) fn sync_directory(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())
 }
 
@@ -121,11 +121,6 @@ fn checksum(header: &[u8], body: &Hasher) -> u32 {
     hasher.update(header);
     hasher.combine(body);
     hasher.finalize()
-}
-
-/// Reads a snapshot file written by [`write`].
-pub(crate) fn read(path: &Path) -> Result<StoreVersion, ReadError> {
-    parse(&mut File::open(path)?)
 }
 
 /// Decodes a store version from the contents of a snapshot file.

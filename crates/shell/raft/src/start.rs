@@ -9,21 +9,26 @@ use std::{
     sync::Arc,
 };
 
-use openraft::{BasicNode, Config, Raft, SnapshotPolicy};
+use openraft::{Raft, async_runtime::watch::WatchReceiver};
 
 use crate::{
     agreement, compaction,
     error::OpenError,
     failure::HealthTracker,
-    leadership::{self, Leadership},
-    log::{DiskLog, LogStore},
+    identity::ServerInfo,
+    inbound::Inbound,
+    leadership::ClusterView,
+    log::{DiskLog, LogStore, RecoveredState},
     machine::{StateMachine, check_apply_version},
-    network::StubNetwork,
+    membership::Configurator,
+    network::Network,
     options::{Options, Storage},
     propose::Proposer,
-    rt::{self, AbortHandle, channel::watch},
+    rt::{self, AbortHandle},
     snapshot::Snapshots,
-    types::TypeConfig,
+    supervisor::Supervisor,
+    timers::Timers,
+    types::{Runtime, TypeConfig},
     version::StoreVersion,
 };
 
@@ -33,9 +38,10 @@ pub(crate) struct RaftNode {
     pub(crate) log: LogStore,
     pub(crate) machine: StateMachine,
     pub(crate) proposer: Proposer,
-    pub(crate) leadership: watch::Receiver<Leadership>,
+    pub(crate) view: Arc<ClusterView>,
+    pub(crate) inbound: Inbound,
+    pub(crate) configurator: Arc<Configurator>,
     pub(crate) health: HealthTracker,
-    pub(crate) server_address: String,
     pub(crate) tasks: Vec<AbortHandle>,
     pub(crate) has_new_log: bool,
 }
@@ -45,6 +51,7 @@ impl Drop for RaftNode {
     /// [`super::Consensus::shutdown`] was not called.
     fn drop(&mut self) {
         self.tasks.iter().for_each(AbortHandle::abort);
+        self.view.stop();
         self.log.stop_retrying();
     }
 }
@@ -65,7 +72,7 @@ pub(crate) async fn start_with_storage(
     check_apply_version(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
     let (health, has_new_log) = (HealthTracker::default(), opened.disk.is_new());
     let start_error = |error: io::Error| OpenError::Start(error.to_string());
-    let log = LogStore::start(opened.disk, opened.unsnapshotted_bytes, health.clone())
+    let log = LogStore::start(opened.disk, opened.recovered.unsnapshotted_bytes, health.clone())
         .map_err(start_error)?;
     let machine = StateMachine::start(
         opened.version,
@@ -76,50 +83,83 @@ pub(crate) async fn start_with_storage(
     .map_err(start_error)?;
     log.set_metrics(&options.metrics);
     machine.set_metrics(&options.metrics);
+    let RecoveredState { server_id, cluster_id, bootstrap_id, .. } = opened.recovered;
+    let timers = Timers::new(options.raft_multiplier);
+    let view = Arc::new(ClusterView::new(
+        local_server(server_id, &options),
+        cluster_id.or_else(|| options.bootstrap.then_some(bootstrap_id)),
+        timers,
+        options.apply_version,
+        machine.publisher().clone(),
+    ));
+    let network = Network { transport: options.transport.clone(), view: view.clone() };
+    let config =
+        timers.to_config().validate().map_err(|error| OpenError::Start(error.to_string()))?;
     let raft =
-        Raft::new(opened.server_id, config()?, StubNetwork, log.clone(), machine.clone()).await;
+        Raft::new(server_id, Arc::new(config), network.clone(), log.clone(), machine.clone());
+    let raft = Runtime::scope(rt::random(), Box::pin(raft)).await;
     let raft = raft.map_err(|fatal| {
         let reason = health.fatal_reason();
         OpenError::Start(reason.map_or_else(|| fatal.to_string(), |reason| reason.to_string()))
     })?;
 
-    let (sender, leadership) = watch::channel(Leadership::default());
-    let applied_term = machine.publisher().applied_term();
-    let leadership_task = leadership::track(raft.clone(), applied_term, sender, health.clone());
+    let proposer = Proposer::new(raft.clone(), view.clone(), health.clone(), &options);
+    let configurator = Arc::new(Configurator::new(raft.clone(), network));
+    let supervisor = Supervisor {
+        raft: raft.clone(),
+        view: view.clone(),
+        configurator: configurator.clone(),
+        health: health.clone(),
+        time: proposer.time.clone(),
+    };
     let compaction_task = compaction::run(
         raft.clone(),
         log.clone(),
         machine.clone(),
+        view.clone(),
         options.snapshot_after_bytes,
         options.snapshot_retry_after,
     );
-    let tasks =
-        vec![rt::spawn(leadership_task).abort_handle(), rt::spawn(compaction_task).abort_handle()];
-
-    let proposer = Proposer::new(raft.clone(), machine.clone(), health.clone(), &options);
-    let server_address = options.server_address.clone();
-    let mut running = RaftNode {
+    let version_task =
+        agreement::raise_apply_version(proposer.clone(), view.clone(), health.clone());
+    let tasks = vec![
+        rt::spawn(supervisor.clone().track()).abort_handle(),
+        rt::spawn(supervisor.maintain()).abort_handle(),
+        rt::spawn(compaction_task).abort_handle(),
+        rt::spawn(version_task).abort_handle(),
+    ];
+    let inbound = Inbound::new(raft.clone(), log.clone(), &machine, view.clone(), health.clone());
+    let running = RaftNode {
         raft,
         log,
         machine,
         proposer,
-        leadership,
+        view,
+        inbound,
+        configurator,
         health,
-        server_address,
         tasks,
         has_new_log,
     };
-    if elect_if_sole_voter(&running, &options).await? {
-        let version_task = agreement::raise_apply_version(
-            running.proposer.clone(),
-            running.machine.clone(),
-            running.leadership.clone(),
-            options.apply_version,
-            running.health.clone(),
-        );
-        running.tasks.push(rt::spawn(version_task).abort_handle());
-    }
+    let has_servers =
+        elect_if_sole_voter(&running, cluster_id.is_none() && options.bootstrap).await?;
+    // Wait for Raft's first metrics, so that the caller sees the stored configuration.
+    let mut metrics = running.raft.server_metrics();
+    while has_servers
+        && metrics.borrow_watched().membership_config.log_id().is_none()
+        && metrics.changed().await.is_ok()
+    {}
+    running.configurator.observe_raft();
     Ok(running)
+}
+
+fn local_server(raft_id: u64, options: &Options) -> ServerInfo {
+    ServerInfo {
+        raft_id,
+        node_id: options.node_id.clone(),
+        name: options.node_name.clone(),
+        address: options.server_address.clone(),
+    }
 }
 
 /// An open log and its snapshots, verified to be consistent with each other.
@@ -127,8 +167,7 @@ pub(crate) struct OpenedStorage {
     disk: DiskLog,
     snapshots: Snapshots,
     version: StoreVersion,
-    server_id: u64,
-    unsnapshotted_bytes: u64,
+    recovered: RecoveredState,
 }
 
 impl OpenedStorage {
@@ -145,13 +184,7 @@ impl OpenedStorage {
         if version.membership.membership().voter_ids().eq([log.server_id]) {
             disk.check_covers_snapshot(applied)?;
         }
-        Ok(Self {
-            disk,
-            snapshots,
-            version,
-            server_id: log.server_id,
-            unsnapshotted_bytes: log.unsnapshotted_bytes,
-        })
+        Ok(Self { disk, snapshots, version, recovered: log })
     }
 }
 
@@ -212,32 +245,11 @@ fn ensure_no_foreign_files(directory: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-fn config() -> Result<Arc<Config>, OpenError> {
-    let config = Config {
-        cluster_name: "consul".into(),
-        // These timeouts matter only in multi-server clusters. They are long because heartbeats
-        // only waste CPU on a single server, and a single server's election does not wait for them.
-        heartbeat_interval: 5_000,
-        election_timeout_min: 15_000,
-        election_timeout_max: 30_000,
-        enable_pre_vote: Some(true),
-        // Start a new term at every startup. Applying its first entry proves that all earlier
-        // entries are applied.
-        enable_leader_restore: Some(false),
-        // Disable openraft's automatic snapshots and purges. The `compaction` module triggers both
-        // based on the log's size.
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: u64::MAX,
-        ..Config::default()
-    };
-    config.validate().map(Arc::new).map_err(|error| OpenError::Start(error.to_string()))
-}
-
-/// Bootstraps a cluster if configured. If this server is the only voter, triggers its election and
-/// returns `true`.
+/// Bootstraps a cluster if `is_new`. If this server is the only voter, triggers its election.
+/// Returns `true` if there is a configuration.
 async fn elect_if_sole_voter(
-    RaftNode { raft, health, .. }: &RaftNode,
-    options: &Options,
+    RaftNode { raft, health, view, .. }: &RaftNode,
+    is_new: bool,
 ) -> Result<bool, OpenError> {
     let start_error = |error: &dyn std::fmt::Display| OpenError::Start(error.to_string());
     let server = *raft.node_id();
@@ -246,17 +258,15 @@ async fn elect_if_sole_voter(
         membership.effective().voter_ids().collect::<Vec<u64>>()
     });
     let voters = voters.await.map_err(|fatal| start_error(&fatal))?;
-    let is_new = voters.is_empty() && options.bootstrap;
     if is_new {
-        let node = BasicNode::new(&options.server_address);
+        let node = view.local.clone();
         tokio::select! {
             created = raft.initialize(BTreeMap::from([(server, node)])) => created.map_err(|error| start_error(&error))?,
             reason = health.wait_for_rejection() => return Err(OpenError::Start(reason.to_string())),
         }
     }
-    let is_sole_voter = is_new || voters == [server];
-    if is_sole_voter {
+    if is_new || voters == [server] {
         raft.trigger().elect(false).await.map_err(|fatal| start_error(&fatal))?;
     }
-    Ok(is_sole_voter)
+    Ok(is_new || !voters.is_empty())
 }

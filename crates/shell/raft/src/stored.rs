@@ -6,11 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::{BasicNode, EntryPayload, Membership};
+use model::Str;
+use openraft::{EntryPayload, Membership};
 use serde::{Deserialize, Serialize};
 use serde_bytes::Bytes;
 
-use crate::types::{EncodedCommand, Entry, LogId, SnapshotMeta, StoredMembership, Vote, log_id};
+use crate::{
+    identity::ServerInfo,
+    types::{EncodedCommand, Entry, LogId, SnapshotMeta, StoredMembership, Vote, log_id},
+};
 
 /// Format version, the first byte that [`encode`] writes.
 const FORMAT_VERSION: u8 = 1;
@@ -107,21 +111,35 @@ pub(crate) struct StoredServers {
     voters: Vec<BTreeSet<u64>>,
     /// Addresses of all servers, including non-voters.
     servers: BTreeMap<u64, String>,
+    /// Node IDs and names. Earlier releases did not store them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    nodes: BTreeMap<u64, (Str, Str)>,
 }
 
-impl From<&Membership<u64, BasicNode>> for StoredServers {
-    fn from(membership: &Membership<u64, BasicNode>) -> Self {
+impl From<&Membership<u64, ServerInfo>> for StoredServers {
+    fn from(membership: &Membership<u64, ServerInfo>) -> Self {
+        let named = membership
+            .nodes()
+            .filter(|(_, node)| !node.node_id.is_empty() || !node.name.is_empty());
         Self {
             voters: membership.get_joint_config().clone(),
-            servers: membership.nodes().map(|(id, node)| (*id, node.addr.clone())).collect(),
+            servers: membership.nodes().map(|(id, node)| (*id, node.address.clone())).collect(),
+            nodes: named
+                .map(|(id, node)| (*id, (node.node_id.clone(), node.name.clone())))
+                .collect(),
         }
     }
 }
 
 impl StoredServers {
-    fn into_membership(self) -> Result<Membership<u64, BasicNode>, RecordDecodeError> {
-        let servers: BTreeMap<u64, BasicNode> =
-            self.servers.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+    pub(crate) fn into_membership(
+        mut self,
+    ) -> Result<Membership<u64, ServerInfo>, RecordDecodeError> {
+        let servers = self.servers.into_iter().map(|(raft_id, address)| {
+            let (node_id, name) = self.nodes.remove(&raft_id).unwrap_or_default();
+            (raft_id, ServerInfo { raft_id, node_id, name, address })
+        });
+        let servers: BTreeMap<u64, ServerInfo> = servers.collect();
         if self.voters.is_empty() && servers.is_empty() {
             return Ok(Membership::default());
         }
@@ -213,9 +231,19 @@ mod tests {
             prop::collection::vec(any::<u8>(), 0..300)
                 .prop_map(|bytes| EntryPayload::Normal(EncodedCommand(bytes.into()))),
             servers.prop_map(|servers| {
-                let nodes: BTreeMap<u64, BasicNode> = servers
+                let nodes: BTreeMap<u64, ServerInfo> = servers
                     .into_iter()
-                    .map(|(id, address)| (id, BasicNode::new(address)))
+                    .map(|(id, address)| {
+                        (
+                            id,
+                            ServerInfo {
+                                raft_id: id,
+                                node_id: address.as_str().into(),
+                                name: "s".into(),
+                                address,
+                            },
+                        )
+                    })
                     .collect();
                 EntryPayload::Membership(nodes.into())
             }),
@@ -255,8 +283,9 @@ mod tests {
                 vote
             );
         }
-        let servers: BTreeMap<u64, BasicNode> =
-            BTreeMap::from([(7, BasicNode::new("10.0.0.1:8300"))]);
+        let server =
+            ServerInfo { raft_id: 7, address: "10.0.0.1:8300".into(), ..ServerInfo::default() };
+        let servers = BTreeMap::from([(7, server)]);
         for meta in [
             SnapshotMeta::default(),
             SnapshotMeta {

@@ -2,9 +2,15 @@
 
 use std::{fmt, sync::Arc};
 
-use openraft::{BasicNode, alias, vote::leader_id_std};
+use openraft::{alias, vote::leader_id_std};
+use openraft_rt::deterministic_rng::DeterministicRng;
 use serde::{Deserialize, Serialize};
 use state::Reply;
+
+use crate::identity::ServerInfo;
+
+/// Tokio, with election timeouts drawn from a seed so that a simulation can replay them.
+pub(crate) type Runtime = DeterministicRng<openraft::TokioRuntime>;
 
 openraft::declare_raft_types!(
     /// Type configuration for openraft: one leader per term, numeric node IDs with an address, and
@@ -13,9 +19,9 @@ openraft::declare_raft_types!(
         D = EncodedCommand,
         R = Outcome,
         NodeId = u64,
-        Node = BasicNode,
+        Node = ServerInfo,
         LeaderId = leader_id_std::LeaderId<u64, u64>,
-        AsyncRuntime = openraft::TokioRuntime,
+        AsyncRuntime = Runtime,
 );
 
 pub(crate) type Entry = alias::EntryOf<TypeConfig>;
@@ -54,4 +60,6 @@ pub(crate) enum Outcome {
     /// No reply, for blank and membership entries.
     #[serde(rename = "Nothing")]
     NoReply,
+    /// A retry that was skipped, because the reply to an earlier attempt may have been evicted.
+    ReplyEvicted,
 }

@@ -23,6 +23,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::{
     error::OpenError,
+    identity::ClusterId,
     reclaim::{Reclaimable, Reclaimer},
     rt,
     stored::{self, RecordDecodeError, StoredLogId, StoredVote},
@@ -52,6 +53,8 @@ pub(crate) enum MetadataKey {
     Committed,
     /// ID of the last entry purged after a snapshot.
     Purged,
+    /// ID of the cluster that this server has joined. Absent if it bootstrapped alone.
+    ClusterId,
 }
 
 /// A single mutation within a commit.
@@ -85,6 +88,10 @@ pub(crate) struct DiskLog {
 pub(crate) struct RecoveredState {
     /// This server's Raft ID.
     pub(crate) server_id: u64,
+    /// `None` if the server has never stored a vote or an entry.
+    pub(crate) cluster_id: Option<ClusterId>,
+    /// ID of the cluster that the server belongs to if it bootstraps alone.
+    pub(crate) bootstrap_id: ClusterId,
     /// Total size of the entries after the latest snapshot, in bytes.
     pub(crate) unsnapshotted_bytes: u64,
 }
@@ -179,7 +186,11 @@ impl DiskLog {
                 "it begins after entry {missing}, but no snapshot covers that entry"
             )));
         }
-        Ok(Ok(RecoveredState { server_id, unsnapshotted_bytes: view.bytes_after(snapshot)? }))
+        let stored = view.metadata(MetadataKey::ClusterId)?;
+        let bootstrap_id = stored.unwrap_or_else(|| ClusterId::of_single(server_id));
+        let cluster_id = (vote.is_some() || view.0.next_index() > 0).then_some(bootstrap_id);
+        let unsnapshotted_bytes = view.bytes_after(snapshot)?;
+        Ok(Ok(RecoveredState { server_id, cluster_id, bootstrap_id, unsnapshotted_bytes }))
     }
 
     /// Checks that the log extends to `snapshot`, the index of a snapshot taken locally. A shorter

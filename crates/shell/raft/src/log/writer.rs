@@ -5,7 +5,7 @@
 //! it and Raft cannot withdraw it. While it is being retried, nothing is acknowledged and new
 //! proposals are rejected.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use openraft::storage::IOFlushed;
 
@@ -14,6 +14,7 @@ use super::{
     disk::{Change, MetadataKey},
 };
 use crate::{
+    identity::ClusterId,
     rt::{self, channel::oneshot},
     stored::{self, StoredLogId, StoredVote},
     types::{Entry, LogId, TypeConfig, Vote},
@@ -33,6 +34,10 @@ pub(super) enum Job {
     },
     SaveVote {
         vote: Vote,
+        done: CompletionSender,
+    },
+    SaveClusterId {
+        id: ClusterId,
         done: CompletionSender,
     },
     /// Saves the committed log ID. The ID is only a hint, so this job does not wake the writer; the
@@ -77,6 +82,8 @@ pub(super) struct Writer {
     shared: Arc<Shared>,
     /// Last committed log ID, if not yet persisted.
     committed: Option<Option<LogId>>,
+    /// Batches that are not committed yet, oldest first.
+    batches: VecDeque<Batch>,
 }
 
 enum Waiter {
@@ -86,11 +93,12 @@ enum Waiter {
 
 impl Writer {
     pub(super) const fn new(shared: Arc<Shared>) -> Self {
-        Self { shared, committed: None }
+        Self { shared, committed: None, batches: VecDeque::new() }
     }
 
-    /// Commits jobs in batches of bounded size, notifying waiters after each.
-    pub(super) fn write(&mut self, jobs: Vec<Job>) {
+    /// Commits jobs in batches of bounded size, notifying waiters after each. In a simulation,
+    /// returns the delay before a retry instead of sleeping.
+    pub(super) fn write(&mut self, jobs: Vec<Job>) -> Option<Duration> {
         let mut batch = Batch::default();
         for job in jobs {
             match job {
@@ -98,19 +106,33 @@ impl Writer {
                 job => batch.add(job),
             }
             if batch.bytes >= MAX_BATCH_BYTES {
-                self.commit_and_notify(std::mem::take(&mut batch));
+                self.batches.push_back(std::mem::take(&mut batch));
+                self.commit_batches();
             }
         }
         if !batch.changes.is_empty() {
-            self.commit_and_notify(batch);
+            self.batches.push_back(batch);
         }
+        self.commit_batches()
     }
 
-    fn commit_and_notify(&mut self, batch: Batch) {
-        let Batch { changes, waiters, last_appended, .. } = batch;
-        let started_at = rt::now();
-        let result = self.commit(changes);
-        if let (Ok(()), Some(index)) = (&result, last_appended) {
+    fn commit_batches(&mut self) -> Option<Duration> {
+        while let Some(mut batch) = self.batches.pop_front() {
+            let started_at = rt::now();
+            if let Some(result) = self.commit(&mut batch) {
+                self.notify(batch, &result, started_at);
+            } else {
+                let backoff = batch.backoff;
+                self.batches.push_front(batch);
+                return backoff;
+            }
+        }
+        None
+    }
+
+    fn notify(&self, batch: Batch, result: &io::Result<()>, started_at: rt::Instant) {
+        let Batch { waiters, last_appended, .. } = batch;
+        if let (Ok(()), Some(index)) = (result, last_appended) {
             if let Some(metrics) = self.shared.metrics.get() {
                 metrics.measure_since("raft.leader.dispatchLog", started_at);
             }
@@ -127,35 +149,39 @@ impl Writer {
     }
 
     /// Commits, retrying until the disk accepts the write. An error is permanent: the file is
-    /// corrupt or the server is shutting down.
-    fn commit(&mut self, changes: Vec<Change>) -> io::Result<()> {
-        let changes = self.with_committed_hint(changes);
-        let shared = &self.shared;
+    /// corrupt or the server is shutting down. Returns `None` if a simulation must wait to retry.
+    fn commit(&mut self, batch: &mut Batch) -> Option<io::Result<()>> {
+        batch.changes = self.with_committed_hint(std::mem::take(&mut batch.changes));
+        let (shared, changes) = (&self.shared, &batch.changes);
         if let Some(reason) = shared.health.fatal_reason() {
-            return Err(io::Error::other(&*reason));
+            return Some(Err(io::Error::other(&*reason)));
         }
-        let on_disk = shared.tail().first_unflushed_index();
-        let mut backoff = RETRY_BACKOFF.0;
-        let mut result = shared.disk.commit(&changes);
-        while let Err(error) = result {
+        let on_disk = *batch.on_disk.get_or_insert_with(|| shared.tail().first_unflushed_index());
+        loop {
+            let reopened = batch.backoff.map_or(Ok(()), |_| shared.disk.reopen(on_disk));
+            let Err(error) = reopened.and_then(|()| shared.disk.commit(changes)) else { break };
             let name = shared.disk.name().display();
             if error.kind() == io::ErrorKind::InvalidData {
                 let text = format!("cannot write \"{name}\": {error}");
-                return Err(shared.health.record_fatal(io::Error::new(error.kind(), text)));
+                return Some(Err(shared.health.record_fatal(io::Error::new(error.kind(), text))));
             }
             let text = format!(
                 "cannot write \"{name}\": {error}; free disk space or fix the disk, and writes will resume automatically"
             );
             shared.health.set_degraded(&text);
-            if shared.retry_delay.wait(backoff) {
-                return Err(shared.health.record_fatal(io::Error::new(error.kind(), text)));
+            let backoff =
+                batch.backoff.map_or(RETRY_BACKOFF.0, |last| RETRY_BACKOFF.1.min(last * 2));
+            batch.backoff = Some(backoff);
+            if shared.retry_delay.wait(if rt::is_simulated() { Duration::ZERO } else { backoff }) {
+                return Some(Err(shared.health.record_fatal(io::Error::new(error.kind(), text))));
             }
-            backoff = RETRY_BACKOFF.1.min(backoff * 2);
-            result = shared.disk.reopen(on_disk).and_then(|()| shared.disk.commit(&changes));
+            if rt::is_simulated() {
+                return None;
+            }
         }
         shared.health.clear_degraded();
-        shared.record_commit(&changes);
-        Ok(())
+        shared.record_commit(changes);
+        Some(Ok(()))
     }
 
     /// Appends the committed log ID to `changes` if it has changed since it was last persisted.
@@ -176,6 +202,10 @@ struct Batch {
     last_appended: Option<u64>,
     /// Total size of the appended entries, in bytes.
     bytes: usize,
+    /// Index of the first entry that was not durable before the first attempt.
+    on_disk: Option<u64>,
+    /// Delay after the last failed attempt.
+    backoff: Option<Duration>,
 }
 
 impl Batch {
@@ -193,6 +223,10 @@ impl Batch {
             Job::SaveVote { vote, done } => {
                 let vote = StoredVote::from(&vote);
                 self.changes.push(Change::Set(MetadataKey::Vote, stored::encode(&vote)));
+                self.waiters.push(Waiter::Caller(done));
+            }
+            Job::SaveClusterId { id, done } => {
+                self.changes.push(Change::Set(MetadataKey::ClusterId, stored::encode(&id)));
                 self.waiters.push(Waiter::Caller(done));
             }
             Job::Truncate { from, done } => {

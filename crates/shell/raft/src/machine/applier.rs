@@ -154,7 +154,7 @@ impl Applier {
         touched: &mut Vec<Touched>,
     ) -> io::Result<Outcome> {
         let started_at = rt::now();
-        let (envelope, wall_clock) = Envelope::decode_with_wall_clock(&write.0).map_err(|error| {
+        let (envelope, annotations) = Envelope::decode_annotated(&write.0).map_err(|error| {
             // Omit the decoder's message, which may quote a secret.
             let cause = match error {
                 EnvelopeError::Damaged(_) => "it is corrupt".to_owned(),
@@ -166,7 +166,12 @@ impl Applier {
             let text = format!("committed log entry {index} cannot be applied: {cause}; entries cannot be skipped, so this server has stopped applying the log");
             self.health.record_fatal(io::Error::new(io::ErrorKind::InvalidData, text))
         })?;
-        let applied = self.store.apply_with_wall_clock(id.index, &envelope, wall_clock);
+        if let Some(first_attempt) = annotations.first_attempt_index
+            && self.store.may_have_evicted(envelope.request_id, first_attempt)
+        {
+            return Ok(Outcome::ReplyEvicted);
+        }
+        let applied = self.store.apply_with_wall_clock(id.index, &envelope, annotations.wall_clock);
         let took = rt::now().saturating_duration_since(started_at);
         self.metrics.measure("raft.fsm.apply", took);
         if let Some(series) = fsm_series(&envelope.command) {

@@ -2,11 +2,11 @@
 //! batches grow with load. Fsyncs and command application run on such threads to avoid blocking the
 //! runtime.
 
-use std::{fmt, io, mem, sync::Arc, thread};
+use std::{fmt, io, mem, sync::Arc, thread, time::Duration};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
-use super::channel::watch;
+use tokio::sync::{Notify, watch};
 
 /// Error returned when the worker has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -22,6 +22,8 @@ pub struct Worker<M> {
 struct Queue<M> {
     state: Mutex<State<M>>,
     not_empty: Condvar,
+    /// Replaces `not_empty` in a simulation, where the worker is a task.
+    wake_task: Option<Notify>,
 }
 
 struct State<M> {
@@ -35,7 +37,19 @@ struct State<M> {
 
 impl<M: Send + 'static> Worker<M> {
     /// Starts the thread. `handle` receives non-empty batches in send order.
-    pub fn start(name: &str, handle: impl FnMut(Vec<M>) + Send + 'static) -> io::Result<Self> {
+    pub fn start(name: &str, mut handle: impl FnMut(Vec<M>) + Send + 'static) -> io::Result<Self> {
+        Self::start_resumable(name, move |batch| {
+            handle(batch);
+            None
+        })
+    }
+
+    /// Like [`Self::start`], for a handler that sleeps. In a simulation it must return the duration
+    /// instead of blocking, and is resumed with an empty batch after that time.
+    pub(crate) fn start_resumable(
+        name: &str,
+        mut handle: impl FnMut(Vec<M>) -> Option<Duration> + Send + 'static,
+    ) -> io::Result<Self> {
         let queue = Arc::new(Queue {
             state: Mutex::new(State {
                 messages: Vec::new(),
@@ -44,9 +58,25 @@ impl<M: Send + 'static> Worker<M> {
                 closed: false,
             }),
             not_empty: Condvar::new(),
+            wake_task: super::is_simulated().then(Notify::new),
         });
         let (end, ended) = watch::channel(());
         let closing = CloseGuard { queue: queue.clone(), _end: end };
+        if queue.wake_task.is_some() {
+            // `close` waits for the task through `ended`.
+            drop(super::spawn(async move {
+                while let Some(batch) = closing.queue.wait_for_batch().await {
+                    let mut delay = handle(batch);
+                    while let Some(duration) = delay {
+                        super::sleep(duration).await;
+                        delay = handle(Vec::new());
+                    }
+                }
+                drop(handle);
+                drop(closing);
+            }));
+            return Ok(Self { queue, ended });
+        }
         thread::Builder::new().name(name.to_owned()).spawn(move || {
             // Locals are dropped in reverse order. The handler is thus dropped before the guard
             // signals completion, even after a panic.
@@ -73,6 +103,10 @@ impl<M: Send + 'static> Worker<M> {
         self.queue.push(message, false)
     }
 
+    pub fn is_closed(&self) -> bool {
+        self.queue.lock().closed
+    }
+
     /// Closes the queue and waits until it is drained and the handler is dropped.
     pub async fn close(&self) {
         self.queue.close();
@@ -97,7 +131,7 @@ impl<M> Queue<M> {
         // Skip the wakeup system call unless the thread is parked.
         if is_urgent && mem::take(&mut state.is_parked) {
             drop(state);
-            self.not_empty.notify_one();
+            self.wake();
         }
         Ok(())
     }
@@ -115,9 +149,31 @@ impl<M> Queue<M> {
         (!batch.is_empty()).then_some(batch)
     }
 
+    /// Like [`Self::next_batch`], without blocking the thread.
+    async fn wait_for_batch(&self) -> Option<Vec<M>> {
+        loop {
+            let is_parked = {
+                let mut state = self.lock();
+                state.is_parked = !state.is_urgent && !state.closed;
+                state.is_parked
+            };
+            if !is_parked {
+                return self.next_batch();
+            }
+            self.wake_task.as_ref()?.notified().await;
+        }
+    }
+
+    fn wake(&self) {
+        match &self.wake_task {
+            Some(task) => task.notify_one(),
+            None => _ = self.not_empty.notify_one(),
+        }
+    }
+
     fn close(&self) {
         self.lock().closed = true;
-        self.not_empty.notify_one();
+        self.wake();
     }
 }
 

@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use model::{KvEntry, Tenancy};
-use openraft::BasicNode;
 use state::{Command, Envelope, FORMAT, RequestId, query};
 
 use super::*;
-use crate::types::{StoredMembership, log_id};
+use crate::{
+    identity::ServerInfo,
+    types::{StoredMembership, log_id},
+};
 
 /// Builds a store version at log index `index` that contains one key.
 fn version(index: u64) -> StoreVersion {
@@ -16,7 +18,7 @@ fn version(index: u64) -> StoreVersion {
     let envelope = Envelope { format: FORMAT, now: 5, request_id: RequestId(1, index), command };
     let mut store = Store::default();
     store.apply(index, &envelope);
-    let servers: BTreeMap<u64, BasicNode> = BTreeMap::from([(7, BasicNode::new("10.0.0.1:8300"))]);
+    let servers = BTreeMap::from([(7, ServerInfo { raft_id: 7, ..ServerInfo::default() })]);
     StoreVersion {
         store: Arc::new(store),
         applied: Some(log_id(3, index)),

@@ -26,11 +26,12 @@ pub(super) enum Item<'a> {
 }
 
 const ENTRY_KIND: u8 = 0;
-const METADATA_KINDS: [(u8, MetadataKey); 4] = [
+const METADATA_KINDS: [(u8, MetadataKey); 5] = [
     (1, MetadataKey::ServerId),
     (2, MetadataKey::Vote),
     (3, MetadataKey::Committed),
     (4, MetadataKey::Purged),
+    (5, MetadataKey::ClusterId),
 ];
 
 /// Appends a frame to `bytes`. The checksum includes the segment's random `salt`. Clients cannot

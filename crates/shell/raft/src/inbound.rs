@@ -1,0 +1,276 @@
+//! Incoming Raft messages. A message reaches openraft only if it names this server and this
+//! cluster, and if this server supports the cluster's apply version.
+
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use openraft::{
+    Raft,
+    alias::SnapshotOf,
+    async_runtime::watch::WatchReceiver,
+    raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest},
+};
+
+use crate::{
+    failure::HealthTracker,
+    identity::ClusterId,
+    leadership::ClusterView,
+    log::LogStore,
+    machine::{StateMachine, check_apply_version},
+    message::{Candidacy, Report, Request, RequestBody, Response, ResponseBody, SnapshotChunk},
+    rt::{self, channel::Mutex},
+    snapshot::{SnapshotData, transfer::SnapshotReceiver},
+    stored,
+    types::{TypeConfig, Vote},
+};
+
+/// Time for which the response to a heartbeat waits for the disk.
+const HEARTBEAT_FLUSH_TIMEOUT: Duration = Duration::from_millis(10);
+/// Minimum difference from the leader's wall clock that is logged, in milliseconds.
+const MIN_LOGGED_SKEW_MS: u64 = 10_000;
+
+const MALFORMED: &str = "the Raft message is malformed";
+
+pub(crate) struct Inbound {
+    raft: Raft<TypeConfig, StateMachine>,
+    log: LogStore,
+    view: Arc<ClusterView>,
+    health: HealthTracker,
+    snapshots: SnapshotReceiver,
+    /// Held while the cluster ID is being persisted.
+    joining: Mutex<()>,
+    /// Cluster whose message was last rejected, so that each is logged once.
+    foreign_cluster: parking_lot::Mutex<Option<ClusterId>>,
+    /// Last term in which the leader's clock was reported as skewed.
+    skewed_term: AtomicU64,
+}
+
+impl Inbound {
+    pub(crate) fn new(
+        raft: Raft<TypeConfig, StateMachine>,
+        log: LogStore,
+        machine: &StateMachine,
+        view: Arc<ClusterView>,
+        health: HealthTracker,
+    ) -> Self {
+        Self {
+            raft,
+            log,
+            view,
+            health,
+            snapshots: SnapshotReceiver::new(machine.snapshots().clone()),
+            joining: Mutex::default(),
+            foreign_cluster: parking_lot::Mutex::default(),
+            skewed_term: AtomicU64::default(),
+        }
+    }
+
+    pub(crate) async fn handle(&self, request: &[u8]) -> Vec<u8> {
+        let body = self.dispatch(request).await.unwrap_or_else(ResponseBody::Rejected);
+        let report = Report {
+            lease: self.view.timers.lease(),
+            max_version: self.view.max_apply_version,
+            age: self.view.applied_age(),
+        };
+        stored::encode(&Response { report, body })
+    }
+
+    /// Persists `cluster` unless this server already belongs to a cluster. Returns the ID of the
+    /// cluster that it then belongs to.
+    pub(crate) async fn join(&self, cluster: ClusterId) -> Result<ClusterId, String> {
+        let _joining = self.joining.lock().await;
+        if let Some(current) = self.view.cluster_id.get() {
+            return Ok(*current);
+        }
+        tokio::select! {
+            biased;
+            reason = self.health.wait_for_rejection() => return Err(reason.to_string()),
+            saved = self.log.save_cluster_id(cluster) => saved.map_err(|error| error.to_string())?,
+        }
+        tracing::info!(cluster_id = %cluster, "joined a Raft cluster");
+        Ok(*self.view.cluster_id.get_or_init(|| cluster))
+    }
+
+    async fn dispatch(&self, request: &[u8]) -> Result<ResponseBody, String> {
+        let request: Request<'_> = stored::decode(request)
+            .map_err(|error| format!("the Raft message cannot be read: {error}"))?;
+        self.admit(&request).await?;
+        if let Some(reason) = self.health.rejection_reason() {
+            // Raft would queue messages without limit behind the failing write. The leader is still
+            // recorded, so that this server can forward requests to it.
+            if let RequestBody::Heartbeat(_) = &request.body
+                && let Some(vote) = request.body.vote()
+            {
+                self.view.record_leader(vote, None);
+            }
+            return Err(reason.to_string());
+        }
+        match request.body {
+            RequestBody::Probe => Ok(ResponseBody::Accepted),
+            RequestBody::Heartbeat(append) => {
+                let append = append.into_request().ok_or(MALFORMED)?;
+                self.report_skew(append.vote.leader_id.term, request.time);
+                self.append(append, true).await
+            }
+            RequestBody::Append(append) => {
+                self.append(append.into_request().ok_or(MALFORMED)?, false).await
+            }
+            RequestBody::PreVote(candidacy) => self.vote(candidacy, true).await,
+            RequestBody::Vote(candidacy) => self.vote(candidacy, false).await,
+            RequestBody::Transfer { vote, to, last } => {
+                let request = TransferLeaderRequest::new(vote.into(), to, last.map(Into::into));
+                let handled = self.raft.handle_transfer_leader(request).await.map_err(stopped)?;
+                handled.map(|()| ResponseBody::Accepted).map_err(|error| error.to_string())
+            }
+            RequestBody::Snapshot(chunk) => Box::pin(self.receive_snapshot(chunk)).await,
+        }
+    }
+
+    /// Checks the addressee, the version and the cluster. An empty server joins the cluster.
+    async fn admit(&self, request: &Request<'_>) -> Result<(), String> {
+        let ClusterView { local, max_apply_version, .. } = &*self.view;
+        if request.to != local.raft_id {
+            return Err(format!(
+                "the message is for Raft ID {:016x}, but {local} has Raft ID {:016x}; the address has passed to another server, or the server's data directory was cleared",
+                request.to, local.raft_id
+            ));
+        }
+        if !request.body.has_valid_vote(local.raft_id) {
+            return Err(MALFORMED.into());
+        }
+        if request.version > *max_apply_version {
+            return Err(format!(
+                "the cluster is at command version {}, but {local} supports up to {max_apply_version}; upgrade that server",
+                request.version
+            ));
+        }
+        let (theirs, ours) = match (self.view.cluster_id.get(), &request.body) {
+            (Some(ours), _) => (request.cluster, *ours),
+            (None, RequestBody::Probe) => return Ok(()),
+            (None, _) => (request.cluster, Box::pin(self.join(request.cluster)).await?),
+        };
+        if ours == theirs {
+            return Ok(());
+        }
+        let reason = format!(
+            "{local} has the Raft log of cluster {ours}, not of cluster {theirs}; to move a server to the other cluster, stop it, remove the raft subdirectory of its data_dir, which discards its data, and start it with retry_join"
+        );
+        if self.foreign_cluster.lock().replace(theirs) != Some(theirs) {
+            tracing::error!(reason, "rejected a Raft message from another cluster");
+        }
+        Err(reason)
+    }
+
+    async fn append(
+        &self,
+        request: AppendEntriesRequest<TypeConfig>,
+        is_heartbeat: bool,
+    ) -> Result<ResponseBody, String> {
+        let (vote, commit, has_entries) =
+            (request.vote, request.leader_commit, !request.entries.is_empty());
+        let mut appended = pin!(self.raft.append_entries(request));
+        let response = if is_heartbeat {
+            match rt::timeout_at(rt::now() + HEARTBEAT_FLUSH_TIMEOUT, &mut appended).await {
+                Ok(response) => response,
+                Err(_) if self.follows(vote).await => Ok(AppendEntriesResponse::Success),
+                Err(_) => appended.await,
+            }
+        } else {
+            appended.await
+        };
+        let body = match response.map_err(stopped)? {
+            AppendEntriesResponse::HigherVote(higher) => {
+                return Ok(ResponseBody::HigherVote((&higher).into()));
+            }
+            AppendEntriesResponse::Conflict => ResponseBody::Conflict,
+            AppendEntriesResponse::Success => ResponseBody::Accepted,
+            AppendEntriesResponse::PartialSuccess(_) => return Err(MALFORMED.into()),
+        };
+        self.view.record_leader(vote, commit);
+        if has_entries {
+            self.snapshots.discard_unfinished();
+        }
+        Ok(body)
+    }
+
+    /// Returns `true` if `vote` is durable and still current. openraft answers a heartbeat only
+    /// after earlier appends are synced, so a slow disk would cost the leader its lease. This query
+    /// is queued behind the heartbeat, which has therefore renewed the promise when it returns.
+    async fn follows(&self, vote: Vote) -> bool {
+        let is_current = self.raft.with_raft_state(move |state| *state.vote_ref() == vote).await;
+        is_current.unwrap_or(false) && self.durable_vote() == vote
+    }
+
+    fn durable_vote(&self) -> Vote {
+        self.raft.server_metrics().borrow_watched().vote
+    }
+
+    async fn vote(&self, candidacy: Candidacy, is_pre_vote: bool) -> Result<ResponseBody, String> {
+        if !self.view.may_vote() && !candidacy.is_transfer {
+            return Err(
+                "it has just started and does not vote until the last lease has expired".into()
+            );
+        }
+        let request = VoteRequest {
+            vote: candidacy.vote.into(),
+            last_log_id: candidacy.last.map(Into::into),
+            leadership_transfer: candidacy.is_transfer,
+        };
+        let response = match is_pre_vote {
+            true => self.raft.pre_vote(request).await,
+            false => self.raft.vote(request).await,
+        };
+        let response = response.map_err(stopped)?;
+        // A leader counts itself in the quorum for its lease, so that must end before it votes.
+        self.view.revoke_lease(response.vote.leader_id.term.saturating_sub(1));
+        Ok(ResponseBody::Vote {
+            vote: (&response.vote).into(),
+            is_granted: response.vote_granted,
+            last: response.last_log_id.as_ref().map(Into::into),
+        })
+    }
+
+    /// Stores a chunk. After the last one, the snapshot is synced and loaded before Raft sees it,
+    /// because a failure inside Raft would be permanent. After an error the leader starts over.
+    async fn receive_snapshot(&self, chunk: SnapshotChunk<'_>) -> Result<ResponseBody, String> {
+        let (vote, ours) = (Vote::from(chunk.vote), self.durable_vote());
+        if ours > vote {
+            return Ok(ResponseBody::HigherVote((&ours).into()));
+        }
+        let received = self.snapshots.receive(&chunk).await;
+        let received = received.map_err(|error| format!("cannot receive a snapshot: {error}"))?;
+        let Some(received) = received else { return Ok(ResponseBody::Accepted) };
+        check_apply_version(&received.version.store, self.view.max_apply_version)?;
+        let meta = received.version.meta();
+        let last = meta.last_log_id.filter(|last| last.leader_id.term <= vote.leader_id.term);
+        let index = last.ok_or(MALFORMED)?.index;
+        let snapshot = SnapshotData::Received(Arc::new(received));
+        let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot };
+        let ours = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote;
+        if ours != vote {
+            return Ok(ResponseBody::HigherVote((&ours).into()));
+        }
+        tracing::info!(index, "installed a snapshot from the leader");
+        Ok(ResponseBody::Accepted)
+    }
+
+    fn report_skew(&self, term: u64, leader_time: u64) {
+        let skew = rt::unix_millis().abs_diff(leader_time);
+        if skew >= MIN_LOGGED_SKEW_MS && self.skewed_term.swap(term, Ordering::Relaxed) != term {
+            tracing::warn!(
+                seconds = skew / 1_000,
+                "this server's clock differs from the leader's; token expiration follows the leader's clock, so synchronize the clocks"
+            );
+        }
+    }
+}
+
+fn stopped(error: impl std::fmt::Display) -> String {
+    format!("Raft has stopped on that server: {error}")
+}

@@ -1,0 +1,102 @@
+//! Background tasks that follow Raft's state: they publish leadership, drive heartbeats, and keep a
+//! server with a failing disk from leading. A server without peers runs no timer.
+
+use std::{sync::Arc, time::Duration};
+
+use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
+
+use crate::{
+    failure::HealthTracker, leader_time::LogClock, leadership::ClusterView, machine::StateMachine,
+    membership::Configurator, rt, timers::HEARTBEAT_INTERVAL, types::TypeConfig,
+};
+
+const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone)]
+pub(crate) struct Supervisor {
+    pub(crate) raft: Raft<TypeConfig, StateMachine>,
+    pub(crate) view: Arc<ClusterView>,
+    pub(crate) configurator: Arc<Configurator>,
+    pub(crate) health: HealthTracker,
+    pub(crate) time: Arc<LogClock>,
+}
+
+impl Supervisor {
+    /// Updates the view until Raft stops, then gives up leadership and records any fatal error.
+    pub(crate) async fn track(self) {
+        let Self { raft, view, health, .. } = &self;
+        let (mut metrics, mut applied_term) =
+            (raft.server_metrics(), view.publisher.applied_term());
+        let mut next_heartbeat = rt::now();
+        loop {
+            applied_term.mark_unchanged();
+            let is_raft_leader = metrics.borrow_and_update().state == ServerState::Leader;
+            self.configurator.observe_raft();
+            let has_peers = self.has_peers();
+            if has_peers || is_raft_leader {
+                raft.runtime_config().tick(has_peers);
+            }
+            if has_peers {
+                raft.runtime_config().elect(view.may_vote() && health.rejection_reason().is_none());
+                if !is_raft_leader && !view.is_sole_voter() {
+                    self.time.follow(view.publisher.version().store.now());
+                }
+            }
+            if has_peers && rt::now() >= next_heartbeat {
+                next_heartbeat = rt::now() + HEARTBEAT_INTERVAL;
+                if view.should_send_heartbeat() && raft.trigger().heartbeat().await.is_err() {
+                    break;
+                }
+            }
+            let ended = tokio::select! {
+                biased;
+                changed = metrics.changed() => changed.is_err(),
+                changed = applied_term.changed() => changed.is_err(),
+                () = rt::sleep_until(next_heartbeat), if has_peers => false,
+            };
+            if ended {
+                break;
+            }
+        }
+        match &raft.metrics().borrow_watched().running_state {
+            Ok(()) | Err(Fatal::Stopped) => {}
+            // `set_failed` keeps the earlier reason if the log or the state machine has already
+            // recorded a failure.
+            Err(fatal) => health.set_failed(&format!("Raft failed: {fatal}; restart the agent")),
+        }
+        view.stop();
+    }
+
+    /// While this server leads others, hands over leadership if its disk fails and repairs the
+    /// configuration. These steps wait for other servers, so they must not delay heartbeats.
+    pub(crate) async fn maintain(self) {
+        let (mut leadership, mut metrics) =
+            (self.view.leadership.clone(), self.raft.server_metrics());
+        while leadership.wait_for(|now| now.is_leader).await.is_ok() {
+            if metrics.borrow_and_update().membership_config.membership().nodes().count() <= 1 {
+                if metrics.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            }
+            if self.health.rejection_reason().is_some() {
+                // Without a quorum of others no successor can be elected, and reads would stop too.
+                if self.view.has_quorum_of_others()
+                    && let Err(error) = self.configurator.transfer_leadership(None).await
+                {
+                    tracing::warn!(%error, "failed to transfer leadership after a disk failure");
+                }
+            } else if self.configurator.needs_repair()
+                && let Err(error) = self.configurator.repair().await
+            {
+                tracing::debug!(%error, "failed to repair the Raft configuration; retrying");
+            }
+            rt::sleep(MAINTENANCE_INTERVAL).await;
+        }
+    }
+
+    fn has_peers(&self) -> bool {
+        let stored = self.view.membership();
+        stored.membership().nodes().any(|(raft_id, _)| *raft_id != self.view.local.raft_id)
+    }
+}
