@@ -178,6 +178,40 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
+        title: "Gossip",
+        note: "",
+        metrics: &[
+            counter("memberlist.udp.sent", "Bytes of gossip sent over UDP"),
+            counter("memberlist.udp.received", "Bytes of gossip received over UDP"),
+            counter("memberlist.tcp.sent", "Bytes of gossip sent over TCP"),
+            counter("memberlist.tcp.accept", "Number of accepted gossip connections"),
+            counter("memberlist.tcp.connect", "Number of opened gossip connections"),
+            counter("memberlist.msg.alive", "Number of announcements that were news"),
+            counter("memberlist.msg.suspect", "Number of times that a member became suspect"),
+            counter("memberlist.msg.dead", "Number of times that a member failed or left"),
+            counter(
+                "memberlist.degraded.probe",
+                "Number of probes made while this agent considered itself slow",
+            ),
+            counter(
+                "memberlist.degraded.timeout",
+                "Number of members declared failed without enough confirmations",
+            ),
+            counter("serf.member.join", "Number of members that joined or returned"),
+            counter("serf.member.update", "Number of changes to a member's tags or address"),
+            counter("serf.member.failed", "Number of members that failed"),
+            counter("serf.member.left", "Number of members that left"),
+            counter(
+                "serf.member.flap",
+                "Number of members that returned within a minute of failing",
+            ),
+            counter("serf.events", "Number of user events received"),
+            counter("serf.queries", "Number of gossip queries received"),
+            counter("serf.coordinate.rejected", "Number of invalid network coordinates received"),
+            timer("memberlist.pushPullNode", "Time to exchange state with another member"),
+        ],
+    },
+    Group {
         title: "State machine",
         note: "Each timer measures the time to apply one committed Raft command to the state \
                store.",

@@ -142,6 +142,11 @@ impl Metrics {
         self.record(series.into(), Kind::Counter, 1.0);
     }
 
+    /// Increases a counter by `amount`.
+    pub fn add(&self, series: impl Into<Series>, amount: f64) {
+        self.record(series.into(), Kind::Counter, amount);
+    }
+
     /// Records a duration.
     pub fn measure(&self, series: impl Into<Series>, elapsed: Duration) {
         self.record(series.into(), Kind::Sample, elapsed.as_secs_f64() * 1_000.0);

@@ -1,1 +1,25 @@
 //! Runs the gossip state machine on UDP and TCP sockets.
+//!
+//! [`Serf`] is the handle. The state machine, a [`gossip::Pool`], sits behind one lock that is
+//! never held across an `await`. One task reads packets and sleeps until the pool's next timer;
+//! a member without peers has no timer. Each TCP exchange runs in a task of its own, within limits
+//! on connections, bytes and time.
+
+mod cipher;
+mod driver;
+mod error;
+mod handle;
+mod keyring;
+mod log;
+mod options;
+mod rejoin;
+mod shared;
+mod stream;
+
+pub use error::JoinError;
+pub use gossip::{
+    Cidr, Config, ConfigError, EventTooLarge, ForceLeaveError, KeyOperation, KeyReport, KeyUsage,
+    PoolState, QueryError, Stats, Tags, Timing, UserEvent,
+};
+pub use handle::Serf;
+pub use options::{KeyringStore, KnownMember, SerfOptions};

@@ -109,7 +109,9 @@ async fn definitions_match_emitted_metrics() {
         names.extend(check_emitted_metrics(&cluster).await);
         cluster.agent.shutdown().await;
     }
-    let missing: Vec<_> = definitions()
+    // Gossip needs a second member, and the tests of the serf crate compare its metrics.
+    let missing: Vec<_> = (GROUPS.iter().filter(|group| group.title != "Gossip"))
+        .flat_map(|group| group.metrics)
         .map(|definition| definition.name)
         .filter(|name| !names.contains(name) && !NOT_EXERCISED.contains(name))
         .collect();

@@ -1,0 +1,130 @@
+//! The handle through which the agent uses its gossip pool.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use gossip::{
+    ConfigError, EventTooLarge, ForceLeaveError, KeyOperation, KeyReport, PoolState, QueryError,
+    Stats, Tags, UserEvent,
+};
+use model::{coordinate::Coordinate, member::Members};
+use tokio::{
+    net::{TcpListener, UdpSocket},
+    sync::{broadcast, watch},
+};
+
+use crate::{
+    driver,
+    error::JoinError,
+    keyring,
+    options::{KnownMember, SerfOptions},
+    rejoin,
+    shared::Shared,
+    stream,
+};
+
+/// A running member of a gossip pool. Clones share the member, which runs until
+/// [`Serf::shutdown`].
+#[derive(Clone, Debug)]
+pub struct Serf(Arc<Shared>);
+
+impl Serf {
+    /// Starts a pool that holds only this member. Must be called inside a Tokio runtime.
+    pub fn start(
+        options: SerfOptions,
+        udp: UdpSocket,
+        tcp: TcpListener,
+    ) -> Result<Self, ConfigError> {
+        let (shared, queues) = Shared::new(options, udp)?;
+        shared.spawn(driver::run(shared.clone()));
+        shared.spawn(stream::accept(shared.clone(), tcp));
+        shared.spawn(stream::dial_requested(shared.clone(), queues.dials));
+        shared.spawn(keyring::serve(shared.clone(), queues.key_queries));
+        shared.spawn(rejoin::run(shared.clone()));
+        Ok(Self(shared))
+    }
+
+    /// Returns all members, including this one. Changes that gossip brings are coalesced for up to
+    /// 50 ms; those made through this handle are visible when the call returns.
+    pub fn members(&self) -> watch::Receiver<Members> {
+        self.0.members.subscribe()
+    }
+
+    /// Returns this member's state. [`PoolState::NameLost`] means that gossip has stopped.
+    pub fn state(&self) -> watch::Receiver<PoolState> {
+        self.0.pool_state.subscribe()
+    }
+
+    /// Returns the members to persist and pass as [`SerfOptions::rejoin`] after a restart: all
+    /// others that have not left, and former members that have yet to be contacted.
+    pub fn known_members(&self) -> Vec<KnownMember> {
+        rejoin::known_members(&self.0)
+    }
+
+    /// Exchanges state with the member at `address`, which merges the two pools. Takes at most 10
+    /// seconds. User events from before the first join are not delivered.
+    pub async fn join(&self, address: SocketAddr) -> Result<(), JoinError> {
+        stream::join(&self.0, address).await
+    }
+
+    /// Announces a graceful leave and waits until it has spread: about two seconds, at most
+    /// eleven, and no time without other living members. Call [`Serf::shutdown`] afterwards.
+    pub async fn leave(&self) {
+        self.0.update_and_publish(|pool, now| pool.leave(now));
+        let mut state = self.state();
+        let left = state.wait_for(|state| matches!(state, PoolState::Left | PoolState::NameLost));
+        self.0.stop.run_until_cancelled(left).await;
+    }
+
+    /// Marks a failed member as left on all members. With `prune`, they also forget it.
+    pub fn force_leave(&self, name: &str, prune: bool) -> Result<(), ForceLeaveError> {
+        self.0.update_and_publish(|pool, now| pool.force_leave(name, prune, now))
+    }
+
+    /// Replaces all of this member's tags.
+    pub fn set_tags(&self, tags: Tags) -> Result<(), ConfigError> {
+        self.0.update_and_publish(|pool, now| pool.set_tags(tags, now))
+    }
+
+    /// Broadcasts an event to all members, including this one. The name is sent as given, so the
+    /// caller adds Consul's `consul:event:` prefix.
+    pub fn user_event(&self, name: &str, payload: &[u8]) -> Result<(), EventTooLarge> {
+        self.0.update(|pool, _| pool.user_event(name, payload))
+    }
+
+    /// Subscribes to user events. A receiver that falls 512 events behind loses the oldest.
+    pub fn events(&self) -> broadcast::Receiver<UserEvent> {
+        self.0.events.subscribe()
+    }
+
+    /// Runs a keyring operation on all living members; see [`KeyReport::error`] for the outcome.
+    /// [`KeyOperation::Use`] changes nothing unless every living member confirms that it has the
+    /// key. Each response is also sent through `relay_factor` other members.
+    pub async fn keyring(
+        &self,
+        operation: KeyOperation,
+        relay_factor: u8,
+    ) -> Result<KeyReport, QueryError> {
+        keyring::run(&self.0, operation, relay_factor).await
+    }
+
+    /// Returns this member's network coordinate, or `None` if coordinates are disabled.
+    pub fn coordinate(&self) -> Option<Coordinate> {
+        self.0.read(|pool| pool.coordinate().cloned())
+    }
+
+    /// Returns the figures of the `serf_lan` section of `consul info`.
+    pub fn stats(&self) -> Stats {
+        self.0.read(gossip::Pool::stats)
+    }
+
+    pub fn is_encrypted(&self) -> bool {
+        self.0.envelope().cipher.is_some()
+    }
+
+    /// Stops all tasks without announcing a leave. The UDP socket closes with the last handle.
+    pub async fn shutdown(&self) {
+        self.0.stop.cancel();
+        self.0.tasks.close();
+        self.0.tasks.wait().await;
+    }
+}

@@ -1,0 +1,77 @@
+//! Log lines about the pool. Those that other hosts can cause at will are rate limited.
+
+use std::{fmt, time::Duration};
+
+use gossip::Notice;
+use model::{
+    escaped,
+    member::{Member, MemberStatus},
+};
+use parking_lot::Mutex;
+use tokio::time::Instant;
+use tracing::{debug, info, warn};
+
+const WINDOW: Duration = Duration::from_secs(10);
+const MAX_WARNINGS_PER_WINDOW: u32 = 10;
+
+/// Logs a change under the names that Consul uses, for which operators search.
+pub(crate) fn member_changed(old: Option<&Member>, new: &Member) {
+    let event = match (old.map(|old| old.status), new.status) {
+        (_, MemberStatus::Failed) => "EventMemberFailed",
+        (_, MemberStatus::Left) => "EventMemberLeave",
+        (None | Some(MemberStatus::Failed | MemberStatus::Left), _) => "EventMemberJoin",
+        (Some(status), _) if status == new.status => "EventMemberUpdate",
+        _ => return,
+    };
+    info!("serf: {event}: {} {}", escaped(&new.name), new.address.ip());
+}
+
+pub(crate) fn member_forgotten(name: &str) {
+    info!("serf: EventMemberReap: {}", escaped(name));
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Warnings {
+    /// Start of the current window, and the number of warnings in it.
+    window: Mutex<Option<(Instant, u32)>>,
+}
+
+impl Warnings {
+    /// Logs a warning, or a debug line once the window's limit is reached.
+    pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
+        let (now, mut window) = (Instant::now(), self.window.lock());
+        let (start, count) = window.filter(|(start, _)| now < *start + WINDOW).unwrap_or((now, 0));
+        *window = Some((start, count.saturating_add(1)));
+        drop(window);
+        let text: String = text.to_string().chars().filter(|c| !c.is_control()).collect();
+        match count < MAX_WARNINGS_PER_WINDOW {
+            true => warn!("memberlist: {text}"),
+            false => debug!("memberlist: {text}"),
+        }
+    }
+
+    pub(crate) fn notice(&self, notice: &Notice) {
+        match notice {
+            Notice::Suspected { name } => {
+                info!("memberlist: suspecting that {} has failed: no ack received", escaped(name));
+            }
+            Notice::Refuted { accuser } => self.warn(format_args!(
+                "refuting a report by {accuser} that this agent has failed; this is normal after a \
+                 restart, otherwise check the network and the CPU load"
+            )),
+            Notice::UdpBlocked { name } => self.warn(format_args!(
+                "{name} responds over TCP but not over UDP; allow UDP on the LAN gossip port"
+            )),
+            Notice::NameConflict { name, known, other } => self.warn(format_args!(
+                "both {known} and {other} claim the node name \"{name}\"; stop one of them or give \
+                 it another node_name"
+            )),
+            Notice::NameVote { in_favor, responses } => self.warn(format_args!(
+                "{in_favor} of {responses} members know this agent's name at this agent's address"
+            )),
+            Notice::Ignored { name, reason } => {
+                self.warn(format_args!("ignoring member \"{name}\": {reason}"));
+            }
+        }
+    }
+}
