@@ -1,3 +1,4 @@
 //! Clusters of several servers and client agents.
 
+mod forwarding;
 mod peering;

@@ -122,6 +122,8 @@ pub struct AgentConfig {
     pub default_query_time: Duration,
     /// `max_query_time`: maximum wait time of a blocking query.
     pub max_query_time: Duration,
+    /// `discovery_max_stale`: if not zero, catalog and health reads are stale by default.
+    pub discovery_max_stale: Duration,
     pub checks: CheckSettings,
     /// `enable_central_service_config`: merges config entry defaults into this node's proxies.
     pub central_service_config: bool,
@@ -224,6 +226,7 @@ impl AgentConfig {
             unix_sockets: UnixSockets::build(&settings)?,
             limits: Limits::build(&settings)?,
             performance: Performance::build(&settings)?,
+            discovery_max_stale: duration(&settings, "discovery_max_stale")?,
             default_query_time: duration(&settings, "default_query_time")?,
             max_query_time: duration(&settings, "max_query_time")?,
             checks,

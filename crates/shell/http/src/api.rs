@@ -47,6 +47,7 @@ impl HttpApi {
             default: config.default_query_time,
             max: config.max_query_time,
             use_cache: config.http_use_cache,
+            discovery_max_stale: config.discovery_max_stale,
         };
         let translate_header =
             config.translate_wan_addrs.then_some(("x-consul-translate-addresses", "true"));

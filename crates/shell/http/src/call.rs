@@ -38,6 +38,7 @@ use crate::{
 pub(crate) struct Call {
     pub(crate) api: HttpApi,
     pub(crate) method: Method,
+    pub(crate) endpoint_path: &'static str,
     /// The decoded path suffix after the endpoint's path.
     pub(crate) path_suffix: String,
     /// The redirect target if the path has empty, `.` or `..` segments. Only KV requests reach a

@@ -186,6 +186,7 @@ impl HttpApi {
         let call = Call {
             api: self.clone(),
             method: parts.method,
+            endpoint_path: endpoint.path,
             path_suffix,
             redirect_to,
             params,

@@ -86,7 +86,8 @@ pub fn parse_options(
     let text = |failure: HttpError| failure.text;
     let requested = RequestedTenancy::parse(&params, headers).map_err(text)?;
     let WaitTimeLimits { default, max } = waits;
-    let limits = WaitLimits { default, max, use_cache: true };
+    let limits =
+        WaitLimits { default, max, use_cache: true, discovery_max_stale: Default::default() };
     let request = ReadRequest::parse(&params, headers, limits, "dc1").map_err(text)?;
     let name = |named: Option<crate::request::tenancy::SourcedName>| {
         named.map(|named| named.name.to_string())

@@ -15,7 +15,7 @@ mod transfer;
 mod upload;
 
 pub use restore::RestoreOptions;
-pub(crate) use restore::{Restored, SnapshotRestorer};
+pub(crate) use restore::{Restored, SnapshotRestorer, nothing_restored};
 pub(crate) use save::SnapshotSaver;
 pub use save::{SaveArchive, SavedArchive};
 pub use transfer::ArchiveUpload;

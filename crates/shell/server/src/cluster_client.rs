@@ -71,8 +71,9 @@ impl ClusterClient {
     /// request: [`Self::identify`] and [`Self::require`] then answer without waiting, and report a
     /// failure to resolve the token.
     pub async fn prepare(&self, caller: &Caller) {
-        if let Backend::Remote(remote) = &self.backend {
-            Box::pin(remote.prepare(caller)).await;
+        match &self.backend {
+            Backend::Local(local) => local.prepare(caller).await,
+            Backend::Remote(remote) => Box::pin(remote.prepare(caller)).await,
         }
     }
 

@@ -21,7 +21,12 @@ impl ServerDirectory {
         Self { members }
     }
 
-    pub(crate) fn find(&self, node_id: &str, name: &str) -> Option<SocketAddr> {
+    /// Returns the address that gossip knows for the server, or else its stored address.
+    pub(crate) fn address_of(&self, server: &raft::ServerInfo) -> Option<SocketAddr> {
+        self.find(&server.node_id, &server.name).or_else(|| server.address.parse().ok())
+    }
+
+    fn find(&self, node_id: &str, name: &str) -> Option<SocketAddr> {
         let members = self.members.borrow();
         let address = |member: &Arc<Member>| {
             let is_running = matches!(member.status, MemberStatus::Alive | MemberStatus::Leaving);

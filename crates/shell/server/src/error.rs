@@ -116,11 +116,11 @@ impl From<ProposeError> for RpcError {
             ProposeError::Busy { .. } => Self::RateLimited(message),
             ProposeError::Failed { .. } | ProposeError::TooNew { .. } => Self::Unavailable(message),
             // The entry may already be in the Raft log, so the next leader could still commit it.
-            ProposeError::NoLeader
-            | ProposeError::Unconfirmed { .. }
-            | ProposeError::ReplyEvicted
-            | ProposeError::Stopped => Self::OutcomeUnknown(message),
-            ProposeError::Encode(_) => Self::Internal(message),
+            ProposeError::NoLeader | ProposeError::Unconfirmed { .. } | ProposeError::Stopped => {
+                Self::OutcomeUnknown(message)
+            }
+            // Another attempt cannot resolve an evicted reply.
+            ProposeError::ReplyEvicted | ProposeError::Encode(_) => Self::Internal(message),
         }
     }
 }

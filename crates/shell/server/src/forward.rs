@@ -12,6 +12,7 @@
 mod codec;
 mod credentials;
 mod hold;
+mod leader_route;
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -25,6 +26,7 @@ use crate::{RpcError, links::ClusterLinks};
 pub(crate) use codec::{decode, encode, unary};
 pub(crate) use credentials::Credentials;
 pub(crate) use hold::{Attempt, Effect, Failure, Hold, Route};
+pub(crate) use leader_route::{Leader, LeaderRoute};
 
 /// Maximum time for which [`Forwarder::once`] waits for a target. It spares the sender of the
 /// request a few retries at the end of an election.
@@ -32,10 +34,10 @@ const SINGLE_ATTEMPT_WAIT: Duration = Duration::from_millis(500);
 
 /// A client agent's choice of server.
 pub(crate) trait ServerRoute: Route<Target = SocketAddr> {
-    /// Returns the highest index that any server has reported as applied.
+    /// Returns the highest store index that any server has reported.
     fn known_index(&self) -> u64;
 
-    /// Records an index that a server has reported as applied.
+    /// Records a store index that a server has reported.
     fn observe_index(&self, index: u64);
 }
 

@@ -9,7 +9,7 @@ use crate::{
     RpcError,
     forward::{Attempt, Credentials, Effect},
     operation::{Operation, Outcome},
-    query_engine::Consistency,
+    query_engine::{Consistency, LeaderContact},
     status::{ClusterStatus, ServerHealth},
 };
 
@@ -17,9 +17,9 @@ use crate::{
 pub(crate) const SUBMIT: &str = "leader.submit";
 /// Method that takes a [`ReadTxn`] and returns a [`TxnResponse`]. Any server serves it.
 pub(crate) const READ_TXN: &str = "server.read_txn";
-/// Method that returns the receiving server's [`ClusterStatus`] and applied index.
+/// Method that returns the receiving server's [`ClusterStatus`] and store index.
 pub(crate) const STATUS: &str = "server.status";
-/// Method that returns the applied index once the server has caught up with a leader.
+/// Method that returns the store index once the server has caught up with a leader.
 pub(crate) const READY: &str = "server.ready";
 
 /// The result of a successful transaction.
@@ -29,6 +29,7 @@ pub struct TxnOutcome {
     pub results: Vec<TxnResult>,
     /// `true` if ACLs removed rows from the results. Always `false` for anonymous callers.
     pub filtered_by_acls: bool,
+    pub contact: LeaderContact,
 }
 
 /// The outcome of a transaction, or the operations that failed.
@@ -67,7 +68,7 @@ enum AcceptedFields {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Submission {
     pub(crate) id: RequestId,
-    /// Raft index that was known to be applied before the first attempt. A reply to an earlier
+    /// Store index that the sender had seen before the first attempt. A reply to an earlier
     /// attempt was cached at a higher index.
     pub(crate) known_index: u64,
     /// Set if an earlier attempt may have taken effect.
@@ -87,7 +88,7 @@ pub(crate) struct Forwarded<R> {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Served {
-    /// The leader's applied index, which includes the request's write.
+    /// The leader's store index, which includes the request's write.
     pub(crate) index: u64,
     pub(crate) response: LeaderResponse,
 }

@@ -36,10 +36,12 @@ mod directory;
 mod forward;
 mod leader_request;
 mod links;
+mod raft_transport;
 mod remote_writes;
 
 // The read path.
 mod query_engine;
+mod read_barrier;
 mod result_cache;
 mod rpc_query;
 
@@ -88,5 +90,9 @@ pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
 pub use status::{ClusterStatus, ServerHealth, ServerStatus};
 
+#[cfg(test)]
+mod forwarding_tests;
+#[cfg(test)]
+mod test_cluster;
 #[cfg(test)]
 mod tests;

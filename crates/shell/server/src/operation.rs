@@ -26,8 +26,8 @@ use state::{RequestId, Store};
 use crate::{
     RpcError,
     acl::{
-        AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginManager, SetAclObject,
-        SetToken, TokenWriter,
+        AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginCredential, LoginManager,
+        SetAclObject, SetToken, TokenWriter,
     },
     ca::{CaManager, SetCa, SignLeaf, SignedLeaf},
     forward::Effect,
@@ -161,6 +161,17 @@ impl Operation {
             | Self::LogIn(_) => Effect::Deduplicated,
             // These change Raft itself, where no reply is cached.
             Self::RemoveServer(_) | Self::TransferLeadership(_) => Effect::Unrepeatable,
+        }
+    }
+
+    /// Names the credential that another system accepts only once, if the operation presents one.
+    pub(crate) const fn one_time_credential(&self) -> Option<&'static str> {
+        match self {
+            Self::Establish(_) => Some("peering token"),
+            Self::LogIn(LogIn { credential: LoginCredential::Code { .. }, .. }) => {
+                Some("authorization code")
+            }
+            _ => None,
         }
     }
 

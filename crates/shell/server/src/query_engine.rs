@@ -1,6 +1,7 @@
 //! Query execution against the local store, with caching, blocking and ACL filtering.
 //!
-//! Callers must already be authorized. The wait loop is not generic, so it is compiled once rather
+//! Callers must already be authorized and have passed the read barrier.
+//! The wait loop is not generic, so it is compiled once rather
 //! than for each query type; the generic steps are short and synchronous.
 
 use std::{
@@ -20,7 +21,7 @@ use state::{
 };
 
 use crate::{
-    Identity, RpcError,
+    Identity,
     peers::StreamOverlay,
     replica::Replica,
     result_cache::{CachedResult, ResultCache, ResultWatch},
@@ -29,12 +30,12 @@ use crate::{
 /// Consul's consistency modes for reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Consistency {
-    /// Served by the leader, within its lease.
+    /// Includes every write that the leader had acknowledged, as far as its lease guarantees.
     #[default]
     Default,
     /// Served by any server from its local store.
     Stale,
-    /// Served by the leader after it has confirmed its leadership.
+    /// Like `Default`, but a majority confirms the leader first.
     Consistent,
 }
 
@@ -67,6 +68,17 @@ pub struct LeaderContact {
 impl LeaderContact {
     /// The contact of a read that the leader has served or confirmed.
     pub const CURRENT: Self = Self { known_leader: true, last_contact: Duration::ZERO };
+}
+
+/// The evidence that a read has passed the read barrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Passed {
+    /// This server leads, and the check needed no round trip.
+    Leading,
+    /// The store includes every write that was acknowledged before this time.
+    Confirmed(Timestamp),
+    /// The store may lag behind the leader's.
+    Stale,
 }
 
 /// The result of a query, with the metadata that becomes Consul's response headers.
@@ -128,22 +140,16 @@ impl QueryEngine {
         })
     }
 
-    /// Waits for a leader unless the read is stale. A blocking read then waits until the index of
-    /// the polled result exceeds `options.min_index`, or `options.wait` has passed.
-    pub(crate) async fn wait(
-        &self,
-        options: ReadOptions,
-        poll: &mut PollResult<'_>,
-    ) -> Result<(), RpcError> {
+    /// Waits until the index of the polled result exceeds `options.min_index`, or `options.wait`
+    /// has passed. Returns `false` if there was no need to wait.
+    pub(crate) async fn wait(&self, options: ReadOptions, poll: &mut PollResult<'_>) -> bool {
         self.replica.metrics().count("rpc.query");
-        if options.consistency != Consistency::Stale {
-            self.replica.wait_ready().await?;
-        }
         if options.min_index == 0 {
-            return Ok(());
+            return false;
         }
-        let deadline = rt::now() + options.wait;
+        let (deadline, mut has_waited) = (rt::now() + options.wait, false);
         while let Some(watch) = poll().filter(|watch| watch.index() <= options.min_index) {
+            has_waited = true;
             let _blocked = BlockedReaderGuard::new(&self.blocked_readers);
             // Check the deadline explicitly too: if every result is outdated immediately,
             // `timeout_at` never reports a timeout.
@@ -151,7 +157,7 @@ impl QueryEngine {
                 break;
             }
         }
-        Ok(())
+        has_waited
     }
 
     /// Returns the current, unfiltered result. `polled` is the last result that [`Self::wait`] saw,
@@ -160,8 +166,16 @@ impl QueryEngine {
         &self,
         query: &Q,
         polled: Option<Arc<CachedResult<Q::Output>>>,
+        passed: Passed,
     ) -> QueryResult<Q::Output> {
-        let at = self.overlay.now();
+        let LeaderContact { known_leader, last_contact } = self.leader_contact(passed);
+        let at = match passed {
+            Passed::Confirmed(at) => at,
+            Passed::Leading | Passed::Stale => {
+                let age = i64::try_from(last_contact.as_nanos()).unwrap_or(i64::MAX);
+                Timestamp(self.overlay.now().0.saturating_sub(age))
+            }
+        };
         let mut result = match polled {
             Some(polled) if polled.is_current() => polled,
             None if !query.is_cacheable() => {
@@ -179,11 +193,22 @@ impl QueryEngine {
         QueryResult {
             result,
             index,
-            known_leader: self.replica.consensus().has_leader(),
-            last_contact: Duration::ZERO,
+            known_leader,
+            last_contact,
             at,
             now: self.overlay.now(),
             filtered_by_acls: false,
+        }
+    }
+
+    pub(crate) fn leader_contact(&self, passed: Passed) -> LeaderContact {
+        match passed {
+            Passed::Leading | Passed::Confirmed(_) => LeaderContact::CURRENT,
+            Passed::Stale if self.replica.consensus().has_lease() => LeaderContact::CURRENT,
+            Passed::Stale => LeaderContact {
+                known_leader: self.replica.consensus().has_leader(),
+                last_contact: self.replica.consensus().last_contact(),
+            },
         }
     }
 

@@ -6,8 +6,9 @@
 //! writing through the next leader. Forwarding belongs in [`crate::ClusterClient`].
 //!
 //! A commit waits up to `rpc_hold_timeout` until this server is the leader and has applied all
-//! earlier entries, and again until the cluster has agreed on the command's version. The store
-//! caches replies by request ID, so a command that is committed twice under one ID is applied once.
+//! earlier entries, and again until the cluster has agreed on the command's version. It fails as
+//! soon as another server leads. The store caches replies by request ID, so a command that is
+//! committed twice under one ID is applied once.
 
 use std::sync::{
     Arc,
@@ -17,14 +18,17 @@ use std::sync::{
 use metrics::Metrics;
 use model::{Str, Timestamp};
 use raft::{
-    Consensus, OpenError, Storage,
+    Consensus, OpenError, ServerInfo, Storage,
     clock::Clock,
     rt::{self, Instant},
     watch::Registration,
 };
 use state::{Accepted, Command, Dependency, Reader, Reply, RequestId, Store};
 
-use crate::{RpcError, ServerOptions, command_metrics::metric_name};
+use crate::{
+    Bootstrap, RpcError, ServerOptions, command_metrics::metric_name, directory::ServerDirectory,
+    raft_transport::RaftTransport,
+};
 
 /// A handle to the local Raft node and its store. Clones share them.
 #[derive(Clone, Debug)]
@@ -36,6 +40,7 @@ pub(crate) struct Replica {
 struct Shared {
     options: ServerOptions,
     consensus: Consensus,
+    directory: ServerDirectory,
     /// Time of this server's last election, in milliseconds on the replica's clock; 0 before the
     /// first.
     leader_since: AtomicU64,
@@ -55,9 +60,21 @@ impl Replica {
         let max_bytes = options.max_value_bytes.saturating_add(raft::COMMAND_OVERHEAD_BYTES);
         consensus.max_command_bytes = consensus.max_command_bytes.max(max_bytes);
         consensus.metrics = Arc::clone(&options.metrics);
+        let directory = ServerDirectory::new(options.links.gossip.members());
+        let rpc = options.links.rpc.clone();
+        consensus.transport = Arc::new(RaftTransport { rpc, directory: directory.clone() });
+        consensus.node_id = options.node_id.clone();
+        consensus.node_name = options.node_name.clone();
+        consensus.bootstrap = options.bootstrap == Bootstrap::Alone;
+        consensus.raft_multiplier = options.raft_multiplier;
         let consensus = Consensus::open(consensus).await?;
         Ok(Self {
-            shared: Arc::new(Shared { options, consensus, leader_since: AtomicU64::default() }),
+            shared: Arc::new(Shared {
+                options,
+                consensus,
+                directory,
+                leader_since: AtomicU64::default(),
+            }),
         })
     }
 
@@ -77,14 +94,25 @@ impl Replica {
         request: RequestId,
         command: Command,
     ) -> Result<Accepted, RpcError> {
+        self.commit_attempt(request, None, &command).await
+    }
+
+    /// Like [`Self::commit`]. If an earlier attempt may have been applied, `repeated_after` is a
+    /// store index from before the first attempt.
+    pub(crate) async fn commit_attempt(
+        &self,
+        request: RequestId,
+        repeated_after: Option<u64>,
+        command: &Command,
+    ) -> Result<Accepted, RpcError> {
         self.wait_ready().await?;
         if command.since() > self.store().apply_version() {
             Box::pin(self.wait_for_apply_version(command.since())).await;
         }
-        let (name, start) = (metric_name(&command), rt::now());
-        // Boxed because commands are large and this future is embedded in the future of every
-        // caller.
-        let reply = Box::pin(self.consensus().propose(request, command)).await;
+        let (name, start) = (metric_name(command), rt::now());
+        // Boxed because this future is large and is embedded in the future of every caller.
+        let reply =
+            Box::pin(self.consensus().propose_retry(request, command, repeated_after)).await;
         let elapsed = rt::now().saturating_duration_since(start);
         if reply.is_ok() {
             self.metrics().count("raft.apply");
@@ -109,19 +137,90 @@ impl Replica {
 
     /// Waits until this server is the leader and has applied every acknowledged write.
     async fn wait_ready_until(&self, deadline: Instant) -> Result<(), RpcError> {
-        Ok(self.consensus().ready(deadline).await?)
+        let successor = async {
+            loop {
+                let changed = self.leader_changed();
+                match self.other_leader() {
+                    Some(leader) => break leader.address,
+                    None => changed.await,
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            ready = self.consensus().ready(deadline) => Ok(ready?),
+            leader = successor => Err(RpcError::NotLeader { leader }),
+        }
     }
 
     /// Waits until this server is the leader and has applied every acknowledged write.
     ///
     /// # Errors
-    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`].
+    /// [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`], or
+    /// [`RpcError::NotLeader`] as soon as another server leads.
     pub(crate) async fn wait_ready(&self) -> Result<(), RpcError> {
         if self.consensus().is_ready() {
             return Ok(());
         }
         // Boxed so that this future's memory is freed before a blocking query starts its long wait.
         Box::pin(self.wait_ready_until(rt::now() + self.options().rpc_hold_timeout)).await
+    }
+
+    /// Returns the leader if it is known and is another server.
+    pub(crate) fn other_leader(&self) -> Option<ServerInfo> {
+        self.consensus().leader().filter(|leader| leader.node_id != self.options().node_id)
+    }
+
+    /// Resolves when the leader changes after this call. Never resolves once Raft has stopped.
+    pub(crate) fn leader_changed(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut leader = self.consensus().watch_leader();
+        leader.mark_unchanged();
+        async move {
+            if leader.changed().await.is_err() {
+                std::future::pending().await
+            }
+        }
+    }
+
+    /// Waits until the Raft entry at `index` is applied.
+    ///
+    /// # Errors
+    /// [`RpcError::Unavailable`] at `deadline`.
+    pub(crate) async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<(), RpcError> {
+        let applied = rt::timeout_at(deadline, self.consensus().wait_applied(index)).await;
+        applied.map_err(|_| {
+            let reason = self.consensus().health().borrow().rejection_reason().cloned();
+            let reason = reason.as_deref().unwrap_or("it is still catching up");
+            RpcError::Unavailable(format!(
+                "server {} is behind the leader: {reason}; use another agent or a stale read",
+                self.options().node_name
+            ))
+        })
+    }
+
+    /// Like [`Self::wait_applied`], for a [`Store::index`], which is what clients and client agents
+    /// see.
+    pub(crate) async fn wait_for_store_index(
+        &self,
+        index: u64,
+        deadline: Instant,
+    ) -> Result<(), RpcError> {
+        loop {
+            let applied = self.consensus().applied_index();
+            if self.store().index() >= index {
+                return Ok(());
+            }
+            self.wait_applied(applied + 1, deadline).await?;
+        }
+    }
+
+    /// Returns `true` if this server is the only voter, so that no other server can lead.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.consensus().is_sole_voter()
+    }
+
+    pub(crate) fn directory(&self) -> &ServerDirectory {
+        &self.shared.directory
     }
 
     /// Returns the latest published version of the store.
@@ -220,8 +319,11 @@ pub(crate) fn read_tracked<T>(
     (value, index, dependencies)
 }
 
-/// Derives a version 4 UUID from a request ID.
+/// Derives a version 4 UUID from a request ID. The derivation is one-way: accessor IDs are not
+/// secret, and a request that reused the ID of a token's creation would be answered with that token.
 pub(crate) fn uuid_from_request(RequestId(high, low): RequestId) -> Str {
-    let bytes = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
+    let id = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
+    let digest = model::acl::hmac(&id, b"object ID");
+    let bytes = std::array::from_fn(|position| digest[position]);
     uuid::Builder::from_random_bytes(bytes).into_uuid().to_string().into()
 }

@@ -5,7 +5,14 @@ use std::sync::Arc;
 use futures_util::{FutureExt, future::BoxFuture};
 use rpc::{Body, Peer, Rejection};
 
-use crate::cluster_client::LocalBackend;
+use crate::{
+    archives,
+    cluster_client::LocalBackend,
+    forward::unary,
+    leader_request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
+    raft_transport::{self, RAFT},
+    read_barrier::READ_INDEX,
+};
 
 /// Passes each call to the component that serves its method. A method either authorizes the token
 /// in its request, is restricted to servers, or returns what any client may know.
@@ -18,7 +25,17 @@ type Response = BoxFuture<'static, Result<Body, Rejection>>;
 
 impl rpc::Handler for RpcService {
     fn handle(self: Arc<Self>, peer: Arc<Peer>, method: &str, body: Body) -> Response {
-        self.route(peer, method, body).unwrap_or_else(|error| async { Err(error) }.boxed())
+        if method == RAFT && peer.is_server() {
+            return raft_transport::serve(self.backend.replica.consensus().clone(), body).boxed();
+        }
+        let replica = self.backend.replica.clone();
+        replica.metrics().count("rpc.request");
+        let response = self.route(peer, method, body);
+        async move {
+            let response = async { response?.await }.await;
+            response.inspect_err(|_| replica.metrics().count("rpc.request_error"))
+        }
+        .boxed()
     }
 }
 
@@ -31,14 +48,48 @@ impl RpcService {
     ) -> Result<Response, Rejection> {
         let backend = Arc::clone(&self.backend);
         Ok(match method {
-            crate::leader_request::STATUS => {
-                crate::forward::unary(
-                    body,
-                    move |()| async move { Ok((backend.status().await?, 0)) },
-                )
-                .boxed()
+            RAFT => return Err(Rejection::forbidden("only servers may send Raft messages")),
+            SUBMIT => {
+                unary(body, |request| async move { backend.serve(&peer, request).await }).boxed()
             }
+            READ_INDEX => {
+                peer.require_server(method)?;
+                unary(body, |request| async move { backend.barrier.serve(request).await }).boxed()
+            }
+            READ_TXN => unary(body, |request: ReadTxn| async move {
+                let caller = request.credentials.into_caller(&peer);
+                backend.read_txn(&caller, request.operations, request.consistency).await
+            })
+            .boxed(),
+            STATUS => unary(body, |()| async move {
+                Ok((backend.status().await?, backend.replica.store().index()))
+            })
+            .boxed(),
+            READY => unary(body, |()| async move {
+                backend.wait_ready().await.map(|()| backend.replica.store().index())
+            })
+            .boxed(),
+            archives::SAVE => save(backend, peer, body).boxed(),
+            archives::RESTORE => restore(backend, peer, body).boxed(),
             _ => return Err(Rejection::unknown_method(method)),
         })
     }
+}
+
+async fn save(backend: Arc<LocalBackend>, peer: Arc<Peer>, body: Body) -> Result<Body, Rejection> {
+    let save = |caller, params| async move { backend.save_archive(&caller, params).await };
+    archives::serve_save(&peer, body, save).await
+}
+
+async fn restore(
+    backend: Arc<LocalBackend>,
+    peer: Arc<Peer>,
+    body: Body,
+) -> Result<Body, Rejection> {
+    let finisher = Arc::clone(&backend);
+    let begin =
+        |caller, may_relay| async move { backend.serve_begin_restore(&caller, may_relay).await };
+    let finish =
+        |caller, upload, params| async move { finisher.restore(&caller, upload, params).await };
+    archives::serve_restore(&peer, body, begin, finish).await
 }

@@ -14,6 +14,7 @@ use crate::{
     archives::{SnapshotRestorer, SnapshotSaver},
     ca::CaManager,
     cluster_client::LocalBackend,
+    forward::Forwarder,
     grpc,
     initial_state::InitialState,
     leader_tasks::LeaderTasks,
@@ -21,6 +22,7 @@ use crate::{
     operation::OperationRouter,
     peers::PeeringManager,
     query_engine::QueryEngine,
+    read_barrier::ReadBarrier,
     replica::Replica,
     rpc_service::RpcService,
     sessions::SessionManager,
@@ -52,6 +54,8 @@ impl Server {
     /// # Errors
     /// Fails if the data directory is in use, corrupt or not writable.
     pub async fn open(options: ServerOptions) -> Result<Self, OpenError> {
+        let (links, metrics) = (options.links.clone(), Arc::clone(&options.metrics));
+        let forwarder = Forwarder::new(links, options.rpc_hold_timeout, metrics);
         let replica = Replica::open(options).await?;
         let tasks = Tasks::default();
         let ca = Arc::new(CaManager::new(replica.clone()));
@@ -76,7 +80,7 @@ impl Server {
             initial_state.clone(),
             peerings.clone(),
         ));
-        let operations = OperationRouter {
+        let operations = Arc::new(OperationRouter {
             replica: replica.clone(),
             acl_objects: AclObjectWriter::new(replica.clone(), logins.clone()),
             tokens,
@@ -85,12 +89,15 @@ impl Server {
             peerings: peerings.clone(),
             sessions: sessions.clone(),
             status: status.clone(),
-        };
+        });
         let backend = Arc::new(LocalBackend {
             replica: replica.clone(),
             acl: AclResolver::new(replica.clone()),
             queries: queries.clone(),
+            barrier: ReadBarrier::new(replica.clone(), forwarder.clone()),
+            forwarder,
             operations,
+            running: Default::default(),
             status,
             peerings: peerings.clone(),
             saver: SnapshotSaver::new(replica.clone()),
@@ -163,13 +170,13 @@ impl Server {
         self.replica.consensus().has_new_log()
     }
 
-    /// Waits until this server is the leader and has applied every acknowledged write.
+    /// Waits until the cluster has a leader, and this server has applied every acknowledged write.
     ///
     /// # Errors
     ///
     /// [`RpcError::NoLeader`] after [`ServerOptions::rpc_hold_timeout`].
     pub async fn wait_ready(&self) -> Result<(), RpcError> {
-        self.replica.wait_ready().await
+        self.client.wait_ready().await
     }
 
     /// Waits until the first leader has written the initial state, or has logged why it could not.

@@ -22,7 +22,7 @@ const HOUR_MS: i64 = 3_600_000;
 /// Nanoseconds in a millisecond.
 const NANOS_PER_MILLI: i64 = 1_000_000;
 
-fn options(data_dir: Option<&Path>) -> ServerOptions {
+pub(crate) fn options(data_dir: Option<&Path>) -> ServerOptions {
     ServerOptions {
         node_name: "n".into(),
         node_id: "11111111-1111-1111-1111-111111111111".into(),

@@ -145,8 +145,12 @@ pub(super) const KEYS: &[Key] = &[
     key("disable_coordinates", Bool, "Disables network coordinates and their API endpoints.")
         .default("false"),
     key("session_ttl_min", Duration, "Minimum session TTL. Defaults to 10s."),
-    key("discovery_max_stale", Duration, "Maximum staleness of service discovery results.")
-        .unimplemented("a staleness limit for service discovery"),
+    key(
+        "discovery_max_stale",
+        Duration,
+        "Makes catalog and health reads that name no consistency mode behave like `?max_stale` \
+         with this value.",
+    ),
     key(
         "use_streaming_backend",
         Bool,

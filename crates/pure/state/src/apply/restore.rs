@@ -106,20 +106,17 @@ pub fn discard_ca(store: &mut Store) {
     store.ca = Table::new(TableId::Ca);
 }
 
-/// Returns the nodes registered as servers, except `local_node`.
-pub fn servers_other_than(store: &Store, local_node: &str) -> Vec<String> {
+/// Returns the lowercase names of the nodes that are registered as servers.
+pub fn server_nodes(store: &Store) -> Vec<String> {
     awaited_nodes::server_node_names(store)
-        .into_iter()
-        .filter(|node| !node.eq_ignore_ascii_case(local_node))
-        .collect()
 }
 
-/// Replaces the servers registered in a store that is about to be restored with the local server,
-/// given by `registration`. An old server's node is removed unless it still has other services,
-/// checks or sessions.
+/// Replaces the servers registered in a store that is about to be restored with the cluster's
+/// current servers, given by `registrations`. An old server's node is removed unless it still has
+/// other services, checks or sessions.
 ///
-/// Returns the number of client agent nodes. These nodes get a grace period after the restore.
-pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usize {
+/// Returns the names of the client agent nodes. These nodes get a grace period after the restore.
+pub fn replace_servers(store: &mut Store, registrations: Vec<Registration>) -> Vec<Str> {
     store.index = store.index.saturating_add(1);
     let scope = Scope::default();
     let tx = &mut Transaction::new(store);
@@ -129,18 +126,21 @@ pub fn replace_servers(store: &mut Store, mut registration: Registration) -> usi
             catalog::remove_node(tx, &scope, &node);
         }
     }
-    // The registration is already valid, so this call cannot fail. It only fills in derived fields.
-    drop(registration.normalize());
-    let name = registration.node.node.clone();
-    catalog::put_node(tx, &scope, registration.node);
-    if let Some(service) = registration.service {
-        catalog::put_service(tx, &scope, &name, service);
+    for mut registration in registrations {
+        // The registration is already valid, so this call only fills in derived fields.
+        drop(registration.normalize());
+        let name = registration.node.node.clone();
+        catalog::put_node(tx, &scope, registration.node);
+        if let Some(service) = registration.service {
+            catalog::put_service(tx, &scope, &name, service);
+        }
+        for check in registration.checks {
+            // Cannot fail for a node-level check.
+            let _ = catalog::put_check(tx, &scope, &name, check);
+        }
     }
-    for check in registration.checks {
-        // Cannot fail for a node-level check.
-        let _ = catalog::put_check(tx, &scope, &name, check);
-    }
-    awaited_nodes::client_agent_nodes(store).len()
+    let name = |key| Some(store.nodes.get(key)?.node.clone());
+    awaited_nodes::client_agent_nodes(store).iter().filter_map(name).collect()
 }
 
 /// Returns `true` if the node has services, sessions, or checks other than `serfHealth`.

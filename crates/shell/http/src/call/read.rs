@@ -33,7 +33,13 @@ impl<T: Clone> ReadResult<T> {
 impl Call {
     /// Parses the request's blocking, consistency and caching options.
     pub(crate) fn read_options(&self) -> Result<ReadRequest, HttpError> {
-        ReadRequest::parse(&self.params, &self.headers, self.api.wait_limits(), self.datacenter())
+        let limits = self.api.wait_limits();
+        let request = ReadRequest::parse(&self.params, &self.headers, limits, self.datacenter())?;
+        Ok(request.with_discovery_max_stale(
+            self.endpoint_path,
+            &self.params,
+            limits.discovery_max_stale,
+        ))
     }
 
     /// Runs a query with the request's read options.
@@ -123,10 +129,12 @@ impl Call {
         request: ReadRequest,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
         let mut result = self.query_once(query, request).await?;
-        if request.max_stale.is_some_and(|bound| result.last_contact > bound) {
-            result = self.query_once(query, request.on_leader()).await?;
+        let exceeded_max_stale = request.max_stale.is_some_and(|bound| result.last_contact > bound);
+        if exceeded_max_stale {
+            // The first read has used up the wait time of a blocking query.
+            result = self.query_once(query, request.on_leader().non_blocking()).await?;
         }
-        let meta = Meta::from_result(&result);
+        let meta = Meta { exceeded_max_stale, ..Meta::from_result(&result) };
         Ok(ReadResult { result: result.result, meta })
     }
 
@@ -182,7 +190,7 @@ impl Call {
 
 /// Records the effective consistency mode in the metadata.
 pub(crate) fn with_effective_consistency(meta: Meta, request: ReadRequest) -> Meta {
-    let fell_back = request.max_stale.is_some_and(|bound| meta.last_contact > bound.as_millis());
-    let effective = if fell_back { Consistency::Default } else { request.consistency };
+    let effective =
+        if meta.exceeded_max_stale { Consistency::Default } else { request.consistency };
     meta.with_consistency(effective)
 }

@@ -18,6 +18,7 @@ pub(crate) struct WaitLimits {
     pub(crate) max: Duration,
     /// `http_config.use_cache`: if `false`, `?cached` is ignored.
     pub(crate) use_cache: bool,
+    pub(crate) discovery_max_stale: Duration,
 }
 
 /// The blocking, consistency and caching options of a read request.
@@ -89,6 +90,23 @@ impl ReadRequest {
             cached,
             max_age,
         })
+    }
+
+    /// Applies `discovery_max_stale` to a catalog or health read that names no consistency mode.
+    pub(crate) fn with_discovery_max_stale(
+        self,
+        path: &str,
+        params: &Params,
+        max_stale: Duration,
+    ) -> Self {
+        const MODES: [&str; 5] = ["stale", "max_stale", "consistent", "leader", "cached"];
+        let applies = !max_stale.is_zero()
+            && ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| path.starts_with(prefix))
+            && !MODES.iter().any(|mode| params.has(mode));
+        match applies {
+            true => Self { consistency: Consistency::Stale, max_stale: Some(max_stale), ..self },
+            false => self,
+        }
     }
 
     /// Forces the read to go to the leader, as peering reads require.
@@ -179,6 +197,7 @@ mod tests {
         default: Duration::from_secs(300),
         max: Duration::from_secs(600),
         use_cache: true,
+        discovery_max_stale: Duration::ZERO,
     };
 
     fn parse_query(query: &str) -> Result<ReadRequest, (u16, String)> {

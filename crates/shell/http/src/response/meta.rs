@@ -30,6 +30,8 @@ pub(crate) struct Meta {
     pub(crate) now: Timestamp,
     /// `leader`, `stale` or `consistent`; set only by endpoints that support consistency modes.
     pub(crate) consistency: Option<&'static str>,
+    /// Set if a stale result exceeded `max_stale`, and the read was repeated through the leader.
+    pub(crate) exceeded_max_stale: bool,
     /// Set if ACLs removed rows from the result.
     pub(crate) filtered_by_acls: bool,
     /// The cache status; set only by endpoints that support `?cached`.
@@ -47,6 +49,7 @@ impl Meta {
             now: result.now,
             filtered_by_acls: result.filtered_by_acls,
             consistency: None,
+            exceeded_max_stale: false,
             cached: None,
         }
     }
@@ -107,6 +110,7 @@ mod tests {
             now: read_at,
             filtered_by_acls: false,
             consistency: None,
+            exceeded_max_stale: false,
             cached: None,
         }
     }

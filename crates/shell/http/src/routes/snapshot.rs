@@ -34,13 +34,12 @@ async fn save(call: &Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let request = SaveArchive { is_stale: call.params.has("stale") };
     let saved = call.cluster().save_archive(&call.caller, request).await?;
-    let known_leader = call.cluster().known_status().leader.is_some();
     let download = Some(StreamBody::new(saved.chunks.map_ok(Frame::data)).boxed_unsync());
     // Consul's client requires these three headers.
     let reply = Reply { download, ..Reply::from_content(ARCHIVE_CONTENT_TYPE, "") }
         .with_header("x-consul-index", &saved.index.to_string())
-        .with_header("x-consul-knownleader", &known_leader.to_string())
-        .with_header("x-consul-lastcontact", "0");
+        .with_header("x-consul-knownleader", &saved.contact.known_leader.to_string())
+        .with_header("x-consul-lastcontact", &saved.contact.last_contact.as_millis().to_string());
     Ok(saved.warning.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 

@@ -3,6 +3,7 @@
 use agent::Rpc;
 use http::StatusCode;
 use model::{TxnError, TxnOperation, TxnResult};
+use server::LeaderContact;
 
 use crate::{
     call::Call,
@@ -44,24 +45,33 @@ pub(super) async fn transact(call: Call) -> Result<Reply, HttpError> {
     let consistency = call.read_options()?.consistency;
     let outcome = call.cluster().transact(&call.caller, valid, consistency).await?;
     let filtered_by_acls = outcome.as_ref().is_ok_and(|applied| applied.filtered_by_acls);
-    let read =
-        is_read_only.then(|| (call.cluster().known_status().leader.is_some(), filtered_by_acls));
+    let contact = || match &outcome {
+        Ok(applied) => applied.contact,
+        Err(_) => LeaderContact {
+            known_leader: call.cluster().known_status().leader.is_some(),
+            ..LeaderContact::CURRENT
+        },
+    };
+    let read = is_read_only.then(|| (contact(), filtered_by_acls));
     outcome_reply(&call, &outcome.map(|applied| applied.results), read)
 }
 
-/// Builds the response. `read` is set for a read-only transaction and holds `(known_leader,
+/// Builds the response. `read` is set for a read-only transaction and holds `(contact,
 /// filtered_by_acls)`.
 fn outcome_reply(
     call: &Call,
     outcome: &Result<Vec<TxnResult>, Vec<TxnError>>,
-    read: Option<(bool, bool)>,
+    read: Option<(LeaderContact, bool)>,
 ) -> Result<Reply, HttpError> {
     let reply = match read {
         None => call.json(&TxnResponseBody::new(outcome))?,
-        Some((known_leader, filtered_by_acls)) => call
-            .json(&TxnResponseBody::new(outcome).with_read_meta(known_leader, filtered_by_acls))?
-            .with_header("x-consul-knownleader", if known_leader { "true" } else { "false" })
-            .with_header("x-consul-lastcontact", "0"),
+        Some((contact, filtered_by_acls)) => call
+            .json(&TxnResponseBody::new(outcome).with_read_meta(contact, filtered_by_acls))?
+            .with_header(
+                "x-consul-knownleader",
+                if contact.known_leader { "true" } else { "false" },
+            )
+            .with_header("x-consul-lastcontact", &contact.last_contact.as_millis().to_string()),
     };
     Ok(if outcome.is_ok() { reply } else { reply.with_status(StatusCode::CONFLICT) })
 }

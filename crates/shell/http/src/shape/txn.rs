@@ -50,11 +50,15 @@ impl<'a> TxnResponseBody<'a> {
     }
 
     /// Adds the query metadata of a read-only transaction.
-    pub(crate) fn with_read_meta(self, known_leader: bool, filtered_by_acls: bool) -> Self {
+    pub(crate) fn with_read_meta(
+        self,
+        contact: server::LeaderContact,
+        filtered_by_acls: bool,
+    ) -> Self {
         let read = ReadMeta {
             index: 1,
-            last_contact: 0,
-            known_leader,
+            last_contact: u64::try_from(contact.last_contact.as_nanos()).unwrap_or(u64::MAX),
+            known_leader: contact.known_leader,
             consistency_level: "",
             not_modified: false,
             backend: 0,

@@ -78,6 +78,10 @@ impl LoginManager {
         self.replica.wait_ready().await?;
         let LogIn { tenancy, method, credential } = params;
         let (method, provider) = self.load_provider(&tenancy, &method)?;
+        // A provider accepts an authorization code only once.
+        if let Some(token) = self.tokens.created_by(request, &method.tenancy())? {
+            return Ok(token);
+        }
         let (caller, meta) = match credential {
             LoginCredential::Bearer { text, meta } => {
                 let caller =

@@ -191,6 +191,16 @@ impl TokenWriter {
         })
     }
 
+    /// Returns the token that an earlier attempt of this request created.
+    pub(super) fn created_by(
+        &self,
+        request: RequestId,
+        tenancy: &Tenancy,
+    ) -> Result<Option<Arc<Token>>, RpcError> {
+        let stored = || self.stored_token(tenancy, &uuid_from_request(request));
+        self.replica.is_applied(request)?.then(stored).transpose()
+    }
+
     fn stored_token(&self, tenancy: &Tenancy, accessor: &str) -> Result<Arc<Token>, RpcError> {
         let query = query::TokenGet { tenancy: tenancy.clone(), accessor: accessor.into() };
         self.replica.store().query(&query).ok_or_else(token_not_found)
@@ -207,6 +217,9 @@ impl TokenWriter {
         params: BootstrapAcl,
     ) -> Result<Arc<Token>, RpcError> {
         self.replica.wait_ready().await?;
+        if let Some(token) = self.created_by(request, &Tenancy::default())? {
+            return Ok(token);
+        }
         if self.replica.options().acl.initial_management.is_some()
             && !self.replica.store().acl_is_bootstrapped()
         {

@@ -5,8 +5,11 @@
 use std::{sync::Arc, time::Duration};
 
 use model::{
-    Scope, Secret, Str, Timestamp, agent::ScopedId, catalog::CONSUL_SERVICE_NAME,
-    tenancy::ALL_NAMESPACES,
+    HealthCheck, Node, NodeService, Scope, Secret, Str, Timestamp,
+    agent::ScopedId,
+    catalog::{CONSUL_SERVICE_NAME, Registration, SERF_HEALTH},
+    member::MemberStatus,
+    tenancy::{ALL_NAMESPACES, default_name},
 };
 use raft::rt::{self, channel::Mutex};
 use serde::{Deserialize, Serialize};
@@ -36,7 +39,7 @@ pub struct RestoreOptions {
 /// The result of a restore.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Restored {
-    /// Raft index from which the store has the restored data.
+    /// Store index from which the store has the restored data.
     pub(crate) index: u64,
     /// Warnings for the operator, one line each.
     pub(crate) warnings: Vec<String>,
@@ -105,7 +108,11 @@ impl SnapshotRestorer {
         params: RestoreOptions,
     ) -> Result<Restored, RpcError> {
         let (spool, restore_lock) = (upload.spool, upload.lock);
-        let registration = self.membership.local_registration();
+        let options = self.replica.options();
+        let requester = params.node.unwrap_or_else(|| options.node_name.clone());
+        let members = options.links.gossip.members().borrow().clone();
+        let mut servers = self.other_server_registrations();
+        servers.push(self.membership.local_registration());
         let node_grace = u64::try_from(params.node_grace.as_millis()).unwrap_or(u64::MAX);
         let now = rt::unix_millis();
         let until = now.saturating_add(node_grace);
@@ -116,16 +123,18 @@ impl SnapshotRestorer {
             let state::Restored { mut store, mut warnings } = archive.to_store()?;
             warnings.extend(state::chain_warnings(&store));
             warnings.extend(discard_unusable_ca(&mut store, Timestamp::from_millis(now)));
-            warnings.extend(former_servers_warning(&state::restore::servers_other_than(
-                &store,
-                &registration.node.node,
-            )));
-            warnings.extend(lost_services_warning(
-                &store,
-                params.node.as_ref().unwrap_or(&registration.node.node),
-                &params.local_services,
-            ));
-            let absent_agents = state::restore::replace_servers(&mut store, registration);
+            let is_current = |name: &String| {
+                servers.iter().any(|server| server.node.node.eq_ignore_ascii_case(name))
+            };
+            let mut former_servers = state::restore::server_nodes(&store);
+            former_servers.retain(|name| !is_current(name));
+            warnings.extend(former_servers_warning(&former_servers));
+            warnings.extend(lost_services_warning(&store, &requester, &params.local_services));
+            let agents = state::restore::replace_servers(&mut store, servers);
+            let is_absent = |name: &&Str| {
+                members.get(*name).is_none_or(|member| member.status != MemberStatus::Alive)
+            };
+            let absent_agents = agents.iter().filter(is_absent).count();
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
             Ok::<_, ArchiveError>((pack_for_log(&store), warnings))
         });
@@ -148,6 +157,35 @@ impl SnapshotRestorer {
         Ok(Restored { index: self.replica.store().index(), warnings })
     }
 
+    /// Returns the catalog rows of the other servers, which must outlast the restore: peers learn
+    /// the servers' addresses from them.
+    fn other_server_registrations(&self) -> Vec<Registration> {
+        let (scope, namespace) = (Scope::default(), default_name());
+        let (store, local) = (self.replica.store(), &self.replica.options().node_name);
+        let registration = |name: Str| {
+            let (scope, namespace) = (scope.clone(), namespace.clone());
+            let query = query::NodeServices { scope, namespace, node: name };
+            let (node, services) = store.query(&query)?;
+            let query::NodeServices { scope, namespace, node: name } = query;
+            let checks =
+                store.query(&query::NodeChecks { scope: scope.clone(), namespace, node: name });
+            let checks = checks.iter().filter(|check| &*check.check_id == SERF_HEALTH);
+            let service = services.iter().find(|service| &*service.id == CONSUL_SERVICE_NAME);
+            Some(Registration {
+                scope,
+                node: Node::clone(&node),
+                skip_node_update: false,
+                service: service.map(|service| NodeService::clone(service)),
+                checks: checks.map(|check| HealthCheck::clone(check)).collect(),
+            })
+        };
+        let names = state::restore::server_nodes(&store).into_iter();
+        names
+            .filter(|name| !name.eq_ignore_ascii_case(local))
+            .filter_map(|name| registration(name.into()))
+            .collect()
+    }
+
     async fn send_parts(
         &self,
         restore: &Str,
@@ -158,13 +196,18 @@ impl SnapshotRestorer {
         for bytes in packed.chunks(PART_BYTES) {
             let bytes = Secret::new(ByteBuf::from(bytes));
             let part = Command::RestorePart { restore: restore.clone(), number: parts, bytes };
-            self.replica.command(part).await?;
+            self.replica.command(part).await.map_err(nothing_restored)?;
             parts += 1;
         }
         // Free the buffer before the store decodes its copy of the parts.
         drop(packed);
         let last = Command::Restore { restore: restore.clone(), parts, node_grace };
-        self.replica.command(last).await.map(drop)
+        self.replica.command(last).await.map(drop).map_err(|error| match error {
+            RpcError::OutcomeUnknown(cause) => RpcError::OutcomeUnknown(format!(
+                "the snapshot may or may not have been restored: {cause}; restore it again"
+            )),
+            error => nothing_restored(error),
+        })
     }
 
     /// Discards the archive parts that a previous leader staged for a restore that did not
@@ -210,6 +253,16 @@ impl SnapshotRestorer {
     }
 }
 
+/// Explains a loss of leadership before the command that completes a restore.
+pub(crate) fn nothing_restored(error: RpcError) -> RpcError {
+    match error {
+        RpcError::NoLeader | RpcError::NotLeader { .. } | RpcError::OutcomeUnknown(_) => {
+            RpcError::Unavailable(format!("nothing was restored: {error}; try again"))
+        }
+        error => error,
+    }
+}
+
 /// Discards a CA that cannot sign, such as one with a P-224 key or a mismatched key, so that the
 /// leader creates a new one. Returns a warning if the CA was discarded or its root has expired.
 fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
@@ -228,7 +281,7 @@ fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     })
 }
 
-/// Returns a warning that lists the archive's server nodes, which are replaced by this server.
+/// Returns a warning that lists the archive's server nodes, which are replaced by this cluster's.
 /// Returns `None` if there are none.
 fn former_servers_warning(nodes: &[String]) -> Option<String> {
     let names: Vec<String> = nodes.iter().map(|node| node.escape_default().to_string()).collect();

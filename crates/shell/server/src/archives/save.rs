@@ -55,7 +55,10 @@ impl SnapshotSaver {
     }
 
     /// Starts saving an archive. Writes continue meanwhile, because a store version is immutable.
-    pub(crate) async fn save_archive(&self) -> Result<SavedArchive, RpcError> {
+    pub(crate) async fn save_archive(
+        &self,
+        contact: LeaderContact,
+    ) -> Result<SavedArchive, RpcError> {
         let permit = self.saving.clone().acquire_owned().await;
         let permit = permit.map_err(|error| RpcError::internal(&error))?;
         let (store, term) =
@@ -74,7 +77,7 @@ impl SnapshotSaver {
             let _permit = permit;
             prepared.write_to(to)
         });
-        Ok(SavedArchive { chunks, index, warning, contact: LeaderContact::CURRENT })
+        Ok(SavedArchive { chunks, index, warning, contact })
     }
 }
 

@@ -1,38 +1,40 @@
-//! The backend of a server's own [`crate::ClusterClient`], and of the requests that it receives from
-//! other agents.
+//! The backend of a server's own [`crate::ClusterClient`], and of the requests that it receives
+//! from other agents.
 //!
 //! The backend resolves the caller's token and checks the permissions that the request declares, so
-//! the components behind it perform no authorization. Writes first wait for a ready leader, because
-//! their permissions depend on current rows. The methods are documented on the client.
+//! the components behind it perform no authorization. A read passes the [`ReadBarrier`], and is then
+//! authorized and answered from the local store. A write goes to the leader (`writes`), which
+//! authorizes it (`leader`). The methods are documented on the client.
 
+mod leader;
+mod running;
+mod snapshots;
 mod transact;
+mod writes;
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
-use model::{
-    Caller, Tenancy, TxnError, TxnOperation,
-    acl::{Access, Permission, Required, Resource},
-};
+use model::{Caller, acl::Required};
 use raft::rt;
 use state::{
-    Accepted, Command, ExecuteRequest, Executed, Store,
+    ExecuteRequest, Executed,
     query::{KeyListPolicy, Query, QueryLookupError, StoreQuery},
 };
 
 use crate::{
-    ArchiveUpload, ClusterStatus, Consistency, Identity, Operation, Outcome, QueryResult,
-    ReadOptions, RestoreOptions, RpcError, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
+    ClusterStatus, Consistency, Identity, QueryResult, ReadOptions, RpcError,
     acl::AclResolver,
-    archives::{Destination, SnapshotRestorer, SnapshotSaver},
-    gateway_certificate,
+    archives::{SnapshotRestorer, SnapshotSaver},
+    forward::Forwarder,
     operation::OperationRouter,
     peers::PeeringManager,
-    query_engine::{PollResult, QueryEngine},
+    query_engine::{Passed, PollResult, QueryEngine},
+    read_barrier::ReadBarrier,
     replica::Replica,
     status::StatusReporter,
 };
 
-static EMPTY_STORE: LazyLock<Store> = LazyLock::new(Store::default);
+use running::RunningRequests;
 
 /// The in-process server components that handle requests.
 #[derive(Debug)]
@@ -40,7 +42,10 @@ pub(crate) struct LocalBackend {
     pub(crate) replica: Replica,
     pub(crate) acl: AclResolver,
     pub(crate) queries: Arc<QueryEngine>,
-    pub(crate) operations: OperationRouter,
+    pub(crate) barrier: ReadBarrier,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) operations: Arc<OperationRouter>,
+    pub(crate) running: RunningRequests,
     pub(crate) status: StatusReporter,
     pub(crate) peerings: PeeringManager,
     pub(crate) saver: SnapshotSaver,
@@ -63,12 +68,21 @@ impl LocalBackend {
         options: ReadOptions,
     ) -> Result<QueryResult<Q::Output>, RpcError> {
         let engine = &self.queries;
+        let mut passed = match self.check_barrier(caller, options.consistency) {
+            Some(passed) => passed,
+            None => Box::pin(self.pass_barrier(caller, options.consistency)).await?,
+        };
         let stored_token = self.token_override(query);
         let caller = stored_token.as_ref().unwrap_or(caller);
         let mut polled = None;
         let mut poll = || polled.insert(engine.cached_result(query)).watch().cloned();
-        let restricted = self.authorize_and_wait(caller, query, options, &mut poll).await?;
-        let read = engine.read(query, polled);
+        let (restricted, has_waited) =
+            self.authorize_and_wait(caller, query, options, &mut poll).await?;
+        // This server may have been deposed, paused or cut off during the wait.
+        if has_waited {
+            passed = self.barrier.pass(options.consistency).await?;
+        }
+        let read = engine.read(query, polled, passed);
         let Some(identity) = restricted else { return Ok(read) };
         // Authorize again after the read, so that data written after a token was revoked is never
         // returned.
@@ -81,6 +95,7 @@ impl LocalBackend {
         caller: &Caller,
         query: &Q,
     ) -> Result<Q::Rows, RpcError> {
+        self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
         let required = query.required_permissions(KeyListPolicy::Disabled);
         if !self.acls_enabled() {
             check_caller_kind(caller, &required)?;
@@ -96,38 +111,10 @@ impl LocalBackend {
         caller: &Caller,
         execution: &ExecuteRequest,
     ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
+        self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
         let stored_token = self.token_override(execution);
         let identity = self.identify(stored_token.as_ref().unwrap_or(caller))?;
         Ok(self.queries.read_stale(execution, identity.authorizer()))
-    }
-
-    pub(crate) async fn command(
-        &self,
-        caller: &Caller,
-        command: Command,
-    ) -> Result<Accepted, RpcError> {
-        // Required permissions depend on stored rows, which may be stale until the leader is ready.
-        self.replica.wait_ready().await?;
-        if self.acls_enabled() {
-            self.require(caller, &command.required_permissions(&self.replica.store()))?;
-        } else {
-            // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
-            // not depend on stored data, so an empty store suffices.
-            check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
-        }
-        gateway_certificate::validate_inline_certificate(&command)?;
-        self.replica.commit(rt::request_id(), command).await
-    }
-
-    pub(crate) async fn operate(
-        &self,
-        caller: &Caller,
-        operation: Operation,
-    ) -> Result<Outcome, RpcError> {
-        // Required permissions depend on stored rows, which may be stale until the leader is ready.
-        self.replica.wait_ready().await?;
-        self.require(caller, &operation.required_permissions(&self.replica.store()))?;
-        self.operations.operate(rt::request_id(), operation).await
     }
 
     pub(crate) fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
@@ -138,78 +125,45 @@ impl LocalBackend {
         Ok(self.status.status())
     }
 
-    pub(crate) async fn raft_configuration(
-        &self,
-        caller: &Caller,
-    ) -> Result<ClusterStatus, RpcError> {
-        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
-        self.require(caller, &permission)?;
-        self.status().await
-    }
-
-    pub(crate) async fn server_health(
-        &self,
-        caller: &Caller,
-    ) -> Result<Vec<ServerHealth>, RpcError> {
-        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
-        self.require(caller, &permission)?;
-        self.replica.wait_ready().await?;
-        Ok(self.status.health())
-    }
-
     pub(crate) async fn wait_ready(&self) -> Result<(), RpcError> {
-        self.replica.wait_ready().await
+        self.barrier.pass(Consistency::Default).await.map(drop)
     }
 
-    pub(crate) async fn transact(
-        &self,
-        caller: &Caller,
-        operations: Vec<TxnOperation>,
-        consistency: Consistency,
-    ) -> Result<Result<TxnOutcome, Vec<TxnError>>, RpcError> {
-        transact::execute(&self.replica, &self.acl, caller, operations, consistency).await
-    }
-
-    pub(crate) async fn save_archive(
-        &self,
-        caller: &Caller,
-        params: SaveArchive,
-    ) -> Result<SavedArchive, RpcError> {
-        if !params.is_stale {
-            self.replica.wait_ready().await?;
+    /// Catches up with the leader if the caller's token is unknown here. Without a leader it
+    /// returns at once, so that agent-local endpoints keep answering during an outage.
+    pub(crate) async fn prepare(&self, caller: &Caller) {
+        if self.may_lack_token(caller) && self.replica.consensus().has_leader() {
+            // The next check of the token reports the failure.
+            drop(Box::pin(self.wait_ready()).await);
         }
-        self.authorize_snapshot(caller)?;
-        self.saver.save_archive().await
     }
 
-    pub(crate) async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
-        self.replica.wait_ready().await?;
-        self.authorize_snapshot(caller)?;
-        Ok(ArchiveUpload(Destination::Local(self.restorer.begin_upload().await)))
-    }
-
-    pub(crate) async fn finish_restore(
+    /// Passes the read barrier. A stale read with an unknown token passes it like a default read,
+    /// because the token may have been created a moment ago.
+    pub(crate) async fn pass_barrier(
         &self,
         caller: &Caller,
-        upload: ArchiveUpload,
-        params: RestoreOptions,
-    ) -> Result<Vec<String>, RpcError> {
-        self.replica.wait_ready().await?;
-        // Authorize again: the upload may have taken a long time, and an earlier restore may have
-        // replaced all tokens.
-        self.authorize_snapshot(caller)?;
-        let Destination::Local(upload) = upload.0 else { return Err(RpcError::NoLeader) };
-        let restore = Arc::clone(&self.restorer).restore_archive(upload, params);
-        Ok(rt::SpawnOnDrop::new(restore).await?.warnings)
+        consistency: Consistency,
+    ) -> Result<Passed, RpcError> {
+        match consistency == Consistency::Stale && self.may_lack_token(caller) {
+            true => self.barrier.pass(Consistency::Default).await,
+            false => self.barrier.pass(consistency).await,
+        }
     }
 
-    /// Requires `acl:write`, because an archive contains every secret and a restore can inject any
-    /// token.
-    fn authorize_snapshot(&self, caller: &Caller) -> Result<(), RpcError> {
-        self.require(
-            caller,
-            &Permission::unnamed(Resource::Acl, Access::Write, &Tenancy::default()),
-        )
+    /// Passes the barrier like [`Self::pass_barrier`] if that needs no waiting.
+    fn check_barrier(&self, caller: &Caller, consistency: Consistency) -> Option<Passed> {
+        let passed = self.barrier.check(consistency)?;
+        (consistency != Consistency::Stale || !self.may_lack_token(caller)).then_some(passed)
+    }
+
+    /// Returns `true` if the caller's token is unknown here, but another server could know it.
+    fn may_lack_token(&self, caller: &Caller) -> bool {
+        self.acls_enabled()
+            && matches!(caller, Caller::Client(Some(_)))
+            && !self.replica.consensus().is_ready()
+            && !self.replica.is_alone()
+            && matches!(self.identify(caller), Err(RpcError::TokenNotFound { .. }))
     }
 
     fn token_override(&self, query: &impl Query) -> Option<Caller> {
@@ -222,21 +176,19 @@ impl LocalBackend {
 
     /// Authorizes the query and waits until its result changes or its wait time elapses; a
     /// non-blocking query returns at once. Returns the identity whose ACLs must filter the result,
-    /// or `None` if no filtering is needed.
+    /// or `None` if no filtering is needed, and `true` if the query has waited.
     async fn authorize_and_wait(
         &self,
         caller: &Caller,
         query: &dyn AccessRules,
         options: ReadOptions,
         poll: &mut PollResult<'_>,
-    ) -> Result<Option<Arc<Identity>>, RpcError> {
+    ) -> Result<(Option<Arc<Identity>>, bool), RpcError> {
         match self.restricted_identity(caller, query)? {
-            None => self.queries.wait(options, poll).await.map(|()| None),
+            None => Ok((None, self.queries.wait(options, poll).await)),
             // Boxed to keep the unrestricted path's future small.
             Some(identity) => {
-                Box::pin(self.wait_restricted(caller, query, identity, options, poll))
-                    .await
-                    .map(Some)
+                Box::pin(self.wait_restricted(caller, query, identity, options, poll)).await
             }
         }
     }
@@ -268,8 +220,9 @@ impl LocalBackend {
         mut identity: Arc<Identity>,
         options: ReadOptions,
         poll: &mut PollResult<'_>,
-    ) -> Result<Arc<Identity>, RpcError> {
+    ) -> Result<(Option<Arc<Identity>>, bool), RpcError> {
         let deadline = rt::now() + options.wait;
+        let mut has_waited = false;
         loop {
             // Changed permissions can change the result although no row has changed.
             let has_changed = identity.index() > options.min_index;
@@ -277,13 +230,15 @@ impl LocalBackend {
             let wait = deadline.saturating_duration_since(rt::now());
             let remaining = ReadOptions { min_index, wait, ..options };
             tokio::select! {
-                biased;
-                waited = self.queries.wait(remaining, poll) => break waited?,
-                () = identity.changed() => {}
+                            biased;
+                            waited = self.queries.wait(remaining, poll) => {
+             return Ok((Some(identity), has_waited || waited));
             }
+                            () = identity.changed() => {}
+                        }
+            has_waited = true;
             identity = self.reauthorize(caller, query, identity)?;
         }
-        Ok(identity)
     }
 
     fn authorize(

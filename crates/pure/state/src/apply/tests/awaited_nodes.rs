@@ -51,7 +51,7 @@ fn restored_store(node_grace: u64) -> Store {
     let Command::Register(registration) = register_member("server", "consul", "passing") else {
         panic!()
     };
-    assert_eq!(restore::replace_servers(&mut old, registration), 2);
+    assert_eq!(restore::replace_servers(&mut old, vec![registration]).len(), 2);
 
     let mut store = Store::default();
     let bytes = Secret::new(pack_for_log(&old).unwrap().into());

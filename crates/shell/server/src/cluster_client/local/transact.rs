@@ -4,19 +4,30 @@
 use std::sync::Arc;
 
 use model::{Caller, TxnError, TxnOperation, TxnResult, acl::Authorizer};
-use raft::rt;
 use state::{Accepted, ApplyError, Command, Store, TxnVisibility, query::AclVisible};
 
-use crate::{Consistency, Identity, RpcError, TxnOutcome, acl::AclResolver, replica::Replica};
+use super::LocalBackend;
+use crate::{
+    Identity, LeaderContact, RpcError, TxnOutcome,
+    leader_request::{Submission, TxnResponse},
+};
 
 impl TxnOutcome {
-    fn filtered(mut results: Vec<TxnResult>, filtered_by_acls: bool, identity: &Identity) -> Self {
+    pub(super) fn filtered(
+        mut results: Vec<TxnResult>,
+        filtered_by_acls: bool,
+        identity: &Identity,
+    ) -> Self {
         let total = results.len();
         results.retain(|row| {
             identity.authorizer().is_none_or(|authorizer| row.is_visible_to(authorizer))
         });
         let filtered_by_acls = filtered_by_acls || results.len() < total;
-        Self { filtered_by_acls: filtered_by_acls && identity.token().is_some(), results }
+        Self {
+            filtered_by_acls: filtered_by_acls && identity.token().is_some(),
+            results,
+            contact: LeaderContact::CURRENT,
+        }
     }
 }
 
@@ -57,64 +68,69 @@ impl VisibleOperations {
     }
 }
 
-/// Authorizes each operation, then runs the transaction. A read-only transaction bypasses the Raft
-/// log.
-pub(super) async fn execute(
-    replica: &Replica,
-    acl: &AclResolver,
-    caller: &Caller,
-    operations: Vec<TxnOperation>,
-    consistency: Consistency,
-) -> Result<Result<TxnOutcome, Vec<TxnError>>, RpcError> {
-    let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
-    if writes || consistency != Consistency::Stale {
-        replica.wait_ready().await?;
-    }
-    let identity = acl.resolve(caller)?;
-    let store = replica.store();
-    let forbidden: Vec<TxnError> = operations
-        .iter()
-        .enumerate()
-        .filter_map(|(position, operation)| {
-            let error =
-                identity.authorize(caller, &store.txn_operation_permissions(operation)).err()?;
-            Some(TxnError::new(position, error))
-        })
-        .collect();
-    if !forbidden.is_empty() {
-        return Ok(Err(forbidden));
-    }
-    let VisibleOperations { operations, original_indexes, absent_errors } =
-        VisibleOperations::new(operations, &store, &identity);
-    let filtered_by_acls = original_indexes.len() + absent_errors.len() < count;
-    let renumbered = |mut errors: Vec<TxnError>| {
-        for error in &mut errors {
-            let position =
-                usize::try_from(error.op_index).ok().and_then(|index| original_indexes.get(index));
-            error.op_index = position.copied().unwrap_or(error.op_index);
+impl LocalBackend {
+    /// Authorizes each operation, then runs the transaction. A read-only transaction bypasses the Raft
+    /// log.
+    pub(super) async fn run_txn(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        operations: Vec<TxnOperation>,
+    ) -> Result<TxnResponse, RpcError> {
+        let (count, writes) = (operations.len(), operations.iter().any(TxnOperation::is_write));
+        let identity = self.identify(caller)?;
+        let store = self.replica.store();
+        let forbidden: Vec<TxnError> = operations
+            .iter()
+            .enumerate()
+            .filter_map(|(position, operation)| {
+                let error = identity
+                    .authorize(caller, &store.txn_operation_permissions(operation))
+                    .err()?;
+                Some(TxnError::new(position, error))
+            })
+            .collect();
+        if !forbidden.is_empty() {
+            return Ok(Err(forbidden));
         }
-        errors
-    };
-    if !absent_errors.is_empty() {
-        // The transaction fails and is not committed. Evaluate the visible operations anyway, so
-        // that the response lists every error.
-        let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
-        errors.extend(absent_errors);
-        errors.sort_by_key(|error| error.op_index);
-        return Ok(Err(errors));
-    }
-    if !writes {
-        let read = store.read_txn(&operations).map_err(renumbered);
-        return Ok(read.map(|rows| TxnOutcome::filtered(rows, filtered_by_acls, &identity)));
-    }
-    match replica.commit(rt::request_id(), Command::Txn(operations)).await {
-        Ok(Accepted::Results(results)) => {
-            Ok(Ok(TxnOutcome::filtered(results, filtered_by_acls, &identity)))
+        let VisibleOperations { operations, original_indexes, absent_errors } =
+            VisibleOperations::new(operations, &store, &identity);
+        let filtered_by_acls = original_indexes.len() + absent_errors.len() < count;
+        let renumbered = |mut errors: Vec<TxnError>| {
+            for error in &mut errors {
+                let position = usize::try_from(error.op_index)
+                    .ok()
+                    .and_then(|index| original_indexes.get(index));
+                error.op_index = position.copied().unwrap_or(error.op_index);
+            }
+            errors
+        };
+        if !absent_errors.is_empty() {
+            // The transaction fails and is not committed. Evaluate the visible operations anyway, so
+            // that the response lists every error.
+            let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
+            errors.extend(absent_errors);
+            errors.sort_by_key(|error| error.op_index);
+            return Ok(Err(errors));
         }
-        Ok(_) => Err(RpcError::Internal(
-            "the transaction returned no results; please report this bug".into(),
-        )),
-        Err(RpcError::Rejected(ApplyError::Txn(errors))) => Ok(Err(renumbered(errors))),
-        Err(error) => Err(error),
+        if !writes {
+            let read = store.read_txn(&operations).map_err(renumbered);
+            return Ok(read.map(|rows| TxnOutcome::filtered(rows, filtered_by_acls, &identity)));
+        }
+        let command = Command::Txn(operations);
+        match self
+            .replica
+            .commit_attempt(submission.id, submission.repeated_after(), &command)
+            .await
+        {
+            Ok(Accepted::Results(results)) => {
+                Ok(Ok(TxnOutcome::filtered(results, filtered_by_acls, &identity)))
+            }
+            Ok(_) => Err(RpcError::Internal(
+                "the transaction returned no results; please report this bug".into(),
+            )),
+            Err(RpcError::Rejected(ApplyError::Txn(errors))) => Ok(Err(renumbered(errors))),
+            Err(error) => Err(error),
+        }
     }
 }

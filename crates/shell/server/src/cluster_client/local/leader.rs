@@ -1,0 +1,148 @@
+//! Authorizes and runs a request on the leader, which has the current tokens and the rows on which
+//! the required permissions depend.
+
+use std::sync::{Arc, LazyLock};
+
+use model::{
+    Caller, Tenancy,
+    acl::{Access, Permission, Resource},
+};
+use raft::rt;
+use state::{Accepted, ApplyError, Command, Reply, RequestId, Store};
+
+use super::{LocalBackend, check_caller_kind};
+use crate::{
+    Operation, Outcome, RpcError, TxnOutcome, gateway_certificate,
+    leader_request::{LeaderRequest, LeaderResponse, Served, Submission},
+};
+
+static EMPTY_STORE: LazyLock<Store> = LazyLock::new(Store::default);
+
+impl LocalBackend {
+    /// Runs one attempt of a request. The caller has checked that this server is a ready leader.
+    pub(super) async fn lead(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        request: LeaderRequest,
+    ) -> Result<Served, RpcError> {
+        let response = match submission.is_repeat {
+            false => self.execute(caller, submission, request).await?,
+            true => Box::pin(self.repeat(caller, submission, request)).await?,
+        };
+        Ok(Served { index: self.replica.store().index(), response })
+    }
+
+    pub(super) async fn execute(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        request: LeaderRequest,
+    ) -> Result<LeaderResponse, RpcError> {
+        Ok(match request {
+            LeaderRequest::Command(command) => {
+                LeaderResponse::Command(self.commit_command(caller, submission, &command).await?)
+            }
+            LeaderRequest::Txn(operations) => {
+                LeaderResponse::Txn(self.run_txn(caller, submission, operations).await?)
+            }
+            LeaderRequest::Operation(operation) => LeaderResponse::Operation(
+                self.run_operation(caller, submission.id, operation).await?,
+            ),
+            LeaderRequest::RaftConfiguration => {
+                self.require_operator_read(caller)?;
+                LeaderResponse::RaftConfiguration(self.status.status())
+            }
+            LeaderRequest::ServerHealth => {
+                self.require_operator_read(caller)?;
+                LeaderResponse::ServerHealth(self.status.health())
+            }
+        })
+    }
+
+    pub(super) async fn commit_command(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        command: &Command,
+    ) -> Result<Accepted, RpcError> {
+        if self.acls_enabled() {
+            self.require(caller, &command.required_permissions(&self.replica.store()))?;
+        } else {
+            // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
+            // not depend on stored data, so an empty store suffices.
+            check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
+        }
+        gateway_certificate::validate_inline_certificate(command)?;
+        self.replica.commit_attempt(submission.id, submission.repeated_after(), command).await
+    }
+
+    pub(super) fn require_operator_read(&self, caller: &Caller) -> Result<(), RpcError> {
+        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+        self.require(caller, &permission)
+    }
+
+    pub(super) async fn run_operation(
+        &self,
+        caller: &Caller,
+        request: RequestId,
+        operation: Operation,
+    ) -> Result<Outcome, RpcError> {
+        self.require(caller, &operation.required_permissions(&self.replica.store()))?;
+        if operation.one_time_credential().is_none() {
+            return self.operations.operate(request, operation).await;
+        }
+        // If the connection fails after the credential was used, the operation must still commit,
+        // and its next attempt must wait for that instead of using the credential again.
+        let (running, router) = (self.running.enter(request).await?, Arc::clone(&self.operations));
+        let to_completion = async move {
+            let _running = running;
+            router.operate(request, operation).await
+        };
+        rt::SpawnOnDrop::new(to_completion).await
+    }
+
+    /// Runs a request that may have been applied already. Its own effect can make it fail the
+    /// second time, as when a token deletes itself, so a failure is checked against the reply
+    /// cache.
+    async fn repeat(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        request: LeaderRequest,
+    ) -> Result<LeaderResponse, RpcError> {
+        if self.replica.store().may_have_evicted(submission.id, submission.known_index) {
+            return Err(raft::ProposeError::ReplyEvicted.into());
+        }
+        let (is_command, credential) = match &request {
+            LeaderRequest::Operation(operation) => (false, operation.one_time_credential()),
+            request => (matches!(request, LeaderRequest::Command(_)), None),
+        };
+        let result = self.execute(caller, submission, request).await;
+        let error = match &result {
+            Ok(LeaderResponse::Txn(Err(_))) => None,
+            Ok(_) => return result,
+            Err(error) if error.is_retry_safe() => return result,
+            Err(RpcError::OutcomeUnknown(_)) => return result,
+            Err(error) => Some(error),
+        };
+        let reply = self.replica.store().cached_reply(submission.id).cloned();
+        match (reply.map(Reply::into_result), error, credential) {
+            (Some(Ok(accepted)), _, _) if is_command => Ok(LeaderResponse::Command(accepted)),
+            (Some(Ok(Accepted::Results(results))), _, _) => {
+                let identity = self.identify(caller).map_err(|_| ApplyError::TxnResultEvicted)?;
+                Ok(LeaderResponse::Txn(Ok(TxnOutcome::filtered(results, false, &identity))))
+            }
+            (Some(Err(error @ ApplyError::TxnResultEvicted)), _, _) => Err(error.into()),
+            (Some(Ok(accepted)), Some(error), _) if accepted.is_success() => {
+                Err(RpcError::Internal(format!(
+                    "the request was applied, but its result is no longer available: {error}"
+                )))
+            }
+            (None, Some(error), Some(credential)) => Err(RpcError::Internal(format!(
+                "{error}; an interrupted attempt may have used the {credential}, so get a new one"
+            ))),
+            _ => result,
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Snapshot save and restore through followers and client agents.
+
+use futures_util::TryStreamExt;
+use raft::rt;
+
+use super::*;
+use crate::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
+
+const CURRENT: SaveArchive = SaveArchive { is_stale: false };
+
+async fn collect(saved: Result<SavedArchive, RpcError>) -> Vec<u8> {
+    saved.unwrap().chunks.try_collect::<Vec<_>>().await.unwrap().concat()
+}
+
+async fn append(upload: Result<ArchiveUpload, RpcError>, archive: &[u8]) -> ArchiveUpload {
+    let mut upload = upload.unwrap();
+    for chunk in archive.chunks(1_000) {
+        upload = upload.append(chunk).await.unwrap();
+    }
+    upload
+}
+
+/// Covers cluster/C-28 and cluster/C-33 in a cluster.
+#[tokio::test(start_paused = true)]
+async fn restore_through_any_agent_wakes_readers_on_every_server() {
+    let (cluster, root) = (TestCluster::start_with(3, with_acls).await, &root());
+    let followers = cluster.followers().await;
+    let (server, other) = (cluster.client(followers[0]), cluster.client(followers[1]));
+    let agent = client_agent(&cluster, followers[0]);
+    server.command(root, put("key", 1)).await.unwrap();
+    let archive = collect(agent.save_archive(root, CURRENT).await).await;
+    let is_denied = |error| matches!(error, Some(RpcError::PermissionDenied(_)));
+    assert!(is_denied(agent.save_archive(ANONYMOUS, CURRENT).await.err()));
+    assert!(is_denied(agent.begin_restore(ANONYMOUS).await.err()));
+
+    for is_client_agent in [false, true] {
+        server.command(root, put("key", 2)).await.unwrap();
+        let min_index = get(&other, root, "key", ReadOptions::default()).await.unwrap().index;
+        let blocking = ReadOptions { min_index, wait: 600 * SECOND, ..ReadOptions::default() };
+        let restore = async {
+            rt::sleep(SECOND).await;
+            let params = RestoreOptions::default();
+            if is_client_agent {
+                let upload = append(agent.begin_restore(root).await, &archive).await;
+                agent.finish_restore(root, upload, params).await
+            } else {
+                let upload = append(server.begin_restore(root).await, &archive).await;
+                server.finish_restore(root, upload, params).await
+            }
+        };
+        let (read, warnings) = tokio::join!(get(&other, root, "key", blocking), restore);
+        assert_eq!(warnings, Ok(Vec::new()));
+        let read = read.unwrap();
+        assert!(flags(&read) == Some(1) && read.index > min_index);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_or_invalid_upload_restores_nothing() {
+    let mut cluster = TestCluster::start(3).await;
+    let (leader, follower) = (cluster.leader().await, cluster.followers().await[0]);
+    let (server, agent) = (cluster.client(follower), client_agent(&cluster, follower));
+    let archive = collect(server.save_archive(ANONYMOUS, CURRENT).await).await;
+    server.command(ANONYMOUS, put("key", 1)).await.unwrap();
+    let params = RestoreOptions::default;
+
+    // An abandoned upload must also release the leader's restore lock.
+    drop(append(agent.begin_restore(ANONYMOUS).await, &archive).await);
+    let truncated = append(agent.begin_restore(ANONYMOUS).await, &archive[..100]).await;
+    let invalid = agent.finish_restore(ANONYMOUS, truncated, params()).await;
+    let orphaned = append(server.begin_restore(ANONYMOUS).await, &archive).await;
+    cluster.kill(leader).await;
+    cluster.leader().await;
+    let interrupted = server.finish_restore(ANONYMOUS, orphaned, params()).await;
+    for error in [invalid, interrupted].map(Result::unwrap_err) {
+        assert!(error.to_string().starts_with("nothing was restored: "), "{error}");
+    }
+    let read = get(&server, ANONYMOUS, "key", ReadOptions::default()).await.unwrap();
+    assert_eq!(flags(&read), Some(1));
+    cluster.shutdown().await;
+}
