@@ -31,6 +31,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "server",
         &[
+            "syntax",
             "model",
             "auth",
             "state",

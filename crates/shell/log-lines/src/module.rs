@@ -13,7 +13,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("openraft", "agent.server.raft"),
     ("server::ca", "agent.server.ca"),
     ("server::acl::maintenance", "agent.leader"),
-    ("server::autopilot", "agent.leader"),
+    ("server::autopilot", "agent.server.autopilot"),
     ("server::initial_state", "agent.leader"),
     ("server::leader_tasks", "agent.leader"),
     ("server::membership", "agent.leader"),

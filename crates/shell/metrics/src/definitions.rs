@@ -162,12 +162,20 @@ pub const GROUPS: &[Group] = &[
                 "Time to append entries to the Raft log and sync them to disk",
             ),
             gauge("raft.applied_index", "Index of the last applied Raft log entry"),
-            gauge("raft.last_index", "Same value as `raft.applied_index`"),
+            gauge("raft.last_index", "Index of the last entry in the Raft log"),
             gauge("raft.peers", "Number of servers in the Raft configuration"),
             counter("raft.state.candidate", "Incremented together with `raft.state.leader`"),
             counter("raft.state.leader", "Number of times that this server has become the leader"),
+            counter("raft.state.follower", "Number of times that this server has lost leadership"),
+            timer(
+                "raft.leader.lastContact",
+                "Age of each voter's state, sampled by the leader twice a second",
+            ),
             gauge("server.isLeader", "1 if this server is the leader, otherwise 0"),
-            gauge("autopilot.healthy", "1 if this server is the leader, otherwise 0"),
+            gauge(
+                "autopilot.healthy",
+                "1 if all servers are healthy, otherwise 0; a follower reports it only while there is no leader",
+            ),
             gauge(
                 "autopilot.failure_tolerance",
                 "Number of voting servers that can fail without loss of quorum",

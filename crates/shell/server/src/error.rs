@@ -7,7 +7,7 @@
 
 use std::fmt::Display;
 
-use raft::{NotReady, ProposeError};
+use raft::{MembershipError, NotReady, ProposeError};
 use serde::{Deserialize, Serialize};
 use state::ApplyError;
 
@@ -130,6 +130,19 @@ impl From<NotReady> for RpcError {
         match error {
             NotReady::Failed { .. } => Self::Unavailable(error.to_string()),
             NotReady::NoLeader | NotReady::NotLeader { .. } | NotReady::Stopped => Self::NoLeader,
+        }
+    }
+}
+
+impl From<MembershipError> for RpcError {
+    fn from(error: MembershipError) -> Self {
+        let message = error.to_string();
+        match error {
+            MembershipError::NotReady(error) => error.into(),
+            MembershipError::UnknownServer { .. } | MembershipError::Rejected(_) => {
+                Self::InvalidRequest(message)
+            }
+            MembershipError::Unconfirmed => Self::OutcomeUnknown(message),
         }
     }
 }

@@ -2,9 +2,10 @@
 //! managers assume that the management token, the autopilot configuration and the CA are usable as
 //! soon as a leader is reported.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use model::acl::ANONYMOUS_ACCESSOR;
+use raft::rt;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -15,13 +16,19 @@ use crate::{
     replica::Replica,
 };
 
+/// Maximum time that a follower waits for the initial state. The leader may have failed to write
+/// it, or may be configured without some of it.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
 /// Writes the initial rows of a new or restored cluster, and signals when they exist.
 #[derive(Debug)]
 pub(crate) struct InitialState {
     replica: Replica,
     membership: Membership,
     ca: Arc<CaManager>,
-    /// Signal that is cancelled once the first leader has attempted to write the initial state.
+    /// Signal that is cancelled once this server has attempted to write the initial state, or has
+    /// followed a leader that had time to write it.
     initialized: CancellationToken,
 }
 
@@ -55,6 +62,30 @@ impl InitialState {
         let succeeded = self.register_and_init_ca().await;
         self.initialized.cancel();
         succeeded
+    }
+
+    /// Waits until this server has caught up with another leader and has its initial state. Returns
+    /// early if this server initializes the cluster itself.
+    pub(crate) async fn follow_first_leader(&self) {
+        let consensus = self.replica.consensus();
+        let (local, mut leader) = (consensus.identity().server.raft_id, consensus.watch_leader());
+        let follow = async {
+            let mut deadline = None;
+            while leader
+                .wait_for(|it| it.as_ref().is_some_and(|it| it.raft_id != local))
+                .await
+                .is_ok()
+            {
+                if consensus.is_caught_up() {
+                    let deadline = *deadline.get_or_insert(rt::now() + FOLLOWER_TIMEOUT);
+                    if self.has_initial_state() || rt::now() >= deadline {
+                        return self.initialized.cancel();
+                    }
+                }
+                rt::sleep(POLL_INTERVAL).await;
+            }
+        };
+        self.initialized.run_until_cancelled(follow).await;
     }
 
     fn has_initial_state(&self) -> bool {

@@ -1,11 +1,11 @@
-//! Background tasks of the leader: CA and certificate maintenance, self-registration, session
-//! expiry, dialing peers, and cleanup of deleted peerings, partitions, namespaces and restored
-//! nodes whose agents do not rejoin.
+//! Background tasks of the leader: autopilot, the catalog rows of members, CA maintenance, session
+//! expiry, dialing peers, and cleanup of deleted peerings, partitions, namespaces and nodes whose
+//! agents do not rejoin.
 //!
 //! [`LeaderTasks`] watches Raft's leadership signal. When this server has won an election and
 //! applied all earlier entries, it writes the initial state and starts every task with a new
-//! [`Term`]. Losing leadership ends that term. Tasks pass no state to the next leader: each derives
-//! its work from the store, so it can be interrupted at any point.
+//! [`Term`]. Losing leadership or the lease ends that term. Tasks pass no state to the next leader:
+//! each derives its work from the store, so it can be interrupted at any point.
 //!
 //! A task that belongs to a component is a method of that component; stateless tasks live in
 //! submodules.
@@ -23,9 +23,10 @@ use raft::rt;
 use crate::{
     acl::maintenance::maintain_acls,
     archives::SnapshotRestorer,
-    autopilot::maintain_autopilot_config,
+    autopilot::{Autopilot, maintain_autopilot_config},
     ca::CaManager,
     initial_state::InitialState,
+    member_catalog::reconcile_members,
     membership::Membership,
     peers::PeeringManager,
     replica::Replica,
@@ -38,6 +39,9 @@ use chain_warnings::log_chain_warnings;
 use tenancy::purge_deleted_tenancies;
 use tombstones::reap_tombstones;
 
+/// The gossip event that makes every agent run anti-entropy. Its payload is the leader's name.
+const NEW_LEADER_EVENT: &str = "consul:new-leader";
+
 /// Spawns the leader's background tasks at the start of each term.
 #[derive(Debug)]
 pub(crate) struct LeaderTasks {
@@ -45,6 +49,7 @@ pub(crate) struct LeaderTasks {
     pub(crate) tasks: Tasks,
     pub(crate) initial_state: Arc<InitialState>,
     pub(crate) membership: Membership,
+    pub(crate) autopilot: Arc<Autopilot>,
     pub(crate) sessions: Arc<SessionManager>,
     pub(crate) ca: Arc<CaManager>,
     pub(crate) peerings: PeeringManager,
@@ -55,6 +60,13 @@ impl LeaderTasks {
     /// Spawns a background task that starts the leader tasks whenever this server becomes leader,
     /// until the server stops.
     pub(crate) fn start(self) {
+        let (tasks, initial_state) = (self.tasks.clone(), Arc::clone(&self.initial_state));
+        self.tasks.spawn(async move {
+            tokio::select! {
+                () = initial_state.follow_first_leader() => {}
+                () = tasks.stopping() => {}
+            }
+        });
         self.tasks.clone().spawn(Arc::new(self).watch_leadership());
     }
 
@@ -62,15 +74,26 @@ impl LeaderTasks {
         let mut leadership = self.replica.consensus().leadership();
         loop {
             let is_leader = leadership.borrow_and_update().is_leader;
-            let (term, _end_of_term) = Term::begin(&self.tasks);
-            if is_leader && self.replica.wait_ready().await.is_ok() {
-                tracing::info!("cluster leadership acquired");
-                self.replica.record_election();
-                self.start_term(&term).await;
-            }
+            let (term, end_of_term) = Term::begin(&self.tasks);
+            let lead = async {
+                if is_leader {
+                    tracing::info!("cluster leadership acquired");
+                    self.replica.record_election();
+                    self.start_term(&term).await;
+                }
+                self.tasks.stopping().await;
+            };
             tokio::select! {
+                biased;
                 changed = leadership.changed() => if changed.is_err() { return },
-                () = self.tasks.stopping() => return,
+                () = lead => return,
+            }
+            drop(end_of_term);
+            if is_leader {
+                tracing::info!("cluster leadership lost");
+                self.replica.metrics().count("raft.state.follower");
+                self.sessions.stop_timers();
+                self.autopilot.reset();
             }
         }
     }
@@ -85,6 +108,12 @@ impl LeaderTasks {
             });
         }
         self.peerings.warn_if_implicitly_enabled();
+        let options = self.replica.options();
+        options.links.gossip.fire_event(NEW_LEADER_EVENT, options.node_name.as_bytes());
+        self.spawn_for_term(term, |this, term| async move { term.run(this.autopilot.run()).await });
+        self.spawn_for_term(term, |this, term| async move {
+            term.run(reconcile_members(&this.replica, &this.membership, &this.autopilot)).await
+        });
         self.spawn_for_term(term, |this, _| async move {
             this.restorer.clean_up_interrupted_restore().await
         });

@@ -15,6 +15,8 @@
 //! | `LoginManager` | keys of identity providers | `TokenWriter` |
 //! | `PeeringManager` | the registry of streams | `CaManager` |
 //! | `QueryEngine` | the result cache, blocked readers | stream status |
+//! | `ServerProbe` | this server's description for other servers | `Membership` |
+//! | `Autopilot` | the health of servers; changes to the Raft configuration | `ServerProbe` |
 //! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
 //! | `SnapshotSaver`, `SnapshotRestorer` | concurrency limits | `InitialState`, `PeeringManager` |
 //!
@@ -49,10 +51,14 @@ mod rpc_query;
 mod acl;
 mod archives;
 mod autopilot;
+mod bootstrap;
 mod ca;
+mod departure;
 mod initial_state;
+mod member_catalog;
 mod membership;
 mod peers;
+mod server_probe;
 mod sessions;
 mod status;
 
@@ -63,6 +69,7 @@ mod fetch;
 mod options;
 mod replica;
 mod tasks;
+mod throttled_log;
 
 pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
@@ -88,7 +95,7 @@ pub use result_cache::{CachedResult, Encodings};
 pub use rpc_query::{QueryRequest, QueryResponse, RpcQuery, TopologyQuery};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
-pub use status::{ClusterStatus, ServerHealth, ServerStatus};
+pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};
 
 #[cfg(test)]
 mod forwarding_tests;

@@ -17,6 +17,10 @@ use crate::{RpcError, replica::Replica, tasks::Term};
 /// Interval between checks that the server is still registered.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
+const SERF_HEALTH_NAME: &str = "Serf Health Status";
+const ALIVE_OUTPUT: &str = "Agent alive and reachable";
+const FAILED_OUTPUT: &str = "Agent not live or unreachable";
+
 /// Keeps this server's node, service and health check in the catalog.
 #[derive(Clone, Debug)]
 pub(crate) struct Membership {
@@ -67,7 +71,7 @@ impl Membership {
             node: self.local_node(),
             skip_node_update: false,
             service: Some(self.consul_service()),
-            checks: vec![self.serf_health_check()],
+            checks: vec![serf_health_check(&self.replica.options().node_name, true)],
         }
     }
 
@@ -129,7 +133,7 @@ impl Membership {
                 node: self.local_node(),
                 skip_node_update: false,
                 service: None,
-                checks: vec![self.serf_health_check()],
+                checks: vec![serf_health_check(&self.replica.options().node_name, true)],
             }))
             .await?;
         self.remove_former_names(Scope::local(partition)).await
@@ -158,9 +162,10 @@ impl Membership {
 
     fn consul_service(&self) -> NodeService {
         let options = self.replica.options();
+        let read_replica = if options.read_replica { "true" } else { "false" };
         let mut meta: BTreeMap<Str, Str> = [
-            ("non_voter", "false"),
-            ("read_replica", "false"),
+            ("non_voter", read_replica),
+            ("read_replica", read_replica),
             ("raft_version", "3"),
             ("serf_protocol_current", "2"),
             ("serf_protocol_min", "1"),
@@ -183,13 +188,22 @@ impl Membership {
             ..NodeService::new(CONSUL_SERVICE_NAME.into(), CONSUL_SERVICE_NAME.into())
         }
     }
+}
 
-    fn serf_health_check(&self) -> HealthCheck {
-        HealthCheck {
-            name: "Serf Health Status".into(),
-            status: CheckStatus::Passing.as_str().into(),
-            output: "Agent alive and reachable".into(),
-            ..HealthCheck::new(self.replica.options().node_name.clone(), SERF_HEALTH.into())
-        }
+pub(crate) fn serf_health_check(node: &Str, is_alive: bool) -> HealthCheck {
+    let (status, output) = match is_alive {
+        true => (CheckStatus::Passing, ALIVE_OUTPUT),
+        false => (CheckStatus::Critical, FAILED_OUTPUT),
+    };
+    HealthCheck {
+        name: SERF_HEALTH_NAME.into(),
+        status: status.as_str().into(),
+        output: output.into(),
+        ..HealthCheck::new(node.clone(), SERF_HEALTH.into())
     }
+}
+
+/// Returns `true` if a leader wrote this `serfHealth` check, and not a client of the catalog API.
+pub(crate) fn is_gossip_check(check: &HealthCheck) -> bool {
+    &*check.name == SERF_HEALTH_NAME && [ALIVE_OUTPUT, FAILED_OUTPUT].contains(&&*check.output)
 }

@@ -29,6 +29,7 @@ use crate::{
         AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginCredential, LoginManager,
         SetAclObject, SetToken, TokenWriter,
     },
+    autopilot::Autopilot,
     ca::{CaManager, SetCa, SignLeaf, SignedLeaf},
     forward::Effect,
     peers::{
@@ -41,7 +42,6 @@ use crate::{
     },
     replica::Replica,
     sessions::{CreateSession, RenewSession, SessionManager},
-    status::StatusReporter,
 };
 use intention::change_intention;
 use prepared_query::set_prepared_query;
@@ -215,7 +215,7 @@ pub(crate) struct OperationRouter {
     pub(crate) ca: Arc<CaManager>,
     pub(crate) peerings: PeeringManager,
     pub(crate) sessions: Arc<SessionManager>,
-    pub(crate) status: StatusReporter,
+    pub(crate) autopilot: Arc<Autopilot>,
 }
 
 impl OperationRouter {
@@ -282,11 +282,11 @@ impl OperationRouter {
                 Outcome::BeginOidc(self.logins.begin_oidc(params).await?)
             }
             Operation::RemoveServer(params) => {
-                Outcome::RemoveServer(remove_server(&self.status.status().servers, &params)?)
+                Outcome::RemoveServer(remove_server(&self.replica, &self.autopilot, &params).await?)
             }
-            Operation::TransferLeadership(params) => Outcome::TransferLeadership(
-                transfer_leadership(&self.replica.options().node_id, &params)?,
-            ),
+            Operation::TransferLeadership(params) => {
+                Outcome::TransferLeadership(transfer_leadership(&self.replica, &params).await?)
+            }
         })
     }
 }

@@ -78,6 +78,10 @@ pub struct ServerOptions {
     pub raft_multiplier: u32,
     /// Keeps this server from becoming a voter.
     pub read_replica: bool,
+    /// Time after which a failed server, or the node of an absent agent, is removed.
+    pub reconnect_timeout: Duration,
+    /// `raft_max_apply_version`: a limit on the apply version that this server agrees to.
+    pub max_apply_version: Option<u32>,
 }
 
 impl ServerOptions {

@@ -59,6 +59,8 @@ impl Replica {
         // go below the default limit, because other commands rely on it.
         let max_bytes = options.max_value_bytes.saturating_add(raft::COMMAND_OVERHEAD_BYTES);
         consensus.max_command_bytes = consensus.max_command_bytes.max(max_bytes);
+        consensus.apply_version =
+            consensus.apply_version.min(options.max_apply_version.unwrap_or(u32::MAX));
         consensus.metrics = Arc::clone(&options.metrics);
         let directory = ServerDirectory::new(options.links.gossip.members());
         let rpc = options.links.rpc.clone();

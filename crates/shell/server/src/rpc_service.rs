@@ -12,6 +12,7 @@ use crate::{
     leader_request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
     raft_transport::{self, RAFT},
     read_barrier::READ_INDEX,
+    server_probe::{self, ServerProbe},
 };
 
 /// Passes each call to the component that serves its method. A method either authorizes the token
@@ -19,6 +20,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct RpcService {
     pub(crate) backend: Arc<LocalBackend>,
+    pub(crate) probe: Arc<ServerProbe>,
 }
 
 type Response = BoxFuture<'static, Result<Body, Rejection>>;
@@ -71,6 +73,10 @@ impl RpcService {
             .boxed(),
             archives::SAVE => save(backend, peer, body).boxed(),
             archives::RESTORE => restore(backend, peer, body).boxed(),
+            server_probe::DESCRIBE => {
+                peer.require_server(method)?;
+                unary(body, move |inquiry| async move { Ok(self.probe.respond(&inquiry)) }).boxed()
+            }
             _ => return Err(Rejection::unknown_method(method)),
         })
     }

@@ -12,8 +12,11 @@ use crate::{
     CachedResult, ClusterClient, RpcError, ServerOptions,
     acl::{AclObjectWriter, AclResolver, LoginManager, TokenWriter},
     archives::{SnapshotRestorer, SnapshotSaver},
+    autopilot::Autopilot,
+    bootstrap,
     ca::CaManager,
     cluster_client::LocalBackend,
+    departure::Departure,
     forward::Forwarder,
     grpc,
     initial_state::InitialState,
@@ -25,8 +28,9 @@ use crate::{
     read_barrier::ReadBarrier,
     replica::Replica,
     rpc_service::RpcService,
+    server_probe::ServerProbe,
     sessions::SessionManager,
-    status::StatusReporter,
+    status::{LocalStatus, StatusReporter},
     tasks::Tasks,
 };
 
@@ -43,6 +47,8 @@ pub struct Server {
     ca: Arc<CaManager>,
     peerings: PeeringManager,
     membership: Membership,
+    departure: Departure,
+    status: StatusReporter,
     initial_state: Arc<InitialState>,
     sessions: Arc<SessionManager>,
     queries: Arc<QueryEngine>,
@@ -67,10 +73,12 @@ impl Server {
         let membership = Membership::new(replica.clone());
         let initial_state =
             Arc::new(InitialState::new(replica.clone(), membership.clone(), ca.clone()));
+        let probe = Arc::new(ServerProbe::new(replica.clone(), membership.clone()));
+        let autopilot = Arc::new(Autopilot::new(replica.clone(), probe.clone()));
         let status = StatusReporter::new(
             replica.clone(),
             initial_state.clone(),
-            membership.clone(),
+            autopilot.clone(),
             peerings.clone(),
         );
         let restorer = Arc::new(SnapshotRestorer::new(
@@ -88,7 +96,7 @@ impl Server {
             ca: ca.clone(),
             peerings: peerings.clone(),
             sessions: sessions.clone(),
-            status: status.clone(),
+            autopilot: autopilot.clone(),
         });
         let backend = Arc::new(LocalBackend {
             replica: replica.clone(),
@@ -98,25 +106,29 @@ impl Server {
             forwarder,
             operations,
             running: Default::default(),
-            status,
+            status: status.clone(),
             peerings: peerings.clone(),
             saver: SnapshotSaver::new(replica.clone()),
             restorer: restorer.clone(),
         });
         let client = ClusterClient::local(backend.clone());
-        let rpc_service = Arc::new(RpcService { backend });
+        let rpc_service = Arc::new(RpcService { backend, probe: probe.clone() });
         let leader_tasks = LeaderTasks {
             replica: replica.clone(),
             tasks: tasks.clone(),
             initial_state: initial_state.clone(),
             membership: membership.clone(),
+            autopilot,
             sessions: sessions.clone(),
             ca: ca.clone(),
             peerings: peerings.clone(),
             restorer,
         };
         leader_tasks.start();
+        bootstrap::start(&replica, &probe, &tasks);
         Ok(Self {
+            departure: Departure::new(replica.clone(), probe),
+            status,
             replica,
             tasks,
             client,
@@ -179,7 +191,8 @@ impl Server {
         self.client.wait_ready().await
     }
 
-    /// Waits until the first leader has written the initial state, or has logged why it could not.
+    /// Waits until the cluster has a leader, which has written the initial state or has logged why
+    /// it could not.
     pub async fn initialized(&self) {
         self.initial_state.initialized().await;
     }
@@ -202,6 +215,35 @@ impl Server {
     /// Returns the current shared result of a query, without ACL checks.
     pub fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.queries.cached_result(query)
+    }
+
+    /// Returns this server's own view of Raft.
+    pub fn local_status(&self) -> LocalStatus {
+        self.status.local_status()
+    }
+
+    /// Prepares a planned stop: a leader hands its role to another voter, and keeps its vote. Logs
+    /// a failure, and returns within seconds.
+    pub async fn step_down(&self) {
+        self.departure.step_down().await;
+    }
+
+    /// Checks that the other voters would have a quorum after [`Self::leave`].
+    ///
+    /// # Errors
+    /// [`RpcError::Conflict`] if too few of them respond.
+    pub async fn check_leave(&self) -> Result<(), RpcError> {
+        self.departure.check_leave().await
+    }
+
+    /// Transfers leadership and waits until this server is removed from the Raft configuration. The
+    /// only server of a cluster stays in it, so that it can start again.
+    ///
+    /// # Errors
+    /// Fails like [`Self::check_leave`], or if no leader removes this server in time. The server
+    /// may then stop nevertheless, and counts as failed.
+    pub async fn leave(&self) -> Result<(), RpcError> {
+        self.departure.leave().await
     }
 
     /// Signals the server's tasks to stop, which closes peering streams so that listeners can

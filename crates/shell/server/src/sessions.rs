@@ -4,7 +4,7 @@
 //! Sessions are replicated, but their TTL timers live only in the leader's memory, so a renewal
 //! writes nothing to the log. The leader task follows the session table, and commits the expiry of
 //! overdue sessions in batches. A new leader restarts every timer: an election can extend a
-//! session, but never shorten it.
+//! session, but never shorten it. So does a leader that regains its lease.
 
 mod timers;
 
@@ -103,6 +103,10 @@ impl SessionManager {
     ) -> Result<Option<Arc<Session>>, RpcError> {
         let start = rt::now();
         self.replica.wait_ready().await?;
+        // A renewal counts only at the server whose timers decide.
+        if !self.replica.consensus().has_lease() {
+            return Err(RpcError::NoLeader);
+        }
         let key = Store::session_key(&tenancy, &id);
         let session = self.replica.store().session_at(&key).cloned();
         let now = rt::now();
@@ -113,6 +117,17 @@ impl SessionManager {
 
     /// Leader task: expires sessions whose TTL has elapsed.
     pub(crate) async fn expire_sessions(&self, term: &Term) {
+        // An expiry that is still waiting to be proposed must end with the term: by the time this
+        // server leads again, the session may have been renewed at another leader.
+        term.run(self.run_timers()).await;
+    }
+
+    /// Stops all timers, because this server no longer leads.
+    pub(crate) fn stop_timers(&self) {
+        self.timers.restart(&Store::default(), rt::now());
+    }
+
+    async fn run_timers(&self) {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Sessions]);
         self.timers.restart(&self.replica.store(), rt::now());
         loop {
@@ -130,12 +145,15 @@ impl SessionManager {
                 () = rt::sleep_until(next.unwrap_or_else(rt::now)), if next.is_some() => {
                     self.expire_overdue_sessions().await;
                 }
-                () = term.ended() => return,
             }
         }
     }
 
     async fn expire_overdue_sessions(&self) {
+        // After a pause of the process, timers can fire before the lost lease ends the term.
+        if !self.replica.consensus().has_lease() {
+            return self.timers.restart(&self.replica.store(), rt::now());
+        }
         let expired = self.timers.take_expired(EXPIRY_BATCH_SIZE, rt::now());
         let store = self.replica.store();
         let sessions: Vec<(Tenancy, Str)> = expired

@@ -2,11 +2,15 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use model::{Str, Timestamp};
+use model::{Str, Timestamp, autopilot::failure_tolerance, member::MemberStatus};
+use raft::{RaftStats, ServerInfo};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    initial_state::InitialState, membership::Membership, peers::PeeringManager, replica::Replica,
+    autopilot::{Assessment, Autopilot},
+    initial_state::InitialState,
+    peers::PeeringManager,
+    replica::Replica,
 };
 
 /// The leader and servers of the cluster.
@@ -30,6 +34,8 @@ pub struct ServerStatus {
     pub address: String,
     pub is_leader: bool,
     pub is_voter: bool,
+    /// Index of the last entry in the server's Raft log; 0 if the responding server does not know.
+    pub last_index: u64,
 }
 
 /// Autopilot health of a server.
@@ -40,16 +46,46 @@ pub struct ServerHealth {
     pub version: Str,
     /// Metadata of the server's node.
     pub meta: BTreeMap<Str, Str>,
-    /// Set if the server has had recent contact with the leader and its log is not far behind.
-    pub is_healthy: bool,
+    /// `None` if the server is not a member of the gossip pool.
+    pub member_status: Option<MemberStatus>,
+    pub is_read_replica: bool,
+    /// The reason why the server is unhealthy; `None` if it is healthy.
+    pub problem: Option<String>,
+    /// The condition under which autopilot removes the server, if it is unreachable.
+    pub removal: Option<String>,
     /// Time at which the server's health last changed.
     pub stable_since: Timestamp,
     /// Time since the last contact with the leader.
     pub last_contact: Duration,
     /// Term of the last entry in the server's Raft log.
     pub last_term: u64,
-    /// Index of the last entry in the server's Raft log.
-    pub last_index: u64,
+}
+
+impl ServerHealth {
+    pub const fn is_healthy(&self) -> bool {
+        self.problem.is_none()
+    }
+
+    /// Returns the cluster's overall health and its failure tolerance.
+    pub fn summarize(servers: &[Self]) -> (bool, usize) {
+        let voters = servers.iter().filter(|health| health.server.is_voter);
+        let healthy = voters.clone().filter(|health| health.is_healthy()).count();
+        let is_healthy = !servers.is_empty() && servers.iter().all(Self::is_healthy);
+        (is_healthy, failure_tolerance(voters.count(), healthy))
+    }
+}
+
+/// This server's own view of Raft, for `consul info` and metrics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LocalStatus {
+    pub raft: RaftStats,
+    /// Age of the applied state; `None` until this server has caught up with a leader.
+    pub last_contact: Option<Duration>,
+    pub apply_version: u32,
+    pub max_apply_version: u32,
+    pub cluster: ClusterStatus,
+    /// The health of all servers; empty unless this server leads.
+    pub health: Vec<ServerHealth>,
 }
 
 /// Reports the servers of the cluster, their roles and their health.
@@ -57,7 +93,7 @@ pub struct ServerHealth {
 pub(crate) struct StatusReporter {
     replica: Replica,
     initial_state: Arc<InitialState>,
-    membership: Membership,
+    autopilot: Arc<Autopilot>,
     peerings: PeeringManager,
 }
 
@@ -65,50 +101,86 @@ impl StatusReporter {
     pub(crate) const fn new(
         replica: Replica,
         initial_state: Arc<InitialState>,
-        membership: Membership,
+        autopilot: Arc<Autopilot>,
         peerings: PeeringManager,
     ) -> Self {
-        Self { replica, initial_state, membership, peerings }
+        Self { replica, initial_state, autopilot, peerings }
     }
 
-    /// Returns the status of the single-server cluster.
+    /// Returns the latest Raft configuration that this server has, and the leader that it hears.
     pub(crate) fn status(&self) -> ClusterStatus {
-        let (options, store) = (self.replica.options(), self.replica.store());
-        let leader = self
-            .replica
-            .consensus()
-            .leader_address()
-            .filter(|_| self.initial_state.is_initialized());
-        let local = ServerStatus {
-            id: options.node_id.clone(),
-            node: options.node_name.clone(),
-            address: options.server_address(),
-            is_leader: leader.is_some() && self.replica.is_leader(),
-            is_voter: true,
+        let consensus = self.replica.consensus();
+        let leader = consensus.leader().filter(|_| self.initial_state.is_initialized());
+        let (local, progress) = (consensus.identity().server, consensus.replication());
+        let status = |(server, is_voter): (ServerInfo, bool)| {
+            let last_index = match progress.iter().find(|it| it.server == server) {
+                _ if server == local => consensus.stats().last_log_index,
+                progress => progress.map_or(0, |progress| progress.last_index),
+            };
+            server_status(server, leader.as_ref(), is_voter, last_index)
         };
+        let mut servers: Vec<_> = consensus.configuration().into_iter().map(status).collect();
+        servers.sort_by(|a, b| a.node.cmp(&b.node));
         ClusterStatus {
-            leader,
-            servers: vec![local],
+            leader: leader.map(|leader| leader.address),
+            servers,
             peering: self.peerings.peering_enabled(),
-            index: store.index(),
+            index: self.replica.store().index(),
         }
     }
 
-    /// Returns the health of all servers. The sole server is healthy while it is the leader.
+    /// Returns the health of all servers. Only the leader knows it.
     pub(crate) fn health(&self) -> Vec<ServerHealth> {
-        let status = self.status();
-        let (meta, stable_since) = (self.membership.local_node().meta, self.replica.leader_since());
-        let last_term = self.replica.consensus().leadership().borrow().term;
-        let health = |server: ServerStatus| ServerHealth {
-            is_healthy: server.is_leader,
-            server,
-            version: self.replica.options().version.into(),
-            meta: BTreeMap::clone(&meta),
-            stable_since,
-            last_contact: Duration::ZERO,
-            last_term,
-            last_index: status.index,
+        let leader = self.replica.consensus().leader();
+        let health = |assessment: Assessment| {
+            let Assessment { progress, description, .. } = assessment;
+            let (is_voter, last_index) = (progress.is_voter, progress.last_index);
+            let description = description.as_ref();
+            ServerHealth {
+                server: server_status(progress.server, leader.as_ref(), is_voter, last_index),
+                version: description.map(|it| it.version.clone()).unwrap_or_default(),
+                meta: description
+                    .map(|it| BTreeMap::clone(&it.registration.node.meta))
+                    .unwrap_or_default(),
+                member_status: assessment.status,
+                is_read_replica: !is_voter && description.is_some_and(|it| it.read_replica),
+                problem: assessment.problem,
+                removal: assessment.removal,
+                stable_since: assessment.stable_since,
+                last_contact: assessment.last_contact,
+                last_term: progress.last_term,
+            }
         };
-        status.servers.into_iter().map(health).collect()
+        let mut servers: Vec<_> = self.autopilot.assess().into_iter().map(health).collect();
+        servers.sort_by_key(|health| (health.server.node.clone(), !health.is_healthy()));
+        servers
+    }
+
+    pub(crate) fn local_status(&self) -> LocalStatus {
+        let consensus = self.replica.consensus();
+        LocalStatus {
+            raft: consensus.stats(),
+            last_contact: consensus.is_caught_up().then(|| consensus.last_contact()),
+            apply_version: self.replica.store().apply_version(),
+            max_apply_version: consensus.identity().max_apply_version,
+            cluster: self.status(),
+            health: if self.replica.is_leader() { self.health() } else { Vec::new() },
+        }
+    }
+}
+
+fn server_status(
+    server: ServerInfo,
+    leader: Option<&ServerInfo>,
+    is_voter: bool,
+    last_index: u64,
+) -> ServerStatus {
+    ServerStatus {
+        is_leader: leader.is_some_and(|leader| leader.raft_id == server.raft_id),
+        id: server.node_id,
+        node: server.name,
+        address: server.address,
+        is_voter,
+        last_index,
     }
 }

@@ -69,6 +69,15 @@ impl Term {
         }
     }
 
+    /// Runs `task`, and cancels it when the term ends.
+    pub(crate) async fn run(&self, task: impl Future<Output = ()>) {
+        tokio::select! {
+            biased;
+            () = self.ended() => {}
+            () = task => {}
+        }
+    }
+
     /// Sleeps for `duration`. Returns false if the term ends first.
     pub(crate) async fn sleep(&self, duration: Duration) -> bool {
         tokio::select! {

@@ -56,6 +56,8 @@ pub(crate) fn options(data_dir: Option<&Path>) -> ServerOptions {
         bootstrap: crate::Bootstrap::Alone,
         raft_multiplier: 1,
         read_replica: false,
+        reconnect_timeout: Duration::from_secs(72 * 3600),
+        max_apply_version: None,
     }
 }
 

@@ -47,6 +47,8 @@ pub(super) fn server_options(
         },
         raft_multiplier: config.performance.raft_multiplier,
         read_replica: config.raft.read_replica,
+        reconnect_timeout: config.gossip.reconnect_timeout,
+        max_apply_version: config.raft.max_apply_version,
     }
 }
 

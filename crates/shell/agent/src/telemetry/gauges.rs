@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use model::{Caller, Timestamp, autopilot::failure_tolerance, release::COMPATIBLE_VERSION};
-use server::Server;
+use model::{Caller, Timestamp, release::COMPATIBLE_VERSION};
+use server::{LocalStatus, Server, ServerHealth};
 use state::query;
 use tokio::runtime::Handle;
 
@@ -38,7 +38,7 @@ impl Gauge {
 pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
     let mut gauges = process_gauges();
     if let Some(server) = agent.server() {
-        gauges.extend(server_gauges(agent, server));
+        gauges.extend(server_gauges(server));
         gauges.extend(usage_gauges(agent));
     }
     gauges.extend(certificate_gauges(agent));
@@ -62,23 +62,24 @@ fn process_gauges() -> Vec<Gauge> {
     gauges
 }
 
-fn server_gauges(agent: &Agent, server: &Server) -> Vec<Gauge> {
-    let status = agent.cluster().known_status();
-    let is_leader =
-        status.servers.iter().any(|member| member.is_leader && &*member.id == agent.node_id());
-    let servers = status.servers.len();
-    let voters = status.servers.iter().filter(|member| member.is_voter).count();
-    let healthy = if is_leader { voters } else { 0 };
-    vec![
-        Gauge::new("raft.applied_index", status.index),
-        Gauge::new("raft.last_index", status.index),
-        Gauge::new("raft.peers", servers),
+fn server_gauges(server: &Server) -> Vec<Gauge> {
+    let LocalStatus { raft, cluster, health, .. } = server.local_status();
+    let is_leader = !health.is_empty();
+    let mut gauges = vec![
+        Gauge::new("raft.applied_index", raft.applied_index),
+        Gauge::new("raft.last_index", raft.last_log_index),
+        Gauge::new("raft.peers", cluster.servers.len()),
         Gauge::new("server.isLeader", u64::from(is_leader)),
-        Gauge::new("autopilot.healthy", u64::from(is_leader)),
-        Gauge::new("autopilot.failure_tolerance", failure_tolerance(voters, healthy)),
         Gauge::new("rpc.queries_blocking", server.blocked_readers()),
         Gauge::new("session_ttl.active", server.ttl_session_count()),
-    ]
+    ];
+    // A follower does not know the other servers' health, unless there is no leader.
+    if is_leader || cluster.leader.is_none() {
+        let (is_healthy, tolerance) = ServerHealth::summarize(&health);
+        gauges.push(Gauge::new("autopilot.healthy", u64::from(is_healthy)));
+        gauges.push(Gauge::new("autopilot.failure_tolerance", tolerance));
+    }
+    gauges
 }
 
 fn usage_gauges(agent: &Agent) -> Vec<Gauge> {

@@ -27,7 +27,6 @@ struct RaftServer {
 
 impl From<ClusterStatus> for RaftConfiguration {
     fn from(status: ClusterStatus) -> Self {
-        let last_index = status.index;
         let row = |server: ServerStatus| RaftServer {
             id: server.id,
             node: server.node,
@@ -35,7 +34,7 @@ impl From<ClusterStatus> for RaftConfiguration {
             leader: server.is_leader,
             protocol_version: "3",
             voter: server.is_voter,
-            last_index,
+            last_index: server.last_index,
         };
         Self { servers: status.servers.into_iter().map(row).collect(), index: 0 }
     }

@@ -1,4 +1,5 @@
-//! Removes restored nodes whose agents have not rejoined within the grace period.
+//! Removes nodes whose agents have not rejoined within the grace period that follows a restore or
+//! a restart of the whole cluster.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ pub(super) async fn expire_awaited_nodes(replica: &Replica, term: &Term) {
     loop {
         let expired = remove_overdue_nodes(replica).await;
         if let Err(error) = &expired {
-            tracing::warn!(%error, "failed to remove restored nodes whose agents did not join; retrying");
+            tracing::warn!(%error, "failed to remove nodes whose agents did not join; retrying");
         }
         if !term.sleep(MIN_CHECK_INTERVAL).await {
             return;
@@ -52,7 +53,7 @@ async fn remove_overdue_nodes(replica: &Replica) -> Result<(), RpcError> {
         return Ok(());
     }
     tracing::warn!(
-        "removing restored nodes with their services and sessions, because their agents did not rejoin in time: {}",
+        "removing nodes with their services and sessions, because their agents did not rejoin in time: {}",
         format_node_names(&overdue)
     );
     while replica.command(Command::NodesExpire).await? == Accepted::Bool(true) {}

@@ -1,10 +1,10 @@
-//! Raft membership changes and leadership transfer. A single-server cluster supports neither, so
-//! both return Consul's errors.
+//! An operator's changes to the Raft configuration, and leadership transfer.
 
 use model::Str;
+use raft::ServerInfo;
 use serde::{Deserialize, Serialize};
 
-use crate::{RpcError, ServerStatus};
+use crate::{RpcError, autopilot::Autopilot, replica::Replica};
 
 /// A request to remove a server from the Raft configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,32 +22,55 @@ pub struct TransferLeadership {
     pub to: Option<Str>,
 }
 
-pub(super) fn remove_server(
-    servers: &[ServerStatus],
+pub(super) async fn remove_server(
+    replica: &Replica,
+    autopilot: &Autopilot,
     params: &RemoveServer,
 ) -> Result<(), RpcError> {
-    let (is_known, missing) = match params {
+    let (matches, missing) = match params {
         RemoveServer::ById(id) => {
-            (servers.iter().any(|server| server.id == *id), format!("id {:?}", &**id))
+            (find(replica, |server| server.node_id == *id), format!("id {:?}", &**id))
         }
         RemoveServer::ByAddress(address) => (
-            servers.iter().any(|server| server.address == **address),
+            find(replica, |server| server.address == **address),
             format!("address {:?}", &**address),
         ),
     };
-    Err(RpcError::InvalidRequest(match is_known {
-        true => "need at least one voter in configuration: this is the only server".to_owned(),
-        false => format!("{missing} was not found in the Raft configuration"),
-    }))
+    match matches.last() {
+        None => Err(invalid(format!("{missing} was not found in the Raft configuration"))),
+        Some(_) if replica.consensus().configuration().len() == 1 => {
+            Err(invalid("need at least one voter in configuration: this is the only server"))
+        }
+        Some(server) => autopilot.remove_server(server).await,
+    }
 }
 
-pub(super) fn transfer_leadership(
-    local_id: &Str,
+pub(super) async fn transfer_leadership(
+    replica: &Replica,
     params: &TransferLeadership,
 ) -> Result<(), RpcError> {
-    Err(RpcError::InvalidRequest(match &params.to {
-        None => "cannot find peer: this is the only server".to_owned(),
-        Some(id) if id == local_id => "cannot transfer leadership to itself".to_owned(),
-        Some(id) => format!("Could not find address for server id {id}"),
-    }))
+    let target = match &params.to {
+        None if replica.consensus().configuration().len() == 1 => {
+            return Err(invalid("cannot find peer: this is the only server"));
+        }
+        None => None,
+        Some(id) => match find(replica, |server| server.node_id == *id).first() {
+            None => return Err(invalid(format!("Could not find address for server id {id}"))),
+            Some(server) => Some(server.raft_id),
+        },
+    };
+    Ok(replica.consensus().transfer_leadership(target).await?)
+}
+
+/// Returns the matching servers, the one with the most recent contact first. A dead server can
+/// share its node ID or its address with its replacement.
+fn find(replica: &Replica, is_match: impl Fn(&ServerInfo) -> bool) -> Vec<ServerInfo> {
+    let mut servers = replica.consensus().replication();
+    servers.retain(|progress| is_match(&progress.server));
+    servers.sort_by_key(|progress| (progress.last_contact.is_none(), progress.last_contact));
+    servers.into_iter().map(|progress| progress.server).collect()
+}
+
+fn invalid(message: impl Into<String>) -> RpcError {
+    RpcError::InvalidRequest(message.into())
 }

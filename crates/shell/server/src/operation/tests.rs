@@ -44,6 +44,8 @@ async fn server() -> Server {
         bootstrap: crate::Bootstrap::Alone,
         raft_multiplier: 1,
         read_replica: false,
+        reconnect_timeout: Duration::from_secs(72 * 3600),
+        max_apply_version: None,
     });
     let server = server.await.unwrap();
     let deadline = rt::now() + Duration::from_secs(60);

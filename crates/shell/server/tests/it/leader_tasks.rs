@@ -71,6 +71,8 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         bootstrap: server::Bootstrap::Alone,
         raft_multiplier: 1,
         read_replica: false,
+        reconnect_timeout: Duration::from_secs(72 * 3600),
+        max_apply_version: None,
     }
 }
 

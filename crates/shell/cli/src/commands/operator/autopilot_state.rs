@@ -56,6 +56,8 @@ struct Server {
     last_term: u64,
     last_index: u64,
     read_replica: bool,
+    unhealthy_reason: Option<String>,
+    removal: Option<String>,
     meta: Option<BTreeMap<String, String>>,
 }
 
@@ -140,6 +142,11 @@ impl Server {
         ] {
             let value = terminal::escape_cell(value);
             let _ = writeln!(text, "      {:<17}{value}", format!("{name}:"));
+        }
+        for (name, value) in [("Reason:", &self.unhealthy_reason), ("Removal:", &self.removal)] {
+            if let Some(value) = value {
+                let _ = writeln!(text, "      {name:<17}{}", terminal::escape_cell(value));
+            }
         }
         if self.read_replica {
             text.push_str("      Read Replica:    true\n");
