@@ -1,6 +1,12 @@
 //! Publication of the latest store version and of committed batches to readers.
 
-use std::{fmt, sync::Arc};
+use std::{
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use arc_swap::ArcSwap;
 use parking_lot::{Mutex, MutexGuard};
@@ -76,12 +82,16 @@ pub(crate) struct Publisher {
     watchers: Watchers,
     groups: Mutex<Vec<SubscriberGroup>>,
     applied_term: watch::Sender<u64>,
+    /// Index of the last entry whose watchers have fired. Between the swap and that moment, the
+    /// store is new but cached results are not yet invalidated.
+    announced: AtomicU64,
     advanced: Notify,
 }
 
 impl Publisher {
     pub(crate) fn new(version: StoreVersion) -> Self {
         Self {
+            announced: version.applied.map_or(0, |id| id.index).into(),
             version: ArcSwap::from_pointee(version),
             watchers: Watchers::default(),
             groups: Mutex::default(),
@@ -102,7 +112,7 @@ impl Publisher {
         loop {
             // Created before the check, so that no wakeup is lost.
             let advanced = self.advanced.notified();
-            if self.applied_index() >= index {
+            if self.announced.load(Ordering::Acquire) >= index {
                 return;
             }
             advanced.await;
@@ -147,7 +157,7 @@ impl Publisher {
             }
         }
         // Last, so that a read that waited finds the results that it depends on invalidated.
-        self.advanced.notify_waiters();
+        self.announce();
     }
 
     /// Publishes a store version that does not derive from the current one, such as one restored
@@ -156,11 +166,16 @@ impl Publisher {
         self.swap(version);
         self.watchers.fire_all();
         self.groups().iter().for_each(|group| group.notify(&Change::Rescan));
-        self.advanced.notify_waiters();
+        self.announce();
     }
 
     fn groups(&self) -> MutexGuard<'_, Vec<SubscriberGroup>> {
         self.groups.lock()
+    }
+
+    fn announce(&self) {
+        self.announced.store(self.applied_index(), Ordering::Release);
+        self.advanced.notify_waiters();
     }
 
     fn swap(&self, version: StoreVersion) {

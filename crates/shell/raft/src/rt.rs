@@ -31,7 +31,7 @@ pub mod channel {
 }
 
 /// Returns `true` if this thread runs a simulation, in which nothing may block.
-pub(crate) fn is_simulated() -> bool {
+pub fn is_simulated() -> bool {
     #[cfg(any(test, feature = "test-util"))]
     return simulation::is_active();
     #[cfg(not(any(test, feature = "test-util")))]

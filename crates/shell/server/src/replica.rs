@@ -210,7 +210,8 @@ impl Replica {
         loop {
             let applied = self.consensus().applied_index();
             if self.store().index() >= index {
-                return Ok(());
+                // The store is visible a moment before the results that it outdates are dropped.
+                return self.wait_applied(self.consensus().applied_index(), deadline).await;
             }
             self.wait_applied(applied + 1, deadline).await?;
         }

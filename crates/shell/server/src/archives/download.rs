@@ -10,7 +10,13 @@ use futures_util::{
     StreamExt,
     stream::{self, BoxStream},
 };
-use raft::rt::{self, channel::mpsc};
+use raft::rt::{
+    self,
+    channel::{
+        Semaphore,
+        mpsc::{self, error::TrySendError},
+    },
+};
 
 /// Maximum size of a chunk, in bytes. At most a few chunks are buffered at a time.
 const MAX_CHUNK_BYTES: usize = 128 << 10;
@@ -24,7 +30,9 @@ pub(super) fn chunks(
 ) -> BoxStream<'static, io::Result<Bytes>> {
     let (to_reader, receiver) = mpsc::channel(1);
     let task = rt::spawn(async move {
-        let (sender, written) = mpsc::channel(1);
+        // A simulation runs the writer inline, so the channel must hold the whole output.
+        let capacity = if rt::is_simulated() { Semaphore::MAX_PERMITS } else { 1 };
+        let (sender, written) = mpsc::channel(capacity);
         let writing = rt::run_blocking(move || write(&mut ChunkWriter(sender)));
         let (result, forwarded) =
             tokio::join!(writing, forward_chunks(written, to_reader, stall_timeout));
@@ -71,8 +79,11 @@ struct ChunkWriter(mpsc::Sender<Bytes>);
 impl Write for ChunkWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let chunk = &bytes[..bytes.len().min(MAX_CHUNK_BYTES)];
-        self.0.blocking_send(Bytes::copy_from_slice(chunk)).map_err(|_| disconnected_error())?;
-        Ok(chunk.len())
+        let is_sent = match self.0.try_send(Bytes::copy_from_slice(chunk)) {
+            Err(TrySendError::Full(chunk)) => self.0.blocking_send(chunk).is_ok(),
+            result => result.is_ok(),
+        };
+        is_sent.then_some(chunk.len()).ok_or_else(disconnected_error)
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! The retry loop of a request, independent of what is sent and to whom.
 
-use std::{pin::pin, time::Duration};
+use std::time::Duration;
 
 use raft::rt::{self, Instant};
 
@@ -194,7 +194,7 @@ impl Hold {
     ) {
         drop(rt::timeout_at(rt::now() + MAX_PAUSE, changed).await);
         loop {
-            let changed = pin!(route.changed());
+            let changed = route.changed();
             let is_overdue = rt::now() >= self.deadline;
             match route.target() {
                 Some(current) if current == *target => {}

@@ -97,7 +97,7 @@ async fn acl_and_session_operations_survive() {
         "Config": {"BoundIAMPrincipalARNs": ["arn:aws:iam::123456789012:role/r"], "MaxRetries": 2}});
     run(cluster, SetAclObject(AclObject::AuthMethod(from_json(method)))).await;
     let rule = json!({"ID": "", "AuthMethod": "m", "BindType": "templated-policy",
-        "BindName": "builtin/service", "BindVars": {"Name": "web"}});
+        "BindName": "builtin/service", "BindVars": {"name": "web"}});
     run(cluster, SetAclObject(AclObject::BindingRule(from_json(rule)))).await;
 
     let tenancy = Tenancy::default;
