@@ -1,11 +1,7 @@
 //! `consul login`: exchanges an external credential for an ACL token.
 
 mod aws;
-mod aws_credentials;
-mod aws_profile;
-mod aws_remote;
 mod browser;
-mod signature;
 
 use std::collections::BTreeMap;
 

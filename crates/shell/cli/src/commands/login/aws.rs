@@ -6,13 +6,11 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use auth::parse_aws_entity;
 use base64::{Engine, engine::general_purpose::STANDARD};
+use cloud::aws::{Credentials, FormRequest, Profile, signed_headers};
 use serde_json::json;
 use syntax::gotime::GoTime;
 use tokio::time::timeout;
 
-use super::aws_credentials;
-use super::aws_profile::Profile;
-use super::signature::{Credentials, FormRequest, signed_headers};
 use crate::client::{Client, ClientOptions, encode_query};
 use crate::environment::Environment;
 use crate::goflag::FlagSet;
@@ -125,7 +123,7 @@ impl AwsFlags {
         let mut candidates = [self.region.as_str()].into_iter().chain(variables);
         let region = match candidates.find(|region| !region.is_empty()) {
             Some(region) => Some(region.to_owned()),
-            None => Profile::load(environment)?.region(),
+            None => Profile::load(&cloud_environment(environment))?.region(),
         };
         region.ok_or_else(|| "AWS region not found; set it with -aws-region".to_owned())
     }
@@ -143,8 +141,13 @@ impl AwsFlags {
         let variables = ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"];
         let endpoint_override = variables.into_iter().find_map(|name| environment.variable(name));
         let sts = endpoint_override.filter(|_| self.endpoint.is_empty()).unwrap_or(sts);
-        Box::pin(aws_credentials::resolve(environment, sts)).await
+        Box::pin(cloud::aws::resolve_credentials(&cloud_environment(environment), sts)).await
     }
+}
+
+fn cloud_environment(environment: &Environment) -> cloud::Environment {
+    let (variables, directory) = (environment.variables.clone(), environment.directory.clone());
+    cloud::Environment { variables, directory, ..cloud::Environment::default() }
 }
 
 /// The endpoint of an AWS service.

@@ -4,26 +4,33 @@ use model::acl::hmac;
 use sha2::{Digest, Sha256};
 
 /// AWS access credentials.
-pub(super) struct Credentials {
-    pub(super) key_id: String,
-    pub(super) secret: String,
+pub struct Credentials {
+    pub key_id: String,
+    pub secret: String,
     /// Session token; empty unless the credentials are temporary.
-    pub(super) session_token: String,
+    pub session_token: String,
 }
 
-/// A form-encoded `POST` request to sign.
-pub(super) struct FormRequest<'f> {
-    pub(super) host: &'f str,
-    pub(super) path: &'f str,
-    pub(super) region: &'f str,
-    pub(super) service: &'f str,
-    pub(super) body: &'f str,
+impl std::fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Credentials").finish_non_exhaustive()
+    }
+}
+
+/// A `POST` request to sign.
+#[derive(Debug)]
+pub struct FormRequest<'f> {
+    pub host: &'f str,
+    pub path: &'f str,
+    pub region: &'f str,
+    pub service: &'f str,
+    pub body: &'f str,
     /// Additional headers, with lowercase names.
-    pub(super) headers: Vec<(String, String)>,
+    pub headers: Vec<(String, String)>,
 }
 
 /// Returns the request's headers, including the signature. `time` has the form `20150830T123600Z`.
-pub(super) fn signed_headers(
+pub fn signed_headers(
     form: &FormRequest<'_>,
     credentials: &Credentials,
     time: &str,

@@ -1,26 +1,30 @@
 //! AWS profiles from `~/.aws/credentials` and `~/.aws/config`.
 
 use std::collections::BTreeMap;
-use std::io::ErrorKind;
 
 use super::signature::Credentials;
 use crate::environment::Environment;
-use crate::input;
 
 /// Profile settings that select an unsupported credential source.
 const UNSUPPORTED_SETTINGS: [&str; 4] =
     ["role_arn", "credential_process", "sso_session", "sso_start_url"];
 
 /// The profile selected by `AWS_PROFILE`.
-pub(super) struct Profile {
+pub struct Profile {
     name: String,
     settings: BTreeMap<String, String>,
+}
+
+impl std::fmt::Debug for Profile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Profile").field("name", &self.name).finish_non_exhaustive()
+    }
 }
 
 impl Profile {
     /// Loads the profile from the AWS config and credentials files. The credentials file takes
     /// precedence, and missing files are treated as empty.
-    pub(super) fn load(environment: &Environment) -> Result<Self, String> {
+    pub fn load(environment: &Environment) -> Result<Self, String> {
         let name = environment.variable("AWS_PROFILE").unwrap_or("default").to_owned();
         let mut settings = BTreeMap::new();
         for (variable, file) in
@@ -30,19 +34,13 @@ impl Profile {
                 || environment.variable("HOME").map(|home| format!("{home}/.aws/{file}"));
             let path = environment.variable(variable).map(str::to_owned).or_else(default_path);
             let Some(path) = path else { continue };
-            let metadata = std::fs::metadata(environment.resolve_path(&path));
-            if metadata
-                .is_err_and(|e| matches!(e.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory))
-            {
-                continue;
-            }
-            let text = input::decode_text(input::read_file(environment, &path));
-            settings.extend(parse_section(&text.map_err(|error| error.to_string())?, &name));
+            let text = environment.read_if_exists(&path)?.unwrap_or_default();
+            settings.extend(parse_section(&text, &name));
         }
         Ok(Self { name, settings })
     }
 
-    pub(super) fn region(&self) -> Option<String> {
+    pub fn region(&self) -> Option<String> {
         self.settings.get("region").cloned()
     }
 

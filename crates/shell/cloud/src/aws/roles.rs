@@ -7,17 +7,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
 use auth::{AwsSessionCredentials, aws_error_code};
-use http::Uri;
+use http::{Method, Uri};
 use serde_json::Value;
-use tokio::time::timeout;
 
 use super::signature::Credentials;
-use crate::client::{Client, ClientError, ClientOptions, Request, Response, encode_query};
 use crate::environment::Environment;
-use crate::input;
+use crate::request::{Request, Response, encode};
 
-/// Timeout for requests to STS or a container endpoint.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Default timeout of an instance metadata request. The timeout is short, because the service never
 /// responds outside EC2.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -32,11 +28,6 @@ const CONTAINER_HOSTS: [IpAddr; 3] = [
 
 const ROLES_PATH: &str = "/latest/meta-data/iam/security-credentials/";
 
-/// Returns `true` if the variable is set to `true`, ignoring case.
-pub(super) fn is_env_true(environment: &Environment, name: &str) -> bool {
-    environment.variable(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
-}
-
 /// Exchanges the token in `file` for the credentials of `AWS_ROLE_ARN`.
 pub(super) async fn from_web_identity(
     environment: &Environment,
@@ -46,25 +37,21 @@ pub(super) async fn from_web_identity(
     let role = environment.variable("AWS_ROLE_ARN").ok_or("AWS_ROLE_ARN is not set")?;
     let session_token = environment.variable("AWS_ROLE_SESSION_NAME").unwrap_or("consul-login");
     let token = read_token(environment, file)?;
-    let [role, session_token, token] = [role, session_token, token.as_str()].map(encode_query);
+    let [role, session_token, token] = [role, session_token, token.as_str()].map(encode);
     let body = format!(
         "Action=AssumeRoleWithWebIdentity&Version=2011-06-15&RoleArn={role}\
          &RoleSessionName={session_token}&WebIdentityToken={token}"
     );
-    let options =
-        ClientOptions::external(sts).map(|options| options.with_proxy_from_env(environment));
-    let client = options.and_then(Client::new).map_err(|error| error.to_string())?;
-    let headers = single_header("content-type", "application/x-www-form-urlencoded");
-    let response =
-        send_with_timeout(client.post("/").headers(headers).bytes(body.into()), REQUEST_TIMEOUT)
-            .await?;
-    let xml = String::from_utf8_lossy(&response.body);
+    let request = Request::new(Method::POST, format!("{}/", sts.trim_end_matches('/')))
+        .header("content-type", Some("application/x-www-form-urlencoded"));
+    let response = Request { body, proxy: Some(environment), ..request }.send().await?;
+    let xml = &response.body;
     if response.status != 200 {
-        let code = aws_error_code(&xml).unwrap_or_else(|| "no error code".to_owned());
+        let code = aws_error_code(xml).unwrap_or_else(|| "no error code".to_owned());
         return Err(format!("STS responded with status {} ({code})", response.status));
     }
     let AwsSessionCredentials { key_id, secret, session_token } =
-        AwsSessionCredentials::from_web_identity(&xml)?;
+        AwsSessionCredentials::from_web_identity(xml)?;
     Ok(Credentials {
         key_id,
         secret: secret.expose().clone(),
@@ -105,47 +92,79 @@ pub(super) async fn from_container(
         Some(file) => Some(read_token(environment, file)?),
         None => environment.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
     };
-    let headers = token.map(|token| single_header("authorization", &token)).unwrap_or_default();
-    // The client already prefixes requests with the URL's path, minus any trailing slash. Request
-    // `/` only if the URL has no path or ends with a slash.
-    let has_path = url.matches('/').count() > 2 && !url.ends_with('/');
-    let client = client(url)?;
-    let request = client.get(if has_path { "" } else { "/" }).headers(headers);
-    parse_credentials(&require_ok(send_with_timeout(request, REQUEST_TIMEOUT).await?)?)
+    let request = Request::new(Method::GET, url).header("authorization", token.as_deref());
+    parse_credentials(&request.send().await?.require_ok()?)
 }
 
-/// Fetches the instance profile's credentials by IMDSv2, falling back to IMDSv1.
+/// Fetches the instance profile's credentials.
 pub(super) async fn from_instance_metadata(
     environment: &Environment,
 ) -> Result<Credentials, String> {
-    let client = client(metadata_url(
-        environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
-        environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"),
-    ))?;
-    let seconds = environment.variable("AWS_METADATA_SERVICE_TIMEOUT");
-    let seconds = seconds.and_then(|seconds| seconds.parse::<u16>().ok());
-    let limit = seconds.map_or(METADATA_TIMEOUT, |seconds| Duration::from_secs(seconds.into()));
-    let ttl = single_header("x-aws-ec2-metadata-token-ttl-seconds", "60");
-    let session = send_with_timeout(client.put("/latest/api/token").headers(ttl), limit).await;
-    // If the instance's hop limit is 1, the IMDSv2 token response never reaches a container. Fall
-    // back to IMDSv1, which needs no token.
-    let headers = match session.and_then(require_ok) {
-        Ok(token) => {
-            single_header("x-aws-ec2-metadata-token", String::from_utf8_lossy(&token.body).trim())
-        }
-        Err(error) if is_env_true(environment, "AWS_EC2_METADATA_V1_DISABLED") => {
-            return Err(error);
-        }
-        Err(_) => Vec::new(),
-    };
-    let roles = send_with_timeout(client.get(ROLES_PATH).headers(headers.clone()), limit).await?;
+    let metadata = InstanceMetadata::open(environment).await?;
+    let roles = metadata.get(ROLES_PATH).await?;
     if roles.status == 404 {
         return Err("the instance has no IAM role".to_owned());
     }
-    let roles = String::from_utf8_lossy(&require_ok(roles)?.body).into_owned();
+    let roles = roles.require_ok()?;
     let role = roles.split_whitespace().next().ok_or("the instance has no IAM role")?;
-    let request = client.get(&format!("{ROLES_PATH}{role}")).headers(headers);
-    parse_credentials(&require_ok(send_with_timeout(request, limit).await?)?)
+    parse_credentials(&metadata.get(&format!("{ROLES_PATH}{role}")).await?.require_ok()?)
+}
+
+/// Returns the region of the ECS task or EC2 instance that this process runs in.
+pub(super) async fn local_region(environment: &Environment) -> Result<String, String> {
+    let parse = |body: String| serde_json::from_str::<Value>(&body).unwrap_or_default();
+    let region = if let Some(url) = environment.variable("ECS_CONTAINER_METADATA_URI_V4") {
+        let task = Request::new(Method::GET, format!("{url}/task")).send().await?;
+        let task = parse(task.require_ok()?);
+        task["TaskARN"].as_str().and_then(|arn| arn.split(':').nth(3)).map(str::to_owned)
+    } else {
+        let metadata = InstanceMetadata::open(environment).await?;
+        let identity = metadata.get("/latest/dynamic/instance-identity/document").await?;
+        parse(identity.require_ok()?)["region"].as_str().map(str::to_owned)
+    };
+    region.ok_or_else(|| "the metadata has no region".to_owned())
+}
+
+/// A session with the instance metadata service. Its requests bypass any proxy.
+struct InstanceMetadata<'m> {
+    url: &'m str,
+    timeout: Duration,
+    /// The IMDSv2 token; `None` for IMDSv1.
+    token: Option<String>,
+}
+
+impl<'m> InstanceMetadata<'m> {
+    async fn open(environment: &'m Environment) -> Result<Self, String> {
+        if environment.is_true("AWS_EC2_METADATA_DISABLED") {
+            return Err("disabled by AWS_EC2_METADATA_DISABLED".to_owned());
+        }
+        let url = metadata_url(
+            environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT"),
+            environment.variable("AWS_EC2_METADATA_SERVICE_ENDPOINT_MODE"),
+        );
+        let url = url.trim_end_matches('/');
+        let seconds = environment.variable("AWS_METADATA_SERVICE_TIMEOUT");
+        let seconds = seconds.and_then(|seconds| seconds.parse::<u16>().ok());
+        let timeout = seconds.map_or(METADATA_TIMEOUT, |it| Duration::from_secs(it.into()));
+        let request = Request::new(Method::PUT, format!("{url}/latest/api/token"))
+            .header("content-length", Some("0"))
+            .header("x-aws-ec2-metadata-token-ttl-seconds", Some("60"));
+        // If the instance's hop limit is 1, the IMDSv2 token response never reaches a container.
+        // Fall back to IMDSv1, which needs no token.
+        let session = Request { timeout, ..request }.send().await;
+        let token = match session.and_then(Response::require_ok) {
+            Ok(token) => Some(token.trim().to_owned()),
+            Err(error) if environment.is_true("AWS_EC2_METADATA_V1_DISABLED") => return Err(error),
+            Err(_) => None,
+        };
+        Ok(Self { url, timeout, token })
+    }
+
+    async fn get(&self, path: &str) -> Result<Response, String> {
+        let request = Request::new(Method::GET, format!("{}{path}", self.url))
+            .header("x-aws-ec2-metadata-token", self.token.as_deref());
+        Request { timeout: self.timeout, ..request }.send().await
+    }
 }
 
 fn metadata_url<'u>(endpoint: Option<&'u str>, mode: Option<&str>) -> &'u str {
@@ -153,40 +172,13 @@ fn metadata_url<'u>(endpoint: Option<&'u str>, mode: Option<&str>) -> &'u str {
     endpoint.unwrap_or(if is_ipv6 { "http://[fd00:ec2::254]" } else { "http://169.254.169.254" })
 }
 
-/// Creates a client that bypasses any proxy, since these endpoints are local to the host.
-fn client(url: &str) -> Result<Client, String> {
-    ClientOptions::external(url).and_then(Client::new).map_err(|error| error.to_string())
-}
-
-fn single_header(name: &str, value: &str) -> Vec<(String, String)> {
-    vec![(name.to_owned(), value.to_owned())]
-}
-
 fn read_token(environment: &Environment, file: &str) -> Result<String, String> {
-    let text = input::decode_text(input::read_file(environment, file))
-        .map_err(|error| error.to_string())?;
-    Ok(text.trim().to_owned())
-}
-
-async fn send_with_timeout(request: Request<'_>, limit: Duration) -> Result<Response, String> {
-    match timeout(limit, request.send()).await {
-        Ok(Ok(response)) => Ok(response),
-        Ok(Err(ClientError::Transport { reason, .. })) => Err(reason),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("request timed out after {}s", limit.as_secs())),
-    }
-}
-
-fn require_ok(response: Response) -> Result<Response, String> {
-    match response.status {
-        200 => Ok(response),
-        status => Err(format!("the endpoint responded with status {status}")),
-    }
+    Ok(environment.read(file)?.trim().to_owned())
 }
 
 /// Parses the JSON credentials returned by a container endpoint or the metadata service.
-fn parse_credentials(response: &Response) -> Result<Credentials, String> {
-    let json: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+fn parse_credentials(body: &str) -> Result<Credentials, String> {
+    let json: Value = serde_json::from_str(body).unwrap_or_default();
     let field = |name: &str| json[name].as_str().filter(|text| !text.is_empty()).map(str::to_owned);
     match (field("AccessKeyId"), field("SecretAccessKey")) {
         (Some(key_id), Some(secret)) => {
