@@ -77,22 +77,6 @@ fn rejects_unimplemented_security_settings() {
 }
 
 #[test]
-fn stores_gossip_key_and_warns_that_gossip_is_unused() {
-    let scratch = Scratch::new("gossip").unwrap();
-    let mut spec = AgentSpec::new(&consul_binary(), "gossip", "dc1");
-    spec.extra_hcl = "encrypt = \"pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s=\"".to_owned();
-    let agent = Agent::start(&scratch, spec).unwrap();
-    let keys = agent.request_json("GET", "/v1/operator/keyring", "").unwrap();
-    assert_eq!(keys[0]["NumNodes"], 1);
-    let log = agent.process.log();
-    assert!(
-        log.lines().any(|line| line.contains("WARN") && line.contains("does not support gossip")),
-        "{log}"
-    );
-    assert!(!log.contains("pUqJrVyVRj5"), "the gossip key was logged");
-}
-
-#[test]
 fn dev_mode_keeps_everything_in_memory() {
     let scratch = Scratch::new("dev").unwrap();
     let spec = AgentSpec::new(&consul_binary(), "dev", "dc1");

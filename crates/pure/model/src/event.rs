@@ -13,9 +13,9 @@ pub const REMOTE_EXEC_EVENT: &str = "_rexec";
 /// Latest supported event format version.
 const EVENT_VERSION: u8 = 1;
 /// Maximum encoded size of an event, in bytes. This is a gossip limit.
-const MAX_EVENT_BYTES: usize = 512;
+pub const MAX_EVENT_BYTES: usize = 512;
 /// Prefix of an event's name in gossip messages.
-const GOSSIP_NAME_PREFIX: &str = "consul:event:";
+pub const GOSSIP_NAME_PREFIX: &str = "consul:event:";
 
 /// A user event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Str, tenancy::DEFAULT};
 
-/// Tag names. All but [`tag::IMPLEMENTATION`] are Consul's.
+/// Tag names. All but [`tag::IMPLEMENTATION`] and [`tag::STANDBY`] are Consul's.
 pub mod tag {
     /// [`super::SERVER_ROLE`] or [`super::CLIENT_ROLE`].
     pub const ROLE: &str = "role";
@@ -30,6 +30,8 @@ pub mod tag {
     pub const USE_TLS: &str = "use_tls";
     /// [`super::IMPLEMENTATION`] on Proconsul agents; absent on Consul's.
     pub const IMPLEMENTATION: &str = "impl";
+    /// `1` if a Proconsul server advertises the client role because a Consul server is alive.
+    pub const STANDBY: &str = "standby";
 }
 
 pub const SERVER_ROLE: &str = "consul";
@@ -82,9 +84,10 @@ impl Member {
         self.tag(tag::ROLE) == Some(SERVER_ROLE) && !self.is_proconsul()
     }
 
-    /// Returns the RPC address of a Proconsul server, and `None` for any other member.
+    /// Returns the RPC address of a Proconsul server, and `None` for any other member. The
+    /// role is ignored, because a server hides it from Consul servers.
     pub fn server_address(&self) -> Option<SocketAddr> {
-        if self.tag(tag::ROLE) != Some(SERVER_ROLE) || !self.is_proconsul() {
+        if !self.is_proconsul() {
             return None;
         }
         let port = self.tag(tag::RPC_PORT)?.parse().ok()?;

@@ -30,7 +30,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::cluster_node::ClusterNode;
 use crate::{
-    AgentTokens, AuditLog, Connections, Events, Keyrings, LeafCertCache, LogFeed,
+    AgentTokens, AuditLog, Connections, Events, LanPool, LeafCertCache, LogFeed,
     local::Local,
     net::{dns::DnsServer, rate_limiter::RateLimiter, socket_files::SocketFiles},
     storage::data_dir::DataDir,
@@ -77,7 +77,6 @@ struct Shared {
     has_left: OnceCell<()>,
     connections: Connections,
     events: Events,
-    keyrings: Keyrings,
     rate_limiter: RateLimiter,
     audit: AuditLog,
     started_at: Instant,
@@ -160,9 +159,8 @@ impl Agent {
         &self.shared.rate_limiter
     }
 
-    /// Returns the gossip keyrings.
-    pub fn keyrings(&self) -> &Keyrings {
-        &self.shared.keyrings
+    pub fn pool(&self) -> &LanPool {
+        &self.shared.node.pool
     }
 
     /// Returns the audit log.

@@ -81,6 +81,9 @@ pub enum StartError {
         /// Description of the problem. Never contains a key.
         cause: String,
     },
+    /// The gossip settings are inconsistent.
+    #[error("failed to start LAN gossip: {0}")]
+    Gossip(#[from] serf::ConfigError),
     /// An audit log file cannot be opened.
     #[error("audit.sink {name:?}: {}: {cause}", path.display())]
     Audit { name: String, path: PathBuf, cause: io::Error },

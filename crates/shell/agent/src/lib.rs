@@ -9,6 +9,7 @@
 //!   (anti-entropy).
 //! - [`checks`] runs health checks and reports their results to the local registry.
 //! - [`watches`] runs the configured watches.
+//! - `gossip` joins the LAN pool, which also carries user events and keyring operations.
 //! - `net` binds the sockets, serves DNS and gRPC, and enforces connection and rate limits.
 //! - `leaf_certs` caches and renews service mesh certificates.
 //! - `storage` manages the data directory, and `logging` the log files and the audit log.
@@ -22,6 +23,7 @@ mod configuration;
 mod error;
 mod events;
 mod fire_event;
+mod gossip;
 mod leaf_certs;
 mod logging;
 mod net;
@@ -44,6 +46,7 @@ pub use config::AgentTokenKind;
 pub use configuration::load::{LoadError, load};
 pub use error::StartError;
 pub use events::Events;
+pub use gossip::{JoinFailure, LanPool, PoolFailure};
 pub use leaf_certs::{Leaf, LeafCertCache};
 pub use logging::audit::{AuditGuard, AuditIdentity, AuditLog};
 pub use logging::feed::{LogFeed, LogReader};
@@ -54,8 +57,7 @@ pub use net::listeners::{ApiListeners, Listener};
 pub use net::preface::PrefaceTimeout;
 pub use net::rate_limiter::{RateLimited, RateLimiter, Rpc};
 pub use permissions::{AgentAction, RegistrationAcl};
-pub use storage::keyrings::{KeyChange, Keyrings, Pool, PoolError};
-pub use system::interfaces::machine_addresses;
+pub use serf::{ForceLeaveError, KeyOperation, KeyReport};
 pub use system::open_files::raise_open_file_limit;
 pub use telemetry::{Gauge, Labels, MetricNames, ProcessMetric, process_metrics};
 pub use tls::files::TlsFileError;

@@ -1,6 +1,7 @@
 //! Agent side of `consul exec`. The CLI writes a job to the KV store and fires an event; each
 //! targeted agent reads the job, runs it, and writes the results under the job's prefix. All keys
-//! are locked by the CLI's session and are deleted when it ends.
+//! are locked by the CLI's session and are deleted when it ends. An agent looks for the job in its
+//! own partition, so a job reaches only the partition in which it was written.
 
 mod job;
 mod output;
@@ -8,8 +9,8 @@ mod output;
 use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
-use model::{Caller, KvEntry, Str, Tenancy};
-use server::RpcError;
+use model::{Caller, KvEntry, Str, Tenancy, UserEvent};
+use server::{Consistency, ReadOptions, RpcError};
 use state::{Command, query};
 
 use crate::{Agent, checks::Program};
@@ -30,6 +31,8 @@ pub(crate) enum ExecError {
     /// The job does not exist, or the agent token lacks permission to read it.
     #[error("no job found at {0:?}; the agent token needs read permission on that key")]
     JobNotFound(String),
+    #[error("cannot read the job: {0}")]
+    Read(RpcError),
     /// The key cannot be written, for example because the agent token lacks write permission.
     #[error("cannot write {key:?}: {cause}")]
     Write { key: String, cause: RpcError },
@@ -48,14 +51,36 @@ struct JobReporter<'a> {
     session: Str,
 }
 
-/// Runs the job that an event refers to.
-pub(crate) async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> {
+/// Runs the job that an event refers to in the background, unless remote exec is disabled.
+pub(crate) fn spawn(agent: &Agent, event: &UserEvent) {
+    if agent.startup_config().disable_remote_exec {
+        tracing::info!(id = %event.id, "ignoring remote exec event, disabled.");
+        return;
+    }
+    let (handle, payload) = (agent.clone(), event.payload.clone());
+    agent.spawn(async move {
+        let work = Box::pin(run(&handle, &payload));
+        // Shutdown kills a running command.
+        if let Some(Err(error)) = handle.stopping().run_until_cancelled(work).await {
+            tracing::error!(%error, "remote exec failed");
+        }
+    });
+}
+
+async fn run(agent: &Agent, payload: &[u8]) -> Result<(), ExecError> {
     let event = ExecEvent::parse(payload).ok_or(ExecError::Malformed("event"))?;
     let caller = agent.agent_tokens().agent_caller();
     let key = event.key("job");
-    let query = query::KvGet { tenancy: Tenancy::default(), key: key.as_str().into() };
-    let found = agent.cluster().query_stale(&caller, &query).ok().flatten();
-    let entry = found.ok_or(ExecError::JobNotFound(key))?;
+    let tenancy = Tenancy::of_partition(&agent.local().node().partition);
+    let query = query::KvGet { tenancy, key: key.as_str().into() };
+    // The event can arrive before a follower has applied the job, so a stale read would miss it.
+    let options = ReadOptions { consistency: Consistency::Default, ..ReadOptions::STALE };
+    let entry = match agent.cluster().query(&caller, &query, options).await {
+        Ok(found) => found.result.value().clone(),
+        Err(RpcError::PermissionDenied(_)) => None,
+        Err(error) => return Err(ExecError::Read(error)),
+    };
+    let entry = entry.ok_or(ExecError::JobNotFound(key))?;
     let job = Job::parse(&entry.value).ok_or(ExecError::Malformed("job"))?;
     let prefix = event.key(&agent.local().node().node);
     let reporter = JobReporter { agent, caller, prefix, session: event.session };
@@ -92,7 +117,8 @@ impl JobReporter<'_> {
 
     async fn write(&self, name: &str, value: Bytes) -> Result<(), ExecError> {
         let key = format!("{}/{name}", self.prefix);
-        let Tenancy { partition, namespace } = Tenancy::default();
+        let Tenancy { partition, namespace } =
+            Tenancy::of_partition(&self.agent.local().node().partition);
         let entry = KvEntry {
             lock_index: 0,
             key: key.as_str().into(),

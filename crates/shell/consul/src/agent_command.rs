@@ -21,6 +21,8 @@ enum ShutdownMode {
     /// Exit without leaving the cluster. The exit code is 1, as in Consul, or 0 under a service
     /// manager.
     Immediate,
+    /// Exit with code 1, because the agent cannot be a member of the cluster.
+    Failed(agent::PoolFailure),
 }
 
 /// Runs the agent and returns the exit code.
@@ -102,6 +104,7 @@ async fn serve(
     match &mode {
         ShutdownMode::Leave => tracing::info!("Graceful shutdown: leaving"),
         ShutdownMode::Immediate => tracing::info!("Graceful shutdown disabled. Exiting"),
+        ShutdownMode::Failed(failure) => tracing::error!("{failure}"),
     }
     manager.notify_stopping();
     let stop = async {
@@ -116,6 +119,7 @@ async fn serve(
     }
     match mode {
         ShutdownMode::Leave => 0,
+        ShutdownMode::Failed(_) => 1,
         // Exit with 0 under a service manager, which would otherwise record a requested stop as a
         // failure.
         ShutdownMode::Immediate => i32::from(!manager.is_present()),
@@ -190,6 +194,7 @@ async fn wait_for_shutdown(
                 return if leave_config.on_terminate { ShutdownMode::Leave } else { ShutdownMode::Immediate };
             }
             () = agent.leave_requested() => return ShutdownMode::Leave,
+            failure = agent.pool().failure() => return ShutdownMode::Failed(failure),
         }
     }
 }

@@ -181,8 +181,7 @@ pub const GROUPS: &[Group] = &[
                 "Number of voting servers that can fail without loss of quorum",
             ),
             gauge("members.servers", "Number of server agents").with_labels(DC_LABELS),
-            gauge("members.clients", "Number of client agents, which is always 0")
-                .with_labels(DC_LABELS),
+            gauge("members.clients", "Number of client agents").with_labels(DC_LABELS),
         ],
     },
     Group {

@@ -80,6 +80,7 @@ pub use cluster_client::{ClientOptions, ClusterClient};
 pub use error::RpcError;
 pub use leader_request::TxnOutcome;
 pub use links::{AgentToken, ClusterLinks, Gossip};
+pub use operation::UpdateCoordinate;
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
     TransferLeadership,

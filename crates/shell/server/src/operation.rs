@@ -5,6 +5,7 @@
 //! The final command carries the request ID assigned by the cluster client, so a request that is
 //! resent after a lost response is applied only once.
 
+mod coordinates;
 mod intention;
 mod prepared_query;
 mod servers;
@@ -47,6 +48,8 @@ use intention::change_intention;
 use prepared_query::set_prepared_query;
 use servers::{remove_server, transfer_leadership};
 
+pub(crate) use coordinates::CoordinateBatcher;
+pub use coordinates::UpdateCoordinate;
 pub use intention::ChangeIntention;
 pub use prepared_query::SetPreparedQuery;
 pub use servers::{RemoveServer, TransferLeadership};
@@ -120,6 +123,8 @@ operations! {
     RenewSession => Option<Arc<Session>>,
     /// Writes a prepared query and returns its ID.
     SetPreparedQuery => Str,
+    /// Queues a node's coordinate for the next batch.
+    UpdateCoordinate => (),
     /// Signs a service's leaf certificate.
     SignLeaf => SignedLeaf,
     /// Writes a policy, role, auth method or binding rule.
@@ -146,6 +151,7 @@ impl Operation {
             | Self::DiagnosePeerings(_)
             | Self::RetryPeering(_)
             | Self::RenewSession(_)
+            | Self::UpdateCoordinate(_)
             | Self::SignLeaf(_)
             | Self::BeginOidc(_) => Effect::None,
             Self::GenerateToken(_)
@@ -192,6 +198,7 @@ impl Operation {
             Self::CreateSession(request) => request.required_permissions(),
             Self::RenewSession(request) => request.required_permissions(store),
             Self::SetPreparedQuery(request) => request.required_permissions(store),
+            Self::UpdateCoordinate(request) => request.required_permissions(),
             Self::SignLeaf(request) => request.required_permissions(),
             Self::SetAclObject(request) => request.required_permissions(),
             Self::SetToken(request) => request.required_permissions(),
@@ -209,6 +216,7 @@ impl Operation {
 #[derive(Debug)]
 pub(crate) struct OperationRouter {
     pub(crate) replica: Replica,
+    pub(crate) coordinates: CoordinateBatcher,
     pub(crate) acl_objects: AclObjectWriter,
     pub(crate) tokens: TokenWriter,
     pub(crate) logins: Arc<LoginManager>,
@@ -266,6 +274,9 @@ impl OperationRouter {
             Operation::SetPreparedQuery(params) => {
                 Outcome::SetPreparedQuery(set_prepared_query(&self.replica, request, params).await?)
             }
+            Operation::UpdateCoordinate(params) => Outcome::UpdateCoordinate(
+                self.coordinates.update(&self.replica, request, params).await?,
+            ),
             Operation::SetCa(params) => Outcome::SetCa(self.ca.set_ca(request, params).await?),
             Operation::SignLeaf(params) => Outcome::SignLeaf(self.ca.sign_leaf(params).await?),
             Operation::SetAclObject(params) => {

@@ -22,7 +22,7 @@ use crate::{
     initial_state::InitialState,
     leader_tasks::LeaderTasks,
     membership::Membership,
-    operation::OperationRouter,
+    operation::{CoordinateBatcher, OperationRouter},
     peers::PeeringManager,
     query_engine::QueryEngine,
     read_barrier::ReadBarrier,
@@ -90,6 +90,7 @@ impl Server {
         ));
         let operations = Arc::new(OperationRouter {
             replica: replica.clone(),
+            coordinates: CoordinateBatcher::default(),
             acl_objects: AclObjectWriter::new(replica.clone(), logins.clone()),
             tokens,
             logins,

@@ -7,6 +7,7 @@ use model::{ConfigEntry, member::MemberStatus};
 use super::{Agent, coordinate};
 use crate::{
     configuration::{auto_reload::FileWatcher, bootstrap_entries},
+    fire_event::deliver_events,
     leaf_certs,
     storage::partitions::FormerPartitions,
     tls::expiry,
@@ -85,7 +86,7 @@ pub(super) fn spawn_coordinate_updates(agent: &Agent) {
         return;
     }
     spawn(agent, |agent| async move {
-        let publish = coordinate::run(agent.local().node(), agent.cluster());
+        let publish = Box::pin(coordinate::run(&agent));
         agent.stopping().run_until_cancelled(publish).await;
     });
 }
@@ -113,5 +114,11 @@ pub(super) fn spawn_sync_triggers(agent: &Agent) {
                 () = agent.agent_tokens().changed() => control.request_full_sync(),
             }
         }
+    });
+}
+
+pub(super) fn spawn_event_delivery(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        agent.stopping().run_until_cancelled(deliver_events(&agent)).await;
     });
 }

@@ -10,7 +10,7 @@ use server::{ClusterClient, ClusterLinks, Server};
 
 use super::options::{client_options, server_options};
 use crate::{
-    AgentTokens, StartError,
+    AgentTokens, LanPool, StartError,
     net::{listeners::ClusterSockets, rpc::RpcListener},
     tls::rpc::RpcTls,
 };
@@ -24,6 +24,7 @@ pub(super) struct ClusterNode {
     /// The certificate for peers. It stays empty on a client agent.
     pub(super) certificate: Arc<PeeringCertificate>,
     pub(super) rpc_tls: RpcTls,
+    pub(super) pool: LanPool,
     pub(super) links: ClusterLinks,
     /// `None` on a client agent.
     pub(super) rpc_listener: Option<RpcListener>,
@@ -40,8 +41,8 @@ impl ClusterNode {
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
         let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp } = sockets;
-        drop((gossip_udp, gossip_tcp));
-        let gossip = ClusterLinks::standalone().gossip;
+        let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, metrics)?;
+        let gossip = Arc::new(pool.clone());
         let hello = rpc::Hello {
             datacenter: config.node.datacenter.as_str().into(),
             node_id: node_id.into(),
@@ -60,15 +61,22 @@ impl ClusterNode {
                 cluster,
                 certificate,
                 rpc_tls,
+                pool,
                 links,
                 rpc_listener: None,
             });
         };
-        let server = Server::open(server_options(config, node_id, &links, metrics)).await?;
+        let server = match Server::open(server_options(config, node_id, &links, metrics)).await {
+            Ok(server) => server,
+            Err(error) => {
+                pool.shutdown().await;
+                return Err(error.into());
+            }
+        };
         let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), server.rpc_handler());
         let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
-        Ok(Self { server: Some(server), cluster, certificate, rpc_tls, links, rpc_listener })
+        Ok(Self { server: Some(server), cluster, certificate, rpc_tls, pool, links, rpc_listener })
     }
 
     pub(super) fn reload(&self, config: &AgentConfig) {
@@ -93,5 +101,6 @@ impl ClusterNode {
         }
         self.cluster.shutdown().await;
         self.links.rpc.shutdown().await;
+        self.pool.shutdown().await;
     }
 }

@@ -9,6 +9,7 @@ impl Agent {
         let leave = async || {
             // Stop anti-entropy first, or it could register the node again after its removal.
             self.local().sync_control().stop().await;
+            self.pool().leave().await;
         };
         self.shared.has_left.get_or_init(leave).await;
     }

@@ -21,7 +21,7 @@ use super::{
     options::{dns_settings, local_settings},
 };
 use crate::{
-    AgentTokens, ApiListeners, AuditLog, Connections, Events, Keyrings, LeafCertCache, StartError,
+    AgentTokens, ApiListeners, AuditLog, Connections, Events, LeafCertCache, StartError,
     configuration::auto_reload::FileWatcher,
     local::{Local, LocalError, cluster_catalog::ClusterCatalog},
     net::{
@@ -106,6 +106,8 @@ impl Agent {
         background::spawn_expiry_warnings(&agent);
         background::spawn_leaf_cert_renewal(&agent);
         background::spawn_coordinate_updates(&agent);
+        background::spawn_event_delivery(&agent);
+        agent.pool().start_joining();
         agent.spawn_metric_sinks();
         Ok((agent, api))
     }
@@ -131,7 +133,6 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         .build_listener_configs(&node.certificate)
         .map_err(|error| StartError::Tls(error.to_string()))?;
     let tls = Arc::new(ListenerTls::new(Arc::clone(&node.certificate), tls_configs));
-    let keyrings = Keyrings::open(&config.gossip_keys, config.data_dir.as_deref())?;
     let audit = AuditLog::open(&config.audit)?;
     let rate_limiter = RateLimiter::new(Arc::clone(&metrics), config.limits.requests);
     let dns_context = DnsContext {
@@ -165,8 +166,7 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         leaving: CancellationToken::new(),
         has_left: OnceCell::new(),
         connections: Connections::default(),
-        events: Events::default(),
-        keyrings,
+        events: Events::new(node.pool.serf().events()),
         rate_limiter,
         audit,
         started_at: Instant::now(),

@@ -49,7 +49,7 @@ pub(crate) fn list_interfaces() -> Vec<Interface> {
 }
 
 /// Returns the IP addresses of this machine's interfaces.
-pub fn machine_addresses() -> Vec<IpAddr> {
+pub(crate) fn machine_addresses() -> Vec<IpAddr> {
     list_interfaces().into_iter().map(|interface| interface.ip).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{Caller, Timestamp, release::COMPATIBLE_VERSION};
+use model::{Caller, Timestamp, member::MemberStatus, release::COMPATIBLE_VERSION};
 use server::{LocalStatus, Server, ServerHealth};
 use state::query;
 use tokio::runtime::Handle;
@@ -84,9 +84,13 @@ fn server_gauges(server: &Server) -> Vec<Gauge> {
 
 fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
     let Some(usage) = agent.cluster().usage() else { return Vec::new() };
+    let members = agent.pool().members();
+    let alive = || members.values().filter(|member| member.status == MemberStatus::Alive);
+    let servers =
+        alive().filter(|it| it.server_address().is_some() || it.is_consul_server()).count();
     let mut gauges = vec![
-        Gauge::new("members.servers", agent.cluster().known_status().servers.len()),
-        Gauge::new("members.clients", 0_u64),
+        Gauge::new("members.servers", servers),
+        Gauge::new("members.clients", alive().count() - servers),
         Gauge::new("state.nodes", usage.nodes),
         Gauge::new("state.services", usage.services),
         Gauge::new("state.service_instances", usage.service_instances),

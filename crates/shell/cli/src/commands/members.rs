@@ -16,6 +16,8 @@ use crate::subcommand::{Invocation, Subcommand};
 
 /// The `-segment` value that selects all segments.
 const ALL_SEGMENTS: &str = "_all";
+const STANDBY_NOTICE: &str = "A HashiCorp Consul server is alive in this pool. The standby servers \
+    advertise role=node and stay out of its cluster until all Consul servers have stopped.";
 
 pub(crate) struct Members {
     http: ClientFlags,
@@ -81,11 +83,11 @@ impl Subcommand for Members {
             return Ok(Report::silent().exit(2));
         }
         members.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
-        Ok(Report::text(if self.detailed {
-            detailed_table(&members)
-        } else {
-            standard_table(&members)
-        }))
+        let table = if self.detailed { detailed_table(&members) } else { standard_table(&members) };
+        Ok(match members.iter().any(|member| member.is_standby() && member.status() == "alive") {
+            true => Report::text(table).notice(STANDBY_NOTICE),
+            false => Report::text(table),
+        })
     }
 }
 
@@ -119,8 +121,14 @@ impl Member {
         self.tags.get(name).map_or("", String::as_str)
     }
 
+    /// Returns `true` for a server, also for a Proconsul server that advertises `role=node`.
     fn is_server(&self) -> bool {
         self.tag("role") == "consul"
+            || !(self.tag("impl").is_empty() || self.tag("port").is_empty())
+    }
+
+    fn is_standby(&self) -> bool {
+        self.tag("standby") == "1"
     }
 
     fn is_in_default_partition(&self) -> bool {
@@ -182,7 +190,8 @@ fn standard_table(members: &[Member]) -> String {
         ["Node", "Address", "Status", "Type", "Build", "Protocol", "DC", "Partition", "Segment"];
     let rows = members.iter().map(|member| {
         let kind = match member.tag("role") {
-            "consul" => "server",
+            _ if member.is_standby() => "standby",
+            _ if member.is_server() => "server",
             "node" => "client",
             _ => "unknown",
         };

@@ -30,7 +30,7 @@ impl Subcommand for Join {
         set.switch(
             &mut self.wan,
             "wan",
-            "Join the WAN gossip pool through a server in another datacenter.",
+            "Join the WAN gossip pool. Not supported; connect datacenters with cluster peering.",
         );
     }
 
@@ -73,8 +73,8 @@ impl Subcommand for ForceLeave {
         usage: &["[options] NODE"],
         about: &[
             "Force a failed member into the `left` state, so that the cluster stops trying to \
-             reconnect to it. Use this command for nodes that are permanently out of service. If \
-             the member's agent is still running, it rejoins the cluster automatically.",
+             reconnect to it. Use this command for nodes that are permanently out of service. It \
+             fails for a living member: run `consul leave` there, or stop that agent first.",
             "$ consul force-leave old-node",
         ],
     };

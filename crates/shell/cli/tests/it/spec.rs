@@ -111,7 +111,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("kv get", "CSM", "base64 detailed keys recurse separator"),
     ("kv import", "CSM", "prefix"),
     ("kv put", "CSM", "cas flags base64 modify-index session acquire release"),
-    ("leave", "C", ""),
+    ("leave", "C", "force"),
     ("lock", "CS", "child-exit-code n monitor-retry name pass-stdin shell timeout try verbose"),
     (
         "login",

@@ -1,17 +1,15 @@
 //! `/v1/agent/…`: endpoints that inspect and control the local agent.
 
 use agent::{AgentAction, AgentTokenKind, local::Maintenance};
-use model::{Scope, Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
-use state::query;
+use model::{Secret, release::COMPATIBLE_VERSION, tenancy::ALL_NAMESPACES};
 
 use super::acl::require_acls_enabled;
 use crate::{
     call::Call,
     error::HttpError,
-    filter::fields::MEMBER,
     request::decode::DECODE_FAILED,
     response::reply::Reply,
-    shape::{agent_self::AgentSelf, host::collect_host_info, member::Member, version::Version},
+    shape::{agent_self::AgentSelf, host::collect_host_info, version::Version},
 };
 
 /// `GET /v1/agent/self`
@@ -32,30 +30,6 @@ pub(super) async fn host_info(call: Call) -> Result<Reply, HttpError> {
 /// `GET /v1/agent/version`
 pub(super) async fn version(call: Call) -> Result<Reply, HttpError> {
     call.json(&Version::new(COMPATIBLE_VERSION))
-}
-
-/// `GET /v1/agent/members`. The cluster has a single server, which is a member of both the LAN and
-/// WAN pools. After a snapshot restore, agents that have not rejoined are listed as failed.
-pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
-    // Consul's CLI sends `_all` to mean any segment.
-    let segment = call.params.value("segment").filter(|segment| *segment != "_all");
-    if call.params.has("wan") && segment.is_some() {
-        return Err(HttpError::bad_request("Cannot provide a segment with wan=true"));
-    }
-    let agent = call.api.agent();
-    let wan = call.flag_param("wan")?;
-    let local_member = if wan { Member::local_wan(agent) } else { Some(Member::local(agent)) };
-    let (identity, node) = (call.identity()?, agent.local().node());
-    let is_visible = identity.can_read_node(&Scope::local(&node.partition), &node.node);
-    let filtered_by_acls = local_member.is_some() && !is_visible;
-    let mut members: Vec<Member> = local_member.into_iter().filter(|_| is_visible).collect();
-    if !wan {
-        let awaited = query::AwaitedNodes { partition: call.scope().agent_partition() };
-        let nodes = call.cluster().query_stale(&call.caller, &awaited)?;
-        members.extend(nodes.iter().map(|node| Member::failed(node)));
-    }
-    let members = call.apply_filter(members, MEMBER).await?;
-    Ok(call.json(&members)?.with_acl_filter_header(&identity, filtered_by_acls))
 }
 
 /// `PUT /v1/agent/maintenance?enable=…&reason=…`
@@ -93,13 +67,6 @@ pub(super) async fn reload(call: Call) -> Result<Reply, HttpError> {
         Ok(()) => Ok(Reply::empty_ok()),
         Err(error) => Err(HttpError::internal(format!("reload failed: {error}"))),
     }
-}
-
-/// `PUT /v1/agent/leave`
-pub(super) async fn leave(call: Call) -> Result<Reply, HttpError> {
-    call.authorize(AgentAction::WriteAgent)?;
-    call.api.agent().leave();
-    Ok(Reply::empty_ok())
 }
 
 /// `PUT /v1/agent/token/NAME`: sets one of the agent's tokens.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use http::StatusCode;
-use model::{NodeCoordinate, coordinate::Coordinate};
+use model::{NodeCoordinate, coordinate::Coordinate, member::MemberStatus};
 use serde_json::json;
 use state::{Command, query};
 
@@ -14,18 +14,19 @@ use crate::{
     response::reply::Reply,
 };
 
-/// `/v1/coordinate/datacenters`: always lists one datacenter with one server.
+/// `/v1/coordinate/datacenters`: lists this datacenter's living servers. There is no WAN pool in
+/// which to measure, so each has the initial coordinate.
 pub(super) async fn datacenters(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
-    let server = json!({
-        "Node": call.api.agent().local().node().node,
-        "Segment": "",
-        "Coord": Coordinate::default(),
-    });
+    let members = call.api.agent().pool().members();
+    let servers = members
+        .values()
+        .filter(|member| member.status == MemberStatus::Alive && member.server_address().is_some())
+        .map(|server| json!({"Node": server.name, "Segment": "", "Coord": Coordinate::default()}));
     call.json(&[json!({
         "Datacenter": call.datacenter(),
         "AreaID": "wan",
-        "Coordinates": [server],
+        "Coordinates": servers.collect::<Vec<_>>(),
     })])
 }
 

@@ -1,68 +1,97 @@
 //! `/v1/operator/keyring`: gossip encryption keys.
 
-use agent::{AgentAction, KeyChange, Pool};
+use std::collections::BTreeMap;
+
+use agent::{AgentAction, KeyOperation, KeyReport};
 use http::Method;
+use model::{GossipKey, keyring::KeyError};
 use syntax::strconv::quote;
 
 use crate::{
     call::Call,
     error::HttpError,
     response::reply::Reply,
-    shape::keyring::{PoolKeys, check_pool_errors},
+    shape::keyring::{Pool, PoolKeys, pool_error},
 };
 
 /// Maximum value of `?relay-factor`.
-const MAX_RELAY_FACTOR: i64 = 5;
+const MAX_RELAY_FACTOR: u8 = 5;
+const ALL_POOLS: &[Pool] = &[Pool::Wan, Pool::Lan];
 
-/// Lists (`GET`), installs (`POST`), activates (`PUT`) or removes (`DELETE`) keys.
+/// Lists (`GET`), installs (`POST`), activates (`PUT`) or removes (`DELETE`) keys on all members.
 pub(super) async fn keyring(call: Call) -> Result<Reply, HttpError> {
     match call.method {
-        Method::POST => apply_change(&call, KeyChange::Install),
-        Method::PUT => apply_change(&call, KeyChange::Use),
-        Method::DELETE => apply_change(&call, KeyChange::Remove),
-        _ => list(&call),
+        Method::POST => apply_change(&call, KeyOperation::Install).await,
+        Method::PUT => apply_change(&call, KeyOperation::Use).await,
+        Method::DELETE => apply_change(&call, KeyOperation::Remove).await,
+        _ => list(&call).await,
     }
 }
 
-fn list(call: &Call) -> Result<Reply, HttpError> {
-    validate_relay_factor(call.params.get("relay-factor"))?;
-    let is_local = parse_local_only(call)?;
+async fn list(call: &Call) -> Result<Reply, HttpError> {
+    let relay_factor = parse_relay_factor(call.params.get("relay-factor"))?;
+    let pools = if parse_local_only(call)? { &[Pool::Lan] } else { ALL_POOLS };
     call.authorize(AgentAction::ReadKeyring)?;
-    let node = call.api.agent().local().node();
-    let mut pools = call.api.agent().keyrings().list().to_vec();
-    pools.retain(|(pool, _)| !is_local || *pool == Pool::Lan);
-    check_pool_errors(pools.iter().map(|(pool, keys)| (*pool, keys.as_ref().err())), node)?;
-    let to_response = |(pool, keys): (Pool, Result<Vec<_>, _>)| {
-        PoolKeys::new(pool, &node.datacenter, &keys.unwrap_or_default())
-    };
-    call.json(&pools.into_iter().map(to_response).collect::<Vec<_>>())
+    let report = run(call, pools, KeyOperation::List, relay_factor).await?;
+    let rows = pools.iter().map(|pool| PoolKeys::new(*pool, call.datacenter(), &report));
+    call.json(&rows.collect::<Vec<_>>())
 }
 
-fn apply_change(call: &Call, change: KeyChange) -> Result<Reply, HttpError> {
+async fn apply_change(
+    call: &Call,
+    operation: fn(GossipKey) -> KeyOperation,
+) -> Result<Reply, HttpError> {
     let key = call.decode_body("Request decode failed: ", |fields| {
         fields.ignore(&["Token", "RelayFactor", "LocalOnly"]);
         fields.text("Key")
     })?;
-    validate_relay_factor(call.params.get("relay-factor"))?;
+    let relay_factor = parse_relay_factor(call.params.get("relay-factor"))?;
     parse_local_only(call)?;
     call.authorize(AgentAction::WriteKeyring)?;
-    let outcome = call.api.agent().keyrings().apply_change(change, &key);
-    let failed = outcome.iter().map(|(pool, outcome)| (*pool, outcome.as_ref().err()));
-    check_pool_errors(failed, call.api.agent().local().node())?;
+    let key = GossipKey::parse(&key).map_err(|error| invalid_key(call, error))?;
+    run(call, ALL_POOLS, operation(key), relay_factor).await?;
     Ok(Reply::empty_ok())
 }
 
-/// Validates `?relay-factor`, which has no effect in a single-member cluster.
-fn validate_relay_factor(text: &str) -> Result<(), HttpError> {
+/// Fails unless every living member reports success.
+async fn run(
+    call: &Call,
+    pools: &[Pool],
+    operation: KeyOperation,
+    relay_factor: u8,
+) -> Result<KeyReport, HttpError> {
+    let report = Box::pin(call.api.agent().pool().serf().keyring(operation, relay_factor)).await;
+    let report = report.map_err(|error| HttpError::internal(error.to_string()))?;
+    match report.error() {
+        Some(summary) => Err(pool_error(pools, call.datacenter(), &summary, &report.messages)),
+        None => Ok(report),
+    }
+}
+
+/// Reports a key that is not sent to the pool. In Consul, the members check a key's size, so that
+/// error names this agent.
+fn invalid_key(call: &Call, error: KeyError) -> HttpError {
+    let (summary, messages) = match error {
+        KeyError::InvalidBase64(_) => (error.to_string(), BTreeMap::new()),
+        _ => {
+            let message = (call.api.agent().local().node().node.clone(), error.to_string());
+            ("1/1 nodes reported failure".to_owned(), [message].into())
+        }
+    };
+    pool_error(ALL_POOLS, call.datacenter(), &summary, &messages)
+}
+
+/// Parses `?relay-factor`: the number of other members through which each response is repeated.
+fn parse_relay_factor(text: &str) -> Result<u8, HttpError> {
     if text.is_empty() {
-        return Ok(());
+        return Ok(0);
     }
     let relays: i64 = text.parse().map_err(|_| {
         let cause = format!("strconv.Atoi: parsing {}: invalid syntax", quote(text));
         HttpError::bad_request(format!("Error parsing relay factor: {cause}"))
     })?;
-    match relays {
-        0..=MAX_RELAY_FACTOR => Ok(()),
+    match u8::try_from(relays) {
+        Ok(relays @ 0..=MAX_RELAY_FACTOR) => Ok(relays),
         _ => Err(HttpError::bad_request(
             "Invalid relay-factor: Relay factor must be in range: [0, 5]",
         )),

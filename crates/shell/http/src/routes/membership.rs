@@ -1,109 +1,125 @@
-//! `/v1/agent/join/…` and `/v1/agent/force-leave/…`.
+//! `/v1/agent/members`, `join`, `leave` and `force-leave`: this agent's LAN gossip pool.
 //!
-//! A cluster has a single server, and joining or force-leaving that server is a no-op. The only
-//! other members are the failed nodes that remain after a snapshot restore.
+//! Besides the members that gossip knows, the nodes that the servers await after a restore or a
+//! full restart count as failed members. The WAN pool has no members but the server that is asked.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{sync::Arc, time::Duration};
 
-use agent::AgentAction;
-use state::Command;
-use tokio::net::lookup_host;
+use agent::{AgentAction, ForceLeaveError, LanPool};
+use http::StatusCode;
+use model::{Node, Scope, Str, tenancy::DEFAULT};
+use state::{Command, query};
 
-use crate::{call::Call, error::HttpError, response::reply::Reply};
+use crate::{
+    call::Call, error::HttpError, filter::fields::MEMBER, response::reply::Reply,
+    shape::member::Member,
+};
 
-/// `PUT /v1/agent/join/ADDRESS`, optionally with `?wan=1`. Succeeds only for this agent's own
-/// address.
+/// The `?segment=` value with which the CLI asks for all segments and partitions.
+const ALL_SEGMENTS: &str = "_all";
+/// Maximum wait for the awaited nodes. The list of members must not depend on a server.
+const AWAITED_NODES_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// `GET /v1/agent/members`: lists the servers and the agents of one partition.
+pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
+    let segment = call.params.value("segment");
+    if call.params.has("wan") && segment.is_some_and(|segment| segment != ALL_SEGMENTS) {
+        return Err(HttpError::bad_request("Cannot provide a segment with wan=true"));
+    }
+    let (agent, identity) = (call.api.agent(), call.identity()?);
+    let mut filtered_by_acls = false;
+    let mut is_readable = |partition: &str, name: &Str| {
+        let is_readable = identity.can_read_node(&Scope::local(partition), name);
+        filtered_by_acls |= !is_readable;
+        is_readable
+    };
+    let members: Vec<Member> = if call.flag_param("wan")? {
+        let node = agent.local().node();
+        Vec::from_iter(
+            Member::local_wan(agent).filter(|_| is_readable(&node.partition, &node.node)),
+        )
+    } else {
+        let partition = match call.scope().requested.partition {
+            Some(_) => call.partition()?,
+            None => call.scope().agent_partition(),
+        };
+        let lists_all = &*partition == DEFAULT && segment == Some(ALL_SEGMENTS);
+        let known = agent.pool().members();
+        let listed = known.values().filter(|member| {
+            let is_server = member.server_address().is_some() || member.is_consul_server();
+            (lists_all || is_server || member.partition() == &*partition)
+                && is_readable(member.partition(), &member.name)
+        });
+        let listed: Vec<Member> = listed.map(|member| Member::from(&**member)).collect();
+        let awaited = awaited_nodes(&call, partition).await;
+        let awaited = awaited.iter().filter(|node| !known.contains_key(&node.node));
+        listed.into_iter().chain(awaited.map(|node| Member::failed(node))).collect()
+    };
+    let members = call.apply_filter(members, MEMBER).await?;
+    Ok(call.json(&members)?.with_acl_filter_header(&identity, filtered_by_acls))
+}
+
+/// Returns the awaited nodes that the caller may read, or none if no server responds.
+async fn awaited_nodes(call: &Call, partition: Str) -> Vec<Arc<Node>> {
+    let query = query::AwaitedNodes { partition };
+    let nodes = call.cluster().fetch_stale(&call.caller, &query);
+    let nodes = tokio::time::timeout(AWAITED_NODES_TIMEOUT, Box::pin(nodes)).await;
+    nodes.ok().and_then(Result::ok).unwrap_or_default()
+}
+
+/// `PUT /v1/agent/join/ADDRESS`, optionally with `?wan=1`.
 pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::WriteAgent)?;
-    let config = call.api.agent().config();
-    let cluster = &config.cluster;
-    let local = match call.params.value("wan") {
-        Some(_) => [cluster.serf_wan_bind, cluster.serf_wan_advertise],
-        None => [Some(cluster.serf_lan_bind), Some(cluster.serf_lan_advertise)],
+    let (agent, target) = (call.api.agent(), &*call.path_suffix);
+    let joined = match call.params.value("wan") {
+        Some(_) => LanPool::join_wan(agent.startup_config(), target).await,
+        None => Box::pin(agent.pool().join(target)).await,
     };
-    let local: Vec<SocketAddr> = local.into_iter().flatten().collect();
-    let failed = |problem: String| {
-        HttpError::internal(format!("1 error occurred:\n\t* Failed to {problem}\n\n"))
-    };
-    let target = &*call.path_suffix;
-    let found = match local.first() {
-        Some(first) => resolve(target, first.port()).await,
-        None => Ok(Vec::new()),
-    };
-    let found = found.map_err(|error| failed(format!("resolve {target}: {error}")))?;
-    let machine = agent::machine_addresses();
-    let is_self = |address: &SocketAddr| {
-        local.iter().any(|local| reaches_listener(*address, *local, &machine))
-    };
-    if found.iter().any(is_self) {
-        return Ok(Reply::empty_ok());
-    }
-    Err(failed(format!("join {target}: this version cannot form a cluster with other agents")))
+    joined.map_err(|error| HttpError::internal(error.to_string()))?;
+    Ok(Reply::empty_ok())
 }
 
-/// Returns `true` if connecting to `address` reaches a socket bound to `local`. `machine` lists the
-/// IP addresses of this machine.
-fn reaches_listener(address: SocketAddr, local: SocketAddr, machine: &[IpAddr]) -> bool {
-    let (ip, bound) = (address.ip().to_canonical(), local.ip().to_canonical());
-    // A socket bound to `::` accepts IPv4 and IPv6 connections. A socket bound to `0.0.0.0` accepts
-    // only IPv4.
-    let covers = bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4());
-    let is_local = ip.is_loopback() || machine.contains(&ip);
-    address.port() == local.port() && (ip == bound || (covers && is_local))
+/// `PUT /v1/agent/leave`: responds once the agent has left, and then stops it. A server refuses to
+/// take the quorum with it, unless `?force` is set.
+pub(super) async fn leave(call: Call) -> Result<Reply, HttpError> {
+    call.authorize(AgentAction::WriteAgent)?;
+    let agent = call.api.agent();
+    agent.leave();
+    Box::pin(agent.leave_cluster()).await;
+    Ok(Reply::empty_ok())
 }
 
-/// Resolves `host`, `host:port` or an IP address, with `port` as the default port.
-async fn resolve(text: &str, port: u16) -> std::io::Result<Vec<SocketAddr>> {
-    if let Ok(ip) = text.parse() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
-    }
-    let has_port = text.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-    let text = if has_port { text.to_owned() } else { format!("{text}:{port}") };
-    Ok(lookup_host(text).await?.collect())
-}
-
-/// `PUT /v1/agent/force-leave/NODE`: removes a failed member, that is, a node restored from a
-/// snapshot whose agent has not rejoined. Naming this agent has no effect, because it is alive.
+/// `PUT /v1/agent/force-leave/NODE`, optionally with `?prune`: marks a failed member as left.
 pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::ForceLeave)?;
-    let node = call.api.agent().local().node();
-    let name = &*node.node;
-    let target = call.path_suffix.as_str();
+    let (pool, node) = (call.api.agent().pool(), call.api.agent().local().node());
+    let (name, target) = (&*node.node, call.path_suffix.as_str());
     let wan_name = target.strip_suffix(&*node.datacenter).and_then(|name| name.strip_suffix('.'));
     let is_wan = call.params.has("wan");
-    if wan_name == Some(name) || (!is_wan && target == name) {
+    // For a lone agent, naming itself has no effect.
+    if pool.is_alone() && (wan_name == Some(name) || (!is_wan && target == name)) {
         return Ok(Reply::empty_ok());
     }
-    if !is_wan {
-        let command = Command::NodeForceLeave { partition: call.partition()?, node: target.into() };
-        if call.apply_command(command).await?.is_success() {
-            return Ok(Reply::empty_ok());
+    let outcome = match is_wan {
+        true => Err(ForceLeaveError::Unknown("".into())),
+        false => pool.serf().force_leave(target, call.params.has("prune")),
+    };
+    match outcome {
+        Ok(()) => tracing::info!(node = target, "Force leaving node"),
+        Err(error @ ForceLeaveError::Alive { .. }) => {
+            return Err(HttpError::new(StatusCode::CONFLICT, error.to_string()));
+        }
+        Err(error @ ForceLeaveError::Unknown(_)) => {
+            if is_wan || !remove_awaited_node(&call, target).await? {
+                return Err(HttpError::internal(error.to_string()));
+            }
         }
     }
-    let reported_name = if is_wan { "" } else { target };
-    Err(HttpError::internal(format!("agent: No node found with name '{reported_name}'")))
+    Ok(Reply::empty_ok())
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn wildcard_bind_covers_only_local_addresses() {
-        let machine = ["192.0.2.1".parse().unwrap()];
-        for (address, local, expected) in [
-            ("192.0.2.1:8301", "0.0.0.0:8301", true),
-            ("127.0.0.1:8301", "0.0.0.0:8301", true),
-            ("192.0.2.1:8301", "[::]:8301", true),
-            ("192.0.2.2:8301", "0.0.0.0:8301", false),
-            ("[2001:db8::1]:8301", "[::]:8301", false),
-            ("[::1]:8301", "0.0.0.0:8301", false),
-            ("192.0.2.1:8302", "0.0.0.0:8301", false),
-            ("127.0.0.1:8301", "192.0.2.1:8301", false),
-        ] {
-            let found =
-                reaches_listener(address.parse().unwrap(), local.parse().unwrap(), &machine);
-            assert_eq!(found, expected, "{address} at {local}");
-        }
-    }
+/// Returns `false` if the servers do not await the node.
+async fn remove_awaited_node(call: &Call, node: &str) -> Result<bool, HttpError> {
+    let command = Command::NodeForceLeave { partition: call.partition()?, node: node.into() };
+    Ok(call.apply_command(command).await?.is_success())
 }

@@ -25,7 +25,7 @@ pub(crate) struct AgentSelf {
     config: SelfConfig,
     debug_config: Map<String, Value>,
     coord: Coordinate,
-    member: Member,
+    member: Option<Member>,
     stats: Stats,
     meta: BTreeMap<Str, Str>,
     #[serde(rename = "xDS")]
@@ -67,7 +67,7 @@ impl AgentSelf {
                 partition: Some(config.node.partition.clone()).filter(|name| name != DEFAULT),
             },
             debug_config: debug_config(agent),
-            coord: Coordinate::default(),
+            coord: agent.pool().serf().coordinate().unwrap_or_default(),
             member: Member::local(agent),
             stats: collect_stats(agent, services, checks),
             meta: BTreeMap::clone(&node.meta),

@@ -1,12 +1,29 @@
-//! The responses of `/v1/operator/keyring`.
+//! The responses of `/v1/operator/keyring`. There is no WAN pool, so its row repeats the LAN
+//! pool's.
 
 use std::collections::BTreeMap;
 
-use agent::{Pool, PoolError};
-use model::{GossipKey, Node, Str};
+use agent::KeyReport;
+use model::Str;
 use serde::Serialize;
+use syntax::multierror::format_errors;
 
 use crate::error::HttpError;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pool {
+    Wan,
+    Lan,
+}
+
+impl Pool {
+    fn member_name(self, name: &str, datacenter: &str) -> String {
+        match self {
+            Self::Wan => format!("{name}.{datacenter}"),
+            Self::Lan => name.to_owned(),
+        }
+    }
+}
 
 /// The keys of a gossip pool, each with the number of members that have it.
 #[derive(Clone, Debug, Serialize)]
@@ -16,53 +33,51 @@ pub(crate) struct PoolKeys {
     is_wan: bool,
     datacenter: Str,
     segment: &'static str,
+    /// Warnings by member name, such as a missing key.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    messages: BTreeMap<String, String>,
     keys: BTreeMap<String, usize>,
     primary_keys: BTreeMap<String, usize>,
     num_nodes: usize,
 }
 
 impl PoolKeys {
-    /// Describes a gossip pool whose only member is this agent. The first element of `keys` is the
-    /// primary key.
-    pub(crate) fn new(pool: Pool, datacenter: &Str, keys: &[GossipKey]) -> Self {
-        let with_counts = |keys: &[GossipKey]| keys.iter().map(|key| (key.expose(), 1)).collect();
+    pub(crate) fn new(pool: Pool, datacenter: &Str, report: &KeyReport) -> Self {
+        let mut messages = report.messages.clone();
+        for name in report.keys.iter().flat_map(|usage| &usage.missing) {
+            let text = "lacks a key that other members have; install that key again";
+            messages.entry(name.clone()).or_insert_with(|| text.to_owned());
+        }
+        let named = |(name, text): (Str, String)| (pool.member_name(&name, datacenter), text);
+        let primary = report.keys.iter().filter(|usage| usage.primary > 0);
         Self {
             is_wan: pool == Pool::Wan,
             datacenter: datacenter.clone(),
             segment: "",
-            keys: with_counts(keys),
-            primary_keys: with_counts(keys.get(..1).unwrap_or_default()),
-            num_nodes: 1,
+            messages: messages.into_iter().map(named).collect(),
+            keys: report.keys.iter().map(|usage| (usage.key.expose(), usage.installed)).collect(),
+            primary_keys: primary.map(|usage| (usage.key.expose(), usage.primary)).collect(),
+            num_nodes: report.members,
         }
     }
 }
 
-/// Fails if any pool failed, listing the errors in Consul's multi-error format.
-pub(crate) fn check_pool_errors<'e>(
-    pools: impl Iterator<Item = (Pool, Option<&'e PoolError>)>,
-    node: &Node,
-) -> Result<(), HttpError> {
+/// Lists a failure and the members' messages for each pool, in Consul's multi-error format.
+pub(crate) fn pool_error(
+    pools: &[Pool],
+    datacenter: &str,
+    summary: &str,
+    messages: &BTreeMap<Str, String>,
+) -> HttpError {
     let mut errors = Vec::new();
-    for (pool, error) in pools {
-        let (name, datacenter) = (&node.node, &node.datacenter);
-        let (title, name) = match pool {
-            Pool::Wan => ("WAN".to_owned(), format!("{name}.{datacenter}")),
-            Pool::Lan => (format!("{datacenter} (LAN)"), name.to_string()),
-        };
-        match error {
-            None => {}
-            Some(PoolError::MalformedKey(cause)) => errors.push(format!("{title} error: {cause}")),
-            Some(PoolError::Rejected(cause)) => {
-                errors.push(format!("{title} error: 1/1 nodes reported failure"));
-                errors.push(format!("{name}: {cause}"));
-            }
-        }
+    for pool in pools {
+        errors.push(match pool {
+            Pool::Wan => format!("WAN error: {summary}"),
+            Pool::Lan => format!("{datacenter} (LAN) error: {summary}"),
+        });
+        let line =
+            |(name, text): (&Str, _)| format!("{}: {text}", pool.member_name(name, datacenter));
+        errors.extend(messages.iter().map(line));
     }
-    if errors.is_empty() {
-        return Ok(());
-    }
-    let lines: Vec<String> = errors.iter().map(|error| format!("\t* {error}\n")).collect();
-    let count = errors.len();
-    let errors = if count == 1 { "error" } else { "errors" };
-    Err(HttpError::internal(format!("{count} {errors} occurred:\n{}\n", lines.concat())))
+    HttpError::internal(format_errors(&errors))
 }

@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use agent::Agent;
-use model::{Node, release::COMPATIBLE_VERSION, tenancy::DEFAULT};
+use model::{
+    Node, Str,
+    member::{self, MemberStatus},
+    tenancy::DEFAULT,
+};
 use serde::Serialize;
 
-/// Serf status code for `alive`.
-const ALIVE: u8 = 1;
-/// Serf status code for `failed`.
-const FAILED: u8 = 4;
+/// Minimum, maximum and current version of the memberlist protocol, then of Serf's.
+const PROTOCOL_VERSIONS: [u8; 6] = [1, 5, 2, 2, 5, 4];
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
@@ -17,7 +19,7 @@ pub(crate) struct Member {
     name: String,
     addr: String,
     port: u16,
-    tags: BTreeMap<&'static str, String>,
+    tags: BTreeMap<Str, Str>,
     status: u8,
     protocol_min: u8,
     protocol_max: u8,
@@ -27,107 +29,71 @@ pub(crate) struct Member {
     delegate_cur: u8,
 }
 
+impl From<&member::Member> for Member {
+    fn from(member: &member::Member) -> Self {
+        Self {
+            name: member.name.to_string(),
+            addr: member.address.ip().to_string(),
+            port: member.address.port(),
+            tags: member.tags.clone(),
+            ..Self::new(member.status, member.versions)
+        }
+    }
+}
+
 impl Member {
-    /// Returns this agent as a member of the WAN pool, or `None` if WAN gossip is disabled.
+    /// Returns this agent as a member of the WAN pool, or `None` on a client agent or if the WAN
+    /// port is disabled.
     pub(crate) fn local_wan(agent: &Agent) -> Option<Self> {
-        let config = agent.config();
-        config.ports.serf_wan?;
-        let address = config.cluster.serf_wan_advertise?;
-        let lan = Self::local(agent);
+        let config = agent.startup_config();
+        let address = config.cluster.serf_wan_advertise.filter(|_| config.server)?;
+        let lan = Self::local(agent)?;
         let mut tags = lan.tags;
         tags.remove("wan_join_port");
         let name = format!("{}.{}", lan.name, config.node.datacenter);
         Some(Self { name, addr: address.ip().to_string(), port: address.port(), tags, ..lan })
     }
 
-    /// Returns this agent as a LAN member, always `alive`.
-    pub(crate) fn local(agent: &Agent) -> Self {
-        let config = agent.config();
-        let address = config.cluster.serf_lan_advertise;
-        Self {
-            name: config.node.name.clone(),
-            addr: address.ip().to_string(),
-            port: address.port(),
-            tags: member_tags(agent),
-            status: ALIVE,
-            ..Self::with_protocol_versions()
-        }
+    pub(crate) fn local(agent: &Agent) -> Option<Self> {
+        agent.pool().local_member().map(|member| Self::from(&*member))
     }
 
-    /// Returns a `failed` member for an unreachable node. Its gossip port is unknown and reported
-    /// as 0.
+    /// Returns a `failed` member for a node that gossip does not know. Its port is reported as 0.
     pub(crate) fn failed(node: &Node) -> Self {
         let version = node.meta.get("consul-version").map(|version| format!("{version}:"));
-        let mut tags: BTreeMap<&'static str, String> = [
-            ("build", version.unwrap_or_default()),
-            ("dc", node.datacenter.to_string()),
-            ("id", node.id.to_string()),
-            ("role", "node".to_owned()),
-            ("segment", String::new()),
-        ]
-        .into_iter()
-        .collect();
-        if &*node.partition != DEFAULT {
-            tags.insert("ap", node.partition.to_string());
+        let tags = [
+            ("build", version.as_deref().unwrap_or_default()),
+            ("dc", &node.datacenter),
+            ("id", &node.id),
+            ("role", member::CLIENT_ROLE),
+            ("segment", ""),
+        ];
+        let partition = Some(("ap", &*node.partition)).filter(|(_, name)| *name != DEFAULT);
+        let tags = tags.into_iter().chain(partition);
+        Self {
+            name: node.node.to_string(),
+            addr: node.address.to_string(),
+            tags: tags.map(|(name, value)| (name.into(), value.into())).collect(),
+            ..Self::new(MemberStatus::Failed, PROTOCOL_VERSIONS)
         }
-        let (name, addr) = (node.node.to_string(), node.address.to_string());
-        Self { name, addr, tags, ..Self::with_protocol_versions() }
     }
 
-    /// Returns a template member with the protocol versions set, status `failed`, and all other
-    /// fields empty.
-    fn with_protocol_versions() -> Self {
+    /// Returns a member without name, address and tags.
+    fn new(status: MemberStatus, versions: [u8; 6]) -> Self {
+        let [protocol_min, protocol_max, protocol_cur, delegate_min, delegate_max, delegate_cur] =
+            versions;
         Self {
             name: String::new(),
             addr: String::new(),
             port: 0,
             tags: BTreeMap::new(),
-            status: FAILED,
-            protocol_min: 1,
-            protocol_max: 5,
-            protocol_cur: 2,
-            delegate_min: 2,
-            delegate_max: 5,
-            delegate_cur: 4,
+            status: status as u8,
+            protocol_min,
+            protocol_max,
+            protocol_cur,
+            delegate_min,
+            delegate_max,
+            delegate_cur,
         }
     }
-}
-
-fn member_tags(agent: &Agent) -> BTreeMap<&'static str, String> {
-    let (config, node) = (agent.config(), agent.local().node());
-    let ports = &agent.startup_config().ports;
-    let mut tags: BTreeMap<&'static str, String> = [
-        ("acls", "0".to_owned()),
-        ("build", format!("{COMPATIBLE_VERSION}:")),
-        ("dc", node.datacenter.to_string()),
-        ("ft_fs", "1".to_owned()),
-        ("ft_si", "1".to_owned()),
-        ("id", node.id.to_string()),
-        ("port", ports.server.to_string()),
-        ("raft_vsn", "3".to_owned()),
-        ("role", "consul".to_owned()),
-        ("segment", String::new()),
-        ("vsn", "2".to_owned()),
-        ("vsn_max", "3".to_owned()),
-        ("vsn_min", "2".to_owned()),
-    ]
-    .into_iter()
-    .collect();
-    let ports = [
-        ("grpc_port", ports.grpc),
-        ("grpc_tls_port", ports.grpc_tls),
-        ("wan_join_port", config.ports.serf_wan),
-    ];
-    for (tag, port) in ports {
-        if let Some(port) = port {
-            tags.insert(tag, port.to_string());
-        }
-    }
-    if config.node.partition != DEFAULT {
-        tags.insert("ap", config.node.partition.clone());
-    }
-    if config.can_self_elect() {
-        tags.insert("bootstrap", "1".to_owned());
-    }
-    tags
 }

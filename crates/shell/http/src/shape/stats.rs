@@ -19,13 +19,6 @@ pub(crate) fn collect_stats(agent: &Agent, services: usize, checks: usize) -> St
     let text = |text: &str| text.to_owned();
     let cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let (scripts, ttls) = agent.local().count_script_and_ttl_checks();
-    let gossip = section(&[
-        ("encrypted", text("false")),
-        ("failed", text("0")),
-        ("health_score", text("0")),
-        ("left", text("0")),
-        ("members", text("1")),
-    ]);
     BTreeMap::from([
         (
             "agent",
@@ -84,7 +77,26 @@ pub(crate) fn collect_stats(agent: &Agent, services: usize, checks: usize) -> St
                 ("version", text("rust")),
             ]),
         ),
-        ("serf_lan", gossip),
+        ("serf_lan", gossip_section(agent)),
+    ])
+}
+
+fn gossip_section(agent: &Agent) -> BTreeMap<&'static str, String> {
+    let serf = agent.pool().serf();
+    let stats = serf.stats();
+    BTreeMap::from([
+        ("coordinate_resets", stats.coordinate_resets.to_string()),
+        ("encrypted", serf.is_encrypted().to_string()),
+        ("event_queue", stats.event_queue.to_string()),
+        ("event_time", stats.event_time.to_string()),
+        ("failed", stats.failed.to_string()),
+        ("health_score", stats.health_score.to_string()),
+        ("intent_queue", stats.intent_queue.to_string()),
+        ("left", stats.left.to_string()),
+        ("member_time", stats.member_time.to_string()),
+        ("members", stats.members.to_string()),
+        ("query_queue", stats.query_queue.to_string()),
+        ("query_time", stats.query_time.to_string()),
     ])
 }
 

@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn join_and_force_leave_accept_only_local_server() {
+async fn lone_server_joins_and_force_leaves_itself_without_effect() {
     let cluster = Cluster::with_config("node_name = \"alpha\"").await;
     for path in [
         "/v1/agent/join/127.0.0.1",
@@ -17,8 +17,8 @@ async fn join_and_force_leave_accept_only_local_server() {
         let done = cluster.put(path, "").await;
         assert_eq!((done.status, &*done.body), (200, ""), "{path}");
     }
-    let other = cluster.put("/v1/agent/join/127.0.0.1:18302", "").await;
-    let text = "1 error occurred:\n\t* Failed to join 127.0.0.1:18302: this version cannot form a cluster with other agents\n\n";
+    let other = cluster.put("/v1/agent/join/127.0.0.1:18301?wan=1", "").await;
+    let text = "1 error occurred:\n\t* Failed to join 127.0.0.1:18301: WAN gossip is not supported; connect datacenters with cluster peering\n\n";
     assert_eq!(other.status_and_body(), (500, text));
     let unknown = cluster.put("/v1/agent/force-leave/beta", "").await;
     assert_eq!(unknown.status_and_body(), (500, "agent: No node found with name 'beta'"));

@@ -195,7 +195,7 @@ fn assert_has_consul_keys(consul: &Value, actual: &Value, path: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn debug_config_has_all_consul_keys_and_no_secrets() {
     let cluster = Cluster::with_config(
-        r#"log_json = true retry_join = ["provider=aws secret_access_key=hunter2"]
+        r#"log_json = true retry_join = ["provider=azure secret_access_key=hunter2"]
            acl { tokens { default = "hunter2" } } service { name = "web" token = "hunter2" }"#,
     )
     .await;

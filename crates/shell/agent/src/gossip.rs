@@ -1,0 +1,285 @@
+//! The agent's membership of the LAN gossip pool.
+//!
+//! [`LanPool`] configures a [`Serf`] member and adds Consul's rules to it:
+//!
+//! - `tags` describes this agent, and `role` hides a server from a Consul cluster in the same pool.
+//! - `addresses` resolves names, and `retry_join` joins until another server is known.
+//! - `former_members` persists the members that a restarted agent contacts again.
+//!
+//! A lone agent without `retry_join` runs no timer and writes no file.
+
+mod addresses;
+mod former_members;
+mod retry_join;
+mod role;
+mod tags;
+
+use std::{net::SocketAddr, sync::Arc};
+
+use config::{AgentConfig, JoinConfig};
+use futures_util::{StreamExt, stream};
+use metrics::Metrics;
+use model::{
+    Str,
+    member::{Member, MemberStatus, Members},
+};
+use serf::{Cidr, PoolState, Serf, SerfOptions, Timing};
+use syntax::multierror::format_errors;
+use tokio::{
+    net::{TcpListener, UdpSocket},
+    sync::watch,
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use crate::{StartError, storage::keyrings::KeyringFiles};
+use addresses::OwnAddresses;
+use former_members::FormerMembers;
+use role::Role;
+
+/// Maximum number of state exchanges that one join runs at a time.
+const MAX_CONCURRENT_JOINS: usize = 16;
+
+/// A condition under which the agent must exit, because it cannot be a member.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PoolFailure {
+    #[error("agent: max join LAN retry exhausted, exiting")]
+    RetriesExhausted,
+    #[error("the node name {0:?} belongs to another member of the cluster; change node_name")]
+    NameLost(Str),
+}
+
+/// A join that reached no agent. Holds one message per address.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", format_errors(.0))]
+pub struct JoinFailure(Vec<String>);
+
+/// Handle to this agent's member of the LAN pool. Clones share it.
+#[derive(Clone, Debug)]
+pub struct LanPool(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    serf: Serf,
+    name: Str,
+    own: OwnAddresses,
+    join: JoinConfig,
+    role: Role,
+    retries_exhausted: CancellationToken,
+    /// Cancelled when the agent leaves or stops.
+    stop_joining: CancellationToken,
+    stop: CancellationToken,
+    tasks: TaskTracker,
+}
+
+impl LanPool {
+    /// Starts to accept gossip and to contact former members. `retry_join` waits for
+    /// [`Self::start_joining`].
+    pub(crate) fn start(
+        config: &AgentConfig,
+        node_id: &str,
+        udp: UdpSocket,
+        tcp: TcpListener,
+        metrics: &Arc<Metrics>,
+    ) -> Result<Self, StartError> {
+        let (keyring, files) = KeyringFiles::open(&config.gossip_keys, config.data_dir.as_deref())?;
+        let former = FormerMembers::load(config.state_dir(), config.join.rejoin_after_leave);
+        let role = Role::new(tags::build(config, node_id), former.had_consul_server());
+        let options = SerfOptions {
+            keyring,
+            keyring_store: files.map(|files| Arc::new(files) as _),
+            verify_incoming: config.gossip.verify_incoming,
+            verify_outgoing: config.gossip.verify_outgoing,
+            rejoin: former.members().to_vec(),
+            data_dir: config.data_dir.clone(),
+            ..SerfOptions::new(member_config(config, role.tags()), Arc::clone(metrics))
+        };
+        let stop = CancellationToken::new();
+        let shared = Arc::new(Shared {
+            serf: Serf::start(options, udp, tcp)?,
+            name: config.node.name.as_str().into(),
+            own: OwnAddresses::lan(&config.cluster),
+            join: config.join.clone(),
+            role,
+            retries_exhausted: CancellationToken::new(),
+            stop_joining: stop.child_token(),
+            stop,
+            tasks: TaskTracker::new(),
+        });
+        shared.tasks.spawn(former.persist(shared.serf.clone(), shared.stop.clone()));
+        let task = Arc::clone(&shared);
+        shared.tasks.spawn(async move {
+            task.stop.run_until_cancelled(task.role.follow_members(&task.serf)).await;
+        });
+        Ok(Self(shared))
+    }
+
+    /// Starts `retry_join`, if it is configured.
+    pub(crate) fn start_joining(&self) {
+        if self.0.join.targets.is_empty() {
+            return;
+        }
+        let pool = self.clone();
+        self.0.tasks.spawn(async move {
+            let Shared { serf, name, join, stop_joining, retries_exhausted, .. } = &*pool.0;
+            let attempt = || Box::pin(pool.join_targets());
+            let retrying = retry_join::run(join, name, serf.members(), attempt);
+            if stop_joining.run_until_cancelled(retrying).await.is_some() {
+                retries_exhausted.cancel();
+            }
+        });
+    }
+
+    /// Returns the member, for keyring operations, events, coordinates and statistics.
+    pub fn serf(&self) -> &Serf {
+        &self.0.serf
+    }
+
+    /// Returns all members, including this agent.
+    pub fn members(&self) -> Members {
+        self.0.serf.members().borrow().clone()
+    }
+
+    pub fn local_member(&self) -> Option<Arc<Member>> {
+        self.members().get(&self.0.name).cloned()
+    }
+
+    /// Returns `true` if no other member is alive.
+    pub fn is_alone(&self) -> bool {
+        let is_other =
+            |it: &Arc<Member>| it.name != self.0.name && it.status == MemberStatus::Alive;
+        !self.members().values().any(is_other)
+    }
+
+    /// Joins every address of `target`, an IP address or DNS name with an optional port.
+    ///
+    /// # Errors
+    /// Fails if no agent was reached.
+    pub async fn join(&self, target: &str) -> Result<(), JoinFailure> {
+        tracing::info!(lan_addresses = target, "(LAN) joining");
+        let joined = self.join_all(&[target.to_owned()], Vec::new()).await;
+        match &joined {
+            Ok(number_of_nodes) => tracing::info!(number_of_nodes, "(LAN) joined"),
+            Err(error) => tracing::warn!(error = error.0.join("; "), "(LAN) couldn't join"),
+        }
+        joined.map(drop)
+    }
+
+    /// Handles a join of the WAN pool, which has no other members.
+    ///
+    /// # Errors
+    /// Fails unless `target` is this agent.
+    pub async fn join_wan(config: &AgentConfig, target: &str) -> Result<(), JoinFailure> {
+        if let Some(own) = OwnAddresses::wan(&config.cluster) {
+            let found = own.resolve(target).await.map_err(|error| JoinFailure(vec![error]))?;
+            if found.iter().any(|address| own.contains(*address)) {
+                return Ok(());
+            }
+        }
+        Err(JoinFailure(vec![format!(
+            "Failed to join {target}: WAN gossip is not supported; connect datacenters with \
+             cluster peering"
+        )]))
+    }
+
+    /// Makes one attempt to join the values of `retry_join`.
+    async fn join_targets(&self) -> Result<usize, String> {
+        let (targets, errors) = addresses::discover(&self.0.join.targets).await;
+        if targets.is_empty() && errors.is_empty() {
+            return Err("No servers to join".to_owned());
+        }
+        self.join_all(&targets, errors).await.map_err(|failure| failure.0.join("; "))
+    }
+
+    /// Returns the number of agents reached. `errors` holds the failures to find more targets.
+    async fn join_all(
+        &self,
+        targets: &[String],
+        mut errors: Vec<String>,
+    ) -> Result<usize, JoinFailure> {
+        let Shared { serf, own, role, .. } = &*self.0;
+        let found = own.resolve_all(targets, &mut errors).await;
+        let (local, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| own.contains(*it));
+        let _first_contact = (!others.is_empty()).then(|| role.begin_join(serf));
+        let join = |address: SocketAddr| async move {
+            let joined = serf.join(address).await;
+            role.update(serf);
+            joined.map_err(|error| format!("Failed to join {address}: {error}"))
+        };
+        let joins = stream::iter(others).map(join).buffer_unordered(MAX_CONCURRENT_JOINS);
+        let outcomes: Vec<Result<(), String>> = joins.collect().await;
+        let joined = outcomes.iter().filter(|outcome| outcome.is_ok()).count();
+        errors.extend(outcomes.into_iter().filter_map(Result::err));
+        if joined == 0 && !errors.is_empty() {
+            if local.is_empty() {
+                return Err(JoinFailure(errors));
+            }
+            tracing::warn!(error = errors.join("; "), "(LAN) reached no agent but this one");
+        }
+        Ok(joined + local.len())
+    }
+
+    /// Tells the other members that this agent is leaving, and waits until the news has spread.
+    pub(crate) async fn leave(&self) {
+        self.0.stop_joining.cancel();
+        self.0.serf.leave().await;
+    }
+
+    /// Resolves when the agent must exit.
+    pub async fn failure(&self) -> PoolFailure {
+        let mut state = self.0.serf.state();
+        // The sender lives as long as `self`, so the wait does not fail.
+        let name_lost = async { state.wait_for(|it| *it == PoolState::NameLost).await.is_ok() };
+        tokio::select! {
+            () = self.0.retries_exhausted.cancelled() => PoolFailure::RetriesExhausted,
+            true = name_lost => PoolFailure::NameLost(self.0.name.clone()),
+        }
+    }
+
+    /// Stops gossip. Unless [`Self::leave`] came first, the other members see a failure.
+    pub(crate) async fn shutdown(&self) {
+        self.0.stop.cancel();
+        self.0.tasks.close();
+        self.0.tasks.wait().await;
+        self.0.serf.shutdown().await;
+    }
+}
+
+impl server::Gossip for LanPool {
+    fn members(&self) -> watch::Receiver<Members> {
+        self.0.serf.members()
+    }
+
+    fn remove_failed(&self, name: &str) {
+        if let Err(error) = self.0.serf.force_leave(name, false) {
+            tracing::debug!(%error, "did not mark the member as left");
+        }
+    }
+
+    fn fire_event(&self, name: &str, payload: &[u8]) {
+        if let Err(error) = self.0.serf.user_event(name, payload) {
+            tracing::warn!(event = name, %error, "failed to broadcast event");
+        }
+    }
+}
+
+fn member_config(config: &AgentConfig, tags: serf::Tags) -> serf::Config {
+    let gossip = &config.gossip;
+    let name = config.node.name.as_str().into();
+    let networks = gossip.allowed_networks.iter().map(|&(ip, prefix)| Cidr { ip, prefix });
+    serf::Config {
+        timing: Timing {
+            gossip_interval: gossip.gossip_interval,
+            gossip_nodes: gossip.gossip_nodes as usize,
+            probe_interval: gossip.probe_interval,
+            probe_timeout: gossip.probe_timeout,
+            suspicion_mult: gossip.suspicion_mult,
+            retransmit_mult: gossip.retransmit_mult,
+            ..Timing::default()
+        },
+        allowed_networks: networks.collect(),
+        reconnect_timeout: gossip.reconnect_timeout,
+        resolve_name_conflicts: !config.server,
+        coordinates: config.coordinates,
+        ..serf::Config::new(name, config.cluster.serf_lan_advertise, tags)
+    }
+}
