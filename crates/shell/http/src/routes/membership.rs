@@ -8,6 +8,7 @@ use std::{sync::Arc, time::Duration};
 use agent::{AgentAction, ForceLeaveError, LanPool};
 use http::StatusCode;
 use model::{Node, Scope, Str, tenancy::DEFAULT};
+use server::RpcError;
 use state::{Command, query};
 
 use crate::{
@@ -84,6 +85,14 @@ pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn leave(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::WriteAgent)?;
     let agent = call.api.agent();
+    if !call.flag_param("force")?
+        && let Some(server) = agent.server()
+    {
+        Box::pin(server.check_leave()).await.map_err(|error| match error {
+            RpcError::Conflict(text) => HttpError::new(StatusCode::CONFLICT, text),
+            other => other.into(),
+        })?;
+    }
     agent.leave();
     Box::pin(agent.leave_cluster()).await;
     Ok(Reply::empty_ok())
