@@ -59,6 +59,8 @@ fn names_port_in_use_and_creates_no_data_dir() {
         ("DNS: TCP ", listeners.dns, "ports.dns"),
         ("gRPC on ", listeners.grpc, "ports.grpc"),
         ("gRPC-TLS on ", listeners.spec.grpc_tls_port, "ports.grpc_tls"),
+        ("server RPC on ", listeners.spec.server_port, "ports.server"),
+        ("LAN gossip on ", listeners.spec.serf_lan_port, "ports.serf_lan"),
     ] {
         let _holder = tcp(port);
         assert_port_conflict(name, port, setting);
@@ -89,19 +91,4 @@ fn port_conflict_leaves_data_dir_unchanged() {
     );
     let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(dump_state(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
-}
-
-/// A single-server cluster does not bind or contact the server RPC and gossip ports.
-#[test]
-fn does_not_bind_server_or_gossip_ports() {
-    let scratch = Scratch::new("hostile-server-ports").unwrap();
-    let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
-    let holders = [spec.server_port, spec.serf_lan_port]
-        .map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap());
-    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
-    assert_eq!(agent.request_json("PUT", "/v1/kv/x", "y"), Ok(true.into()));
-    for holder in holders {
-        holder.set_nonblocking(true).unwrap();
-        assert!(holder.accept().is_err(), "the agent must not connect to this port");
-    }
 }

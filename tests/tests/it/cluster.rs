@@ -1,5 +1,6 @@
 //! Clusters of several servers and client agents.
 
+mod client_agents;
 mod forwarding;
 mod gossip;
 mod peering;

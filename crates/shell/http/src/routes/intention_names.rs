@@ -13,8 +13,6 @@ use crate::{
     request::{decode::intention::Body, tenancy::NameSource},
 };
 
-/// The config entry kind that stores intentions.
-
 /// The source and destination of an intention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct IntentionPair {

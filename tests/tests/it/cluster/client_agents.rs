@@ -1,0 +1,260 @@
+//! Client agents: local services, DNS, ACLs, partitions and leaf certificates, with and without a
+//! reachable server.
+
+use std::thread;
+
+use product_tests::agent::{Agent, Role};
+use product_tests::binary::{self, Build};
+use product_tests::cluster::{Datacenter, FAST_TIMERS, WAIT_TIMEOUT};
+use product_tests::http::{HttpReply, request_with_token};
+use product_tests::scratch::Scratch;
+use product_tests::{dns, ports};
+use serde_json::{Value, json};
+
+const ROOT: &str = "11111111-2222-3333-4444-555555555555";
+const NO_ERROR: u8 = 0;
+const SERVFAIL: u8 = 2;
+const NXDOMAIN: u8 = 3;
+
+fn define(scratch: &Scratch, servers: usize, hcl: &str) -> Datacenter {
+    let binary = binary::path(Build::Plain).unwrap();
+    Datacenter::new(scratch, &binary, "dc1", servers, &format!("{FAST_TIMERS}{hcl}"))
+}
+
+/// Starts a client agent with DNS, and waits until its API answers.
+fn launch_client(dc: &mut Datacenter, node: &str, hcl: &str) {
+    let spec = dc.define(node, Role::Client);
+    spec.dns_port = Some(ports::free_port());
+    spec.extra_hcl.push_str(hcl);
+    dc.launch(node);
+    dc.wait("the client listens", || dc.agent(node).request("GET", "/v1/agent/version", ""));
+}
+
+/// Returns the response code and the number of answers of an A query.
+fn resolve(agent: &Agent, name: &str) -> (u8, u8) {
+    let mut packet = vec![0, 7, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    for label in name.split('.') {
+        packet.push(label.len() as u8);
+        packet.extend(label.bytes());
+    }
+    packet.extend([0, 0, 1, 0, 1]);
+    let reply = dns::query_udp(agent.spec.dns_port.unwrap(), &packet).unwrap();
+    (reply[3] & 0xf, reply[7])
+}
+
+fn wait_for_dns(dc: &Datacenter, node: &str, name: &str, expected: (u8, u8)) {
+    dc.wait(&format!("{name} resolves as {expected:?}"), || {
+        let found = resolve(dc.agent(node), name);
+        (found == expected).then_some(()).ok_or_else(|| format!("{found:?}"))
+    });
+}
+
+fn wait_for_rows(agent: &Agent, path: &str, count: usize) -> Value {
+    let has_count = |rows: &Value| rows.as_array().is_some_and(|rows| rows.len() == count);
+    agent.wait_for_json(path, WAIT_TIMEOUT, &format!("{count} rows"), has_count).unwrap()
+}
+
+fn wait_for_log(dc: &Datacenter, node: &str, text: &str) {
+    let is_logged = || dc.agent(node).process.log().contains(text);
+    dc.wait(&format!("{node} logs {text}"), || is_logged().then_some(()).ok_or_else(String::new));
+}
+
+#[track_caller]
+fn put(agent: &Agent, path: &str, body: &Value) -> Value {
+    let reply = agent.request("PUT", path, &body.to_string()).unwrap();
+    assert_eq!(reply.status, 200, "{path}: {}", reply.body);
+    serde_json::from_str(&reply.body).unwrap_or_default()
+}
+
+fn request_as(agent: &Agent, token: &str, method: &str, path: &str, body: &str) -> HttpReply {
+    request_with_token(Some(token), agent.spec.http_port, method, path, body).unwrap()
+}
+
+/// Creates a token with its own policy, and returns its accessor ID and secret.
+fn create_token(server: &Agent, name: &str, rules: &str) -> (String, String) {
+    put(server, "/v1/acl/policy", &json!({"Name": name, "Rules": rules}));
+    let token = put(server, "/v1/acl/token", &json!({"Policies": [{"Name": name}]}));
+    let field = |name: &str| token[name].as_str().unwrap().to_owned();
+    (field("AccessorID"), field("SecretID"))
+}
+
+#[test]
+fn serves_services_dns_and_certificates_before_with_and_after_its_server() {
+    let scratch = Scratch::new("client-agent").unwrap();
+    let mut dc = define(&scratch, 1, "connect { enabled = true }\nui_config { enabled = true }\n");
+    launch_client(&mut dc, "c1", "retry_interval = \"200ms\"\nnode_meta { rack = \"r1\" }");
+    let client = dc.agent("c1");
+    let check = json!({"TTL": "1h", "Status": "passing"});
+    let web = json!({"Name": "web", "Port": 80, "Check": check, "Connect": {"SidecarService": {}}});
+    put(client, "/v1/agent/service/register", &web);
+    let nodes = client.request("GET", "/v1/catalog/nodes", "").unwrap();
+    assert_eq!((nodes.status, nodes.body.trim()), (500, "No known Consul servers"));
+    assert_eq!(resolve(client, "web.service.consul").0, SERVFAIL);
+    let own = client.request_json("GET", "/v1/agent/self", "").unwrap();
+    assert_eq!(own["Config"]["Server"], false);
+    assert_eq!(own["Stats"]["consul"]["server"], "false");
+
+    dc.launch("dc1-s1");
+    let (server, client) = (dc.leader(), dc.agent("c1"));
+    wait_for_rows(server, "/v1/health/service/web?passing&node-meta=rack:r1", 1);
+    wait_for_rows(server, "/v1/health/node/c1?filter=CheckID==serfHealth", 1);
+    wait_for_dns(&dc, "c1", "web.service.consul", (NO_ERROR, 1));
+    assert_eq!(resolve(client, "db.service.consul"), (NXDOMAIN, 0));
+    put(client, "/v1/agent/check/fail/service:web", &Value::Null);
+    wait_for_dns(&dc, "c1", "web.service.consul", (NXDOMAIN, 0));
+    put(client, "/v1/agent/check/pass/service:web", &Value::Null);
+    wait_for_dns(&dc, "c1", "web.service.consul", (NO_ERROR, 1));
+    put(client, "/v1/query", &json!({"Name": "nearest", "Service": {"Service": "web"}}));
+    assert_eq!(resolve(client, "nearest.query.consul"), (NO_ERROR, 1));
+    wait_for_rows(client, "/v1/catalog/service/web?near=_agent", 1);
+    let plan = "/v1/agent/connect/plan/web-sidecar-proxy";
+    dc.wait("the proxy has a plan", || client.request_json("GET", plan, ""));
+    let page = client.request("GET", "/ui/dc1/services", "").unwrap();
+    assert!(page.status == 200 && page.body.contains("web"), "{}", page.body);
+    let leaf = |agent: &Agent| agent.request_json("GET", "/v1/agent/connect/ca/leaf/web", "");
+    let issued = dc.wait("the CA signs", || leaf(client));
+    assert!(issued["ServiceURI"].as_str().unwrap().ends_with("/dc/dc1/svc/web"), "{issued}");
+
+    // A client leaves on SIGTERM, and anti-entropy does not register it again.
+    launch_client(&mut dc, "c2", "service { name = \"batch\" }");
+    wait_for_rows(dc.agent("c1"), "/v1/catalog/service/batch", 1);
+    let mut leaving = dc.take("c2");
+    leaving.process.send_signal("TERM").unwrap();
+    assert!(leaving.process.wait(WAIT_TIMEOUT).unwrap().success());
+    wait_for_rows(dc.agent("c1"), "/v1/catalog/nodes", 2);
+
+    dc.kill("dc1-s1");
+    wait_for_log(&dc, "c1", "dc1-s1");
+    let client = dc.agent("c1");
+    let has_no_server = || {
+        let reply = client.request("GET", "/v1/catalog/nodes?stale", "")?;
+        reply.body.contains("No known Consul servers").then_some(()).ok_or(reply.body)
+    };
+    dc.wait("the client notices that the server has failed", has_no_server);
+    assert_eq!(resolve(client, "web.service.consul"), (NO_ERROR, 1));
+    assert_eq!(resolve(client, "other.service.consul").0, SERVFAIL);
+    assert_eq!(leaf(client).unwrap()["SerialNumber"], issued["SerialNumber"]);
+    put(client, "/v1/agent/service/deregister/web", &Value::Null);
+    put(client, "/v1/agent/service/register", &json!({"Name": "db"}));
+    dc.launch("dc1-s1");
+    wait_for_dns(&dc, "c1", "db.service.consul", (NO_ERROR, 1));
+    wait_for_dns(&dc, "c1", "web.service.consul", (NXDOMAIN, 0));
+}
+
+#[test]
+fn syncs_with_registration_tokens_and_follows_the_down_policy() {
+    let scratch = Scratch::new("client-acls").unwrap();
+    let acl = "acl { enabled = true  default_policy = \"deny\"  token_ttl = \"500ms\" }\n";
+    let mut dc = define(&scratch, 1, &format!("{acl}connect {{ enabled = true }}\n"));
+    let management = format!("acl {{ tokens {{ initial_management = \"{ROOT}\" }} }}");
+    dc.specs.get_mut("dc1-s1").unwrap().extra_hcl.push_str(&management);
+    dc.set_token(ROOT);
+    dc.launch_all();
+    let server = dc.leader();
+    dc.wait("ACLs are initialized", || server.request_json("GET", "/v1/acl/token/self", ""));
+    let (_, web) = create_token(server, "web", r#"service "web" { policy = "write" }"#);
+    let (_, files) = create_token(server, "files", r#"service "db" { policy = "write" }"#);
+    let (_, node) = create_token(server, "node", r#"node "c1" { policy = "write" }"#);
+    let (accessor, reader) = create_token(server, "reader", r#"agent "c1" { policy = "read" }"#);
+    launch_client(&mut dc, "c1", "node_meta { rack = \"r1\" }\nservice { name = \"db\" }");
+    launch_client(&mut dc, "c2", "acl { down_policy = \"deny\" }");
+    let (server, client) = (dc.leader(), dc.agent("c1"));
+
+    // Without an agent token, a service is still synced with the token of its registration.
+    let register = |token: &str, name: &str| {
+        let body = json!({"Name": name, "Check": {"TTL": "1h"}}).to_string();
+        request_as(client, token, "PUT", "/v1/agent/service/register", &body).status
+    };
+    assert_eq!(
+        (register(&web, "web"), register(&web, "db"), register("x", "web")),
+        (200, 403, 403)
+    );
+    wait_for_rows(server, "/v1/catalog/service/web", 1);
+    wait_for_log(&dc, "c1", "sync of node info blocked by ACLs");
+    wait_for_log(&dc, "c1", "sync of service db blocked by ACLs");
+    wait_for_rows(server, "/v1/catalog/service/db", 0);
+    assert_eq!(resolve(client, "web.service.consul"), (NXDOMAIN, 0));
+    for (kind, token) in
+        [("agent", &*node), ("config_file_service_registration", &files), ("dns", ROOT)]
+    {
+        put(client, &format!("/v1/agent/token/{kind}"), &json!({"Token": token}));
+    }
+    wait_for_rows(server, "/v1/catalog/service/db?node-meta=rack:r1", 1);
+    wait_for_dns(&dc, "c1", "db.service.consul", (NO_ERROR, 1));
+    let leaf = |name: &str| {
+        request_as(client, &web, "GET", &format!("/v1/agent/connect/ca/leaf/{name}"), "").status
+    };
+    assert_eq!((leaf("web"), leaf("db")), (200, 403));
+
+    // A deleted token stops working once `token_ttl` has passed.
+    let read_self = || request_as(client, &reader, "GET", "/v1/agent/self", "").status;
+    assert_eq!(read_self(), 200);
+    server.request_json("DELETE", &format!("/v1/acl/token/{accessor}"), "").unwrap();
+    dc.wait("the token is rejected", || (read_self() == 403).then_some(()).ok_or_else(String::new));
+
+    // The registration's token survives a restart; the tokens that were set above do not.
+    dc.kill("c1");
+    dc.launch("c1");
+    let (server, client) = (dc.leader(), dc.agent("c1"));
+    put(client, "/v1/agent/check/pass/service:web", &Value::Null);
+    wait_for_rows(server, "/v1/health/service/web?passing", 1);
+    put(client, "/v1/agent/service/deregister/web", &Value::Null);
+    wait_for_rows(server, "/v1/catalog/service/web", 0);
+    let log = client.process.log();
+    assert!([&*web, &files, &node, ROOT].iter().all(|secret| !log.contains(secret)));
+
+    let read_self = |dc: &Datacenter, node| dc.agent(node).request("GET", "/v1/agent/self", "");
+    assert_eq!(read_self(&dc, "c2").unwrap().status, 200);
+    dc.kill("dc1-s1");
+    dc.wait("the deny policy applies", || {
+        let reply = read_self(&dc, "c2")?;
+        (reply.status == 403).then_some(()).ok_or(reply.body)
+    });
+    assert_eq!(read_self(&dc, "c1").unwrap().status, 200, "extend-cache keeps the token");
+}
+
+#[test]
+fn works_in_a_partition_through_planned_stops_of_the_leader() {
+    let scratch = Scratch::new("client-partition").unwrap();
+    let mut dc = define(&scratch, 3, "");
+    dc.launch_all();
+    dc.wait_for_voters(3);
+    launch_client(&mut dc, "c1", "partition = \"ops\"\nservice { name = \"web\" }");
+    wait_for_log(&dc, "c1", "partition \"ops\" does not exist");
+    put(dc.leader(), "/v1/partition", &json!({"Name": "ops"}));
+    wait_for_rows(dc.leader(), "/v1/health/service/web?partition=ops", 1);
+    wait_for_rows(dc.leader(), "/v1/health/node/c1?partition=ops", 1);
+    wait_for_rows(dc.leader(), "/v1/catalog/service/web", 0);
+    wait_for_dns(&dc, "c1", "web.service.consul", (NO_ERROR, 1));
+
+    for leaves in [false, true] {
+        let name = dc.leader().spec.node.clone();
+        let mut leader = dc.take(&name);
+        let client = dc.agent("c1");
+        thread::scope(|scope| {
+            let stopping = scope.spawn(|| {
+                match leaves {
+                    true => drop(put(&leader, "/v1/agent/leave", &Value::Null)),
+                    false => leader.process.send_signal("TERM").unwrap(),
+                }
+                leader.process.wait(WAIT_TIMEOUT).unwrap()
+            });
+            while !stopping.is_finished() {
+                assert_eq!(put(client, "/v1/kv/key", &json!(leaves)), true);
+                assert_eq!(client.request_json("GET", "/v1/kv/key?raw", ""), Ok(json!(leaves)));
+            }
+            assert_eq!(stopping.join().unwrap().success(), leaves);
+        });
+        let log = leader.process.log();
+        assert!(log.contains("transfer"), "{log}");
+        if !leaves {
+            dc.launch(&name);
+            let health = "/v1/operator/autopilot/health";
+            let is_healthy = |health: &Value| health["FailureTolerance"] == 1;
+            dc.leader().wait_for_json(health, WAIT_TIMEOUT, "health", is_healthy).unwrap();
+        }
+    }
+    dc.wait_for_voters(2);
+    wait_for_rows(dc.leader(), "/v1/catalog/nodes", 2);
+    wait_for_rows(dc.leader(), "/v1/catalog/nodes?partition=ops", 1);
+}
