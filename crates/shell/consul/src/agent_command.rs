@@ -187,16 +187,28 @@ async fn wait_for_shutdown(
             () = recv_signal(&mut sigusr1) => banner::print_metrics(&http_api::metrics_dump(agent).await),
             () = recv_signal(&mut interrupt) => {
                 tracing::info!(signal = "interrupt", "Caught");
-                return if leave_config.skip_on_interrupt { ShutdownMode::Immediate } else { ShutdownMode::Leave };
+                return if leave_config.skip_on_interrupt { ShutdownMode::Immediate } else { leave_if_safe(agent).await };
             }
             () = recv_signal(&mut terminate) => {
                 tracing::info!(signal = "terminated", "Caught");
-                return if leave_config.on_terminate { ShutdownMode::Leave } else { ShutdownMode::Immediate };
+                return if leave_config.on_terminate { leave_if_safe(agent).await } else { ShutdownMode::Immediate };
             }
             () = agent.leave_requested() => return ShutdownMode::Leave,
             failure = agent.pool().failure() => return ShutdownMode::Failed(failure),
         }
     }
+}
+
+/// Chooses the response to a signal that asks for a leave. A server whose removal would cost the
+/// cluster its quorum only stops, so that it restores the quorum when it starts again.
+async fn leave_if_safe(agent: &Agent) -> ShutdownMode {
+    if let Some(server) = agent.server()
+        && let Err(error) = Box::pin(server.check_leave()).await
+    {
+        tracing::warn!(%error, "stopping without leaving the cluster");
+        return ShutdownMode::Immediate;
+    }
+    ShutdownMode::Leave
 }
 
 /// Waits for a second SIGINT or SIGTERM. A second signal makes the agent exit without finishing its

@@ -124,7 +124,6 @@ fn serves_services_dns_and_certificates_before_with_and_after_its_server() {
     wait_for_rows(dc.agent("c1"), "/v1/catalog/nodes", 2);
 
     dc.kill("dc1-s1");
-    wait_for_log(&dc, "c1", "dc1-s1");
     let client = dc.agent("c1");
     let has_no_server = || {
         let reply = client.request("GET", "/v1/catalog/nodes?stale", "")?;
@@ -246,7 +245,7 @@ fn works_in_a_partition_through_planned_stops_of_the_leader() {
             assert_eq!(stopping.join().unwrap().success(), leaves);
         });
         let log = leader.process.log();
-        assert!(log.contains("transfer"), "{log}");
+        assert!(log.contains("transferred leadership"), "{log}");
         if !leaves {
             dc.launch(&name);
             let health = "/v1/operator/autopilot/health";

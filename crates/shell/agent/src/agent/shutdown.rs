@@ -9,13 +9,28 @@ impl Agent {
         let leave = async || {
             // Stop anti-entropy first, or it could register the node again after its removal.
             self.local().sync_control().stop().await;
+            if let Some(server) = self.server()
+                && let Err(error) = Box::pin(server.leave()).await
+            {
+                tracing::warn!(%error, "failed to leave the Raft configuration");
+            }
+            let must_drain = self.server().is_some() && !self.pool().is_alone();
             self.pool().leave().await;
+            if must_drain {
+                // Keep answering until the client agents have learnt of the leave.
+                let drain_time = self.startup_config().performance.leave_drain_time;
+                tracing::info!(?drain_time, "Waiting to drain RPC traffic");
+                tokio::time::sleep(drain_time).await;
+            }
         };
         self.shared.has_left.get_or_init(leave).await;
     }
 
-    /// Stops listeners, checks and the server, in that order.
+    /// Transfers leadership, then stops listeners, checks and the server, in that order.
     pub async fn shutdown(&self) {
+        if let Some(server) = self.server() {
+            Box::pin(server.step_down()).await;
+        }
         // Remove the socket files first: while the listeners are open, the paths cannot belong to
         // another agent.
         drop(self.shared.socket_files.lock().take());
