@@ -56,6 +56,9 @@ pub enum ImportRequest {
     /// Every instance carries the service's name and the exporter's namespace. Instances are sorted
     /// by lowercase node name and ID. Instances on the same node share one node row.
     Service(ImportedService),
+    /// Verifies that the stored rows of a service, which the peer did not resend, have this
+    /// fingerprint.
+    Unchanged(QualifiedName, [u8; 16]),
     /// Removes all services imported from the peer, except the listed services and their synthetic
     /// `<name>-sidecar-proxy` services.
     List(PeerList),

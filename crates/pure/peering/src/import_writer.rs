@@ -22,11 +22,12 @@ mod trust_domain;
 
 use std::collections::VecDeque;
 
-use model::Str;
+use model::{Scope, Str};
 use state::{ApplyError, Command, Store};
 
 use crate::import::qualified_name;
 use crate::pruning::Pruning;
+use crate::resume::stored_fingerprint;
 use crate::write_attempt::RETRY_DELAYS_MS;
 use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 
@@ -55,7 +56,7 @@ pub enum ImportStep {
     Write(Box<WriteAttempt>),
     /// Instructs the caller to pass this event to the link.
     Notify(Event),
-    /// Instructs the caller to end the stream. The next stream resends all resources.
+    /// Instructs the caller to end the stream. The next stream resynchronizes all resources.
     End { code: Code, message: String },
 }
 
@@ -134,8 +135,13 @@ impl ImportWriter {
                 if self.reject_conflicting_bundle(store) {
                     continue;
                 }
-                let batch = self.plan_next_batch(store)?;
-                self.batches.push_back(batch);
+                match self.plan_next_batch(store)? {
+                    Ok(batch) => self.batches.push_back(batch),
+                    Err(message) => {
+                        self.end_stream(Code::Unknown, message);
+                        continue;
+                    }
+                }
             }
             if let Some(planned) = self.batches.front()?.commands.front() {
                 let command = planned.narrowed.as_ref().unwrap_or(&planned.full);
@@ -200,8 +206,9 @@ impl ImportWriter {
         true
     }
 
-    /// Plans the commands for the next requests against the current `store`.
-    fn plan_next_batch(&mut self, store: &Store) -> Option<Batch> {
+    /// Plans the commands for the next requests against the current `store`. An error ends the
+    /// stream.
+    fn plan_next_batch(&mut self, store: &Store) -> Option<Result<Batch, String>> {
         let (ticket, request) = self.requests.pop_front()?;
         let (id, epoch) = (self.options.id.clone(), self.options.epoch);
         let mut tickets = vec![ticket];
@@ -214,6 +221,17 @@ impl ImportWriter {
                 let command =
                     |services| Command::ReplaceImported { id: id.clone(), epoch, services };
                 entries.into_iter().map(command).collect()
+            }
+            ImportRequest::Unchanged(name, fingerprint) => {
+                // The rows can change after the subscription was sent, for example by a late write
+                // of the previous stream.
+                let scope = Scope::peer(&self.options.partition, &self.options.peer_name);
+                if stored_fingerprint(store, &scope, &name) != Some(fingerprint) {
+                    let message = "a service changed while the stream resumed; resynchronizing";
+                    return Some(Err(message.to_owned()));
+                }
+                self.pruning.record_import(&name.case_folded());
+                Vec::new()
             }
             ImportRequest::List(list) => {
                 list::remove_unlisted(&list, &mut self.pruning, store, &self.options)
@@ -232,7 +250,7 @@ impl ImportWriter {
             .into_iter()
             .map(|full| PlannedCommand { narrowed: self.narrowing.narrow(&full, store), full })
             .collect();
-        Some(Batch { tickets, commands })
+        Some(Ok(Batch { tickets, commands }))
     }
 
     /// Completes the first batch and reports `result` to the link for each of its tickets.

@@ -33,6 +33,8 @@ mod pruning;
 pub mod export;
 pub mod import;
 
+mod resume;
+
 pub mod link;
 
 mod write_attempt;
@@ -61,6 +63,7 @@ pub use link::{
 pub use peer_list::PeerList;
 pub use reported_state::{ConnectEvent, StreamRecord, reported_state};
 pub use resource::Resource;
+pub use resume::StoredServices;
 pub use source::{ChainTarget, ExportSource};
 pub use store_exports::StoreExports;
 pub use termination::Termination;

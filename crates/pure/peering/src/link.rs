@@ -36,7 +36,7 @@ use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{Payload, Proof, Request, Response};
 
 use crate::import::LocalNames;
-use crate::{Code, ExportSource};
+use crate::{Code, ExportSource, StoredServices};
 
 pub use event::{Effect, Event, ExportsChanged, Ticket};
 pub use status::{LinkStatus, NackRecord, VerifiedProof};
@@ -108,8 +108,13 @@ impl Link {
     /// Creates a link at time `now` and queues its initial frames: the `Open` message (dialer only)
     /// and the subscriptions.
     pub fn new(options: LinkOptions, now: u64) -> Self {
+        Self::resume(options, &StoredServices::default(), now)
+    }
+
+    /// Creates a link like [`Self::new`], and asks the peer not to resend the `stored` services.
+    pub fn resume(options: LinkOptions, stored: &StoredServices, now: u64) -> Self {
         let LinkOptions { role, peer_name, partition } = options;
-        let control = frame::initial_frames(&role, &partition);
+        let control = frame::initial_frames(&role, &partition, stored);
         let remote_id = match role {
             Role::Dialer { remote_id, .. } => Some(remote_id),
             Role::Acceptor => None,
@@ -263,7 +268,7 @@ impl Link {
         match request::classify(request, self.remote_id.as_deref(), self.exporter.subscriptions()) {
             Ok(request::RequestKind::Subscription(resource)) => {
                 let abilities = request.abilities.unwrap_or_default();
-                self.exporter.subscribe(resource, &abilities);
+                self.exporter.subscribe(resource, &abilities, &request.stored);
                 if abilities.proofs {
                     self.importer.expect_proxies_first();
                 }

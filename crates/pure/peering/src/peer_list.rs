@@ -47,6 +47,10 @@ impl PeerList {
         names.into_iter().map(display_name).collect()
     }
 
+    pub(crate) fn shares_entries_with(&self, other: &Self) -> bool {
+        (self.entries.is_empty() && other.entries.is_empty()) || self.entries.ptr_eq(&other.entries)
+    }
+
     /// Iterates over the lowercased names. A name that is listed in several spellings is yielded
     /// once for each.
     pub(crate) fn names(&self) -> impl Iterator<Item = &QualifiedName> {

@@ -1,6 +1,7 @@
 //! Derives the peering state reported by the API (docs/internals/peering-protocol.md, "States").
 
 use model::PeeringState;
+use serde::{Deserialize, Serialize};
 
 use crate::{LinkStatus, VerifiedProof};
 
@@ -9,7 +10,7 @@ use crate::{LinkStatus, VerifiedProof};
 pub const ACTIVE_WINDOW_MS: u64 = 45_000;
 
 /// The leader's in-memory record of one peering's streams.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StreamRecord {
     /// `true` if a stream is open.
     pub connected: bool,
@@ -95,7 +96,7 @@ impl StreamRecord {
 /// | open, no frame for 45 s | FAILING |
 /// | open, no frame yet | FAILING if the previous stream broke, else as stored |
 /// | none, the last one broke | FAILING |
-/// | none, but one existed before this server started | FAILING |
+/// | none, but one existed before this leader was elected | FAILING |
 /// | none yet, or the last one ended cleanly | as stored |
 ///
 /// `had_stream` is `true` if the store records a stream under this or an earlier leader.

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use model::{CheckServiceNode, Str, catalog::SIDECAR_SUFFIX};
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
-use wire::peerstream::replication_message::{Abilities, Oversized, Proof, Response};
+use wire::peerstream::replication_message::{Abilities, Oversized, Proof, Response, Unchanged};
 use wire::peerstream::{ExportedService, Operation};
 use wire::{Any, Message};
 
@@ -21,7 +21,7 @@ use super::window::Window;
 use crate::export::{ProxyPlan, flatten_namespace, proxy_payload, service_payload};
 use crate::identity::{proxy_name, wire_tenancy_name};
 use crate::proof::{self, Digest, DigestSet, digest};
-use crate::{ExportSource, Resource};
+use crate::{ExportSource, Resource, StoredServices};
 
 /// Maximum size of a response, in bytes. This is the message size limit of Consul 1.14.2 and later,
 /// minus framing. A larger response would end the stream on every attempt, so the resource is
@@ -64,6 +64,9 @@ pub(super) struct Exporter {
     /// Digest of the last payload sent for each resource. A value of `None` means that the peer's
     /// copy is unknown, for example after a NACK, so an identical payload may be sent again.
     sent: DigestSet<ResourceKey>,
+    /// The services that the peer stored when it subscribed. Cleared when a service list or a
+    /// withdrawal may have removed one of them.
+    stored_at_peer: StoredServices,
 }
 
 /// An encoded resource, ready to be wrapped in a response.
@@ -81,12 +84,13 @@ impl Exporter {
     /// Handles a subscription by scheduling all resources of the subscribed type. The service list
     /// and the synthetic proxies are sent for a subscription to services. A subscription to the
     /// list alone sends nothing.
-    pub(super) fn subscribe(&mut self, resource: Resource, peer: &Abilities) {
+    pub(super) fn subscribe(&mut self, resource: Resource, peer: &Abilities, stored: &[u8]) {
         self.subscriptions.insert(resource);
         self.supports_namespaces |= peer.namespaces;
         self.supports_proofs |= peer.proofs;
         match resource {
             Resource::ExportedService => {
+                self.stored_at_peer = StoredServices::decode(stored);
                 self.list.invalidate_all();
                 self.gateways_are_stale = true;
             }
@@ -270,7 +274,8 @@ impl Exporter {
                 status.too_large.remove(payload.id.as_str());
                 continue;
             }
-            let response = payload.into_response(self.last_nonce.wrapping_add(1));
+            let unchanged = self.find_unchanged(&key, &payload, digest);
+            let response = payload.into_response(self.last_nonce.wrapping_add(1), unchanged);
             let bytes = response.encoded_len();
             if bytes > MAX_FRAME_BYTES {
                 self.queue.pop();
@@ -288,6 +293,20 @@ impl Exporter {
         None
     }
 
+    /// Returns a reference to the peer's copy, if it can replace a service's first payload.
+    fn find_unchanged(
+        &self,
+        key: &ResourceKey,
+        payload: &ResourcePayload,
+        digest: Digest,
+    ) -> Option<Unchanged> {
+        if payload.resource != Resource::ExportedService || self.sent.contains(key) {
+            return None;
+        }
+        let fingerprint = self.stored_at_peer.find(&payload.id, &payload.value)?;
+        Some(Unchanged { fingerprint: fingerprint.into(), digest: digest.to_be_bytes().into() })
+    }
+
     /// Records a response as sent.
     fn record_sent(
         &mut self,
@@ -301,6 +320,9 @@ impl Exporter {
         status.too_large.remove(resource_id(&key).as_str());
         if key == ResourceKey::List {
             status.exported = self.list.names().clone();
+        }
+        if key == ResourceKey::List || withdrawn {
+            self.stored_at_peer = StoredServices::default();
         }
         if withdrawn {
             self.sent.remove(&key);
@@ -366,6 +388,7 @@ impl Exporter {
     /// itself, because the next service list removes it from the peer.
     fn unlist(&mut self, name: &Str) {
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
+            self.stored_at_peer = StoredServices::default();
             // The service may have been sent after the last service list. The next list could then
             // be identical to the last one, but it must still be sent so that the peer removes the
             // service.
@@ -497,7 +520,7 @@ impl ResourcePayload {
         Self::new(Resource::ExportedService, id, message)
     }
 
-    fn into_response(self, nonce: u64) -> Response {
+    fn into_response(self, nonce: u64, unchanged: Option<Unchanged>) -> Response {
         let url = self.resource.url().to_owned();
         Response {
             nonce: format!("{nonce:08x}"),
@@ -505,8 +528,9 @@ impl ResourcePayload {
             resource_id: self.id,
             // The type URL is set even if the payload is empty (`peering/T-32` in
             // `docs/internals/peering-tests.md`).
-            resource: Some(Any { type_url: url, value: self.value }),
+            resource: unchanged.is_none().then_some(Any { type_url: url, value: self.value }),
             operation: Operation::Upsert as i32,
+            unchanged,
         }
     }
 }

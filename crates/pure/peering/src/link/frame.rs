@@ -9,14 +9,18 @@ use wire::peerstream::replication_message::{
 };
 
 use super::Role;
-use crate::Resource;
 use crate::identity::wire_tenancy_name;
+use crate::{Resource, StoredServices};
 
 /// Returns the first frames of a stream: an `Open` message (dialer only), then the subscriptions in
 /// the order that Consul uses. An acceptor must not subscribe to server addresses, because a
 /// peering with stored addresses is treated as a dialer (`peering/T-33` in
 /// `docs/internals/peering-tests.md`).
-pub(super) fn initial_frames(role: &Role, partition: &str) -> VecDeque<ReplicationMessage> {
+pub(super) fn initial_frames(
+    role: &Role,
+    partition: &str,
+    stored: &StoredServices,
+) -> VecDeque<ReplicationMessage> {
     let mut resources =
         vec![Resource::ExportedService, Resource::ExportedServiceList, Resource::TrustBundle];
     let mut frames = VecDeque::new();
@@ -39,6 +43,11 @@ pub(super) fn initial_frames(role: &Role, partition: &str) -> VecDeque<Replicati
             peer_id: peer_id.clone(),
             resource_url: resource.url().to_owned(),
             abilities: Some(Abilities { namespaces: true, proofs: true }),
+            stored: if resource == Resource::ExportedService {
+                stored.encode()
+            } else {
+                Vec::new()
+            },
             ..Request::default()
         })
     }));

@@ -256,11 +256,12 @@ impl Importer {
     /// proxy.
     fn stale_proxy_removal(&mut self, request: &ImportRequest) -> Option<ImportRequest> {
         match request {
-            ImportRequest::Service(service) if service.name.ends_with(SIDECAR_SUFFIX) => {
-                if let Some(proxies) = &mut self.proxies {
-                    proxies.insert(qualified_name(service).case_folded());
-                }
-                self.proxies.take_if(|proxies| proxies.len() > MAX_TRACKED_PROXIES);
+            ImportRequest::Service(service) => {
+                self.track_if_proxy(&qualified_name(service));
+                None
+            }
+            ImportRequest::Unchanged(name, _) => {
+                self.track_if_proxy(name);
                 None
             }
             ImportRequest::List(list) => {
@@ -272,6 +273,14 @@ impl Importer {
             }
             _ => None,
         }
+    }
+
+    fn track_if_proxy(&mut self, name: &QualifiedName) {
+        if let Some(proxies) = self.proxies.as_mut().filter(|_| name.name.ends_with(SIDECAR_SUFFIX))
+        {
+            proxies.insert(name.case_folded());
+        }
+        self.proxies.take_if(|proxies| proxies.len() > MAX_TRACKED_PROXIES);
     }
 
     fn decode(&mut self, response: &Response) -> Result<ImportRequest, Rejection> {
@@ -290,6 +299,15 @@ impl Importer {
                 number => number.to_string(),
             };
             return Err(invalid(format!("unsupported operation: {operation:?}")));
+        }
+        if let Some(unchanged) = &response.unchanged {
+            let name = import::imported_name(&response.resource_id);
+            return match (resource, unchanged.fingerprint[..].try_into(), unchanged.digest.len()) {
+                (Resource::ExportedService, Ok(fingerprint), 16) => {
+                    Ok(ImportRequest::Unchanged(name, fingerprint))
+                }
+                _ => Err(invalid(format!("received an invalid fingerprint for: {url}:{id}"))),
+            };
         }
         let Some(payload) = &response.resource else {
             return Err(invalid("received upsert response with no content".to_owned()));
@@ -416,6 +434,9 @@ fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
         }
         other => ProofKey::Singleton(other),
     };
+    if let Some(unchanged) = &response.unchanged {
+        return Some((key, Digest::from_be_bytes(unchanged.digest[..].try_into().ok()?)));
+    }
     let payload = response.resource.as_ref().map_or(&[][..], |payload| &payload.value);
     Some((key, proof::digest(resource, &response.resource_id, payload)))
 }
@@ -453,6 +474,7 @@ mod tests {
             resource_id: id.into(),
             resource: Some(Any { type_url: url, value: payload.encode_to_vec() }),
             operation: Operation::Upsert as i32,
+            unchanged: None,
         }
     }
 

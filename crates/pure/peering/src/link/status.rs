@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use imbl::OrdSet;
 use model::Str;
+use serde::{Deserialize, Serialize};
 
 use crate::PeerList;
 
 /// A NACK sent or received, with its timestamp.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NackRecord {
     /// Time on the link's clock, in milliseconds.
     pub at: u64,
@@ -17,7 +18,7 @@ pub struct NackRecord {
 
 /// A verified freshness proof: confirmation that the imported data exactly matched the peer's
 /// exports.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifiedProof {
     /// Time of verification on the link's clock, in milliseconds.
     pub at: u64,
@@ -29,8 +30,9 @@ pub struct VerifiedProof {
 }
 
 /// Status of a replication stream. Times are in milliseconds on the link's clock. The status is
-/// cloned on every event, so its lists are persistent collections that are cheap to clone.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// cloned on every event, so its lists are persistent collections that are cheap to clone. They
+/// are not serialized, because they are large and rarely change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkStatus {
     /// Time at which the stream started.
     pub connected_at: u64,
@@ -64,8 +66,10 @@ pub struct LinkStatus {
     /// The last NACK sent to the peer; cleared once no rejected resource is outstanding.
     pub last_rejection: Option<NackRecord>,
     /// The peer's service list, as last imported.
+    #[serde(skip)]
     pub imported: PeerList,
     /// The local service list, as last sent.
+    #[serde(skip)]
     pub exported: OrdSet<Str>,
     /// Number of resources in flight.
     pub unacknowledged: usize,
@@ -82,5 +86,13 @@ pub struct LinkStatus {
 impl LinkStatus {
     pub(super) fn new(now: u64) -> Self {
         Self { connected_at: now, ..Self::default() }
+    }
+
+    /// Returns `true` if both statuses share their service lists. This takes constant time, and may
+    /// return `false` for equal lists.
+    pub fn shares_lists_with(&self, other: &Self) -> bool {
+        let are_empty = self.exported.is_empty() && other.exported.is_empty();
+        self.imported.shares_entries_with(&other.imported)
+            && (are_empty || self.exported.ptr_eq(&other.exported))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use peering::{Effect, Event, ExportsChanged, Link, Ticket};
 use proptest::prelude::*;
-use wire::peerstream::replication_message::{Open, Payload, Request, Response};
+use wire::peerstream::replication_message::{Open, Payload, Request, Response, Unchanged};
 use wire::peerstream::{ExportedServiceList, ReplicationMessage};
 use wire::status::Status;
 use wire::{Any, type_url};
@@ -45,9 +45,14 @@ fn nonce() -> impl Strategy<Value = String> {
     ]
 }
 
+/// Generates bytes of about the length of a fingerprint or digest.
+fn hash_bytes() -> impl Strategy<Value = Vec<u8>> {
+    proptest::collection::vec(any::<u8>(), 15..=17)
+}
+
 fn frame() -> impl Strategy<Value = ReplicationMessage> {
-    let request = (url(), nonce(), any::<bool>(), "\\PC{0,4}").prop_map(
-        |(resource_url, response_nonce, is_nack, peer_id)| {
+    let request = (url(), nonce(), any::<bool>(), "\\PC{0,4}", hash_bytes()).prop_map(
+        |(resource_url, response_nonce, is_nack, peer_id, stored)| {
             let error = is_nack.then(Status::default);
             Payload::Request(Request {
                 peer_id,
@@ -55,15 +60,28 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
                 resource_url,
                 error,
                 abilities: None,
+                stored,
             })
         },
     );
     let value = proptest::collection::vec(any::<u8>(), 0..40);
-    let response = (url(), nonce(), "[a-z/]{0,8}", proptest::option::of((url(), value)), 0i32..4)
-        .prop_map(|(resource_url, nonce, resource_id, resource, operation)| {
+    let unchanged = (hash_bytes(), hash_bytes())
+        .prop_map(|(fingerprint, digest)| Unchanged { fingerprint, digest });
+    let payloads =
+        (proptest::option::of((url(), value)), proptest::option::weighted(0.2, unchanged));
+    let response = (url(), nonce(), "[a-z/]{0,8}", payloads, 0i32..4).prop_map(
+        |(resource_url, nonce, resource_id, (resource, unchanged), operation)| {
             let resource = resource.map(|(type_url, value)| Any { type_url, value });
-            Payload::Response(Response { nonce, resource_url, resource_id, resource, operation })
-        });
+            Payload::Response(Response {
+                nonce,
+                resource_url,
+                resource_id,
+                resource,
+                operation,
+                unchanged,
+            })
+        },
+    );
     prop_oneof![
         4 => request.prop_map(|payload| ReplicationMessage { payload: Some(payload) }),
         4 => response.prop_map(|payload| ReplicationMessage { payload: Some(payload) }),

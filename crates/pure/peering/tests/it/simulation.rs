@@ -88,6 +88,7 @@ impl Side {
 
     fn commit(&mut self, request: ImportRequest) -> Result<(), String> {
         match request {
+            ImportRequest::Unchanged(name, _) => panic!("{name} was not offered for resuming"),
             ImportRequest::Service(service) => {
                 let ImportedService { namespace, name, .. } = &service;
                 let name = QualifiedName { namespace: namespace.clone(), name: name.clone() };

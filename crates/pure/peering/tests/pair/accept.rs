@@ -160,14 +160,16 @@ impl Simulation {
         reply: Option<&Reply>,
     ) {
         let (now, names) = (self.now, self.peer_name_and_partition(side));
-        let index = self.sides[side].store.index();
+        let store = self.sides[side].store.clone();
+        let index = store.index();
         let Some(process) = self.process(side) else { return };
         let Some(IncomingCall::Beginning(id)) = process.accepting.remove(&wire) else { return };
         match reply {
             Some(Reply::Index(epoch)) => {
                 let (peer_name, partition) = names.clone();
+                let stored = peering::StoredServices::read(&store, &partition, &peer_name);
                 let options = LinkOptions { role: Role::Acceptor, peer_name, partition };
-                let pump = Pump::new(Link::new(options, now), id, names, *epoch, None);
+                let pump = Pump::new(Link::resume(options, &stored, now), id, names, *epoch, None);
                 process.begin_stream(wire, pump, index, now);
                 self.send(wire, 1 - side, Packet::Headers);
             }

@@ -164,7 +164,8 @@ impl Simulation {
         dial_loop.params = dial.clone();
         let role =
             Role::Dialer { remote_id: dial.remote_id, secret: dial.secret, datacenter: "".into() };
-        let mut link = Link::new(LinkOptions { role, peer_name, partition }, now);
+        let stored = peering::StoredServices::read(&self.sides[side].store, &partition, &peer_name);
+        let mut link = Link::resume(LinkOptions { role, peer_name, partition }, &stored, now);
         let open = link.poll_transmit(now, &*self.sides[side].export_source()).expect("an Open");
         let wire = self.connect(side);
         if let Some(dial_loop) =

@@ -13,6 +13,7 @@ mod limits;
 mod operator;
 mod process;
 mod pump;
+mod resume;
 mod rng;
 mod scenario;
 mod seeds;

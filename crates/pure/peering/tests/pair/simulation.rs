@@ -50,6 +50,8 @@ pub(crate) struct Simulation {
     pub(crate) import_failure_odds: Option<u64>,
     /// Largest backlog of resources that a heartbeat was queued behind, as (frames, bytes).
     pub(crate) peak_heartbeat_backlog: (usize, usize),
+    /// Number of service payloads sent, not counting those without instances.
+    pub(crate) service_payloads: usize,
     pub(crate) trace: Option<Vec<String>>,
 }
 
@@ -76,6 +78,7 @@ impl Simulation {
             with_proofs: true,
             import_failure_odds: None,
             peak_heartbeat_backlog: (0, 0),
+            service_payloads: 0,
             trace: None,
             rng,
         }
@@ -196,6 +199,13 @@ impl Simulation {
             && !self.with_proofs
         {
             *heartbeat = Heartbeat::default();
+        }
+        if let Packet::Frame(ReplicationMessage { payload: Some(Payload::Response(response)) }) =
+            &packet
+            && response.resource_url == type_url::EXPORTED_SERVICE
+            && response.resource.as_ref().is_some_and(|payload| !payload.value.is_empty())
+        {
+            self.service_payloads += 1;
         }
         let due = (self.now + self.net.latency[to]).max(self.net.stalled_until[to]);
         self.last_activity = if packet.is_heartbeat() { self.last_activity } else { self.now };
