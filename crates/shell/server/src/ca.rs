@@ -7,8 +7,8 @@
 //! carries the finished result.
 //!
 //! A rotation is a check-and-set on the index of the CA. The old root cross-signs the new one and
-//! stays trusted for two leaf lifetimes, after which the leader task removes it. The same task
-//! reissues the server certificate when the root changes or the certificate nears its expiry.
+//! stays trusted for two leaf lifetimes, after which the leader task removes it. Each server
+//! reissues its own certificate when the root changes or the certificate nears its expiry.
 
 mod leaf;
 mod rotation;
@@ -22,7 +22,11 @@ use raft::rt;
 use state::{Command, RequestId, TableId};
 use uuid::Uuid;
 
-use crate::{RpcError, replica::Replica, tasks::Term};
+use crate::{
+    RpcError,
+    replica::Replica,
+    tasks::{RETRY_INTERVAL, Tasks, Term},
+};
 use rotation::{explain_too_large, updated_ca};
 use signing_limiter::SigningLimiter;
 
@@ -127,18 +131,43 @@ impl CaManager {
         self.certificate().replace(&leaf).map_err(|error| RpcError::internal(&error))
     }
 
-    /// Leader task: renews the server certificate before it expires and after a rotation, and
-    /// prunes old roots.
-    pub(crate) async fn maintain_certificate(&self, term: &Term) {
+    /// Issues this server's certificate once the CA exists, and again before it expires and after a
+    /// rotation. Runs on followers too, because a peer may connect to any server.
+    pub(crate) async fn maintain_certificate(&self, tasks: &Tasks) {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
         loop {
-            let now = rt::unix_millis();
-            let result = match self.replica.store().ca_state() {
-                Some(ca) => self.maintain_ca(&ca, now).await,
-                None => Ok(()),
-            };
+            let result = self.renew_certificate_if_due();
             if let Err(error) = &result {
-                tracing::error!(%error, "failed to renew the server certificate or prune old roots; retrying");
+                tracing::error!(%error, "failed to renew the server certificate; retrying");
+            }
+            let interval = if result.is_ok() { RENEWAL_CHECK_INTERVAL } else { RETRY_INTERVAL };
+            tokio::select! {
+                change = changes.next() => if change.is_none() { return },
+                () = rt::sleep(interval) => {}
+                () = tasks.stopping() => return,
+            }
+        }
+    }
+
+    fn renew_certificate_if_due(&self) -> Result<(), RpcError> {
+        let now = rt::unix_millis() / 1_000;
+        let Some(ca) = self.replica.store().ca_state() else { return Ok(()) };
+        if !ca.active_root().is_some_and(|root| self.certificate().needs_renewal(root, now)) {
+            return Ok(());
+        }
+        if self.certificate().is_not_yet_valid(now) {
+            tracing::warn!("the clock was set back; reissuing the server certificate for peers");
+        }
+        self.renew_certificate()
+    }
+
+    /// Leader task: prunes old roots.
+    pub(crate) async fn maintain_roots(&self, term: &Term) {
+        let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
+        loop {
+            let result = self.prune_old_roots(rt::unix_millis()).await;
+            if let Err(error) = &result {
+                tracing::error!(%error, "failed to prune old CA roots; retrying");
             }
             tokio::select! {
                 is_leader = term.next_change(&mut changes, result.is_err()) => {
@@ -149,19 +178,6 @@ impl CaManager {
                 () = rt::sleep(RENEWAL_CHECK_INTERVAL) => {}
             }
         }
-    }
-
-    async fn maintain_ca(&self, ca: &CaState, now: u64) -> Result<(), RpcError> {
-        let is_due = |root| self.certificate().needs_renewal(root, now / 1_000);
-        if ca.active_root().is_some_and(is_due) {
-            if self.certificate().is_not_yet_valid(now / 1_000) {
-                tracing::warn!(
-                    "the clock was set back; reissuing the server certificate for peers"
-                );
-            }
-            self.renew_certificate()?;
-        }
-        self.prune_old_roots(now).await
     }
 
     /// Removes retired roots once all certificates that they signed have expired.

@@ -131,9 +131,10 @@ impl LeaderTasks {
         });
         self.spawn_for_term(term, |this, term| async move { this.peerings.reconcile(&term).await });
         if self.replica.options().connect {
-            self.spawn_for_term(term, |this, term| async move {
-                this.ca.maintain_certificate(&term).await
-            });
+            self.spawn_for_term(
+                term,
+                |this, term| async move { this.ca.maintain_roots(&term).await },
+            );
         }
         if self.replica.options().acl.enabled {
             self.spawn_for_term(term, |this, term| async move {

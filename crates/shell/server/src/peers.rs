@@ -18,40 +18,53 @@
 //!
 //! Stream status changes with every heartbeat and is therefore not replicated. Pumps publish it in
 //! the registry, and [`StreamOverlay`] merges it into peering rows when they are read.
+//!
+//! Only the leader runs streams. A follower passes a peer's calls on (`relay`) and keeps a copy of
+//! the leader's registry (`mirror`).
 
 mod acceptor;
 mod addresses;
 mod channel;
 mod dialer;
+mod mirror;
 pub(crate) mod operations;
 mod overlay;
 mod probe;
 mod pump;
 mod reconcile;
+mod relay;
 mod streams;
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use futures_util::{FutureExt, future::BoxFuture};
 use model::{
     Str,
     catalog::validate_meta,
     peering::{PeeringEnabled, validate_name},
 };
-use peering::StoreExports;
+use peering::{StoreExports, StoredServices};
+use raft::rt;
+use rpc::{Body, Rejection};
 use state::{Accepted, Command};
 
 use crate::{
     RpcError,
     ca::CaManager,
+    forward::{Forwarder, unary},
     replica::Replica,
     tasks::{Tasks, Term},
 };
 use addresses::peering_address_lister;
+use mirror::StreamMirror;
 use streams::{Control, StreamRegistry};
 
 pub(crate) use acceptor::PeerStreamHandler;
 pub(crate) use overlay::StreamOverlay;
 pub(crate) use streams::StreamWatch;
+
+/// Prefix of the RPC methods that [`PeeringManager::serve_rpc`] serves.
+pub(crate) const RPC_PREFIX: &str = "peering.";
 
 /// Manages this cluster's peerings and their streams. Clones share the stream registry.
 #[derive(Clone, Debug)]
@@ -59,17 +72,67 @@ pub(crate) struct PeeringManager {
     replica: Replica,
     ca: Arc<CaManager>,
     tasks: Tasks,
+    forwarder: Forwarder,
     streams: Arc<StreamRegistry>,
+    mirror: Arc<StreamMirror>,
 }
 
 impl PeeringManager {
     pub(crate) fn new(replica: Replica, ca: Arc<CaManager>, tasks: Tasks) -> Self {
-        Self { replica, ca, tasks, streams: Arc::default() }
+        let options = replica.options();
+        let metrics = Arc::clone(&options.metrics);
+        let forwarder = Forwarder::new(options.links.clone(), options.rpc_hold_timeout, metrics);
+        let mirror = Arc::new(StreamMirror::new(replica.clone()));
+        Self { replica, ca, tasks, forwarder, streams: Arc::default(), mirror }
+    }
+
+    /// Starts the tasks that run on followers too.
+    pub(crate) fn start(&self) {
+        let this = self.clone();
+        self.tasks.spawn(async move {
+            this.mirror.run(&this.forwarder, &this.streams, &this.tasks).await;
+        });
+        if self.replica.options().connect {
+            let this = self.clone();
+            self.tasks.spawn(async move { this.ca.maintain_certificate(&this.tasks).await });
+        }
+    }
+
+    /// Serves a method of [`RPC_PREFIX`] for another server.
+    pub(crate) fn serve_rpc(
+        &self,
+        method: &str,
+        body: Body,
+    ) -> Result<BoxFuture<'static, Result<Body, Rejection>>, Rejection> {
+        let (this, handler) = (self.clone(), PeerStreamHandler::new(self.clone()));
+        Ok(match method {
+            mirror::STATUS_METHOD => unary(body, |request| async move {
+                mirror::report(&this.replica, &this.streams, request).await
+            })
+            .boxed(),
+            relay::EXCHANGE_METHOD => {
+                unary(body, |request| async move { handler.exchange_relayed(request).await })
+                    .boxed()
+            }
+            relay::STREAM_METHOD => async move { Ok(handler.accept_relayed(body).await) }.boxed(),
+            _ => return Err(Rejection::unknown_method(method)),
+        })
     }
 
     /// Returns a read-only view of stream status, for queries.
     pub(crate) fn overlay(&self) -> StreamOverlay {
-        StreamOverlay::new(self.replica.clone(), Arc::clone(&self.streams))
+        StreamOverlay::new(
+            self.replica.clone(),
+            Arc::clone(&self.streams),
+            Arc::clone(&self.mirror),
+        )
+    }
+
+    /// On a follower, waits until the stream status is at least as recent as this call.
+    pub(crate) async fn refresh_stream_status(&self) {
+        if !self.replica.is_leader() && self.replica.store().has_peerings() {
+            Box::pin(self.mirror.refresh()).await;
+        }
     }
 
     /// Leader task: dials peers and cleans up deleted peerings until the term ends.
@@ -135,6 +198,19 @@ impl PeeringManager {
         validate_meta(meta).map_err(|error| {
             RpcError::InvalidRequest(format!("meta tags failed validation: {error}"))
         })
+    }
+
+    fn term(&self) -> u64 {
+        self.replica.consensus().leadership().borrow().term
+    }
+
+    /// Hashes the services imported from a peer, so that a new stream can skip them.
+    async fn stored_services(&self, partition: &Str, peer_name: &Str) -> StoredServices {
+        let (store, partition, peer_name) =
+            (self.replica.store(), partition.clone(), peer_name.clone());
+        let hashing =
+            rt::run_blocking(move || StoredServices::read(&store, &partition, &peer_name));
+        hashing.await.unwrap_or_default()
     }
 
     fn is_live(&self, id: &str) -> bool {

@@ -77,6 +77,10 @@ impl RpcService {
                 peer.require_server(method)?;
                 unary(body, move |inquiry| async move { Ok(self.probe.respond(&inquiry)) }).boxed()
             }
+            _ if method.starts_with(crate::peers::RPC_PREFIX) => {
+                peer.require_server(method)?;
+                backend.peerings.serve_rpc(method, body)?
+            }
             _ => return Err(Rejection::unknown_method(method)),
         })
     }

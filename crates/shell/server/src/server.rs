@@ -127,6 +127,7 @@ impl Server {
         };
         leader_tasks.start();
         bootstrap::start(&replica, &probe, &tasks);
+        peerings.start();
         Ok(Self {
             departure: Departure::new(replica.clone(), probe),
             status,

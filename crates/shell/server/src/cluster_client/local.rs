@@ -72,6 +72,9 @@ impl LocalBackend {
             Some(passed) => passed,
             None => Box::pin(self.pass_barrier(caller, options.consistency)).await?,
         };
+        if Q::READS_STREAMS && options.consistency != Consistency::Stale {
+            self.peerings.refresh_stream_status().await;
+        }
         let stored_token = self.token_override(query);
         let caller = stored_token.as_ref().unwrap_or(caller);
         let mut polled = None;

@@ -3,7 +3,7 @@
 
 use std::{pin::Pin, time::Duration};
 
-use futures_util::{Stream, stream};
+use futures_util::{Stream, StreamExt, stream};
 use model::{
     Secret,
     peering::{RemoteInfo, StoredPeering},
@@ -22,9 +22,15 @@ use wire_grpc::PeerStreamService;
 
 use super::{
     PeeringManager,
-    pump::{OUTBOUND_QUEUE_CAPACITY, Pump},
+    pump::{Inbound, OUTBOUND_QUEUE_CAPACITY, Pump},
+    relay::{self, ExchangeOutcome, RelayedExchange, RelayedStream},
 };
-use crate::RpcError;
+use crate::{
+    RpcError,
+    forward::{Effect, Leader, LeaderRoute},
+};
+
+const ON_FOLLOWER: &str = "cannot establish a peering stream on a follower node";
 
 /// Timeout for the first message of a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,27 +58,26 @@ impl PeerStreamService for PeerStreamHandler {
         &self,
         request: Request<ExchangeSecretRequest>,
     ) -> Result<Response<ExchangeSecretResponse>, Status> {
-        let ExchangeSecretRequest { peer_id, establishment_secret } = request.into_inner();
         self.require_peering()?;
-        let presented = Secret::new(establishment_secret);
-        self.verify_establishment_secret(&peer_id, &presented).await?;
-        let pending = Secret::new(Uuid::new_v4().to_string());
-        let command = Command::PeeringExchange {
-            id: peer_id.into(),
-            establishment: presented,
-            pending: pending.clone(),
+        let (request, forwarder) = (request.into_inner(), &self.peerings.forwarder);
+        let route = LeaderRoute(&self.peerings.replica);
+        // The exchange consumes the secret, so a repeat after a lost response would be denied.
+        let relayed = forwarder.hold(&route, Effect::Unrepeatable, |leader, _| {
+            let request = request.clone();
+            async move {
+                let Leader::Remote(leader) = leader else { return Ok(None) };
+                relay::exchange_secret(forwarder, leader, request).await.map(Some)
+            }
+        });
+        let response = match relayed.await {
+            Ok(Some(response)) => response,
+            Ok(None) => self.exchange_on_leader(request).await,
+            Err(RpcError::OutcomeUnknown(_)) => Err(Status::internal(
+                "the leader changed during the exchange, which may have used up the token",
+            )),
+            Err(_) => Err(Status::internal("failed to read peering secret: No cluster leader")),
         };
-        match self.peerings.replica.command(command).await {
-            Ok(_) => Ok(Response::new(ExchangeSecretResponse {
-                stream_secret: pending.expose().clone(),
-            })),
-            Err(RpcError::Rejected(ApplyError::InvalidEstablishmentSecret)) => {
-                Err(Status::permission_denied("invalid peering establishment secret"))
-            }
-            Err(error) => {
-                Err(Status::internal(format!("failed to persist peering secret: {error}")))
-            }
-        }
+        response.map(Response::new)
     }
 
     async fn stream_resources(
@@ -80,7 +85,7 @@ impl PeerStreamService for PeerStreamHandler {
         request: Request<Streaming<ReplicationMessage>>,
     ) -> Result<Response<FrameStream>, Status> {
         let accepting = async {
-            match self.accept(request.into_inner()).await {
+            match self.accept(Box::pin(request.into_inner())).await {
                 Ok(frames) => Ok(Response::new(frames)),
                 Err(status) => {
                     rt::sleep(REJECT_DELAY).await;
@@ -97,6 +102,60 @@ impl PeerStreamService for PeerStreamHandler {
 }
 
 impl PeerStreamHandler {
+    /// Serves [`relay::EXCHANGE_METHOD`].
+    pub(crate) async fn exchange_relayed(
+        &self,
+        request: RelayedExchange,
+    ) -> Result<ExchangeOutcome, RpcError> {
+        if !self.peerings.replica.is_leader() {
+            return Err(RpcError::NoLeader);
+        }
+        self.peerings.require_peering()?;
+        let RelayedExchange { peer_id, establishment_secret } = request;
+        let request = ExchangeSecretRequest { peer_id, establishment_secret };
+        let response = self.exchange_on_leader(request).await;
+        Ok(response
+            .map(|response| response.stream_secret)
+            .map_err(|status| (status.code() as i32, status.message().to_owned())))
+    }
+
+    /// Serves [`relay::STREAM_METHOD`].
+    pub(crate) async fn accept_relayed(&self, frames: rpc::Body) -> rpc::Body {
+        let mut inbound = relay::decode_frames(frames);
+        let accepting = async {
+            self.require_peering()?;
+            self.accept_on_leader(receive_open(&mut inbound).await?, inbound).await
+        };
+        match accepting.await {
+            Ok(frames) => relay::encode_frames(frames),
+            Err(rejection) => relay::encode_frames(stream::iter([Err(rejection)])),
+        }
+    }
+
+    async fn exchange_on_leader(
+        &self,
+        request: ExchangeSecretRequest,
+    ) -> Result<ExchangeSecretResponse, Status> {
+        let ExchangeSecretRequest { peer_id, establishment_secret } = request;
+        let presented = Secret::new(establishment_secret);
+        self.verify_establishment_secret(&peer_id, &presented).await?;
+        let pending = Secret::new(Uuid::new_v4().to_string());
+        let command = Command::PeeringExchange {
+            id: peer_id.into(),
+            establishment: presented,
+            pending: pending.clone(),
+        };
+        match self.peerings.replica.command(command).await {
+            Ok(_) => Ok(ExchangeSecretResponse { stream_secret: pending.expose().clone() }),
+            Err(RpcError::Rejected(ApplyError::InvalidEstablishmentSecret)) => {
+                Err(Status::permission_denied("invalid peering establishment secret"))
+            }
+            Err(error) => {
+                Err(Status::internal(format!("failed to persist peering secret: {error}")))
+            }
+        }
+    }
+
     /// Rejects an unknown establishment secret before anything is written to the log, after a delay
     /// that slows guessing.
     async fn verify_establishment_secret(
@@ -127,17 +186,35 @@ impl PeerStreamHandler {
             .map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
-    async fn accept(
-        &self,
-        mut inbound: Streaming<ReplicationMessage>,
-    ) -> Result<FrameStream, Status> {
+    /// Accepts a stream, or relays it to the leader.
+    async fn accept(&self, mut inbound: Inbound) -> Result<FrameStream, Status> {
         self.require_peering()?;
-        if !self.peerings.replica.is_leader() {
-            return Err(Status::failed_precondition(
-                "cannot establish a peering stream on a follower node",
-            ));
-        }
         let open = receive_open(&mut inbound).await?;
+        let (route, forwarder) = (LeaderRoute(&self.peerings.replica), &self.peerings.forwarder);
+        let relayed = forwarder.hold(&route, Effect::None, |leader, _| {
+            let open = open.clone();
+            async move {
+                let Leader::Remote(leader) = leader else { return Ok(None) };
+                relay::open_stream(forwarder, leader, open).await.map(Some)
+            }
+        });
+        match relayed.await {
+            Ok(None) => self.accept_on_leader(open, inbound).await,
+            Ok(Some(accepted)) => {
+                let RelayedStream { inbound: sender, frames } = accepted?;
+                // If the leader has ended the stream already, `frames` reports it.
+                drop(sender.send(inbound));
+                let tasks = self.peerings.tasks.clone();
+                Ok(Box::pin(frames.take_until(async move { tasks.stopping().await })))
+            }
+            Err(_) => Err(Status::failed_precondition(format!("{ON_FOLLOWER}: No cluster leader"))),
+        }
+    }
+
+    async fn accept_on_leader(&self, open: Open, inbound: Inbound) -> Result<FrameStream, Status> {
+        if !self.peerings.replica.is_leader() {
+            return Err(Status::failed_precondition(ON_FOLLOWER));
+        }
         if self.is_deleted(&open.peer_id) {
             rt::sleep(REJECT_DELAY).await;
             return Ok(terminated_stream(&open.peer_id));
@@ -251,12 +328,13 @@ impl PeerStreamHandler {
     async fn start_stream(
         &self,
         row: &StoredPeering,
-        inbound: Streaming<ReplicationMessage>,
+        inbound: Inbound,
     ) -> Result<FrameStream, Status> {
         let StoredPeering { peering, .. } = row;
         let (id, peer_name) = (peering.id.clone(), peering.name.clone());
         let partition = peering.partition.clone();
-        let changes = self.peerings.replica.consensus().subscribe();
+        let stored = self.peerings.stored_services(&partition, &peer_name).await;
+        let (changes, term) = (self.peerings.replica.consensus().subscribe(), self.peerings.term());
         let epoch = match self.peerings.begin_import(&id, None).await {
             Ok(epoch) => epoch,
             Err(error) => {
@@ -272,12 +350,13 @@ impl PeerStreamHandler {
         };
         let pump = Pump {
             control: self.peerings.streams.begin(&id, epoch),
-            link: Link::new(options, self.peerings.replica.clock().millis()),
+            link: Link::resume(options, &stored, self.peerings.replica.clock().millis()),
             peerings: self.peerings.clone(),
             id,
             partition,
             peer_name,
             epoch,
+            term,
             inbound,
             outbound: Some(outbound),
             changes,
@@ -289,14 +368,13 @@ impl PeerStreamHandler {
     }
 }
 
-async fn receive_open(inbound: &mut Streaming<ReplicationMessage>) -> Result<Open, Status> {
-    let first =
-        rt::timeout_at(rt::now() + OPEN_TIMEOUT, inbound.message()).await.map_err(|_| {
-            Status::deadline_exceeded(
-                "timed out after 10 s waiting for the first message of the stream",
-            )
-        })?;
-    let Some(first) = first? else {
+async fn receive_open(inbound: &mut Inbound) -> Result<Open, Status> {
+    let first = rt::timeout_at(rt::now() + OPEN_TIMEOUT, inbound.next()).await.map_err(|_| {
+        Status::deadline_exceeded(
+            "timed out after 10 s waiting for the first message of the stream",
+        )
+    })?;
+    let Some(first) = first.transpose()? else {
         // The client half-closed the stream without sending a message.
         return Err(Status::unknown("EOF"));
     };

@@ -21,13 +21,17 @@ use wire_grpc::PeerStreamServiceClient;
 use super::{
     PeeringManager,
     channel::{self, DialTarget},
+    probe::wait_until_unresponsive,
     pump::{OUTBOUND_QUEUE_CAPACITY, Outbound, Pump, StreamEnd},
-    streams::DialFailure,
+    streams::{Control, DialFailure},
 };
 
 /// Delay before the first dial, so that the establishing client can observe `ESTABLISHING`, as in
 /// Consul.
 const FIRST_DIAL_DELAY: Duration = Duration::from_millis(100);
+
+/// Delay before dialing the next address after a server was unreachable.
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(100);
 
 /// Combined timeout for the connection, the handshake and the acceptor's first response.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -43,6 +47,8 @@ pub(super) struct DialConfig {
     peer_name: Str,
     partition: Str,
     addresses: Vec<Str>,
+    /// `true` if the peer has several servers, which may share one address behind a load balancer.
+    may_reach_other_servers: bool,
     server_name: Str,
     ca_pems: Vec<String>,
     secret: Secret<String>,
@@ -86,6 +92,8 @@ impl DialConfig {
             peer_name: peering.name.clone(),
             partition: peering.partition.clone(),
             addresses: row.dial_addresses().to_vec(),
+            may_reach_other_servers: row.dial_addresses().len() > 1
+                || peering.peer_server_addresses.len() > 1,
             server_name: peering.peer_server_name.clone(),
             ca_pems: peering.peer_ca_pems.clone(),
             secret,
@@ -138,6 +146,8 @@ pub(super) async fn dial_loop(
     let mut wait = FIRST_DIAL_DELAY;
     // Remaining attempts that skip the backoff because a redial was requested.
     let mut immediate_attempts = 0;
+    // Addresses that were unreachable since the last backoff.
+    let mut unreachable = 0;
     // Most recent error for each address.
     let mut last_errors: BTreeMap<Str, String> = BTreeMap::new();
     for attempt in 0.. {
@@ -191,7 +201,19 @@ pub(super) async fn dial_loop(
         if stop.is_cancelled() {
             return;
         }
-        let pause = Duration::from_millis(backoff.on_failure(Some(failed.status.code() as i32)));
+        // The peer's other servers are probably up, so back off only after trying all of them.
+        let is_transport_error = matches!(
+            failed.status.code(),
+            Code::Unavailable | Code::DeadlineExceeded | Code::Unknown
+        );
+        let was_stable = is_open && started.elapsed() >= MIN_STABLE_DURATION;
+        unreachable = if was_stable { 1 } else { unreachable + 1 };
+        let pause = if is_transport_error && unreachable < dial.addresses.len() {
+            NEXT_ADDRESS_DELAY
+        } else {
+            unreachable = 0;
+            Duration::from_millis(backoff.on_failure(Some(failed.status.code() as i32)))
+        };
         immediate_attempts = immediate_attempts.saturating_sub(1);
         wait = if immediate_attempts > 0 { Duration::ZERO } else { pause };
         let text = failed.status.message().to_owned();
@@ -293,7 +315,8 @@ async fn open_stream_on_client(
     mut client: PeerStreamServiceClient<Channel>,
     dial: &DialConfig,
 ) -> Result<OpenStream, Status> {
-    let mut link = Link::new(
+    let stored = peerings.stored_services(&dial.partition, &dial.peer_name).await;
+    let mut link = Link::resume(
         LinkOptions {
             role: Role::Dialer {
                 remote_id: dial.remote_id.clone(),
@@ -303,6 +326,7 @@ async fn open_stream_on_client(
             peer_name: dial.peer_name.clone(),
             partition: dial.partition.clone(),
         },
+        &stored,
         peerings.replica.clock().millis(),
     );
     let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
@@ -325,6 +349,7 @@ async fn run_dialed_stream(
     stream: OpenStream,
 ) -> Result<StreamEnd, Status> {
     let changes = peerings.replica.consensus().subscribe();
+    let term = peerings.term();
     let epoch = match peerings.begin_import(&dial.id, Some(&dial.remote_id)).await {
         Ok(epoch) => epoch,
         Err(_) if !peerings.is_live(&dial.id) => {
@@ -341,11 +366,21 @@ async fn run_dialed_stream(
         partition: dial.partition.clone(),
         peer_name: dial.peer_name.clone(),
         epoch,
-        inbound,
+        term,
+        inbound: Box::pin(inbound),
         outbound: Some(outbound),
         changes,
     };
-    Ok(pump.run().await)
+    let mut running = std::pin::pin!(pump.run());
+    // Only a peer with another server gains from noticing a silent one early.
+    if dial.may_reach_other_servers {
+        tokio::select! {
+            end = &mut running => return Ok(end),
+            () = wait_until_unresponsive(peerings, &dial.id) => {}
+        }
+        peerings.streams.send_control(&dial.id, Control::Unresponsive);
+    }
+    Ok(running.await)
 }
 
 /// Notifies the acceptor of a local deletion. Otherwise it would wait for a reconnect forever.

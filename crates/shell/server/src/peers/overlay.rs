@@ -12,15 +12,18 @@ use state::query::LeaderView;
 
 use super::{
     StreamWatch,
-    streams::{DialFailure, StreamRegistry},
+    mirror::{ObservedStream, ServiceLists, StreamMirror},
+    streams::{StreamRegistry, StreamView},
 };
 use crate::replica::Replica;
 
-/// Merges the status of running streams into stored peering rows.
+/// Merges the status of running streams into stored peering rows. The leader reads its registry,
+/// and a follower reads its mirror of the leader's.
 #[derive(Clone, Debug)]
 pub(crate) struct StreamOverlay {
     replica: Replica,
     streams: Arc<StreamRegistry>,
+    mirror: Arc<StreamMirror>,
 }
 
 impl LeaderView for StreamOverlay {
@@ -29,7 +32,7 @@ impl LeaderView for StreamOverlay {
     }
 
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
-        self.live_state(row).0
+        self.live_state(row, self.observe(row).as_ref())
     }
 
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
@@ -38,16 +41,19 @@ impl LeaderView for StreamOverlay {
 }
 
 impl StreamOverlay {
-    pub(super) const fn new(replica: Replica, streams: Arc<StreamRegistry>) -> Self {
-        Self { replica, streams }
+    pub(super) const fn new(
+        replica: Replica,
+        streams: Arc<StreamRegistry>,
+        mirror: Arc<StreamMirror>,
+    ) -> Self {
+        Self { replica, streams, mirror }
     }
 
     pub(crate) fn with_live_stream(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
-        let (mut row, link) = self.live_state(row);
-        if let Some(link) = &link {
-            let is_live = row.peering.state.is_live();
-            row.peering.stream_status =
-                stream_status(link, is_live, self.replica.clock().wall_offset());
+        let stream = self.observe(row);
+        let mut row = self.live_state(row, stream.as_ref());
+        if let Some(stream) = &stream {
+            row.peering.stream_status = stream_status(stream, row.peering.state.is_live());
         }
         // Fall back to the imported services in the store. The stream lists none before the peer
         // has sent its export list, or while a terminated peering is being cleaned up.
@@ -57,35 +63,49 @@ impl StreamOverlay {
         Arc::new(row)
     }
 
-    /// Returns the peering row with its live state and freshness filled in, along with the status
-    /// of its last stream. Every read of imported data calls this function, so its cost must not
-    /// grow with the number of services.
-    pub(crate) fn live_state(&self, row: &StoredPeering) -> (StoredPeering, Option<LinkStatus>) {
-        let mut row = row.clone();
-        let (store, streams) = (self.replica.store(), &self.streams);
-        let had_stream = state::peering::has_ever_connected(&store, &row.peering);
-        let record = match streams.record(&row.peering.id) {
-            Some(record) => record,
-            None if had_stream && row.peering.state.is_live() => StreamRecord::default(),
-            None => return (row, None),
+    /// Returns the status of a peering's stream; `None` if it never had one.
+    fn observe(&self, row: &StoredPeering) -> Option<ObservedStream> {
+        let (id, store, clock) = (&row.peering.id, self.replica.store(), self.replica.clock());
+        let local = |view| ObservedStream {
+            view,
+            lists: None,
+            index: store.index(),
+            now: clock.millis(),
+            wall_offset: clock.wall_offset(),
+            leader_wall_offset: clock.wall_offset(),
         };
-        let dial_failure = streams.dial_failures(&row.peering.id).pop();
-        let (now, clock_offset) =
-            (self.replica.clock().millis(), self.replica.clock().wall_offset());
-        row.peering.state = reported_state(row.peering.state, &record, had_stream, now);
+        let observed = match self.replica.is_leader() {
+            true => self.streams.view(id).map(local),
+            false => self.mirror.observe(id),
+        };
+        observed.or_else(|| {
+            let had_stream = state::peering::has_ever_connected(&store, &row.peering);
+            (had_stream && row.peering.state.is_live()).then(|| local(StreamView::default()))
+        })
+    }
+
+    /// Returns the peering row with its live state and freshness filled in. Every read of imported
+    /// data calls this function, so its cost must not grow with the number of services.
+    fn live_state(&self, row: &StoredPeering, stream: Option<&ObservedStream>) -> StoredPeering {
+        let mut row = row.clone();
+        let Some(stream) = stream else { return row };
+        let StreamView { record, dial_error } = &stream.view;
+        let had_stream = state::peering::has_ever_connected(&self.replica.store(), &row.peering);
+        row.peering.state = reported_state(row.peering.state, record, had_stream, stream.now);
         // Freshness does not apply to a deleted or terminated peering.
         let is_live = row.peering.state.is_live();
-        row.live = is_live.then(|| live_status(&record, dial_failure, store.index(), clock_offset));
+        row.live = is_live
+            .then(|| live_status(record, dial_error.clone(), stream.index, stream.wall_offset));
         if let Some(live) = &mut row.live {
             // A peering that is not active is never synced: the peer's exports may have changed
             // since the last contact.
             live.synced &= row.peering.state == PeeringState::Active;
             if row.peering.state == PeeringState::Failing && record.link.is_none() {
-                let no_contact = || "no contact with the peer since this server started".to_owned();
-                live.trouble.get_or_insert_with(no_contact);
+                let no_contact = "no contact with the peer since the last leader election";
+                live.trouble.get_or_insert_with(|| no_contact.to_owned());
             }
         }
-        (row, record.link)
+        row
     }
 
     /// Returns the stored imported services, named as in the peer's export list.
@@ -104,11 +124,11 @@ impl StreamOverlay {
     }
 }
 
-/// Computes freshness and sync status. `index` is the local store's index, and `clock_offset`
+/// Computes freshness and sync status. `index` is the leader's store index, and `clock_offset`
 /// converts the stream's clock to wall time, in milliseconds.
 fn live_status(
     record: &StreamRecord,
-    dial_failure: Option<DialFailure>,
+    dial_error: Option<String>,
     index: u64,
     clock_offset: i64,
 ) -> LiveStatus {
@@ -166,8 +186,7 @@ fn live_status(
             && link.is_some_and(|link| {
                 link.sent_all && link.notified_index >= index && !link.importing && received(link)
             }),
-        trouble: dial_failure
-            .map(|failure| format!("failed to connect to {}: {}", failure.address, failure.text))
+        trouble: dial_error
             .or_else(|| record.last_error.clone())
             .or_else(|| link.and_then(too_large))
             .or_else(|| link.and_then(too_large_at_peer))
@@ -178,18 +197,20 @@ fn live_status(
 }
 
 /// Builds the stream status reported by the API. A deleted or terminated peering lists no services.
-/// `clock_offset` converts the stream's clock to wall-clock time, in milliseconds.
-fn stream_status(link: &LinkStatus, is_live: bool, clock_offset: i64) -> StreamStatus {
+/// Its times are on the leader's clock, so that every server reports the same values.
+fn stream_status(stream: &ObservedStream, is_live: bool) -> StreamStatus {
+    let Some(link) = &stream.view.record.link else { return StreamStatus::default() };
     let at = |millis: Option<u64>| {
-        millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(clock_offset)))
+        millis.map(|at| Timestamp::from_millis(at.saturating_add_signed(stream.leader_wall_offset)))
+    };
+    let lists = match &stream.lists {
+        _ if !is_live => ServiceLists::default(),
+        Some(mirrored) => ServiceLists::clone(mirrored),
+        None => ServiceLists::of(link),
     };
     StreamStatus {
-        imported_services: if is_live { link.imported.display_names() } else { Vec::new() },
-        exported_services: if is_live {
-            link.exported.iter().cloned().collect()
-        } else {
-            Vec::new()
-        },
+        imported_services: lists.imported,
+        exported_services: lists.exported,
         last_heartbeat: at(link.last_heartbeat),
         last_receive: at(link.last_receive),
         last_send: at(link.last_send),

@@ -17,6 +17,8 @@ use super::{
 
 /// Timeout for the peer to respond to a probe. Any message counts as a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time without a message after which a dialer probes a peer that has several servers.
+const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Timeout for dialing all addresses of a peer.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(25);
 /// Delay before redialing a server that is still starting.
@@ -40,6 +42,24 @@ pub(super) async fn is_responsive(peerings: &PeeringManager, id: &Str) -> bool {
         });
         if has_responded || rt::timeout_at(deadline, watch.changed()).await.is_err() {
             return has_responded;
+        }
+    }
+}
+
+/// Resolves when a Proconsul peer fails to respond to a probe. This detects a paused or partitioned
+/// server in seconds, whereas HTTP/2 pings must be rare enough for Consul and take 40 s.
+pub(super) async fn wait_until_unresponsive(peerings: &PeeringManager, id: &Str) {
+    // The pump may not read while it commits imports, so silence means nothing then.
+    let last_frame = || {
+        let link = peerings.streams.record(id)?.link?;
+        link.last_frame.filter(|_| link.supports_proofs && !link.importing)
+    };
+    loop {
+        let before = last_frame();
+        rt::sleep(IDLE_PROBE_INTERVAL).await;
+        let is_silent = || before.is_some() && last_frame() == before;
+        if is_silent() && !is_responsive(peerings, id).await && is_silent() {
+            return;
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::{future::Future, pin::Pin};
 
-use futures_util::FutureExt;
+use futures_util::{FutureExt, StreamExt, stream::BoxStream};
 use model::{Elapsed, Str};
 use peering::{
     ConnectEvent, Effect, Event, ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions,
@@ -17,7 +17,7 @@ use raft::{
     },
 };
 use state::exports::Affected;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 use wire::peerstream::ReplicationMessage;
 
 use super::{PeeringManager, streams::Control};
@@ -47,6 +47,9 @@ pub(crate) enum StreamEnd {
 /// status.
 pub(crate) type Outbound = mpsc::Sender<Result<ReplicationMessage, Status>>;
 
+/// Frames from the peer, received directly or through a follower.
+pub(crate) type Inbound = BoxStream<'static, Result<ReplicationMessage, Status>>;
+
 /// An in-flight commit.
 type PendingCommit = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
 
@@ -60,7 +63,9 @@ pub(crate) struct Pump {
     pub(crate) peer_name: Str,
     /// Import epoch of this stream. The store rejects imports from older epochs.
     pub(crate) epoch: u64,
-    pub(crate) inbound: Streaming<ReplicationMessage>,
+    /// Raft term in which the epoch was proposed. The stream ends with it.
+    pub(crate) term: u64,
+    pub(crate) inbound: Inbound,
     pub(crate) outbound: Option<Outbound>,
     pub(crate) control: mpsc::Receiver<Control>,
     pub(crate) changes: Subscription,
@@ -70,7 +75,16 @@ impl Pump {
     /// Drives the stream until it ends, and records the outcome.
     pub(crate) async fn run(mut self) -> StreamEnd {
         let (peerings, id, epoch) = (self.peerings.clone(), self.id.clone(), self.epoch);
-        let end = self.run_event_loop().await;
+        let (mut leadership, term) = (peerings.replica.consensus().leadership(), self.term);
+        let deposed = async move {
+            drop(leadership.wait_for(|now| !now.is_leader || now.term != term).await);
+        };
+        let end = tokio::select! {
+            biased;
+            () = deposed => None,
+            end = self.run_event_loop() => Some(end),
+        };
+        let end = end.unwrap_or_else(|| self.fail(leadership_lost()));
         let error = match &end {
             StreamEnd::Broken { status } => Some(status.message().to_owned()),
             StreamEnd::Done { .. } | StreamEnd::Replaced => None,
@@ -110,7 +124,7 @@ impl Pump {
                 self.link.next_timeout().map(|at| self.peerings.replica.clock().to_instant(at));
             let read = peer_open && self.link.is_ready();
             let event = tokio::select! {
-                frame = self.inbound.message(), if read => match frame {
+                frame = self.inbound.next(), if read => match frame.transpose() {
                     Ok(Some(frame)) => {
                         // Handle pending store changes before the frame. If the frame requests a
                         // freshness proof, the response must cover every change that preceded the
@@ -140,6 +154,9 @@ impl Pump {
                 control = self.control.recv() => match control {
                     Some(Control::Delete) => Event::LocalDelete,
                     Some(Control::RequestProof { number }) => Event::RequestProof { number },
+                    Some(Control::Unresponsive) => {
+                        return self.fail(Status::unavailable("the peer's server stopped responding"));
+                    }
                     Some(Control::Replaced) | None => return StreamEnd::Replaced,
                 },
                 () = sleep_until(timeout) => Event::Timer,
@@ -263,7 +280,7 @@ impl Pump {
     }
 
     /// Commits the peer's termination of the peering. The stream is paused meanwhile.
-    async fn terminate(&self) -> Result<(), StreamEnd> {
+    async fn terminate(&mut self) -> Result<(), StreamEnd> {
         let mut termination = Termination::new(self.id.clone(), self.epoch);
         loop {
             let result = tokio::select! {
@@ -288,6 +305,11 @@ impl Pump {
     /// Sends frames while the queue has capacity. Returns whether any were sent and whether the
     /// queue is full.
     fn transmit(&mut self) -> Result<(bool, bool), StreamEnd> {
+        // Without the lease, another leader may have newer exports, and a freshness proof for this
+        // server's store would be false.
+        if !self.peerings.replica.consensus().has_lease() {
+            return Err(self.fail(leadership_lost()));
+        }
         let mut sent = false;
         while let Some(outbound) = &self.outbound {
             let permit = match outbound.try_reserve() {
@@ -333,6 +355,11 @@ impl Pump {
     const fn broken(status: Status) -> StreamEnd {
         StreamEnd::Broken { status }
     }
+}
+
+/// Consul's status for a lost leadership, after which dialers retry without delay.
+pub(super) fn leadership_lost() -> Status {
+    Status::failed_precondition("node is not a leader anymore; cannot continue streaming")
 }
 
 /// Waits for `attempt.wait`, then commits the attempt's command.

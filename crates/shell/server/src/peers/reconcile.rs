@@ -27,6 +27,8 @@ struct DialLoop {
 pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     let mut changes = peerings.replica.consensus().subscribe_to(&WATCHED_TABLES);
     let mut dialing: BTreeMap<Str, DialLoop> = BTreeMap::new();
+    // Status from an earlier term is obsolete: other leaders may have had streams since.
+    peerings.streams.retain(|_| false);
     loop {
         let store = peerings.replica.store();
         if peerings.peering_enabled() {

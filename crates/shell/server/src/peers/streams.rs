@@ -16,6 +16,7 @@ use raft::rt::{
     self, Instant,
     channel::{Notify, mpsc, watch},
 };
+use serde::{Deserialize, Serialize};
 
 /// A control message for a running stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +28,8 @@ pub(crate) enum Control {
         /// Monotonically increasing sequence number.
         number: u64,
     },
+    /// The peer did not respond to a probe.
+    Unresponsive,
     /// The stream has been superseded by a newer authorized stream for the same peering.
     Replaced,
 }
@@ -56,6 +59,44 @@ struct StreamEntry {
     /// Epoch of a stream that is still connected to the peering's previous remote cluster. Status
     /// updates from that stream are ignored.
     ignored_epoch: Option<u64>,
+    /// Registry version at which the record or the dial failures last changed.
+    changed_at: u64,
+    /// Registry version at which the record's service lists last changed.
+    lists_changed_at: u64,
+}
+
+impl StreamEntry {
+    fn is_known(&self) -> bool {
+        self.running.is_some() || self.failed_dials > 0 || self.record.link.is_some()
+    }
+
+    fn view(&self) -> StreamView {
+        let failure = self.dial_failures.last();
+        StreamView {
+            record: self.record.clone(),
+            dial_error: failure.map(|failure| {
+                format!("failed to connect to {}: {}", failure.address, failure.text)
+            }),
+        }
+    }
+}
+
+/// The inputs from which a peering's live status is derived.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StreamView {
+    pub(crate) record: StreamRecord,
+    /// The last dial failure since a stream was open.
+    pub(crate) dial_error: Option<String>,
+}
+
+/// The differences between two versions of the registry.
+#[derive(Debug)]
+pub(crate) struct RegistryChanges {
+    pub(crate) version: u64,
+    /// `true` if `streams` replaces all earlier status, because a peering was removed.
+    pub(crate) is_complete: bool,
+    /// Each changed stream by peering ID, and whether its service lists changed.
+    pub(crate) streams: Vec<(Str, StreamView, bool)>,
 }
 
 /// Capacity of a stream's control queue.
@@ -70,6 +111,8 @@ pub(crate) struct StreamRegistry {
     changed: Notify,
     /// Incremented whenever stream status visible to readers changes.
     version: watch::Sender<u64>,
+    /// Version at which an entry was last removed.
+    removed_at: AtomicU64,
     /// Sequence number of the last freshness proof request. The counter is shared by all peers.
     last_proof_request: AtomicU64,
 }
@@ -110,8 +153,33 @@ impl StreamRegistry {
         StreamWatch { version: self.version.subscribe(), expires_at: rt::now() + STATUS_TTL }
     }
 
-    fn notify_readers(&self) {
-        self.version.send_modify(|number| *number = number.wrapping_add(1));
+    /// Raises the version and returns it. Callers that change an entry hold the lock on the
+    /// entries, so that [`Self::changes_since`] never reports a version without its change.
+    pub(crate) fn notify_readers(&self) -> u64 {
+        let mut version = 0;
+        self.version.send_modify(|number| {
+            *number += 1;
+            version = *number;
+        });
+        version
+    }
+
+    /// Waits until the version exceeds `known`.
+    pub(crate) async fn version_exceeds(&self, known: u64) {
+        drop(self.version.subscribe().wait_for(|version| *version > known).await);
+    }
+
+    /// Returns the changes after version `known`, or all streams if `known` is 0.
+    pub(crate) fn changes_since(&self, known: u64) -> RegistryChanges {
+        let entries = self.entries();
+        let is_complete = known == 0 || self.removed_at.load(Ordering::Relaxed) > known;
+        let streams = entries
+            .iter()
+            .filter(|(_, entry)| entry.is_known() && (is_complete || entry.changed_at > known))
+            .map(|(id, entry)| {
+                (id.clone(), entry.view(), is_complete || entry.lists_changed_at > known)
+            });
+        RegistryChanges { version: *self.version.borrow(), is_complete, streams: streams.collect() }
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<Str, StreamEntry>> {
@@ -130,8 +198,8 @@ impl StreamRegistry {
             let _ = older.try_send(Control::Replaced);
         }
         entry.dial_failures.clear();
+        entry.changed_at = self.notify_readers();
         drop(entries);
-        self.notify_readers();
         // Wake the reconciler: the peering may have been deleted since the epoch was committed.
         self.changed.notify_one();
         receiver
@@ -146,10 +214,11 @@ impl StreamRegistry {
         if !is_current || entry.ignored_epoch == Some(epoch) {
             return None;
         }
-        let connect_event = entry.record.update(status);
-        drop(entries);
-        self.notify_readers();
-        connect_event
+        entry.changed_at = self.notify_readers();
+        if !entry.record.link.as_ref().is_some_and(|link| link.shares_lists_with(status)) {
+            entry.lists_changed_at = entry.changed_at;
+        }
+        entry.record.update(status)
     }
 
     /// Records the end of a stream and its error, if any. `now` is the time on the replica's
@@ -162,8 +231,12 @@ impl StreamRegistry {
             if entry.ignored_epoch != Some(epoch) {
                 entry.record.on_stream_end(error, now);
             }
+            // An entry without a record is no longer reported, which followers learn as a removal.
+            entry.changed_at = self.notify_readers();
+            if !entry.is_known() {
+                self.removed_at.store(entry.changed_at, Ordering::Relaxed);
+            }
         }
-        self.notify_readers();
         self.changed.notify_one();
     }
 
@@ -175,8 +248,7 @@ impl StreamRegistry {
         entry.dial_failures.push(failure);
         entry.failed_dials += 1;
         entry.record.mark_down(now);
-        drop(entries);
-        self.notify_readers();
+        entry.changed_at = self.notify_readers();
     }
 
     /// Returns the most recent dial failure for each address since a stream was last open.
@@ -221,11 +293,12 @@ impl StreamRegistry {
 
     /// Returns the peering's stream record; `None` if no stream was ever opened or attempted.
     pub(crate) fn record(&self, id: &str) -> Option<StreamRecord> {
-        let entries = self.entries();
-        let entry = entries.get(id)?;
-        let is_known =
-            entry.running.is_some() || entry.failed_dials > 0 || entry.record.link.is_some();
-        is_known.then(|| entry.record.clone())
+        self.view(id).map(|view| view.record)
+    }
+
+    /// Returns the peering's status; `None` if no stream was ever opened or attempted.
+    pub(crate) fn view(&self, id: &str) -> Option<StreamView> {
+        self.entries().get(id).filter(|entry| entry.is_known()).map(StreamEntry::view)
     }
 
     /// Discards a peering's stream record, including its freshness proofs, and ignores further
@@ -235,12 +308,18 @@ impl StreamRegistry {
         if let Some(entry) = self.entries().get_mut(id) {
             entry.record = StreamRecord::default();
             entry.ignored_epoch = entry.running.as_ref().map(|(epoch, _)| *epoch);
+            self.removed_at.store(self.notify_readers(), Ordering::Relaxed);
         }
     }
 
     /// Removes the entries of peerings that no longer exist, unless their stream is still running.
     pub(crate) fn retain(&self, exists: impl Fn(&str) -> bool) {
-        self.entries().retain(|id, entry| entry.running.is_some() || exists(id));
+        let mut entries = self.entries();
+        let count = entries.len();
+        entries.retain(|id, entry| entry.running.is_some() || exists(id));
+        if entries.len() < count {
+            self.removed_at.store(self.notify_readers(), Ordering::Relaxed);
+        }
     }
 
     /// Returns the IDs of the peerings with a running stream.
@@ -317,6 +396,35 @@ mod tests {
         let silent = registry.watch();
         silent.changed().await;
         assert!(!silent.is_current(), "the watch expires without an event");
+    }
+
+    #[test]
+    fn reports_only_changed_streams_until_one_is_removed() {
+        let (registry, east, west) = (StreamRegistry::default(), "east".into(), "west".into());
+        let _controls = (registry.begin(&east, 1), registry.begin(&west, 2));
+        let changed = |known: u64| {
+            let changes = registry.changes_since(known);
+            let streams = changes.streams.iter().map(|(id, _, lists)| (id.to_string(), *lists));
+            (changes.is_complete, streams.collect::<Vec<_>>())
+        };
+        let version = || registry.changes_since(0).version;
+        assert_eq!(changed(0), (true, vec![("east".into(), true), ("west".into(), true)]));
+
+        let (known, mut status) = (version(), status_with_proof(1_000));
+        assert_eq!(changed(known), (false, vec![]));
+        status.exported.insert("web".into());
+        registry.update(&east, 1, &status);
+        assert_eq!(changed(known), (false, vec![("east".into(), true)]));
+
+        let known = version();
+        status.last_frame = Some(2_000);
+        registry.update(&east, 1, &status);
+        assert_eq!(changed(known), (false, vec![("east".into(), false)]));
+
+        let known = version();
+        registry.end(&east, 1, None, 0);
+        registry.retain(|_| false);
+        assert_eq!(changed(known), (true, vec![("west".into(), true)]));
     }
 
     #[test]
