@@ -10,7 +10,10 @@ use crate::{
     fire_event::deliver_events,
     leaf_certs,
     storage::partitions::FormerPartitions,
-    tls::expiry,
+    tls::{
+        auto_encrypt::{requester::Requester, signer},
+        expiry,
+    },
 };
 
 fn spawn<F: Future<Output = ()> + Send + 'static>(agent: &Agent, task: impl FnOnce(Agent) -> F) {
@@ -68,6 +71,35 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
             if is_due && let Err(error) = Box::pin(agent.reload()).await {
                 tracing::error!(%error, "automatic reload failed; keeping the previous configuration");
             }
+        }
+    });
+}
+
+/// Spawns this agent's half of `auto_encrypt`, if it is enabled.
+pub(super) fn spawn_auto_encrypt(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        let (config, node) = (agent.startup_config(), &agent.shared.node);
+        let (cluster, rpc_tls) = (node.cluster.clone(), node.rpc_tls.clone());
+        if config.tls.auto_encrypt.allow_tls {
+            let follow = Box::pin(signer::follow_roots(cluster, rpc_tls));
+            agent.stopping().run_until_cancelled(follow).await;
+        } else if config.tls.auto_encrypt.tls {
+            let hello = node.links.rpc.hello().clone();
+            let requester = Requester {
+                settings: config.tls.auto_encrypt.clone(),
+                id: pki::AgentId {
+                    partition: config.node.partition.as_str().into(),
+                    datacenter: hello.datacenter.clone(),
+                    node: hello.node_name.clone(),
+                },
+                hello,
+                members: node.links.gossip.members(),
+                tokens: agent.agent_tokens().clone(),
+                cluster,
+                rpc_tls,
+                listener_certificate: node.certificate.clone(),
+            };
+            agent.stopping().run_until_cancelled(Box::pin(requester.run())).await;
         }
     });
 }

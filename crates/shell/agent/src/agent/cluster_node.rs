@@ -12,7 +12,7 @@ use super::options::{client_options, server_options};
 use crate::{
     AgentTokens, LanPool, StartError,
     net::{listeners::ClusterSockets, rpc::RpcListener},
-    tls::rpc::RpcTls,
+    tls::{auto_encrypt::signer::Signer, rpc::RpcTls},
 };
 
 /// The components that connect an agent to its cluster.
@@ -21,7 +21,7 @@ pub(super) struct ClusterNode {
     /// `None` on a client agent.
     pub(super) server: Option<Server>,
     pub(super) cluster: ClusterClient,
-    /// The certificate for peers. It stays empty on a client agent.
+    /// The certificate for peers. On a client agent, it holds the one from `auto_encrypt`.
     pub(super) certificate: Arc<PeeringCertificate>,
     pub(super) rpc_tls: RpcTls,
     pub(super) pool: LanPool,
@@ -73,7 +73,8 @@ impl ClusterNode {
                 return Err(error.into());
             }
         };
-        let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), server.rpc_handler());
+        let signer = Signer::new(&server, &config.tls.auto_encrypt);
+        let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), Arc::new(signer));
         let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
         Ok(Self { server: Some(server), cluster, certificate, rpc_tls, pool, links, rpc_listener })

@@ -103,6 +103,7 @@ impl Agent {
         background::deregister_from_former_partitions(&agent, former);
         background::spawn_auto_reload(&agent, watcher);
         background::spawn_sync_triggers(&agent);
+        background::spawn_auto_encrypt(&agent);
         background::spawn_expiry_warnings(&agent);
         background::spawn_leaf_cert_renewal(&agent);
         background::spawn_coordinate_updates(&agent);

@@ -31,8 +31,10 @@ const MAX_WAIT: Duration = Duration::from_secs(60);
 /// Time without a response from the servers after which the certificate is replaced. The servers
 /// may no longer trust its CA, for example after a snapshot was restored.
 const MAX_DISCONNECTED: Duration = Duration::from_secs(15);
+/// Renewals after a root rotation are spread out, to stay below the CA's default signing rate.
+const ROTATION_SPREAD_PER_AGENT: Duration = Duration::from_millis(50);
 /// Minimum time between two certificates, so that a wrong clock does not flood the leader.
-const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(5);
+const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) struct Requester {
     pub(crate) settings: AutoEncrypt,
@@ -121,17 +123,18 @@ impl Requester {
     /// Returns when `leaf` is old, its root is no longer active, or the servers stop responding.
     async fn wait_until_due(&self, leaf: &Leaf) {
         let (mut index, mut last_response) = (0, Instant::now());
-        let (mut root, mut root_seen_at) = (leaf.root_id.clone(), now());
         loop {
-            let remaining = leaf.renew_at(&root, root_seen_at, now()).0.saturating_sub(now().0);
+            let remaining = leaf.renew_at(&leaf.root_id, now(), now()).0.saturating_sub(now().0);
             let Ok(remaining @ 1..) = u64::try_from(remaining) else { return };
             let wait = MAX_WAIT.min(Duration::from_nanos(remaining));
             // The roots are public, and the agent token may have been deleted.
             match read_roots(&self.cluster, &model::Caller::ANONYMOUS, index, wait).await {
                 Ok((roots, next)) => {
                     (index, last_response) = (next.max(1), Instant::now());
-                    if let Some(roots) = roots.filter(|roots| roots.active_root_id != root) {
-                        (root, root_seen_at) = (roots.active_root_id, now());
+                    if roots.is_some_and(|roots| roots.active_root_id != leaf.root_id) {
+                        let agents = u32::try_from(self.members.borrow().len()).unwrap_or(u32::MAX);
+                        let spread = MAX_WAIT.min(ROTATION_SPREAD_PER_AGENT * agents);
+                        return sleep(spread.mul_f64(rand::random())).await;
                     }
                 }
                 Err(_) if Instant::now() >= last_response + MAX_DISCONNECTED => return,

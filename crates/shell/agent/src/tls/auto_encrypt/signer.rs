@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use model::Caller;
 use pki::LeafCsr;
 use rpc::{AUTO_ENCRYPT_METHOD, Body, Handler, Peer, Rejection};
-use server::{ClusterClient, SignLeaf};
+use server::{ClusterClient, Server, SignLeaf};
 
 use super::{MAX_REQUEST_BYTES, ROOTS_RETRY_DELAY, SignRequest, SignResponse, read_roots};
 use crate::tls::rpc::RpcTls;
@@ -15,10 +15,10 @@ const ROOTS_WAIT: Duration = Duration::from_secs(300);
 
 /// An RPC handler that serves [`AUTO_ENCRYPT_METHOD`] and passes other methods on.
 pub(crate) struct Signer {
-    pub(crate) next: Arc<dyn Handler>,
-    pub(crate) cluster: ClusterClient,
+    next: Arc<dyn Handler>,
+    cluster: ClusterClient,
     /// `auto_encrypt.allow_tls`.
-    pub(crate) is_enabled: bool,
+    is_enabled: bool,
 }
 
 impl Handler for Signer {
@@ -36,6 +36,14 @@ impl Handler for Signer {
 }
 
 impl Signer {
+    pub(crate) fn new(server: &Server, settings: &config::AutoEncrypt) -> Self {
+        Self {
+            next: server.rpc_handler(),
+            cluster: server.cluster(),
+            is_enabled: settings.allow_tls,
+        }
+    }
+
     async fn sign(&self, request: Body) -> Result<Body, Rejection> {
         if !self.is_enabled {
             return Err(Rejection::forbidden("set auto_encrypt.allow_tls on the servers"));
