@@ -10,6 +10,7 @@ mod audit;
 mod auto_encrypt;
 mod autopilot;
 mod bootstrap;
+mod client;
 mod cluster;
 mod connect;
 mod definitions;
@@ -50,6 +51,7 @@ pub use self::agent_tokens::{AgentTokenConfig, AgentTokenKind};
 pub use self::audit::AuditSink;
 pub use self::auto_encrypt::AutoEncrypt;
 pub use self::bootstrap::{BootstrapMode, RaftConfig};
+pub use self::client::ClientConfig;
 pub use self::cluster::ClusterAddresses;
 pub use self::connect::{ConnectConfig, IntentionPolicy};
 pub use self::definitions::{CheckSettings, Definition, Definitions};
@@ -117,6 +119,8 @@ pub struct AgentConfig {
     pub http_access: HttpAccess,
     pub unix_sockets: UnixSockets,
     pub limits: Limits,
+    /// Settings for client agents.
+    pub client: ClientConfig,
     pub performance: Performance,
     /// `default_query_time`: wait time of a blocking query that does not specify one.
     pub default_query_time: Duration,
@@ -225,6 +229,7 @@ impl AgentConfig {
             http_access,
             unix_sockets: UnixSockets::build(&settings)?,
             limits: Limits::build(&settings)?,
+            client: ClientConfig::build(&settings)?,
             performance: Performance::build(&settings)?,
             discovery_max_stale: duration(&settings, "discovery_max_stale")?,
             default_query_time: duration(&settings, "default_query_time")?,

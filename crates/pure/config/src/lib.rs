@@ -62,7 +62,7 @@ pub use agent_config::{
     TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion, UiConfig,
 };
 pub use agent_config::{AutoEncrypt, HttpAccess, UnixSockets};
-pub use agent_config::{BootstrapMode, RaftConfig, RequestLimitMode, RequestLimits};
+pub use agent_config::{BootstrapMode, ClientConfig, RaftConfig, RequestLimitMode, RequestLimits};
 pub use agent_config::{GossipConfig, JoinConfig, JoinTarget};
 pub use discovery::{Discovery, DiscoveryError, Provider};
 pub use environment::Environment;

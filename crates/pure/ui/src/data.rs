@@ -95,7 +95,6 @@ pub enum Body {
 /// its data may contain more.
 const PAGE_ROW_COUNT: usize = 1_000;
 
-/// Page queries run only on the local server and are never sent over RPC.
 impl Query for Page {
     type Output = PageData;
 

@@ -42,6 +42,7 @@ impl HttpApi {
     }
 
     fn with_scheme(scheme: &'static str, agent: Agent) -> Self {
+        agent.cluster().serve_pages::<ui::Page>();
         let config = agent.config();
         let wait_limits = WaitLimits {
             default: config.default_query_time,

@@ -197,12 +197,18 @@ impl HttpApi {
             body: ReceivedBody::Complete(Bytes::new()),
             upload: None,
         };
-        if is_resolved {
+        let lacks_tenancy = call.scope().may_be_unknown_here();
+        if is_resolved && !lacks_tenancy {
             return Ok(Self::run_handler(endpoint, call, body));
         }
         Ok(Box::pin(async move {
-            Box::pin(call.cluster().prepare(&call.caller)).await;
-            call.identity()?;
+            if !is_resolved {
+                Box::pin(call.cluster().prepare(&call.caller)).await;
+                call.identity()?;
+            }
+            if lacks_tenancy {
+                call.cluster().refresh_tenancies().await;
+            }
             Self::run_handler(endpoint, call, body).await
         }))
     }

@@ -73,6 +73,7 @@ impl From<RpcError> for HttpError {
                 | AclApplyError::NotLoginToken
                 | AclApplyError::NoPermissions,
             )) => StatusCode::FORBIDDEN,
+            RpcError::RpcRateExceeded => StatusCode::TOO_MANY_REQUESTS,
             RpcError::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
             // Consul returns 503 when it rate limits a write that only the leader can serve.
             RpcError::RateLimited(_) => StatusCode::SERVICE_UNAVAILABLE,

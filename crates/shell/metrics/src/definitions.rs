@@ -75,6 +75,8 @@ pub const GROUPS: &[Group] = &[
             counter("rpc.request_error", "Number of RPC requests that the server could not accept"),
             timer("rpc.consistentRead", "Time to confirm the leader for a consistent read"),
             counter("client.rpc.failed", "Number of RPC requests that a server did not answer"),
+            counter("client.rpc", "Number of requests for which a client agent needed a server"),
+            counter("client.rpc.exceeded", "Number of requests that exceeded `limits.rpc_rate`"),
             gauge("rpc.queries_blocking", "Number of blocking queries in progress"),
             counter(
                 "rpc.rate_limit.exceeded",

@@ -27,11 +27,13 @@ use model::{Str, acl::is_uuid};
 use state::RequestId;
 
 pub use identity::Identity;
+pub(crate) use identity::token_deadline;
 pub(crate) use login::LoginManager;
 pub use login::{BeginOidc, LogIn, LoginCredential};
 pub(crate) use objects::AclObjectWriter;
 pub use objects::{AclObject, SetAclObject};
-pub(crate) use resolver::AclResolver;
+pub(crate) use resolver::{AclResolver, TokenRules};
+pub(crate) use rule_cache::RuleCache;
 pub(crate) use tokens::TokenWriter;
 pub use tokens::{BootstrapAcl, SetToken};
 

@@ -11,11 +11,14 @@
 //! Remote futures are boxed, so that they do not enlarge a server's blocked readers.
 
 pub(crate) mod local;
+mod read_message;
+mod read_service;
 mod remote;
 
 use std::sync::Arc;
 
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation, acl::Required};
+use serde::{Serialize, de::DeserializeOwned};
 use state::{
     Accepted, ApplyError, Command, ExecuteRequest, Executed, Usage,
     query::{Query, QueryLookupError, StoreQuery},
@@ -27,13 +30,16 @@ use crate::{
 };
 
 pub(crate) use local::LocalBackend;
-pub use remote::ClientOptions;
+pub(crate) use read_message::READ;
+pub(crate) use read_service::{PageType, serve_read};
 use remote::RemoteBackend;
+pub use remote::{ClientOptions, RpcLimits};
 
 /// A handle for authorized requests to the cluster. Clones share the backend.
 #[derive(Clone, Debug)]
 pub struct ClusterClient {
     backend: Backend,
+    pages: PageType,
 }
 
 #[derive(Clone, Debug)]
@@ -52,12 +58,32 @@ impl ClusterClient {
     }
 
     pub(crate) fn local(backend: impl Into<Arc<LocalBackend>>) -> Self {
-        Self { backend: Backend::Local(backend.into()) }
+        Self { backend: Backend::Local(backend.into()), pages: PageType::default() }
+    }
+
+    pub(crate) fn pages(&self) -> PageType {
+        self.pages.clone()
+    }
+
+    /// Lets this server answer the [`Self::query_local`] calls of client agents, whose queries must
+    /// be of type `Q`. Only the first call has an effect.
+    pub fn serve_pages<Q: Query<Output: Serialize> + DeserializeOwned>(&self) {
+        self.pages.set::<Q>();
     }
 
     /// Starts the client of an agent that has no server. End it with [`Self::shutdown`].
     pub fn remote(options: ClientOptions) -> Self {
-        Self { backend: Backend::Remote(RemoteBackend::start(options)) }
+        Self {
+            backend: Backend::Remote(RemoteBackend::start(&options)),
+            pages: PageType::default(),
+        }
+    }
+
+    /// Replaces the limits of a remote client. They do not apply to a server.
+    pub fn reload_limits(&self, limits: RpcLimits) {
+        if let Backend::Remote(remote) = &self.backend {
+            remote.set_limits(limits);
+        }
     }
 
     /// Ends the background tasks of a remote client. A server's client has none.
@@ -74,6 +100,36 @@ impl ClusterClient {
         match &self.backend {
             Backend::Local(local) => local.prepare(caller).await,
             Backend::Remote(remote) => Box::pin(remote.prepare(caller)).await,
+        }
+    }
+
+    /// Returns `true` if the tenancy is known to exist, so that [`Self::refresh_tenancies`] is not
+    /// needed for it.
+    pub fn knows_tenancy(&self, tenancy: &Tenancy) -> bool {
+        let is_loaded = match &self.backend {
+            Backend::Local(_) => true,
+            Backend::Remote(remote) => remote.knows_tenancies() || *tenancy == Tenancy::default(),
+        };
+        is_loaded && self.has_partition(&tenancy.partition) && self.has_namespace(tenancy)
+    }
+
+    /// Makes [`Self::has_partition`] and [`Self::has_namespace`] include what was created a moment
+    /// ago through another agent, if there is a leader.
+    pub async fn refresh_tenancies(&self) {
+        match &self.backend {
+            Backend::Local(local) if local.replica.consensus().has_leader() => {
+                drop(Box::pin(local.wait_ready()).await);
+            }
+            Backend::Local(_) => {}
+            Backend::Remote(remote) => Box::pin(remote.refresh_tenancies()).await,
+        }
+    }
+
+    /// Makes a client agent keep the query's result up to date for `?cached`, so that stale reads
+    /// get it without a server. A server's store needs no such help.
+    pub fn keep_cached<Q: RpcQuery>(&self, caller: &Caller, query: &Q) {
+        if let Backend::Remote(remote) = &self.backend {
+            remote.keep_cached(caller, query);
         }
     }
 
@@ -117,12 +173,12 @@ impl ClusterClient {
         }
     }
 
-    /// Runs a query like [`Self::query`], but also accepts queries that have no wire format, such
-    /// as those of UI pages.
+    /// Runs a query like [`Self::query`], for the UI's pages, which are not listed as an
+    /// [`RpcQuery`]; see [`Self::serve_pages`].
     ///
     /// # Errors
     /// See [`Self::query`].
-    pub async fn query_local<Q: Query>(
+    pub async fn query_local<Q: Query<Output: DeserializeOwned> + Serialize>(
         &self,
         caller: &Caller,
         query: &Q,
@@ -180,7 +236,7 @@ impl ClusterClient {
     ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
         match &self.backend {
             Backend::Local(local) => local.execute_stale(caller, execution),
-            Backend::Remote(remote) => remote.query_stale(caller, execution),
+            Backend::Remote(remote) => remote.execute_stale(caller, execution),
         }
     }
 
@@ -195,7 +251,7 @@ impl ClusterClient {
     ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
         match &self.backend {
             Backend::Local(local) => local.execute_stale(caller, execution),
-            Backend::Remote(remote) => Box::pin(remote.fetch_stale(caller, execution)).await,
+            Backend::Remote(remote) => Box::pin(remote.fetch_execution(caller, execution)).await,
         }
     }
 

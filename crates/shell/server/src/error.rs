@@ -54,6 +54,9 @@ pub enum RpcError {
     /// The request was rejected by a rate limit or a full write queue. Retry with backoff.
     #[error("{0}")]
     RateLimited(String),
+    /// This client agent has exceeded its `limits.rpc_rate`. Retry with backoff.
+    #[error("RPC rate limit exceeded; the limits are limits.rpc_rate and limits.rpc_max_burst")]
+    RpcRateExceeded,
     /// The server cannot serve the request yet, for example because its disk is full or its CA is
     /// not initialized. Retry later.
     #[error("{0}")]
@@ -84,6 +87,7 @@ impl RpcError {
             | Self::NotCached
             | Self::NotLeader { .. }
             | Self::RateLimited(_)
+            | Self::RpcRateExceeded
             | Self::Unavailable(_) => true,
             Self::TokenNotFound { .. }
             | Self::PermissionDenied(_)
@@ -95,6 +99,13 @@ impl RpcError {
             | Self::PeerUnreachable(_)
             | Self::Internal(_) => false,
         }
+    }
+
+    pub(crate) fn peering_disabled() -> Self {
+        Self::InvalidRequest(
+            "peering must be enabled to use this endpoint: set peering { enabled = true } in the server's configuration"
+                .into(),
+        )
     }
 
     pub(crate) fn internal(error: &dyn Display) -> Self {

@@ -76,7 +76,7 @@ pub use acl::{
 };
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
-pub use cluster_client::{ClientOptions, ClusterClient};
+pub use cluster_client::{ClientOptions, ClusterClient, RpcLimits};
 pub use error::RpcError;
 pub use leader_request::TxnOutcome;
 pub use links::{AgentToken, ClusterLinks, Gossip};

@@ -177,10 +177,7 @@ impl PeeringManager {
         if self.peering_enabled() {
             return Ok(());
         }
-        Err(RpcError::InvalidRequest(
-            "peering must be enabled to use this endpoint: set peering { enabled = true } in the server's configuration"
-                .into(),
-        ))
+        Err(RpcError::peering_disabled())
     }
 
     /// Validates the partition, name and metadata of a peering request.

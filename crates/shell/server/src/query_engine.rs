@@ -124,6 +124,11 @@ impl QueryEngine {
         self.blocked_readers.load(Ordering::Relaxed)
     }
 
+    /// Counts a client agent's subscription as a blocked reader until the guard is dropped.
+    pub(crate) fn count_blocked_reader(&self) -> impl Send {
+        BlockedReaderGuard::new(&self.blocked_readers)
+    }
+
     /// Returns the number of distinct rows and ranges watched for blocked readers and cached
     /// results.
     pub(crate) fn watched_keys(&self) -> usize {

@@ -1,7 +1,7 @@
 //! Query result cache. A result is computed once and shared by equal queries until one of its
 //! dependencies changes. All blocking readers of a query wait on one watch registration.
 //!
-//! This is the only module that erases the type of a query or a result.
+//! The cache erases the types of queries and results.
 
 mod cached_result;
 mod filtered_results;
@@ -16,11 +16,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use raft::rt::{self, Instant, channel::Semaphore};
+use raft::rt::{self, Instant};
 use state::query::Query;
 
-pub(crate) use cached_result::ResultWatch;
 pub use cached_result::{CachedResult, Encodings};
+pub(crate) use cached_result::{EncodingBudget, ResultParts, ResultWatch, digest};
 
 /// Maximum total number of rows that cached results may hold or watch. A watched row takes about
 /// 200 bytes.
@@ -37,13 +37,12 @@ const MAX_ENCODED_BYTES: usize = 128 * 1024 * 1024;
 #[derive(Debug)]
 pub(crate) struct ResultCache {
     entries: Mutex<Entries>,
-    /// Memory budget for cached encodings, with one permit per byte.
-    encoding_budget: Arc<Semaphore>,
+    encoding_budget: EncodingBudget,
 }
 
 impl Default for ResultCache {
     fn default() -> Self {
-        let encoding_budget = Arc::new(Semaphore::new(MAX_ENCODED_BYTES));
+        let encoding_budget = EncodingBudget::new(MAX_ENCODED_BYTES);
         Self { entries: Mutex::default(), encoding_budget }
     }
 }
@@ -115,7 +114,10 @@ impl ResultCache {
     ) -> Arc<CachedResult<Q::Output>> {
         let compute = || {
             let (value, watch) = run();
-            CachedResult::shared(value, watch, Arc::clone(&self.encoding_budget))
+            CachedResult::from_parts(
+                value,
+                ResultParts { watch, budget: self.encoding_budget.clone() },
+            )
         };
         let erased = self.slot(query);
         // Equal keys have the same query type, so the downcast always succeeds.
@@ -193,7 +195,7 @@ mod tests {
 
     #[tokio::test]
     async fn encodings_stay_within_their_budget() {
-        let encoding_budget = Arc::new(Semaphore::new(10));
+        let encoding_budget = EncodingBudget::new(10);
         let cache = ResultCache { encoding_budget, ..Default::default() };
         let encode = |result: &CachedResult<_>, bytes: &'static str| {
             result.encoded("json", |_| Ok::<_, ()>(bytes.into())).unwrap()
@@ -206,6 +208,19 @@ mod tests {
         drop((first, cache.entries.lock().by_query.clear()));
         assert_eq!(encode(&second, "1234"), "1234");
         assert_eq!(encode(&second, "anew"), "1234");
+    }
+
+    #[tokio::test]
+    async fn a_result_is_encoded_once_for_all_client_agents() {
+        let cache = ResultCache { encoding_budget: EncodingBudget::new(10), ..Default::default() };
+        let encode = |partition, body: &'static str| {
+            let result = get(&cache, &peerings(partition));
+            result.encodings().for_rpc(&|| Ok::<_, ()>(body.into())).unwrap()
+        };
+        let first = (digest(b"12345678"), Some("12345678".into()));
+        assert_eq!([encode("a", "12345678"), encode("a", "anew")], [first.clone(), first]);
+        assert_eq!(encode("b", "1234"), (digest(b"1234"), Some("1234".into())));
+        assert_eq!(encode("b", "anew"), (digest(b"1234"), None), "only the digest fits the budget");
     }
 
     #[tokio::test]

@@ -1,7 +1,7 @@
 //! The wire format of queries and their results, generated from one list.
 //!
 //! A query's variant name and field names are its encoding between agents and servers. UI pages are
-//! queries too, but run only on the local server and are not listed.
+//! queries too, but belong to a higher layer; see [`crate::ClusterClient::serve_pages`].
 
 use serde::{Deserialize, Serialize};
 use state::query::{self, Query};
@@ -13,6 +13,13 @@ pub trait RpcQuery: Query + Into<QueryRequest> {
 
     /// Unwraps a result; `None` if the server responded to a different kind of query.
     fn from_response(response: QueryResponse) -> Option<Self::Output>;
+}
+
+/// A function that is generic over the type of a query.
+pub(crate) trait VisitQuery {
+    type Output;
+
+    fn visit<Q: RpcQuery>(self, query: Q) -> Self::Output;
 }
 
 /// The queries needed to compute a service's topology. The first tuple reads intentions,
@@ -35,6 +42,14 @@ macro_rules! rpc_queries {
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
         pub enum QueryResponse {
             $($name(Box<<$query as Query>::Output>),)*
+        }
+
+        impl QueryRequest {
+            pub(crate) fn visit<V: VisitQuery>(self, visitor: V) -> V::Output {
+                match self {
+                    $(Self::$name(query) => visitor.visit(*query),)*
+                }
+            }
         }
 
         #[cfg(test)]

@@ -7,7 +7,7 @@ use rpc::{Body, Peer, Rejection};
 
 use crate::{
     archives,
-    cluster_client::LocalBackend,
+    cluster_client::{self, LocalBackend, PageType},
     forward::unary,
     leader_request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
     raft_transport::{self, RAFT},
@@ -20,6 +20,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct RpcService {
     pub(crate) backend: Arc<LocalBackend>,
+    pub(crate) pages: PageType,
     pub(crate) probe: Arc<ServerProbe>,
 }
 
@@ -80,6 +81,9 @@ impl RpcService {
             _ if method.starts_with(crate::peers::RPC_PREFIX) => {
                 peer.require_server(method)?;
                 backend.peerings.serve_rpc(method, body)?
+            }
+            cluster_client::READ => {
+                cluster_client::serve_read(backend, self.pages.clone(), peer, body)
             }
             _ => return Err(Rejection::unknown_method(method)),
         })

@@ -113,7 +113,8 @@ impl Server {
             restorer: restorer.clone(),
         });
         let client = ClusterClient::local(backend.clone());
-        let rpc_service = Arc::new(RpcService { backend, probe: probe.clone() });
+        let rpc_service =
+            Arc::new(RpcService { backend, pages: client.pages(), probe: probe.clone() });
         let leader_tasks = LeaderTasks {
             replica: replica.clone(),
             tasks: tasks.clone(),

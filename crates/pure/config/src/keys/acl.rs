@@ -3,8 +3,9 @@
 use crate::key::Kind::{Blocks, Bool, Duration, Secret, String};
 use crate::key::{Key, key};
 
-/// Reason why the ACL cache settings have no effect. Those settings apply only to client agents.
-const RESOLVES_LOCALLY_REASON: &str = "this agent is a server and resolves tokens locally";
+/// Reason why policies and roles have no cache time of their own.
+const CACHED_WITH_TOKEN_REASON: &str =
+    "a client agent caches policies and roles with their token, for `acl.token_ttl`";
 
 pub(super) const KEYS: &[Key] = &[
     key("acl.enabled", Bool, "Enables ACLs.").default("false"),
@@ -17,11 +18,10 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "acl.down_policy",
         String,
-        "Behavior when a token cannot be resolved because the servers are unreachable: `allow`, \
+        "Behavior of a client agent that cannot reach a server to resolve a token: `allow`, \
          `deny`, `extend-cache` or `async-cache`.",
     )
-    .default("extend-cache")
-    .no_op(RESOLVES_LOCALLY_REASON),
+    .default("extend-cache"),
     key("acl.enable_key_list_policy", Bool, "Requires the `list` permission to list KV keys."),
     key(
         "acl.enable_token_persistence",
@@ -32,11 +32,10 @@ pub(super) const KEYS: &[Key] = &[
         .unimplemented("multiple datacenters"),
     key("acl.policy_ttl", Duration, "Time to cache ACL policies.")
         .default("30s")
-        .no_op(RESOLVES_LOCALLY_REASON),
-    key("acl.role_ttl", Duration, "Time to cache ACL roles.").no_op(RESOLVES_LOCALLY_REASON),
-    key("acl.token_ttl", Duration, "Time to cache ACL tokens.")
-        .default("30s")
-        .no_op(RESOLVES_LOCALLY_REASON),
+        .no_op(CACHED_WITH_TOKEN_REASON),
+    key("acl.role_ttl", Duration, "Time to cache ACL roles.").no_op(CACHED_WITH_TOKEN_REASON),
+    key("acl.token_ttl", Duration, "Time for which a client agent caches a token's permissions.")
+        .default("30s"),
     key(
         "acl.disabled_ttl",
         Duration,

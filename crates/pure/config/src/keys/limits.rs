@@ -50,10 +50,9 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("-1")
     .reloadable(),
-    key("limits.rpc_client_timeout", Duration, "Timeout for non-blocking RPCs to a server.")
+    key("limits.rpc_client_timeout", Duration, "Timeout for a client agent's non-blocking reads.")
         .default("60s")
-        .reloadable()
-        .unimplemented("client agents"),
+        .reloadable(),
     key(
         "limits.rpc_handshake_timeout",
         Duration,
@@ -62,8 +61,7 @@ pub(super) const KEYS: &[Key] = &[
     .default("5s"),
     key("limits.rpc_max_burst", Int, "Maximum burst of RPCs from a client agent.")
         .default("1000")
-        .reloadable()
-        .unimplemented("client agents"),
+        .reloadable(),
     key(
         "limits.rpc_max_conns_per_client",
         Int,
@@ -77,8 +75,7 @@ pub(super) const KEYS: &[Key] = &[
         "Maximum RPCs per second from a client agent; -1 means unlimited.",
     )
     .default("-1")
-    .reloadable()
-    .unimplemented("client agents"),
+    .reloadable(),
     key(
         "performance.raft_multiplier",
         Int,

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
 use config::{AgentConfig, BootstrapMode, ListenAddr};
 use metrics::Metrics;
 use model::{Node, Str, release::COMPATIBLE_VERSION};
-use server::{Bootstrap, ClientOptions, ClusterLinks, ServerOptions};
+use server::{Bootstrap, ClientOptions, ClusterLinks, RpcLimits, ServerOptions};
 
 use crate::{local, net::dns};
 
@@ -54,18 +54,24 @@ pub(super) fn server_options(
 
 pub(super) fn client_options(
     config: &AgentConfig,
-    _links: &ClusterLinks,
+    links: &ClusterLinks,
     metrics: &Arc<Metrics>,
 ) -> ClientOptions {
     ClientOptions {
+        links: links.clone(),
         node_name: config.node.name.as_str().into(),
         datacenter: config.node.datacenter.as_str().into(),
         acl: config.acl.clone(),
-        token_ttl: std::time::Duration::from_secs(30),
+        token_ttl: config.client.token_ttl,
         rpc_hold_timeout: config.performance.rpc_hold_timeout,
-        rpc_client_timeout: std::time::Duration::from_secs(60),
+        limits: rpc_limits(config),
         metrics: Arc::clone(metrics),
     }
+}
+
+pub(super) const fn rpc_limits(config: &AgentConfig) -> RpcLimits {
+    let config::ClientConfig { rpc_rate, rpc_max_burst, rpc_timeout, .. } = config.client;
+    RpcLimits { rate: rpc_rate, max_burst: rpc_max_burst, timeout: rpc_timeout }
 }
 
 /// Returns the addresses at which peers can reach this server. The plaintext port also accepts TLS.

@@ -56,6 +56,7 @@ impl Agent {
         self.shared.agent_tokens.reload(&next.agent_tokens);
         self.shared.node.reload(&next);
         self.shared.rate_limiter.reload(next.limits.requests);
+        self.cluster().reload_limits(super::options::rpc_limits(&next));
         self.shared.config.send_replace(Arc::new(next));
         let local = self.local().clone();
         // Register in a separate task, so that the registration completes even if the client that

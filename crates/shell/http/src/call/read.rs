@@ -80,6 +80,7 @@ impl Call {
         cache_key: impl Hash,
     ) -> Result<ReadResult<Q::Output>, HttpError> {
         let request = self.read_options()?;
+        self.cluster().keep_cached(&self.caller, query);
         if self.api.cached_queries().record(cache_key, Instant::now()) {
             let ReadResult { result, meta } = self.query(query, request.stale()).await?;
             let age = Duration::from_millis(u64::try_from(meta.last_contact).unwrap_or(u64::MAX));

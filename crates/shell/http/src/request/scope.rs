@@ -38,6 +38,22 @@ impl ScopeResolver<'_> {
         self.agent.config().node.partition.as_str().into()
     }
 
+    /// Returns `true` if the request names a partition or namespace that this agent does not know.
+    /// It may have been created a moment ago through another agent.
+    pub(crate) fn may_be_unknown_here(&self) -> bool {
+        let RequestedTenancy { partition, namespace } = self.requested;
+        if partition.is_none() && namespace.is_none() {
+            return false;
+        }
+        let partition =
+            partition.as_ref().map_or_else(|| self.agent_partition(), |one| one.name.clone());
+        let is_local = |one: &&SourcedName| &*one.name != ALL_NAMESPACES && self.peer.is_empty();
+        let namespace =
+            namespace.as_ref().filter(is_local).map_or_else(default_name, |one| one.name.clone());
+        &*partition != ALL_PARTITIONS
+            && !self.agent.cluster().knows_tenancy(&Tenancy { partition, namespace })
+    }
+
     /// Returns the requested partition.
     ///
     /// # Errors

@@ -3,7 +3,7 @@
 
 use std::{collections::HashMap, sync::Arc};
 
-use model::{Str, acl::Authorizer};
+use model::Str;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::{identity::Identity, rule_cache::RuleCache};
@@ -28,13 +28,9 @@ pub(crate) struct IdentityCache {
 
 impl IdentityCache {
     pub(crate) fn new(options: &ServerOptions) -> Self {
-        let node = &options.node_name;
         Self {
             unrestricted: Arc::new(Identity::unrestricted()),
-            recovery: Arc::new(Identity::with_fixed_permissions(
-                format!("agent-recovery:{node}").into(),
-                Authorizer::recovery(node),
-            )),
+            recovery: Arc::new(Identity::recovery(&options.node_name)),
             rules: RuleCache::new(options.datacenter.clone(), options.acl.default_policy),
             cache: Mutex::default(),
         }

@@ -53,9 +53,23 @@ impl Identity {
         }
     }
 
-    /// Creates an identity whose permissions never change.
-    pub(crate) fn with_fixed_permissions(accessor: Str, authorizer: Authorizer) -> Self {
-        Self { accessor, authorizer: Some(Arc::new(authorizer)), ..Self::unrestricted() }
+    /// Creates the identity of the recovery token of the agent on `node`.
+    pub(crate) fn recovery(node: &Str) -> Self {
+        let authorizer = Some(Arc::new(Authorizer::recovery(node)));
+        Self {
+            accessor: format!("agent-recovery:{node}").into(),
+            authorizer,
+            ..Self::unrestricted()
+        }
+    }
+
+    pub(crate) fn with_accessor(self, accessor: Str) -> Self {
+        Self { accessor, ..self }
+    }
+
+    /// Marks the permissions as outdated, where no store does so.
+    pub(crate) fn invalidate(&self) {
+        self.registration.iter().for_each(Registration::fire);
     }
 
     /// Creates the identity of a stored token, or the anonymous identity if `token` is `None`.

@@ -15,7 +15,8 @@ use model::{
     Caller, Str,
     acl::{ANONYMOUS_SECRET, Policy, Token, fingerprint},
 };
-use raft::rt;
+use raft::{rt, watch::Registration};
+use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
 use super::{
@@ -26,6 +27,17 @@ use crate::{RpcError, replica::Replica};
 
 /// Names of the legacy root ACLs, which are never valid secrets.
 const LEGACY_ROOT_ACLS: [&str; 3] = ["allow", "deny", "manage"];
+
+/// The stored objects that determine a token's permissions.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct TokenRules {
+    /// `None` for the anonymous token.
+    pub(crate) token: Option<Arc<Token>>,
+    /// The effective policies, including those of roles and of service and node identities.
+    pub(crate) policies: Vec<Arc<Policy>>,
+    /// Index of the last change to any of them.
+    pub(crate) index: u64,
+}
 
 /// Resolves callers to their permissions, through a cache.
 #[derive(Debug)]
@@ -71,9 +83,31 @@ impl AclResolver {
         Ok(found)
     }
 
+    /// Returns the rules of the caller's own token, for a client agent to compile; `None` if ACLs
+    /// are disabled.
+    ///
+    /// # Errors
+    /// See [`Self::resolve`].
+    pub(crate) fn token_rules(&self, caller: &Caller) -> Result<Option<TokenRules>, RpcError> {
+        self.resolve(caller)?;
+        let (Caller::Client(secret), true) = (caller, self.replica.options().acl.enabled) else {
+            return Ok(None);
+        };
+        let key = fingerprint(secret.as_ref().map_or(ANONYMOUS_SECRET, |secret| secret.expose()));
+        self.read_rules(&key).map(|(rules, _)| Some(rules))
+    }
+
+    fn load_identity(&self, secret_fingerprint: &Str) -> Result<Identity, RpcError> {
+        let (TokenRules { token, policies, index }, registration) =
+            self.read_rules(secret_fingerprint)?;
+        let authorizer = self.identities.rules.authorizer(&policies)?;
+        let expires_at = token.as_ref().and_then(|token| token_deadline(token, self.replica.now()));
+        Ok(Identity::from_token(token, authorizer, index, expires_at, registration))
+    }
+
     /// Reads the token whose secret has the given fingerprint, along with its roles and policies,
     /// and registers a watch on those rows.
-    fn load_identity(&self, secret_fingerprint: &Str) -> Result<Identity, RpcError> {
+    fn read_rules(&self, secret_fingerprint: &Str) -> Result<(TokenRules, Registration), RpcError> {
         // The anonymous secret is equivalent to no token.
         let is_anonymous = *secret_fingerprint == fingerprint(ANONYMOUS_SECRET);
         let now = self.replica.now();
@@ -87,10 +121,8 @@ impl AclResolver {
             return Err(RpcError::TokenNotFound { is_bootstrapped });
         }
         let (policies, found) = found.unzip();
-        let authorizer = self.identities.rules.authorizer(&policies.unwrap_or_default())?;
-        let expires_at = found.as_ref().and_then(|token| token_deadline(token, self.replica.now()));
-        let token = found.filter(|_| !is_anonymous);
-        Ok(Identity::from_token(token, authorizer, index, expires_at, registration))
+        let (token, policies) = (found.filter(|_| !is_anonymous), policies.unwrap_or_default());
+        Ok((TokenRules { token, policies, index }, registration))
     }
 }
 

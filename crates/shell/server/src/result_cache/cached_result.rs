@@ -1,8 +1,13 @@
 //! Shared query results, with cached encodings and change notification.
 
-use std::sync::Arc;
+use std::{
+    fmt,
+    hash::{DefaultHasher, Hasher},
+    sync::Arc,
+};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use raft::{
     rt::channel::{OwnedSemaphorePermit, Semaphore},
@@ -36,9 +41,9 @@ impl<T> CachedResult<T> {
         Self::new(value, index, None, Encodings(None))
     }
 
-    pub(super) fn shared(value: T, watch: ResultWatch, budget: Arc<Semaphore>) -> Arc<Self> {
-        let encodings =
-            Encodings(Some(Arc::new(EncodingCache { budget, entries: Mutex::default() })));
+    pub(crate) fn from_parts(value: T, ResultParts { watch, budget }: ResultParts) -> Arc<Self> {
+        let (entries, rpc) = Default::default();
+        let encodings = Encodings(Some(Arc::new(EncodingCache { budget, entries, rpc })));
         Self::new(value, watch.index, Some(Arc::new(watch)), encodings)
     }
 
@@ -115,7 +120,31 @@ impl<T> CachedResult<T> {
     }
 
     pub(super) fn watched_keys(&self) -> usize {
-        self.watch.as_ref().map_or(0, |watch| watch.registration.watch_count())
+        match self.watch.as_ref().map(|watch| &watch.source) {
+            Some(WatchSource::Store { registration, .. }) => registration.watch_count(),
+            _ => 0,
+        }
+    }
+}
+
+/// The parts of a shared result other than its value.
+pub(crate) struct ResultParts {
+    pub(crate) watch: ResultWatch,
+    pub(crate) budget: EncodingBudget,
+}
+
+/// The memory that the cached encodings of all results may take, with one permit per byte. Clones
+/// share it.
+#[derive(Clone, Debug)]
+pub(crate) struct EncodingBudget(Arc<Semaphore>);
+
+impl EncodingBudget {
+    pub(crate) fn new(bytes: usize) -> Self {
+        Self(Arc::new(Semaphore::new(bytes)))
+    }
+
+    fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.0).try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()
     }
 }
 
@@ -124,9 +153,23 @@ impl<T> CachedResult<T> {
 #[derive(Debug)]
 pub(crate) struct ResultWatch {
     index: u64,
-    registration: Registration,
-    /// Watch on peering stream status; `None` unless the result includes that status.
-    streams: Option<StreamWatch>,
+    source: WatchSource,
+}
+
+enum WatchSource {
+    Store {
+        registration: Registration,
+        /// Watch on peering stream status; `None` unless the result includes that status.
+        streams: Option<StreamWatch>,
+    },
+    /// On a client agent: a function that waits for a server to report a change.
+    Remote(Box<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>),
+}
+
+impl fmt::Debug for WatchSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if matches!(self, Self::Remote(_)) { "Remote" } else { "Store" })
+    }
 }
 
 impl ResultWatch {
@@ -135,7 +178,14 @@ impl ResultWatch {
         registration: Registration,
         streams: Option<StreamWatch>,
     ) -> Self {
-        Self { index, registration, streams }
+        Self { index, source: WatchSource::Store { registration, streams } }
+    }
+
+    pub(crate) fn remote(
+        index: u64,
+        changed: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static,
+    ) -> Self {
+        Self { index, source: WatchSource::Remote(Box::new(changed)) }
     }
 
     pub(crate) const fn index(&self) -> u64 {
@@ -143,21 +193,34 @@ impl ResultWatch {
     }
 
     fn is_current(&self) -> bool {
-        !self.registration.has_changed()
-            && self.streams.as_ref().is_none_or(StreamWatch::is_current)
+        let WatchSource::Store { registration, streams } = &self.source else { return false };
+        !registration.has_changed() && streams.as_ref().is_none_or(StreamWatch::is_current)
     }
 
     pub(crate) async fn changed(&self) {
-        let Some(streams) = &self.streams else { return self.registration.changed().await };
-        // Boxed to keep the future of ordinary blocking queries small.
-        Box::pin(async {
-            tokio::select! {
-                () = self.registration.changed() => {}
-                () = streams.changed() => {}
+        let changed: BoxFuture<'_, ()> = match &self.source {
+            WatchSource::Store { registration, streams: None } => {
+                return registration.changed().await;
             }
-        })
-        .await;
+            // Boxed to keep the future of ordinary blocking queries small.
+            WatchSource::Store { registration, streams: Some(streams) } => Box::pin(async {
+                tokio::select! {
+                    () = registration.changed() => {}
+                    () = streams.changed() => {}
+                }
+            }),
+            WatchSource::Remote(changed) => changed(),
+        };
+        changed.await;
     }
+}
+
+/// Returns the digest of an encoded result. Servers of different builds may disagree on it, which
+/// costs only a transfer of the result.
+pub(crate) fn digest(bytes: &[u8]) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(bytes);
+    hasher.finish()
 }
 
 /// Cache of the serialized forms of one query result, keyed by the name of the encoding. Clones
@@ -167,9 +230,16 @@ pub struct Encodings(Option<Arc<EncodingCache>>);
 
 #[derive(Debug)]
 struct EncodingCache {
-    /// Memory budget for encodings, with one permit per byte. It is shared by all cached results.
-    budget: Arc<Semaphore>,
+    budget: EncodingBudget,
     entries: Mutex<Vec<Encoding>>,
+    rpc: Mutex<Option<Box<RpcEncoding>>>,
+}
+
+#[derive(Debug)]
+struct RpcEncoding {
+    digest: u64,
+    /// `None` if it did not fit the budget.
+    body: Option<(Bytes, OwnedSemaphorePermit)>,
 }
 
 #[derive(Debug)]
@@ -195,6 +265,24 @@ impl Encodings {
         }
     }
 
+    /// Returns the digest of the encoding for client agents, and the encoding unless it was too
+    /// large to keep. `encode` runs under a lock, so the agents that one change wakes share it.
+    pub(crate) fn for_rpc<E>(
+        &self,
+        encode: &dyn Fn() -> Result<Bytes, E>,
+    ) -> Result<(u64, Option<Bytes>), E> {
+        let Some(cache) = &self.0 else { return encode().map(|body| (digest(&body), Some(body))) };
+        let mut cached = cache.rpc.lock();
+        if let Some(cached) = &*cached {
+            return Ok((cached.digest, cached.body.as_ref().map(|(body, _)| body.clone())));
+        }
+        let body = encode()?;
+        let kept = cache.budget.take(body.len()).map(|permit| (body.clone(), permit));
+        let digest = digest(&body);
+        *cached = Some(Box::new(RpcEncoding { digest, body: kept }));
+        Ok((digest, Some(body)))
+    }
+
     /// Returns the cached encoding called `name`, if any.
     pub fn get(&self, name: &str) -> Option<Bytes> {
         let entries = self.0.as_ref()?.entries.lock();
@@ -206,8 +294,7 @@ impl Encodings {
         if let Some(cache) = &self.0
             && bytes.len() <= MAX_ENCODING_BYTES
             && name.len() <= MAX_NAME_BYTES
-            && let Ok(size) = u32::try_from(bytes.len())
-            && let Ok(permit) = Arc::clone(&cache.budget).try_acquire_many_owned(size)
+            && let Some(permit) = cache.budget.take(bytes.len())
         {
             let mut entries = cache.entries.lock();
             // Another reader may have inserted the same encoding meanwhile.

@@ -34,7 +34,7 @@ impl LeaderView for NoStreams {
 }
 
 fn round_trip<T: Serialize + DeserializeOwned>(value: &T) -> T {
-    rmp_serde::from_slice(&rmp_serde::to_vec_named(value).unwrap()).unwrap()
+    crate::forward::decode(&crate::forward::encode(value).unwrap()).unwrap()
 }
 
 struct RoundTripChecker {

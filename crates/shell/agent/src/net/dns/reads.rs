@@ -106,13 +106,18 @@ impl DnsSource for DnsContext {
 
     fn execute(&self, request: &ExecuteRequest, max_stale: Option<Duration>) -> Read<Execution> {
         let caller = self.caller();
-        // A client agent does not subscribe to the result, because each request has its own seed.
-        if self.is_server && max_stale.is_none() {
-            return Read::Done(self.cluster.execute_stale(&caller, request).ok());
+        if max_stale.is_none() {
+            match self.cluster.execute_stale(&caller, request) {
+                Err(error) if error.is_retry_safe() && !self.is_server => {}
+                read => return Read::Done(read.ok()),
+            }
         }
         let (cluster, request) = (self.cluster.clone(), request.clone());
         Read::Pending(Box::pin(async move {
-            read_within(&cluster, &caller, &request, max_stale).await.ok()
+            match max_stale {
+                None => cluster.fetch_execution(&caller, &request).await.ok(),
+                Some(_) => read_within(&cluster, &caller, &request, max_stale).await.ok(),
+            }
         }))
     }
 

@@ -1,0 +1,129 @@
+//! The messages of the one RPC with which a client agent reads from a server.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use model::{Str, Tenancy, Timestamp, acl::fingerprint};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::{Consistency, QueryRequest, forward::Credentials};
+
+pub(crate) const READ: &str = "client.read";
+
+/// The data that a client agent asks for, and the token with which it does so.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Target {
+    pub(super) credentials: Credentials,
+    pub(super) subject: Subject,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Subject {
+    /// Answered with a [`crate::QueryResponse`].
+    Query(QueryRequest),
+    /// A query of the type given to [`crate::ClusterClient::serve_pages`].
+    Page(Payload),
+    /// The rules of the request's own token.
+    Token,
+    /// Answered with a [`ClusterView`].
+    View,
+    /// Answered with an empty body.
+    Ping,
+}
+
+impl Target {
+    pub(super) fn anonymous(subject: Subject) -> Self {
+        Self { credentials: Credentials::default(), subject }
+    }
+}
+
+/// `T` is a [`Target`], which the sender borrows.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ReadRequest<T> {
+    pub(super) target: T,
+    pub(super) consistency: Consistency,
+    /// Index that the server must have applied before it serves a stale read.
+    pub(super) floor: u64,
+    /// Version of the result that the client agent already has.
+    pub(super) known: Option<Version>,
+    /// Maximum time to wait for a version other than `known`.
+    pub(super) wait: Duration,
+}
+
+/// Identifies a result on every server. The digest covers changes that leave the index as it is,
+/// such as those of a peering's status.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Version {
+    pub(super) index: u64,
+    pub(super) digest: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct ReadReply {
+    pub(super) meta: ReadMeta,
+    /// `None` if the result is the version that the client agent has.
+    pub(super) body: Option<Payload>,
+}
+
+/// The fields of a [`crate::QueryResult`], and the position of the server that produced it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct ReadMeta {
+    pub(super) version: Version,
+    pub(super) known_leader: bool,
+    pub(super) last_contact: Duration,
+    pub(super) at: Timestamp,
+    pub(super) now: Timestamp,
+    pub(super) filtered_by_acls: bool,
+    /// Set if the result has peering status, which changes without a write.
+    pub(super) is_volatile: bool,
+    /// The result includes every write up to this index.
+    pub(super) covers: u64,
+    /// The result includes no write beyond this index.
+    pub(super) applied: u64,
+}
+
+/// The part of the cluster's state that a client agent needs without waiting. It is served without
+/// a token, so it holds digests of names: a name can be tested, as through the HTTP API, but the
+/// names cannot be listed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ClusterView {
+    /// The value is `true` if the partition is marked for deletion.
+    pub(super) partitions: BTreeMap<Str, bool>,
+    pub(super) namespaces: BTreeSet<Str>,
+    pub(super) leader: Option<String>,
+    pub(super) peering: bool,
+}
+
+pub(super) fn partition_digest(partition: &str) -> Str {
+    fingerprint(partition)
+}
+
+pub(super) fn namespace_digest(tenancy: &Tenancy) -> Str {
+    fingerprint(&format!("{}/{}", tenancy.partition, tenancy.namespace))
+}
+
+/// An encoded value inside a message. It may hold secrets.
+#[derive(Clone)]
+pub(super) struct Payload(pub(super) Bytes);
+
+impl fmt::Debug for Payload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "<{} bytes>", self.0.len())
+    }
+}
+
+impl Serialize for Payload {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Payload {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        serde_bytes::ByteBuf::deserialize(deserializer).map(|bytes| Self(bytes.into_vec().into()))
+    }
+}

@@ -1,0 +1,113 @@
+//! Tests of tokens on a client agent.
+
+use model::{
+    Secret,
+    acl::{Access, AclSettings, DefaultPolicy, Names, Permission, Policy, Resource, Token},
+};
+use state::AclCommand;
+
+use super::*;
+use crate::{AclObject, SetAclObject, SetToken};
+
+fn settings(down_policy: &str) -> AclSettings {
+    let (default_policy, down_policy) = (DefaultPolicy::Deny, down_policy.to_owned());
+    AclSettings { enabled: true, default_policy, down_policy, ..AclSettings::default() }
+}
+
+async fn start() -> TestCluster {
+    TestCluster::start_with(3, |options| options.acl = settings("deny")).await
+}
+
+/// Creates a token that may read the keys below `prefix`.
+async fn create_token(cluster: &TestCluster, prefix: &str) -> (Caller, Command) {
+    let (leader, tenancy) = (cluster.client(cluster.leader().await), Tenancy::default());
+    let rules = format!("key_prefix \"{prefix}\" {{ policy = \"read\" }}").into();
+    let policy = Arc::new(Policy { name: prefix.into(), rules, ..Policy::new(&tenancy) });
+    leader.operate(&Caller::Server, SetAclObject(AclObject::Policy(policy))).await.unwrap();
+    let mut token = Token::new(&tenancy, "".into(), Secret::default());
+    token.grants = from_json(json!({"Policies": [{"Name": prefix}]}));
+    let token = leader.operate(&Caller::Server, SetToken::Create { token, ttl: 0 }).await.unwrap();
+    let accessor = token.accessor_id.clone();
+    let delete = AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint: None };
+    (Caller::Client(Some(token.secret_id.clone())), Command::Acl(delete))
+}
+
+async fn can_read(client: &ClusterClient, caller: &Caller, key: &str) -> Result<bool, RpcError> {
+    client.prepare(caller).await;
+    let (resource, access, names) = (Resource::Key, Access::Read, Names::One(key.into()));
+    let permission = Permission { resource, access, names, tenancy: Tenancy::default() };
+    Ok(client.identify(caller)?.allows(&permission))
+}
+
+#[tokio::test(start_paused = true)]
+async fn results_are_filtered_by_token_and_end_with_it() {
+    let cluster = start().await;
+    let client = client_with(&cluster, |options| options.acl = settings("extend-cache"));
+    use_server(&client, cluster.followers().await[0]);
+    put_at_leader(&cluster, "a", 1).await;
+    put_at_leader(&cluster, "b", 2).await;
+    let list = KvList { tenancy: Tenancy::default(), prefix: "".into() };
+    let (b, _) = create_token(&cluster, "b").await;
+    let (a, delete) = create_token(&cluster, "a").await;
+    assert_eq!(can_read(&client, &a, "a").await, Ok(true), "a new token is found at a follower");
+    assert_eq!(can_read(&client, &a, "b").await, Ok(false));
+    for (caller, expected) in [(&a, &[1][..]), (&b, &[2]), (&Caller::Agent, &[])] {
+        let read = client.query(caller, &list, DEFAULT).await.unwrap();
+        assert_eq!(read.result.value().iter().map(|row| row.flags).collect::<Vec<_>>(), expected);
+        assert_eq!(read.filtered_by_acls, !expected.is_empty());
+    }
+
+    client.fetch_stale(&a, &key("a")).await.unwrap();
+    let index = client.query(&a, &key("a"), DEFAULT).await.unwrap().index;
+    let (reader, identity) = (block(&client, &a, "a", index), client.identify(&a).unwrap());
+    assert!(rt::timeout_at(rt::now() + 70 * SECOND, identity.changed()).await.is_err());
+    cluster.client(cluster.leader().await).command(&Caller::Server, delete).await.unwrap();
+    assert!(matches!(soon(reader).await.unwrap(), Err(RpcError::TokenNotFound { .. })));
+    rt::sleep(SECOND).await;
+    assert_eq!(client.query_stale(&a, &key("a")), Err(RpcError::NotCached));
+    assert_eq!(can_read(&client, &a, "a").await, Ok(true), "local checks wait for the TTL");
+    soon(identity.changed()).await;
+    assert!(matches!(client.identify(&a), Err(RpcError::TokenNotFound { .. })));
+    report_servers(&cluster, MemberStatus::Failed);
+    assert!(matches!(can_read(&client, &a, "a").await, Err(RpcError::TokenNotFound { .. })));
+    client.shutdown().await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_down_policy_applies_once_the_ttl_has_passed() {
+    let cluster = start().await;
+    let (cached, _) = create_token(&cluster, "a").await;
+    let (unseen, _) = create_token(&cluster, "b").await;
+    // The cached token on its own key and on another, the unseen token, and a held result.
+    for (policy, expected) in [
+        ("allow", [true, true, true, true]),
+        ("deny", [false, false, false, false]),
+        ("extend-cache", [true, false, false, true]),
+        ("async-cache", [true, false, false, true]),
+    ] {
+        let client = client_with(&cluster, |options| options.acl = settings(policy));
+        assert_eq!(can_read(&client, &cached, "a").await, Ok(true));
+        client.fetch_stale(&cached, &key("a")).await.unwrap();
+        cluster.isolate(CLIENT);
+        rt::sleep(20 * SECOND).await;
+        assert_eq!(can_read(&client, &cached, "b").await, Ok(false), "{policy}");
+        assert_eq!(can_read(&client, &cached, "a").await, Ok(true), "{policy}");
+        rt::sleep(20 * SECOND).await;
+        let waits = rt::timeout_at(rt::now() + SECOND / 10, client.prepare(&cached)).await.is_err();
+        assert_eq!(waits, policy != "async-cache");
+        let outcome = [
+            can_read(&client, &cached, "a").await.unwrap(),
+            can_read(&client, &cached, "b").await.unwrap(),
+            can_read(&client, &unseen, "b").await.unwrap(),
+            client.query_stale(&cached, &key("a")).is_ok(),
+        ];
+        assert_eq!(outcome, expected, "{policy}");
+        cluster.network.heal();
+        rt::sleep(10 * SECOND).await;
+        assert_eq!(can_read(&client, &cached, "b").await, Ok(false), "{policy}");
+        assert_eq!(can_read(&client, &unseen, "b").await, Ok(true), "{policy}");
+        client.shutdown().await;
+    }
+    cluster.shutdown().await;
+}
