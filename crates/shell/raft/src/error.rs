@@ -31,7 +31,7 @@ pub enum OpenError {
         path: PathBuf,
         source: io::Error,
     },
-    /// `raft/peers.json` cannot be applied. Nothing was changed.
+    /// `raft/peers.json` cannot be applied. The log and the file are unchanged.
     #[error("Failed to start Raft: {0}")]
     Recovery(String),
     /// The Raft library failed to start.

@@ -63,4 +63,14 @@ mod tests {
         tokio::time::advance(Duration::from_secs(15)).await;
         assert!(time.now(stored).0 >= stored + 15_000);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn new_leader_continues_log_time_although_its_clock_is_ahead() {
+        let _simulation = rt::simulation::enter(1);
+        let (time, stored) = (LogClock::start(), rt::unix_millis() - 3_600_000);
+        time.follow(stored);
+        tokio::time::advance(Duration::from_secs(2)).await;
+        time.follow(stored);
+        assert_eq!(time.now(stored), (stored + 2_000, rt::unix_millis()));
+    }
 }

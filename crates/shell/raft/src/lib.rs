@@ -40,6 +40,7 @@ mod stored;
 mod version;
 
 pub mod records;
+pub mod recovery;
 
 mod fsm_metrics;
 mod log;
@@ -78,6 +79,8 @@ pub use error::{MembershipError, NotReady, OpenError, ProposeError};
 pub use failure::Health;
 pub use identity::{ClusterId, RaftIdentity, ServerInfo};
 pub use leadership::Leadership;
+#[cfg(any(test, feature = "test-util"))]
+pub use log::simulated_disk::SimulatedDisk;
 pub use membership::ReplicationStatus;
 pub use options::{COMMAND_OVERHEAD_BYTES, MAX_COMMAND_BYTES};
 pub use options::{Options, Storage};

@@ -3,6 +3,8 @@
 //! ([`tail`]).
 
 mod disk;
+#[cfg(any(test, feature = "test-util"))]
+pub(crate) mod simulated_disk;
 mod tail;
 mod writer;
 
@@ -380,4 +382,4 @@ fn half_open_bounds(range: &impl RangeBounds<u64>) -> (u64, u64) {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -1,7 +1,7 @@
 //! Outgoing Raft messages. Adapts a [`Transport`] to openraft, and reports every acknowledgement to
 //! the [`ClusterView`], which derives the lease from them.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use openraft::{
     OptionalSend, RaftNetworkFactory, RaftNetworkV2,
@@ -13,6 +13,7 @@ use openraft::{
         TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use parking_lot::Mutex;
 
 use crate::{
     identity::ServerInfo,
@@ -36,11 +37,17 @@ const UNEXPECTED_RESPONSE: &str = "its response does not match the request";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Network {
-    pub(crate) transport: Arc<dyn Transport>,
+    transport: Arc<dyn Transport>,
     pub(crate) view: Arc<ClusterView>,
+    /// Cause of the last failed vote request to each voter, until one succeeds.
+    vote_errors: Arc<Mutex<BTreeMap<u64, String>>>,
 }
 
 impl Network {
+    pub(crate) fn new(transport: Arc<dyn Transport>, view: Arc<ClusterView>) -> Self {
+        Self { transport, view, vote_errors: Arc::default() }
+    }
+
     /// Checks that `target` is reachable and able to join this cluster.
     pub(crate) async fn probe(&self, target: &ServerInfo) -> Result<(), String> {
         let connection = self.connect(target, Channel::Heartbeat);
@@ -83,7 +90,7 @@ impl Connection {
         body: RequestBody<'_>,
         timeout: Duration,
     ) -> Result<(Report, ResponseBody), String> {
-        let Network { transport, view } = &self.network;
+        let Network { transport, view, .. } = &self.network;
         let channel = match body {
             RequestBody::Append(_) => Channel::Replication,
             RequestBody::Snapshot(_) => Channel::Snapshot,
@@ -135,17 +142,15 @@ impl Connection {
         });
         let reason = match self.call(body, self.network.view.timers.lease()).await {
             Ok((_, ResponseBody::Vote { vote, is_granted, last })) => {
+                self.network.vote_errors.lock().remove(&self.target.raft_id);
                 return Ok(VoteResponse::new(Vote::from(vote), last.map(Into::into), is_granted));
             }
             Ok(_) => UNEXPECTED_RESPONSE.to_owned(),
             Err(reason) => reason,
         };
-        // Elections repeat several times per second, so log once per term and cause.
-        let term = request.vote.leader_id.term;
-        let is_new = self.network.view.update_follower(self.target.raft_id, term, |follower| {
-            follower.error.replace(reason.as_str().into()).is_none_or(|before| *before != *reason)
-        });
-        if is_new == Some(true) {
+        // Elections repeat several times per second, so log each cause once.
+        let before = self.network.vote_errors.lock().insert(self.target.raft_id, reason.clone());
+        if before.as_ref() != Some(&reason) {
             let ServerInfo { name, address, .. } = &self.target;
             tracing::warn!(server = %name, %address, error = reason, "failed to request a vote");
         }

@@ -17,6 +17,8 @@ use std::{
 use parking_lot::{Mutex, MutexGuard};
 use state::Store;
 
+#[cfg(any(test, feature = "test-util"))]
+use crate::log::simulated_disk::SimulatedDisk;
 use crate::{
     error::OpenError,
     reclaim::{Reclaimer, UnlinkedFile},
@@ -58,12 +60,14 @@ pub(crate) enum SnapshotData {
 }
 
 /// Shared handle to this server's snapshots.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Snapshots {
     /// Directory that holds the snapshot files, or `None` if snapshots are held in memory.
     directory: Option<Arc<Path>>,
     retained: Arc<Mutex<RetainedSnapshots>>,
     reclaimer: Arc<Reclaimer<UnlinkedFile>>,
+    #[cfg(any(test, feature = "test-util"))]
+    simulated_disk: Option<SimulatedDisk>,
 }
 
 #[derive(Debug, Default)]
@@ -78,7 +82,24 @@ struct RetainedSnapshots {
 impl Snapshots {
     /// Creates an empty snapshot store that never writes to disk.
     pub(crate) fn in_memory() -> Self {
-        Self { directory: None, retained: Arc::default(), reclaimer: Arc::default() }
+        Self::default()
+    }
+
+    /// Creates an in-memory store that also writes its latest snapshot to `disk`, and loads that.
+    #[cfg(any(test, feature = "test-util"))]
+    pub(crate) fn on_simulated_disk(
+        disk: SimulatedDisk,
+    ) -> Result<(Self, StoreVersion), OpenError> {
+        let version =
+            disk.snapshot().map(|bytes| snapshot_file::parse(&mut io::Cursor::new(bytes)));
+        let version =
+            version.transpose().map_err(|error| open_error(Path::new("snapshot"), error))?;
+        let (snapshots, version) =
+            (Self { simulated_disk: Some(disk), ..Self::default() }, version.unwrap_or_default());
+        if let Some(LogId { index, .. }) = version.applied {
+            snapshots.retain(index, version.meta(), SnapshotData::Memory(version.store.clone()));
+        }
+        Ok((snapshots, version))
     }
 
     /// Opens the snapshots in `directory`, removes partly written snapshot files, and loads the
@@ -105,16 +126,19 @@ impl Snapshots {
             retained.older = indexes.next();
         }
         let retained = Arc::new(Mutex::new(retained));
-        Ok((
-            Self { directory: Some(directory.into()), retained, reclaimer: Arc::default() },
-            version,
-        ))
+        Ok((Self { directory: Some(directory.into()), retained, ..Self::default() }, version))
     }
 
     /// Saves `version` as the latest snapshot and removes all but the latest two snapshots. Blocks
     /// on file I/O.
     pub(crate) fn save(&self, version: &StoreVersion) -> io::Result<()> {
         let Some(LogId { index, .. }) = version.applied else { return Ok(()) };
+        #[cfg(any(test, feature = "test-util"))]
+        if let Some(disk) =
+            self.simulated_disk.as_ref().filter(|_| self.purgeable_index() <= Some(index))
+        {
+            disk.write_snapshot(snapshot_file::to_bytes(version)?)?;
+        }
         let data = match &self.directory {
             None => SnapshotData::Memory(version.store.clone()),
             Some(directory) => {

@@ -24,6 +24,7 @@ use crate::{
     network::Network,
     options::{Options, Storage},
     propose::Proposer,
+    recovery,
     rt::{self, AbortHandle},
     snapshot::Snapshots,
     supervisor::Supervisor,
@@ -58,8 +59,8 @@ impl Drop for RaftNode {
 
 /// Opens the storage and starts Raft.
 pub(crate) async fn start(options: Options) -> Result<RaftNode, OpenError> {
-    let storage = options.storage.clone();
-    let opened = rt::run_blocking(move || open(&storage)).await;
+    let (storage, node_id) = (options.storage.clone(), options.node_id.clone());
+    let opened = rt::run_blocking(move || open(&storage, &node_id)).await;
     let opened = opened.map_err(|closed| OpenError::Start(closed.to_string()))??;
     start_with_storage(opened, options).await
 }
@@ -92,7 +93,7 @@ pub(crate) async fn start_with_storage(
         options.apply_version,
         machine.publisher().clone(),
     ));
-    let network = Network { transport: options.transport.clone(), view: view.clone() };
+    let network = Network::new(options.transport.clone(), view.clone());
     let config =
         timers.to_config().validate().map_err(|error| OpenError::Start(error.to_string()))?;
     let raft =
@@ -189,7 +190,15 @@ impl OpenedStorage {
 }
 
 /// Opens or creates the log and snapshots, and checks their consistency. Blocks on file I/O.
-fn open(storage: &Storage) -> Result<OpenedStorage, OpenError> {
+fn open(storage: &Storage, node_id: &str) -> Result<OpenedStorage, OpenError> {
+    #[cfg(any(test, feature = "test-util"))]
+    if let Storage::Directory(data) = storage
+        && let Some(disk) = crate::log::simulated_disk::SimulatedDisk::mounted_at(data)
+    {
+        let log = DiskLog::open_in(data.join("raft/raft.db"), Arc::new(disk.clone()))?;
+        let (snapshots, version) = Snapshots::on_simulated_disk(disk)?;
+        return OpenedStorage::new(log, snapshots, version);
+    }
     let (disk, snapshots, version) = match storage {
         Storage::Memory => (DiskLog::in_memory()?, Snapshots::in_memory(), StoreVersion::default()),
         Storage::Directory(data) => {
@@ -199,6 +208,7 @@ fn open(storage: &Storage) -> Result<OpenedStorage, OpenError> {
             // Open the log before the snapshots, because opening the log locks the directory.
             let disk = DiskLog::open(&directory.join("raft.db"))?;
             let (snapshots, version) = Snapshots::open(&directory)?;
+            recovery::apply_peers_file(&directory, &disk, &version, node_id)?;
             for changed in [&directory, data] {
                 let synced = File::open(changed).and_then(|directory| directory.sync_all());
                 synced.map_err(|source| OpenError::Io {
@@ -234,6 +244,9 @@ fn ensure_no_foreign_files(directory: &Path) -> Result<(), OpenError> {
     }
     for file in fs::read_dir(directory).map_err(failed)? {
         let name = file.map_err(failed)?.file_name().to_string_lossy().into_owned();
+        if name == recovery::FILE_NAME {
+            return Err(recovery::no_log_error(directory));
+        }
         // Allow `lost+found`, because the directory may be the mount point of an ext4 file system.
         if !name.starts_with("raft.db") && !name.starts_with("snapshot-") && name != "lost+found" {
             let reason = format!(

@@ -1,6 +1,10 @@
 //! Runs openraft's storage test suite, in memory and on disk.
 
+mod cluster;
+mod elections;
 mod full_disk;
+mod reconfiguration;
+mod replication;
 
 use openraft::{
     StorageError,

@@ -7,6 +7,7 @@
 pub(super) mod folder;
 mod frame;
 mod legacy;
+mod offline;
 mod opening;
 mod plan;
 mod segment;
@@ -17,6 +18,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -237,6 +239,10 @@ impl DiskLog {
             *slot = reloaded.unwrap_or(log);
         }
         Ok(())
+    }
+
+    pub(super) fn commit_delay(&self) -> Duration {
+        self.log().map_or(Duration::ZERO, |log| log.folder.commit_delay())
     }
 
     pub(super) fn name(&self) -> &Path {

@@ -1,7 +1,5 @@
 //! Log store tests: acknowledged entries survive any crash, and corruption yields a clear error.
 
-pub(crate) mod simulated_disk;
-
 use std::{fs, path::Path, sync::atomic::AtomicU64, time::Duration};
 
 use openraft::{

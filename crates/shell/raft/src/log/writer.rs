@@ -107,7 +107,9 @@ impl Writer {
             }
             if batch.bytes >= MAX_BATCH_BYTES {
                 self.batches.push_back(std::mem::take(&mut batch));
-                self.commit_batches();
+                if !rt::is_simulated() {
+                    self.commit_batches();
+                }
             }
         }
         if !batch.changes.is_empty() {
@@ -119,6 +121,13 @@ impl Writer {
     fn commit_batches(&mut self) -> Option<Duration> {
         while let Some(mut batch) = self.batches.pop_front() {
             let started_at = rt::now();
+            if rt::is_simulated() && batch.backoff.is_none() && !batch.was_delayed {
+                let delay = self.shared.disk.commit_delay();
+                if !delay.is_zero() {
+                    self.batches.push_front(Batch { was_delayed: true, ..batch });
+                    return Some(delay);
+                }
+            }
             if let Some(result) = self.commit(&mut batch) {
                 self.notify(batch, &result, started_at);
             } else {
@@ -206,6 +215,8 @@ struct Batch {
     on_disk: Option<u64>,
     /// Delay after the last failed attempt.
     backoff: Option<Duration>,
+    /// `true` once a simulated disk has delayed the batch.
+    was_delayed: bool,
 }
 
 impl Batch {

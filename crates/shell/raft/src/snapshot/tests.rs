@@ -82,6 +82,30 @@ fn retains_latest_two_and_restores_latest() {
 }
 
 #[test]
+fn late_build_does_not_replace_later_snapshot() {
+    let directory = tempfile::tempdir().unwrap();
+    let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
+    for index in [5, 20, 10] {
+        snapshots.save(&version(index)).unwrap();
+    }
+    assert_eq!(snapshots.newest().unwrap().0.last_log_id, Some(log_id(3, 20)));
+    assert_eq!(file_names(directory.path()), ["snapshot-20", "snapshot-5"]);
+}
+
+#[test]
+fn snapshot_in_transfer_outlives_its_removal() {
+    let directory = tempfile::tempdir().unwrap();
+    let (snapshots, _) = Snapshots::open(directory.path()).unwrap();
+    snapshots.save(&version(8)).unwrap();
+    let (meta, data) = snapshots.newest().unwrap();
+    snapshots.save(&version(9)).unwrap();
+    snapshots.save(&version(10)).unwrap();
+    assert_eq!(file_names(directory.path()), ["snapshot-10", "snapshot-9"]);
+    assert!(!snapshots.reclaimer.has_started(), "the reclaimer would truncate the file");
+    assert_eq!(load(&meta, data).unwrap().store.index(), 8);
+}
+
+#[test]
 fn saving_same_index_twice_keeps_one_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let (snapshots, _) = Snapshots::open(directory.path()).unwrap();

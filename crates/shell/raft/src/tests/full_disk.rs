@@ -12,7 +12,7 @@ use state::{Command, Store, query};
 
 use crate::{
     Consensus, Health, Options, ProposeError, Storage,
-    log::{DiskLog, tests::simulated_disk::SimulatedDisk},
+    log::{DiskLog, simulated_disk::SimulatedDisk},
     rt,
     snapshot::Snapshots,
     start::{self, OpenedStorage},

@@ -9,6 +9,7 @@ use std::{
     os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::Arc,
+    time::Duration,
 };
 
 use parking_lot::{Mutex, MutexGuard};
@@ -63,6 +64,11 @@ pub(crate) trait LogDirectory: fmt::Debug + Send + Sync {
 
     /// Releases the inter-process lock.
     fn unlock(&self) {}
+
+    /// Returns the virtual time that a commit takes in a simulation.
+    fn commit_delay(&self) -> Duration {
+        Duration::ZERO
+    }
 }
 
 /// A random-access file.

@@ -9,7 +9,7 @@ use openraft::EntryPayload;
 use proptest::prelude::*;
 
 use super::{
-    super::tests::simulated_disk::{Image, SimulatedDisk},
+    super::simulated_disk::{Image, SimulatedDisk},
     *,
 };
 use crate::{

@@ -1,0 +1,248 @@
+//! Recovery from the permanent loss of a quorum, through `raft/peers.json`.
+//!
+//! At startup the file's configuration is appended to the log, and the file is deleted. Every
+//! listed server does this on its own, and the one with the most complete log wins the election.
+//! The cluster ID changes, so a server that did not get the file cannot bring back the old history.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::{self, File},
+    io::{self, Read},
+    path::Path,
+};
+
+use openraft::{EntryPayload, Membership};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    error::OpenError,
+    identity::ServerInfo,
+    log::DiskLog,
+    snapshot::Snapshots,
+    snapshot_file::sync_directory,
+    types::{Entry, Vote, log_id},
+    version::StoreVersion,
+};
+
+pub(crate) const FILE_NAME: &str = "peers.json";
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// Distance from the last entry's term to the term of the new entry, and from there to the vote.
+/// Adding a constant keeps the order of the servers' logs. It is large, so that no other entry,
+/// earlier or later, has the same term and index with different content.
+const TERM_STEP: u64 = 1_000_000;
+
+/// An element of `peers.json`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Peer {
+    /// Node ID.
+    pub id: String,
+    pub address: String,
+    pub non_voter: bool,
+}
+
+/// Returns the latest configuration in the data directory of a stopped server, each server with
+/// `true` if it is a voter. `node_id` is that server's own. Blocks on file I/O.
+///
+/// # Errors
+/// Fails if the server is running or has no log.
+pub fn stored_configuration(
+    data_dir: &Path,
+    node_id: &str,
+) -> Result<Vec<(ServerInfo, bool)>, OpenError> {
+    let directory = data_dir.join("raft");
+    if !directory.join("raft.db").exists() || directory.join("peers.info").exists() {
+        return Err(no_log_error(&directory));
+    }
+    let disk = DiskLog::open(&directory.join("raft.db"))?;
+    let (_, snapshot) = Snapshots::open(&directory)?;
+    let raft_id = disk.recover(snapshot.applied.map(|id| id.index))?.server_id;
+    let (_, membership) = disk.latest_membership(&snapshot)?;
+    let servers = current_servers(&membership, raft_id, node_id);
+    if servers.is_empty() { Err(no_log_error(&directory)) } else { Ok(servers) }
+}
+
+/// Checks `peers` against [`stored_configuration`] and writes them to `raft/peers.json`, which
+/// takes effect at the next start. Blocks on file I/O.
+pub fn write_peers_file(data_dir: &Path, node_id: &str, peers: &[Peer]) -> Result<(), OpenError> {
+    let known: Vec<_> =
+        stored_configuration(data_dir, node_id)?.into_iter().map(|(server, _)| server).collect();
+    resolve(peers, &known, node_id).map_err(OpenError::Recovery)?;
+    let path = data_dir.join("raft").join(FILE_NAME);
+    let written = File::create(&path).and_then(|file| {
+        serde_json::to_writer_pretty(&file, peers)?;
+        file.sync_all()
+    });
+    written.map_err(|source| OpenError::Io { action: "write", path, source })
+}
+
+pub(crate) fn no_log_error(directory: &Path) -> OpenError {
+    OpenError::Recovery(format!(
+        "\"{}\" has no Raft log to recover; use {FILE_NAME} only on servers that have data, and start this one without it",
+        directory.display()
+    ))
+}
+
+/// Applies and deletes `peers.json` in `directory`, if there is one. Blocks on file I/O.
+pub(crate) fn apply_peers_file(
+    directory: &Path,
+    disk: &DiskLog,
+    snapshot: &StoreVersion,
+    node_id: &str,
+) -> Result<(), OpenError> {
+    let path = directory.join(FILE_NAME);
+    let failed = |action, source| OpenError::Io { action, path: path.clone(), source };
+    let mut text = Vec::new();
+    match File::open(&path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut text)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        read => read.map_err(|error| failed("read", error))?,
+    };
+    tracing::info!("found peers.json file, recovering Raft configuration...");
+    let invalid =
+        |reason| OpenError::Recovery(format!("recovery failed to parse peers.json: {reason}"));
+    let peers: Vec<Peer> =
+        serde_json::from_slice(&text).map_err(|error| invalid(error.to_string()))?;
+    let log = disk.recover(snapshot.applied.map(|id| id.index))?;
+    let (since, current) = disk.latest_membership(snapshot)?;
+    let (Some(since), Some(cluster_id)) = (since, log.cluster_id) else {
+        return Err(no_log_error(directory));
+    };
+    let known = current_servers(&current, log.server_id, node_id);
+    let known: Vec<_> = known.into_iter().map(|(server, _)| server).collect();
+    let recovered = resolve(&peers, &known, node_id).map_err(invalid)?;
+    let (last, term) = disk.last_position(snapshot)?;
+    // A crash may have left the file behind after it was applied.
+    let is_applied = recovered == current && term == since.leader_id.term + TERM_STEP;
+    if !is_applied {
+        let last = last.unwrap_or(since);
+        let log_id = log_id(last.leader_id.term + TERM_STEP, last.index + 1);
+        let vote = Vote::new((log_id.leader_id.term + TERM_STEP).max(term + 1), log.server_id);
+        let cluster_id = cluster_id.mixed_with(recovered.nodes().map(|(id, _)| *id));
+        let entry = Entry { log_id, payload: EntryPayload::Membership(recovered) };
+        disk.append_recovery(snapshot, &entry, &vote, cluster_id)?;
+    }
+    fs::remove_file(&path)
+        .and_then(|()| sync_directory(&path))
+        .map_err(|error| failed("remove", error))?;
+    tracing::info!("deleted peers.json file after successful recovery");
+    Ok(())
+}
+
+/// Lists the servers of `membership`, each with `true` if it is a voter. A server whose disk was
+/// wiped is a learner next to its former self for a while; the former self is omitted.
+fn current_servers(
+    membership: &Membership<u64, ServerInfo>,
+    local_raft_id: u64,
+    local_node_id: &str,
+) -> Vec<(ServerInfo, bool)> {
+    let is_voter = |raft_id| membership.voter_ids().any(|voter| voter == raft_id);
+    let is_replaced = |server: &ServerInfo| {
+        let is_successor =
+            |(id, other): (&u64, &ServerInfo)| !is_voter(*id) && other.node_id == server.node_id;
+        *server.node_id == *local_node_id
+            || (is_voter(server.raft_id) && membership.nodes().any(is_successor))
+    };
+    let servers = membership.nodes().filter_map(|(id, server)| match *id == local_raft_id {
+        true => Some(ServerInfo { node_id: local_node_id.into(), ..server.clone() }),
+        false => (!is_replaced(server)).then(|| server.clone()),
+    });
+    servers.map(|server| (server.clone(), is_voter(server.raft_id))).collect()
+}
+
+/// Maps node IDs to the Raft IDs of the `known` servers. `local` is this server's node ID.
+fn resolve(
+    peers: &[Peer],
+    known: &[ServerInfo],
+    local: &str,
+) -> Result<Membership<u64, ServerInfo>, String> {
+    let (mut servers, mut voters, mut addresses) =
+        (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    for Peer { id, address, non_voter } in peers {
+        if id.is_empty() {
+            return Err(format!(
+                "empty ID in configuration: the server at {address:?} needs an \"id\""
+            ));
+        }
+        if address
+            .rsplit_once(':')
+            .is_none_or(|(host, port)| host.is_empty() || port.parse::<u16>().is_err())
+        {
+            return Err(format!(
+                "invalid address in configuration: {address:?} of {id:?} is not host:port"
+            ));
+        }
+        let mut matching = known.iter().filter(|server| server.node_id.eq_ignore_ascii_case(id));
+        let (Some(server), None) = (matching.next(), matching.next()) else {
+            let ids: Vec<&str> = known.iter().map(|server| &*server.node_id).collect();
+            return Err(format!(
+                "ID {id:?} does not identify a server of the stored configuration ({}); list only those, and let other servers join afterwards",
+                ids.join(", ")
+            ));
+        };
+        if servers
+            .insert(server.raft_id, ServerInfo { address: address.clone(), ..server.clone() })
+            .is_some()
+        {
+            return Err(format!("found duplicate ID in configuration: {id}"));
+        }
+        if !addresses.insert(address) {
+            return Err(format!("found duplicate address in configuration: {address}"));
+        }
+        voters.extend((!non_voter).then_some(server.raft_id));
+    }
+    if voters.is_empty() {
+        let listed: Vec<String> =
+            peers.iter().map(|peer| format!("{{Nonvoter {} {}}}", peer.id, peer.address)).collect();
+        return Err(format!(
+            "need at least one voter in configuration: {{[{}]}}",
+            listed.join(" ")
+        ));
+    }
+    if !peers.iter().any(|peer| peer.id.eq_ignore_ascii_case(local)) {
+        return Err(format!(
+            "this server ({local}) is not listed; list it, or remove the raft subdirectory of its data_dir so that it joins as a new server"
+        ));
+    }
+    Membership::new(vec![voters], servers).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wiped_server_replaces_its_former_self() {
+        let servers = [(1, ""), (2, "b"), (3, "b")].map(|(raft_id, id)| {
+            (raft_id, ServerInfo { raft_id, node_id: id.into(), ..ServerInfo::default() })
+        });
+        let membership = Membership::new(vec![BTreeSet::from([1, 2])], BTreeMap::from(servers));
+        let current = current_servers(&membership.unwrap(), 1, "a");
+        let ids: Vec<_> =
+            current.iter().map(|(server, _)| (server.raft_id, &*server.node_id)).collect();
+        assert_eq!(ids, [(1, "a"), (3, "b")]);
+    }
+
+    #[test]
+    fn invalid_configurations_name_the_cause() {
+        let known = [(1, "a"), (2, "b")].map(|(raft_id, id)| ServerInfo {
+            raft_id,
+            node_id: id.into(),
+            ..ServerInfo::default()
+        });
+        for (json, expected) in [
+            ("[]", "need at least one voter in configuration: {[]}"),
+            (r#"[{"id":"a","address":"h:1","non_voter":true}]"#, "need at least one voter"),
+            (r#"[{"address":"h:1"}]"#, "empty ID in configuration"),
+            (r#"[{"id":"a","address":"h"}]"#, "is not host:port"),
+            (r#"[{"id":"c","address":"h:1"}]"#, "stored configuration (a, b)"),
+            (r#"[{"id":"b","address":"h:1"}]"#, "this server (a) is not listed"),
+            (r#"[{"id":"a","address":"h:1"},{"id":"a","address":"h:2"}]"#, "duplicate ID"),
+            (r#"[{"id":"a","address":"h:1"},{"id":"b","address":"h:1"}]"#, "duplicate address"),
+        ] {
+            let peers: Vec<Peer> = serde_json::from_str(json).unwrap();
+            let error = resolve(&peers, &known, "a").unwrap_err();
+            assert!(error.contains(expected), "{json}: {error}");
+        }
+    }
+}
