@@ -244,7 +244,7 @@ impl ClusterView {
             let elected_at = state.elected_at.filter(|_| state.term == term);
             state.elected_at = is_elected.then(|| elected_at.unwrap_or_else(|| self.now()));
             state.term = term;
-            state.applied_term = self.publisher.version().applied.map_or(0, |id| id.leader_id.term);
+            state.applied_term = *self.publisher.applied_term().borrow();
             let membership = metrics.membership_config;
             state.followers.retain(|id, _| membership.membership().get_node(id).is_some());
             let is_sole_voter = membership.membership().voter_ids().eq([self.local.raft_id]);

@@ -135,7 +135,7 @@ impl Publisher {
         Subscription(subscription)
     }
 
-    /// Subscribes to the term of the last applied entry.
+    /// Subscribes to the term of the last entry whose watchers have fired.
     pub(crate) fn applied_term(&self) -> watch::Receiver<u64> {
         self.applied_term.subscribe()
     }
@@ -145,7 +145,7 @@ impl Publisher {
     pub(crate) fn publish(&self, version: StoreVersion, touched: Vec<Touched>) {
         let store = version.store.clone();
         let is_new = !Arc::ptr_eq(&store, &self.version.load().store);
-        self.swap(version);
+        self.version.store(Arc::new(version));
         if is_new {
             self.watchers.fire(&touched);
             let groups = self.groups();
@@ -163,7 +163,7 @@ impl Publisher {
     /// Publishes a store version that does not derive from the current one, such as one restored
     /// from a snapshot. Wakes all blocking queries and makes all subscribers rescan.
     pub(crate) fn replace(&self, version: StoreVersion) {
-        self.swap(version);
+        self.version.store(Arc::new(version));
         self.watchers.fire_all();
         self.groups().iter().for_each(|group| group.notify(&Change::Rescan));
         self.announce();
@@ -176,11 +176,7 @@ impl Publisher {
     fn announce(&self) {
         self.announced.store(self.applied_index(), Ordering::Release);
         self.advanced.notify_waiters();
-    }
-
-    fn swap(&self, version: StoreVersion) {
-        let term = version.applied.map_or(0, |id| id.leader_id.term);
-        self.version.store(Arc::new(version));
+        let term = self.version.load().applied.map_or(0, |id| id.leader_id.term);
         self.applied_term.send_if_modified(|applied| {
             let is_new = *applied != term;
             *applied = term;
