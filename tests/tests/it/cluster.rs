@@ -4,3 +4,4 @@ mod client_agents;
 mod forwarding;
 mod gossip;
 mod peering;
+mod tls;

@@ -9,6 +9,7 @@ mod dig;
 mod dns_metrics;
 mod doctor;
 mod exec;
+mod hardening;
 mod https;
 mod interop;
 mod locks;

@@ -1,0 +1,145 @@
+//! TLS between agents: operator certificates, their replacement, and `auto_encrypt`.
+
+use std::fs;
+use std::process::Command;
+
+use product_tests::agent::{self, Agent, Role};
+use product_tests::cluster::{Datacenter, FAST_TIMERS};
+use product_tests::ports;
+use product_tests::scratch::Scratch;
+use serde_json::json;
+
+use crate::consul_binary;
+
+const MANAGEMENT_TOKEN: &str = "0b1c2d3e-0000-4000-8000-000000000001";
+const OBTAINED: &str = "auto_encrypt: obtained a certificate";
+
+/// Creates a CA with one server and one client certificate in the subdirectory `name`.
+fn create_certificates(scratch: &Scratch, name: &str) {
+    fs::create_dir(scratch.path(name)).unwrap();
+    for args in ["ca create", "cert create -server", "cert create -client"] {
+        let mut command = agent::consul_command(&consul_binary());
+        let output = command.arg("tls").args(args.split(' ')).current_dir(scratch.path(name));
+        assert!(output.output().unwrap().status.success(), "{args}");
+    }
+}
+
+fn tls_hcl(directory: &str, kind: &str) -> String {
+    format!(
+        r#"tls {{ internal_rpc {{
+          ca_file = "{directory}/consul-agent-ca.pem"
+          cert_file = "{directory}/dc1-{kind}-consul-0.pem"
+          key_file = "{directory}/dc1-{kind}-consul-0-key.pem"
+          verify_incoming = true  verify_outgoing = true  verify_server_hostname = true
+        }} }}
+        "#
+    )
+}
+
+fn launch(dc: &mut Datacenter, node: &str, role: Role, hcl: &str) {
+    dc.define(node, role).extra_hcl = format!("{FAST_TIMERS}{hcl}");
+    dc.launch(node);
+}
+
+fn wait_for_log(dc: &Datacenter, node: &str, text: &str, count: usize) {
+    dc.wait(&format!("{node} logs {text:?}"), || {
+        let found = dc.agent(node).process.log().matches(text).count();
+        (found >= count).then_some(()).ok_or_else(|| format!("found it {found} times"))
+    });
+}
+
+fn wait_for_write(dc: &Datacenter, agent: &Agent) {
+    dc.wait("a write succeeds", || agent.request_json("PUT", "/v1/kv/key", &agent.spec.node));
+}
+
+#[test]
+fn admits_agents_by_certificate_and_reloads_the_files() {
+    let scratch = Scratch::new("rpc-tls").unwrap();
+    create_certificates(&scratch, "old");
+    create_certificates(&scratch, "new");
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 3, &tls_hcl("old", "server"));
+    let leader = dc.leader().spec.node.clone();
+    launch(&mut dc, "certified", Role::Client, &tls_hcl("old", "client"));
+    launch(&mut dc, "plaintext", Role::Client, "");
+    launch(&mut dc, "renewed", Role::Client, &tls_hcl("new", "client"));
+    launch(&mut dc, "not-a-server", Role::Server, &tls_hcl("old", "client"));
+    wait_for_write(&dc, dc.agent("certified"));
+    wait_for_log(&dc, "plaintext", "the server requires TLS with an agent certificate", 1);
+    wait_for_log(&dc, "renewed", "TLS handshake failed", 1);
+    dc.wait("a server rejects the client certificate of another", || {
+        let rejects = |server: &Agent| server.process.log().contains("tls cert create -server");
+        dc.servers().any(rejects).then_some(()).ok_or_else(|| "none has".to_owned())
+    });
+    let raft = dc.agent(&leader).request_json("GET", "/v1/operator/raft/configuration?stale", "");
+    assert_eq!(raft.unwrap()["Servers"].as_array().unwrap().len(), 3);
+    dc.kill("not-a-server");
+
+    for file in fs::read_dir(scratch.path("new")).unwrap().map(Result::unwrap) {
+        fs::copy(file.path(), scratch.path("old").join(file.file_name())).unwrap();
+    }
+    for server in dc.servers() {
+        assert!(server.cli(&["reload"]).unwrap().status.success());
+    }
+    wait_for_write(&dc, dc.agent("renewed"));
+}
+
+#[test]
+fn auto_encrypt_requires_node_write_and_follows_a_root_rotation() {
+    let scratch = Scratch::new("auto-encrypt").unwrap();
+    create_certificates(&scratch, "ca");
+    let acl = |tokens: &str| {
+        format!("acl {{ enabled = true default_policy = \"deny\" tokens {{ {tokens} }} }}\n")
+    };
+    let hcl = acl(&format!("initial_management = \"{MANAGEMENT_TOKEN}\""))
+        + &tls_hcl("ca", "server")
+        + "auto_encrypt { allow_tls = true }";
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 3, &hcl);
+    dc.set_token(MANAGEMENT_TOKEN);
+    let https = ports::free_port();
+    let hcl = format!(
+        r#"auto_encrypt {{ tls = true dns_san = ["auto.example"] }}
+        tls {{ defaults {{ ca_file = "ca/consul-agent-ca.pem" verify_server_hostname = true }} }}
+        ports {{ https = {https} }}
+        {}"#,
+        acl("agent_recovery = \"recovery\"")
+    );
+    launch(&mut dc, "auto", Role::Client, &hcl);
+    wait_for_log(&dc, "auto", "lacks permission 'node:write' on \"auto\"", 1);
+
+    let server = dc.agent("dc1-s1");
+    let body = json!({"NodeIdentities": [{"NodeName": "auto", "Datacenter": "dc1"}]}).to_string();
+    let token = server.request_json("PUT", "/v1/acl/token", &body).unwrap();
+    let secret = token["SecretID"].as_str().unwrap();
+    let set_token = ["acl", "set-agent-token", "-token=recovery", "agent", secret];
+    let output = dc.agent("auto").cli(&set_token).unwrap();
+    assert!(output.status.success(), "{output:?}");
+    wait_for_write(&dc, dc.agent("auto"));
+
+    // Succeeds if the HTTPS API presents a certificate of the active root for the extra name.
+    let request_over_https = || {
+        let roots = server.request_json("GET", "/v1/connect/ca/roots", "")?;
+        let active = roots["Roots"].as_array().unwrap().iter().find(|root| root["Active"] == true);
+        let file = scratch.write("root.pem", active.unwrap()["RootCert"].as_str().unwrap());
+        let mut curl = Command::new("curl");
+        curl.args(["-fsS", "--noproxy", "*", "--cacert"]).arg(file.unwrap());
+        curl.args(["--resolve", &format!("auto.example:{https}:127.0.0.1")]);
+        let output = curl.arg(format!("https://auto.example:{https}/v1/status/leader")).output();
+        let output = output.unwrap();
+        output.status.success().then_some(()).ok_or_else(|| format!("{output:?}"))
+    };
+    request_over_https().unwrap();
+    let rotation = json!({"Provider": "consul", "ForceWithoutCrossSigning": true,
+        "Config": {"PrivateKeyType": "ec", "PrivateKeyBits": 384}});
+    server.request_json("PUT", "/v1/connect/ca/configuration", &rotation.to_string()).unwrap();
+    wait_for_log(&dc, "auto", OBTAINED, 2);
+    dc.wait("HTTPS uses the new root", request_over_https);
+    assert!(!dc.agent("auto").process.log().contains(secret));
+
+    // A restarted agent obtains a certificate of the new root, also during an election.
+    dc.kill("auto");
+    dc.specs.get_mut("auto").unwrap().extra_hcl +=
+        &format!("\n{}", acl(&format!("agent = {secret:?}")));
+    dc.kill_leader();
+    dc.launch_all();
+    wait_for_write(&dc, dc.agent("auto"));
+}
