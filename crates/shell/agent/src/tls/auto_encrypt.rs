@@ -19,7 +19,7 @@ const MAX_REQUEST_BYTES: usize = 64 << 10;
 /// Delay before the next read of the CA roots after a failure.
 const ROOTS_RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The JSON request of [`rpc::AUTO_ENCRYPT_METHOD`].
+/// The MessagePack request of [`rpc::AUTO_ENCRYPT_METHOD`].
 #[derive(Serialize, Deserialize)]
 struct SignRequest {
     token: Option<Secret<String>>,

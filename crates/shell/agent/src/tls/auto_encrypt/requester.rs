@@ -15,6 +15,7 @@ use pki::{AgentId, OperatorChain, PeeringCertificate};
 use rand::seq::IteratorRandom;
 use rpc::{AUTO_ENCRYPT_METHOD, Hello, Lane, TcpDial};
 use server::{ClusterClient, SignedLeaf};
+use state::msgpack;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -100,7 +101,7 @@ impl Requester {
 
     async fn request_signature(&self, server: SocketAddr, csr_pem: String) -> SignResponse {
         let token = self.tokens.agent_caller().token().cloned();
-        let request = serde_json::to_vec(&SignRequest { token, csr_pem });
+        let request = msgpack::write(Vec::new(), &SignRequest { token, csr_pem });
         let request = request.map_err(|error| error.to_string())?;
         let tls = self.rpc_tls.without_identity().map_err(|error| error.to_string())?;
         let client = rpc::Client::new(self.hello.clone(), Arc::new(TcpDial), tls);
@@ -108,7 +109,7 @@ impl Requester {
         let response = timeout(REQUEST_TIMEOUT, call).await;
         client.shutdown().await;
         let response = response.map_err(|_| format!("the server at {server} did not respond"))?;
-        serde_json::from_slice::<SignResponse>(&response.map_err(|error| error.to_string())?)
+        msgpack::read::<SignResponse>(&response.map_err(|error| error.to_string())?)
             .map_err(|error| format!("malformed response from {server}: {error}"))?
     }
 

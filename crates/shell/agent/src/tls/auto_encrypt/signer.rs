@@ -7,6 +7,7 @@ use model::Caller;
 use pki::LeafCsr;
 use rpc::{AUTO_ENCRYPT_METHOD, Body, Handler, Peer, Rejection};
 use server::{ClusterClient, Server, SignLeaf};
+use state::msgpack;
 
 use super::{MAX_REQUEST_BYTES, ROOTS_RETRY_DELAY, SignRequest, SignResponse, read_roots};
 use crate::tls::rpc::RpcTls;
@@ -50,7 +51,7 @@ impl Signer {
         }
         let request = request.bytes_up_to(MAX_REQUEST_BYTES).await?;
         // The decoder's message could quote the token.
-        let SignRequest { token, csr_pem } = serde_json::from_slice(&request)
+        let SignRequest { token, csr_pem } = msgpack::read(&request)
             .map_err(|_| Rejection::invalid("malformed auto_encrypt request"))?;
         // The caller has no certificate, so it must not obtain one for a service.
         let LeafCsr::Agent(_) = LeafCsr::from_pem(&csr_pem).map_err(Rejection::invalid)? else {
@@ -58,7 +59,7 @@ impl Signer {
         };
         let signed = self.cluster.operate(&Caller::Client(token), SignLeaf { csr_pem }).await;
         let response: SignResponse = signed.map_err(|error| error.to_string());
-        Ok(serde_json::to_vec(&response).map_err(Rejection::internal)?.into())
+        Ok(msgpack::write(Vec::new(), &response).map_err(Rejection::internal)?.into())
     }
 }
 
