@@ -56,6 +56,7 @@ pub const TARGETS: &[Target] = &[
     row!(dns_packet, 9_000, 512),
     row!(dns_reply, 18_000, 1_024),
     row!(dns_name, 90_000, 512),
+    row!(gossip, 6_000, 2_048),
     row!(certificate, 9_000, 4_096),
     row!(redirect, 60_000, 512),
     row!(http_path, 180_000, 512),

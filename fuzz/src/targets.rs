@@ -36,6 +36,9 @@ pub mod dns_name;
 pub mod dns_packet;
 pub mod dns_reply;
 
+// Gossip.
+pub mod gossip;
+
 // Responses from external servers.
 pub mod certificate;
 pub mod redirect;

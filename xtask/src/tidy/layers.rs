@@ -116,6 +116,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "state",
             "peering",
             "dns",
+            "gossip",
             "pki",
             "raft",
             "agent",

@@ -50,3 +50,68 @@ impl Cipher for AesGcm {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use gossip::codec::{DecodeError, Envelope, StreamMessage};
+    use model::GossipKey;
+    use proptest::prelude::*;
+
+    use super::*;
+
+    fn envelope(keys: &[&GossipKey]) -> Envelope<AesGcm> {
+        Envelope::new(AesGcm::new(Keyring::new(keys.iter().copied().cloned())))
+    }
+
+    fn key(len: usize) -> GossipKey {
+        GossipKey::from_bytes(vec![7; len]).unwrap()
+    }
+
+    #[test]
+    fn decrypts_recordings_of_consul_with_any_installed_key() {
+        let recording = include_str!("../../../pure/gossip/tests/data/consul-gossip.txt");
+        let entries: Vec<&str> =
+            recording.split("\n=== ").filter(|e| e.contains("\nkey ")).collect();
+        assert_eq!(entries.len(), 11);
+        for entry in entries {
+            let field = |name| entry.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            let [sealed, plain] = ["hex ", "plain "].map(|name| hex::decode(field(name)).unwrap());
+            let right = envelope(&[&key(16), &GossipKey::parse(field("key ")).unwrap()]);
+            let (wrong, none) = (envelope(&[&key(32)]), envelope(&[]));
+            if entry.contains("TCP") {
+                let expected = none.open_stream(&plain, true).unwrap();
+                assert_eq!(right.open_stream(&sealed, true), Ok(expected));
+                assert_eq!(wrong.open_stream(&sealed, true), Err(DecodeError::WrongKey));
+            } else {
+                assert_eq!(right.open_packet(&sealed), Ok(none.open_packet(&plain).unwrap()));
+                assert_eq!(wrong.open_packet(&sealed), Err(DecodeError::WrongKey));
+                assert_eq!(right.open_packet(&plain), Err(DecodeError::WrongKey));
+            }
+        }
+    }
+
+    #[test]
+    fn reads_the_padded_format() {
+        let envelope = envelope(&[&key(24)]);
+        let padded = [&[8, 1][..], &[14; 14]].concat();
+        let sealed = envelope.cipher.as_ref().unwrap().seal(padded, &[]).unwrap();
+        assert_eq!(envelope.open_packet(&[&[0][..], &sealed].concat()), Ok(vec![8, 1]));
+    }
+
+    proptest! {
+        #[test]
+        fn any_flipped_bit_is_rejected(len in prop::sample::select(&[16, 24, 32]), bit: u16) {
+            let (envelope, body) = (envelope(&[&key(len)]), b"\x08 a user message".to_vec());
+            let flip = |mut bytes: Vec<u8>| {
+                let position = usize::from(bit / 8) % bytes.len();
+                bytes[position] ^= 1 << (bit % 8);
+                bytes
+            };
+            let packet = envelope.seal_packet(body.clone()).unwrap();
+            prop_assert_ne!(&packet, &envelope.seal_packet(body.clone()).unwrap());
+            prop_assert!(envelope.open_packet(&flip(packet)).is_err());
+            let stream = envelope.seal_stream(&StreamMessage::User(body), true).unwrap();
+            prop_assert!(envelope.open_stream(&flip(stream), true).is_err());
+        }
+    }
+}

@@ -219,10 +219,12 @@ impl Memberlist {
         if accusation.node != self.local.name {
             self.declare_dead(accusation, now);
         } else if !self.has_left {
+            let accused_incarnation = accusation.incarnation;
             if self.accused(&accusation).is_some() {
                 self.refute(accusation, now);
             }
-            if let Some(source) = source {
+            // The maximum incarnation cannot be outbid, and the exchange would never end.
+            if let Some(source) = source.filter(|_| self.local.incarnation > accused_incarnation) {
                 self.send(source, &Message::Alive(self.local.clone()));
             }
         }

@@ -268,3 +268,44 @@ impl<'a> SerfState<'a> {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::codec::Message;
+
+    #[test]
+    fn recorded_messages_encode_to_the_same_bytes() {
+        let recording = include_str!("../../tests/data/consul-gossip.txt");
+        // The last entry was not written by Consul.
+        let (recording, _) = recording.rsplit_once("===").unwrap();
+        let mut kinds = std::collections::BTreeSet::new();
+        for line in recording.lines() {
+            let Some(("hex" | "plain", text)) = line.split_once(' ') else { continue };
+            let packet = hex::decode(text).unwrap();
+            let payload = if packet[0] == 12 { &packet[5..] } else { &packet[..] };
+            for part in Message::split(payload).unwrap() {
+                let Ok(Message::User(body)) = Message::decode(part) else { continue };
+                assert_eq!(SerfMessage::decode(&body).unwrap().encode(), body);
+                kinds.insert(body[0]);
+            }
+        }
+        assert_eq!(kinds, [LEAVE, JOIN, EVENT, QUERY, RESPONSE].into());
+    }
+
+    proptest! {
+        #[test]
+        fn damaged_state_does_not_panic(position in 0_usize..200, byte: u8, len in 0_usize..200) {
+            let events = vec![UserEvent { time: 3, name: "e".into(), payload: vec![0xff] }];
+            let (intent_times, left) = (vec![("a", 2), ("b", 300)], vec!["b"]);
+            let mut bytes = SerfState { intent_times, left, events, ..<_>::default() }.encode();
+            prop_assert_eq!(&SerfState::decode(&bytes).unwrap().encode(), &bytes);
+            let position = position % bytes.len();
+            bytes[position] = byte;
+            bytes.truncate(len);
+            let _ = SerfState::decode(&bytes);
+        }
+    }
+}

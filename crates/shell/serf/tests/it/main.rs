@@ -1,0 +1,6 @@
+//! Tests of pool members on loopback sockets.
+
+mod consul;
+mod keyring;
+mod member;
+mod pool;
