@@ -46,27 +46,24 @@ fn main() {
     report_times("user event", &network, start, |output| matches!(output, Output::Event(_)));
     let victims: Vec<String> = (0..VICTIMS).map(name).collect();
     for victim in &victims {
-        report_times(
-            &format!("{victim} suspected"),
-            &network,
-            start,
-            |output| matches!(output, Output::Notice(Notice::Suspected { name }) if **name == **victim),
-        );
-        report_times(
-            &format!("{victim} failed"),
-            &network,
-            start,
-            |output| matches!(output, Output::Member(m) if *m.name == **victim && m.status == MemberStatus::Failed),
-        );
+        report_times(&format!("{victim} suspected"), &network, start, |output| {
+            suspect(output) == Some(victim.as_str())
+        });
+        report_times(&format!("{victim} failed"), &network, start, |output| {
+            let Output::Member(member) = output else { return false };
+            *member.name == **victim && member.status == MemberStatus::Failed
+        });
     }
-    report_times(
-        "false suspicions",
-        &network,
-        start,
-        |output| matches!(output, Output::Notice(Notice::Suspected { name }) if !victims.iter().any(|v| **v == **name)),
-    );
+    report_times("false suspicions", &network, start, |output| {
+        suspect(output).is_some_and(|name| victims.iter().all(|victim| victim != name))
+    });
     let errors: usize = network.hosts.iter().map(|host| host.errors.len()).sum();
     println!("rejected state exchanges: {errors}");
+}
+
+fn suspect(output: &Output) -> Option<&str> {
+    let Output::Notice(Notice::Suspected { name }) = output else { return None };
+    Some(name)
 }
 
 fn name(index: usize) -> String {

@@ -218,6 +218,13 @@ pub const GROUPS: &[Group] = &[
             counter("serf.queries", "Number of gossip queries received"),
             counter("serf.coordinate.rejected", "Number of invalid network coordinates received"),
             timer("memberlist.pushPullNode", "Time to exchange state with another member"),
+            gauge(
+                "memberlist.health.score",
+                "Slowness of this agent's gossip, from 0 (healthy) to 7",
+            ),
+            gauge("serf.queue.Intent", "Number of join and leave intents that await broadcasting"),
+            gauge("serf.queue.Event", "Number of user events that await broadcasting"),
+            gauge("serf.queue.Query", "Number of gossip queries that await broadcasting"),
         ],
     },
     Group {

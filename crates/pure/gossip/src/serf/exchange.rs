@@ -63,11 +63,11 @@ impl Pool {
             return Admission::Rejected(Rejection::Stopped);
         }
         let mut superseded = Vec::new();
-        let checked = self.check_datacenters(remote).and_then(|()| self.conflicts(remote));
-        for conflict in match checked {
-            Ok(conflicts) => conflicts,
+        let found = match check_datacenters(self, remote).and_then(|()| conflicts(self, remote)) {
+            Ok(found) => found,
             Err(rejection) => return Admission::Rejected(rejection),
-        } {
+        };
+        for conflict in found {
             match conflict {
                 (Rejection::IdInUse { holder, .. }, Some(accusation))
                     if unreachable.contains(&holder) =>
@@ -100,10 +100,10 @@ impl Pool {
         if self.is_stopped() {
             return Err(Rejection::Stopped);
         }
-        self.check_datacenters(remote)?;
+        check_datacenters(self, remote)?;
         // Only a Consul agent responds without having checked for conflicts.
         if remote.join && remote.sender.is_none() {
-            self.claims_on_local(remote).into_iter().try_for_each(|conflict| Err(conflict.0))?;
+            claims_on_local(self, remote).into_iter().try_for_each(|conflict| Err(conflict.0))?;
         }
         self.merge(remote, now);
         if remote.join && self.state == PoolState::Alive {
@@ -130,57 +130,6 @@ impl Pool {
             self.settle(now);
         }
         Ok(())
-    }
-
-    fn check_datacenters(&self, remote: &PushPull) -> Result<(), Rejection> {
-        let news = remote.nodes.iter().filter(|(alive, _)| self.memberlist.is_news(alive));
-        news.filter_map(|(alive, _)| admission::parse(alive).ok())
-            .try_for_each(|member| admission::check_datacenter(&self.config, &member))
-    }
-
-    /// Returns the conflicts of a join that involve either end. Those between other members must
-    /// not keep a partition from healing, and are resolved one announcement at a time.
-    fn conflicts(&self, remote: &PushPull) -> Result<Vec<Conflict>, Rejection> {
-        if !remote.join {
-            return Ok(Vec::new());
-        }
-        let sender = match (&remote.sender, &remote.nodes[..]) {
-            (Some(name), nodes) => nodes.iter().find(|(alive, _)| alive.name == *name),
-            (None, [only]) => Some(only),
-            (None, _) => None,
-        };
-        let mut conflicts = Vec::new();
-        if let Some((alive, _)) = sender {
-            let joiner = admission::parse(alive)?;
-            admission::check(&self.config, &self.roster, &joiner)?;
-            for holder in self.roster.living() {
-                let Err(rejection) = admission::check_pair(holder, &joiner) else { continue };
-                let may_be_gone = holder.name == joiner.name && holder.name != self.config.name;
-                let node = self.memberlist.node(&holder.name).filter(|_| may_be_gone);
-                conflicts.push((rejection, node.map(|n| self.memberlist.accusation(&n.alive))));
-            }
-        }
-        conflicts.extend(self.claims_on_local(remote));
-        Ok(conflicts)
-    }
-
-    /// Returns the conflicts between this member and the living members of another pool.
-    fn claims_on_local(&self, remote: &PushPull) -> Vec<Conflict> {
-        let Some(local) = self.roster.get(&self.config.name) else { return Vec::new() };
-        let is_known = |name: &str, meta: &[u8]| {
-            *name != *local.name
-                && self.memberlist.node(name).is_some_and(|n| *n.alive.meta == *meta)
-        };
-        let conflict = |holder: Member, alive| {
-            let rejection = admission::check_pair(&holder, local).err()?;
-            let may_be_gone = holder.name == local.name;
-            Some((rejection, may_be_gone.then(|| self.memberlist.accusation(alive))))
-        };
-        (remote.nodes.iter())
-            .filter(|(alive, state)| state.is_living() && !is_known(&alive.name, &alive.meta))
-            .filter_map(|(alive, _)| conflict(admission::parse(alive).ok()?, alive))
-            .take(8)
-            .collect()
     }
 
     fn merge(&mut self, remote: &PushPull, now: Duration) {
@@ -235,3 +184,53 @@ impl Pool {
 
 /// A rejection, and the suspicion that lifts it if the holder turns out to be unreachable.
 type Conflict = (Rejection, Option<Accusation>);
+
+fn check_datacenters(pool: &Pool, remote: &PushPull) -> Result<(), Rejection> {
+    let news = remote.nodes.iter().filter(|(alive, _)| pool.memberlist.is_news(alive));
+    news.filter_map(|(alive, _)| admission::parse(alive).ok())
+        .try_for_each(|member| admission::check_datacenter(&pool.config, &member))
+}
+
+/// Returns the conflicts of a join that involve either end. Those between other members must
+/// not keep a partition from healing, and are resolved one announcement at a time.
+fn conflicts(pool: &Pool, remote: &PushPull) -> Result<Vec<Conflict>, Rejection> {
+    if !remote.join {
+        return Ok(Vec::new());
+    }
+    let sender = match (&remote.sender, &remote.nodes[..]) {
+        (Some(name), nodes) => nodes.iter().find(|(alive, _)| alive.name == *name),
+        (None, [only]) => Some(only),
+        (None, _) => None,
+    };
+    let mut conflicts = Vec::new();
+    if let Some((alive, _)) = sender {
+        let joiner = admission::parse(alive)?;
+        admission::check(&pool.config, &pool.roster, &joiner)?;
+        for holder in pool.roster.living() {
+            let Err(rejection) = admission::check_pair(holder, &joiner) else { continue };
+            let may_be_gone = holder.name == joiner.name && holder.name != pool.config.name;
+            let node = pool.memberlist.node(&holder.name).filter(|_| may_be_gone);
+            conflicts.push((rejection, node.map(|n| pool.memberlist.accusation(&n.alive))));
+        }
+    }
+    conflicts.extend(claims_on_local(pool, remote));
+    Ok(conflicts)
+}
+
+/// Returns the conflicts between this member and the living members of another pool.
+fn claims_on_local(pool: &Pool, remote: &PushPull) -> Vec<Conflict> {
+    let Some(local) = pool.roster.get(&pool.config.name) else { return Vec::new() };
+    let is_known = |name: &str, meta: &[u8]| {
+        *name != *local.name && pool.memberlist.node(name).is_some_and(|n| *n.alive.meta == *meta)
+    };
+    let conflict = |holder: Member, alive| {
+        let rejection = admission::check_pair(&holder, local).err()?;
+        let may_be_gone = holder.name == local.name;
+        Some((rejection, may_be_gone.then(|| pool.memberlist.accusation(alive))))
+    };
+    (remote.nodes.iter())
+        .filter(|(alive, state)| state.is_living() && !is_known(&alive.name, &alive.meta))
+        .filter_map(|(alive, _)| conflict(admission::parse(alive).ok()?, alive))
+        .take(8)
+        .collect()
+}

@@ -107,10 +107,13 @@ fn layers_reject_other_labels_bad_checksums_and_oversized_input() {
     assert_eq!(Message::decode(&nested), Err(DecodeError::Truncated));
 }
 
+/// Positions and the bytes to write there.
+type Edits = [(u16, u8); 2];
+
 proptest! {
     #[test]
     fn damaged_input_leaves_the_local_member_intact(
-        inputs in prop::collection::vec((0_usize..38, any::<[(u16, u8); 2]>(), any::<bool>()), 1..6),
+        inputs in prop::collection::vec((0_usize..38, any::<Edits>(), any::<bool>()), 1..6),
     ) {
         let (mut pool, source) = (server(), "127.77.0.5:31301".parse().unwrap());
         let (local, entries) = (pool.member("srv1").cloned(), recorded(""));

@@ -41,6 +41,7 @@ pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
         gauges.extend(server_gauges(server));
         gauges.extend(usage_gauges(agent));
     }
+    gauges.extend(gossip_gauges(agent));
     gauges.extend(certificate_gauges(agent));
     gauges
 }
@@ -60,6 +61,16 @@ fn process_gauges() -> Vec<Gauge> {
         gauges.push(Gauge::new("runtime.num_goroutines", runtime.metrics().num_alive_tasks()));
     }
     gauges
+}
+
+fn gossip_gauges(agent: &Agent) -> [Gauge; 4] {
+    let stats = agent.pool().serf().stats();
+    [
+        Gauge::new("memberlist.health.score", stats.health_score),
+        Gauge::new("serf.queue.Intent", stats.intent_queue),
+        Gauge::new("serf.queue.Event", stats.event_queue),
+        Gauge::new("serf.queue.Query", stats.query_queue),
+    ]
 }
 
 fn server_gauges(server: &Server) -> Vec<Gauge> {
