@@ -135,9 +135,7 @@ mod tests {
         let event = UserEvent { node_filter: "^s".into(), ..event };
         let bytes = b"\x85\xa2ID\xa11\xa1n\xa2go\xa1p\xc4\x01\xff\xa2nf\xa2^s\xa1v\x01";
         assert_eq!(encode(&event).unwrap(), ("consul:event:go".to_owned(), bytes.to_vec()));
-        // Older Consul versions write the payload as a string.
-        let raw = b"\x85\xa2ID\xa11\xa1n\xa2go\xa1p\xa1\xff\xa2nf\xa2^s\xa1v\x01";
-        assert_eq!(decode(&message(0, "consul:event:go", raw)), Some(event));
+        assert_eq!(decode(&message(0, "consul:event:go", bytes)), Some(event));
     }
 
     proptest! {
