@@ -3,5 +3,6 @@
 mod client_agents;
 mod forwarding;
 mod gossip;
+mod membership;
 mod peering;
 mod tls;

@@ -3,6 +3,7 @@
 
 mod difference;
 mod fixed_ports;
+mod growth;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -129,15 +130,22 @@ impl ReleaseSample {
         Self { dir, responses, setup: setup.unwrap_or_default() }
     }
 
-    fn start_cluster(&self, port_lock: &PortLock, scratch: &Scratch, side: Side) -> Cluster {
-        let mut spec = port_lock.agent_spec(&consul_binary(), side);
+    /// Returns the settings with which the sample was recorded, as HCL.
+    fn settings(&self, side: Side) -> String {
+        let mut hcl = String::new();
         for (block, settings) in self.setup["config"][side.name()].as_object().into_iter().flatten()
         {
             let settings = settings.as_object().unwrap().iter();
             let settings: Vec<_> =
                 settings.map(|(key, value)| format!("{key} = {value}")).collect();
-            spec.extra_hcl += &format!("\n{block} {{ {} }}", settings.join(" "));
+            hcl += &format!("\n{block} {{ {} }}", settings.join(" "));
         }
+        hcl
+    }
+
+    fn start_cluster(&self, port_lock: &PortLock, scratch: &Scratch, side: Side) -> Cluster {
+        let mut spec = port_lock.agent_spec(&consul_binary(), side);
+        spec.extra_hcl += &self.settings(side);
         let mut agent = Agent::start(scratch, spec).unwrap_or_else(|error| panic!("{error}"));
         agent.token = self.setup["token"][side.name()].as_str().map(str::to_owned);
         Cluster { agent, peer: side.peer_name() }

@@ -97,6 +97,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "state",
             "mesh",
             "pki",
+            "raft",
             "connector",
             "cloud",
             "profiles",

@@ -74,6 +74,14 @@ pub enum StartError {
         "{path:?} does not contain a UUID; restore it from a backup, set node_id to the old ID, or remove it and deregister the old node after startup"
     )]
     NodeId { path: PathBuf },
+    /// The server's data may be too old for its cluster.
+    #[error(
+        "refusing to rejoin cluster because server has been offline for more than the configured server_rejoin_age_max ({max_age}) - consider wiping your data dir, or raise the setting if all servers were offline"
+    )]
+    OfflineTooLong { max_age: syntax::duration::GoDuration },
+    /// The file that records when the server last ran is corrupt.
+    #[error("{path:?} is corrupt: {cause}; remove it if this server was running recently")]
+    ServerMetadata { path: PathBuf, cause: String },
     /// A gossip keyring file is invalid.
     #[error("keyring {}: {cause}; restore the file, or remove it to start over from the encrypt setting", path.display())]
     Keyring {

@@ -133,6 +133,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<operator::AutopilotState>(),
     CommandEntry::group(operator::RAFT),
     CommandEntry::command::<operator::RaftListPeers>(),
+    CommandEntry::command::<operator::RaftRecover>(),
     CommandEntry::command::<operator::RaftRemovePeer>(),
     CommandEntry::command::<operator::RaftTransferLeader>(),
     CommandEntry::group(operator::USAGE),

@@ -101,6 +101,8 @@ pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};
 #[cfg(test)]
 mod forwarding_tests;
 #[cfg(test)]
+mod membership_tests;
+#[cfg(test)]
 mod test_cluster;
 #[cfg(test)]
 mod tests;

@@ -44,6 +44,10 @@ impl FakeGossip {
         });
     }
 
+    pub(crate) fn forget(&self, name: &str) {
+        self.members.send_modify(|members| drop(Arc::make_mut(members).remove(name)));
+    }
+
     pub(crate) fn set_status(&self, name: &str, status: MemberStatus) {
         let member = self.members.borrow().get(name).cloned();
         if let Some(member) = member {

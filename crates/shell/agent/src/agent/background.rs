@@ -9,7 +9,8 @@ use crate::{
     configuration::{auto_reload::FileWatcher, bootstrap_entries},
     fire_event::deliver_events,
     leaf_certs,
-    storage::partitions::FormerPartitions,
+    storage::{last_seen, partitions::FormerPartitions},
+    system::wall_clock,
     tls::{
         auto_encrypt::{requester::Requester, signer},
         expiry,
@@ -102,6 +103,33 @@ pub(super) fn spawn_auto_encrypt(agent: &Agent) {
             agent.stopping().run_until_cancelled(Box::pin(requester.run())).await;
         }
     });
+}
+
+/// Records periodically, and when the agent stops, that this server is running.
+pub(super) fn spawn_last_seen_updates(agent: &Agent) {
+    let directory = agent.startup_config().state_dir().map(std::path::Path::to_owned);
+    let (Some(server), Some(directory)) = (agent.server().cloned(), directory) else { return };
+    spawn(agent, |agent| async move {
+        loop {
+            let has_peers = server.local_status().cluster.servers.len() > 1;
+            let directory = directory.clone();
+            let record = move || last_seen::record(&directory, has_peers, unix_seconds());
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(record).await {
+                tracing::warn!(%error, "failed to record that this server is running");
+            }
+            if agent.stopping().is_cancelled() {
+                return;
+            }
+            agent
+                .stopping()
+                .run_until_cancelled(tokio::time::sleep(last_seen::UPDATE_INTERVAL))
+                .await;
+        }
+    });
+}
+
+pub(super) fn unix_seconds() -> u64 {
+    u64::try_from(wall_clock::now().0 / 1_000_000_000).unwrap_or_default()
 }
 
 /// Spawns the leaf certificate renewal task.

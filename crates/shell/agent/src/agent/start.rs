@@ -33,7 +33,7 @@ use crate::{
     },
     storage::{
         data_dir::{DataDir, explain_bind_error},
-        node_id,
+        last_seen, node_id,
         partitions::FormerPartitions,
     },
     tls::{expiry::Certificates, files::TlsFiles, rpc::RpcTls},
@@ -72,6 +72,9 @@ impl Agent {
             bound.map_err(|error| explain_bind_error(error, data_dir.as_deref()))?;
         let socket_files = SocketFiles::new(&config.listeners);
         let data_dir_lock = data_dir.as_deref().map(DataDir::acquire).transpose()?;
+        if let Some(directory) = config.state_dir().filter(|_| config.server) {
+            last_seen::check(directory, config.raft.rejoin_age_max, background::unix_seconds())?;
+        }
         let resolved_id = node_id::resolve(&config.node.id, data_dir.as_deref())?;
         let node_id = resolved_id.id.clone();
         let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
@@ -106,6 +109,7 @@ impl Agent {
         background::spawn_auto_encrypt(&agent);
         background::spawn_expiry_warnings(&agent);
         background::spawn_leaf_cert_renewal(&agent);
+        background::spawn_last_seen_updates(&agent);
         background::spawn_coordinate_updates(&agent);
         background::spawn_event_delivery(&agent);
         agent.pool().start_joining();

@@ -138,6 +138,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ),
     ("operator autopilot state", "CS", "format"),
     ("operator raft list-peers", "CS", ""),
+    ("operator raft recover", "", "data-dir keep yes"),
     ("operator raft remove-peer", "CS", "address id"),
     ("operator raft transfer-leader", "CS", "id"),
     ("operator usage instances", "CS", "billable connect all-datacenters"),

@@ -1,6 +1,10 @@
 //! `/v1/operator/…`: Raft membership and catalog usage counts.
 
-use model::tenancy::ALL_NAMESPACES;
+use model::{
+    Tenancy,
+    acl::{Access, Permission, Resource},
+    tenancy::ALL_NAMESPACES,
+};
 use server::{RemoveServer, TransferLeadership};
 use state::query::{CatalogOverview, CatalogRows};
 
@@ -11,10 +15,18 @@ use crate::{
     shape::{raft::RaftConfiguration, usage::Usage},
 };
 
-/// `GET /v1/operator/raft/configuration`
+/// `GET /v1/operator/raft/configuration`: with `?stale`, returns the view of the responding server,
+/// which needs no leader.
 pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    call.json(&RaftConfiguration::from(call.cluster().raft_configuration(&call.caller).await?))
+    let status = if call.params.has("stale") {
+        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+        call.cluster().require(&call.caller, &permission)?;
+        call.cluster().status().await?
+    } else {
+        call.cluster().raft_configuration(&call.caller).await?
+    };
+    call.json(&RaftConfiguration::from(status))
 }
 
 /// `GET /v1/operator/usage`: returns node and service counts. Imported nodes and services are

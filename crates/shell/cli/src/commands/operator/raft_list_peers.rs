@@ -67,8 +67,9 @@ impl Subcommand for RaftListPeers {
 }
 
 fn format_peer_table(servers: &[Server]) -> String {
-    let leader_index =
-        servers.iter().find(|server| server.leader).map_or(0, |leader| leader.last_index);
+    let leader = servers.iter().find(|server| server.leader);
+    // A stale response has the index of the responding server only.
+    let leader_index = leader.map(|leader| leader.last_index).filter(|index| *index > 0);
     let heading = [
         "Node",
         "ID",
@@ -83,10 +84,11 @@ fn format_peer_table(servers: &[Server]) -> String {
     let rows = servers.iter().map(|server| {
         let protocol =
             if server.protocol_version.is_empty() { "<=1" } else { &server.protocol_version };
-        let lag = match leader_index.saturating_sub(server.last_index) {
+        let lag = match leader_index.map(|index| index.saturating_sub(server.last_index)) {
             _ if server.leader => "-".to_owned(),
-            1 => "1 commit".to_owned(),
-            commits => format!("{commits} commits"),
+            None => "unknown".to_owned(),
+            Some(1) => "1 commit".to_owned(),
+            Some(commits) => format!("{commits} commits"),
         };
         [
             server.node.clone(),

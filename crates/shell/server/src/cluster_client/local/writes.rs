@@ -82,11 +82,6 @@ impl LocalBackend {
         &self,
         caller: &Caller,
     ) -> Result<ClusterStatus, RpcError> {
-        // An operator needs the configuration most during an outage, so without a leader this
-        // server reports its own, in which no server is marked as the leader.
-        if !self.replica.consensus().has_leader() {
-            return self.require_operator_read(caller).map(|()| self.status.status());
-        }
         Box::pin(self.submit(caller, LeaderRequest::RaftConfiguration)).await?.into_status()
     }
 
