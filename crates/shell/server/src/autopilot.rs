@@ -217,6 +217,10 @@ impl Autopilot {
 
     /// Removes a dead server's node from gossip, and thereby from the catalog.
     async fn forget_dead_member(&self, server: &ServerInfo) -> Result<(), RpcError> {
+        let servers = self.replica.consensus().configuration();
+        if servers.iter().any(|(successor, _)| successor.name == server.name) {
+            return Ok(());
+        }
         let member = self.members.borrow().get(&server.name).cloned();
         match member {
             Some(it)

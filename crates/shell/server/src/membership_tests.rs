@@ -17,6 +17,8 @@ use crate::{
 
 const OPERATOR: &Caller = &Caller::Client(None);
 const MINUTE: Duration = Duration::from_secs(60);
+/// Time in which autopilot carries out any change that is due; longer than the stabilization time.
+const SETTLE: Duration = Duration::from_secs(15);
 
 /// Returns the leader's configuration as agent numbers, with a `?` after each learner.
 async fn configuration(cluster: &TestCluster) -> String {
@@ -66,11 +68,11 @@ async fn bootstrap_waits_for_every_known_server_and_later_servers_join_as_learne
     for number in 0..4 {
         cluster.add_server(number, |_| {}).await;
         if number == 1 {
-            rt::sleep(MINUTE).await;
+            rt::sleep(SETTLE).await;
         }
     }
     cluster.isolate(3);
-    rt::sleep(MINUTE).await;
+    rt::sleep(SETTLE).await;
     for number in 0..4 {
         assert_eq!(cluster.server(number).local_status().cluster.servers, []);
     }
@@ -87,7 +89,7 @@ async fn bootstrap_waits_for_every_known_server_and_later_servers_join_as_learne
         .extend([(tag::ROLE.into(), "consul".into()), (tag::RPC_PORT.into(), "8300".into())]);
     cluster.gossip.insert(consul);
     wait_for_configuration(&cluster, "0 1 2 3 4? 5?").await;
-    rt::sleep(MINUTE).await;
+    rt::sleep(SETTLE).await;
     assert_eq!(configuration(&cluster).await, "0 1 2 3 4 5?");
     assert_eq!(cluster.server(7).local_status().cluster.servers.len(), 1);
     for number in 0..8 {
@@ -105,14 +107,14 @@ async fn bootstrap_waits_for_every_known_server_and_later_servers_join_as_learne
 async fn dead_voter_stays_until_it_is_replaced() {
     let mut cluster = TestCluster::start_with(3, |options| {
         options.autopilot.min_quorum = 3;
-        options.reconnect_timeout = MINUTE;
+        options.reconnect_timeout = SETTLE;
     })
     .await;
     rt::sleep(Duration::from_secs(2)).await;
     let dead = cluster.leader().await;
     let name = TestCluster::name(dead);
     fail(&mut cluster, dead).await;
-    rt::sleep(2 * MINUTE).await;
+    rt::sleep(2 * SETTLE).await;
     assert_eq!(configuration(&cluster).await, "0 1 2");
     assert_eq!(serf_health(&cluster, &name).await.unwrap(), "critical");
     let follower = cluster.client(cluster.followers().await[0]);
@@ -131,7 +133,7 @@ async fn dead_voter_stays_until_it_is_replaced() {
 
 #[tokio::test(start_paused = true)]
 async fn wiped_server_returns_as_a_learner_and_a_dead_one_expires() {
-    let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 2 * MINUTE).await;
+    let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 2 * SETTLE).await;
     let wiped = cluster.followers().await[0];
     cluster.kill(wiped).await;
     cluster.add_server(wiped, |_| {}).await;
@@ -146,7 +148,7 @@ async fn wiped_server_returns_as_a_learner_and_a_dead_one_expires() {
     assert_eq!(has_vote(), Some(true));
 
     fail(&mut cluster, wiped).await;
-    rt::sleep(MINUTE).await;
+    rt::sleep(SETTLE).await;
     assert_eq!(configuration(&cluster).await, "0 1 2");
     wait_for("the removal", || has_vote().is_none().then_some(())).await;
     cluster.shutdown().await;
@@ -166,7 +168,7 @@ async fn leave_is_refused_unless_the_rest_has_a_quorum() {
     assert_eq!(cluster.leader().await, leader);
 
     cluster.server(leader).leave().await.unwrap();
-    rt::sleep(MINUTE).await;
+    rt::sleep(SETTLE).await;
     assert_eq!(configuration(&cluster).await, format!("{} {}", followers[0], followers[1]));
     cluster.kill(leader).await;
     let second = cluster.leader().await;
@@ -199,21 +201,21 @@ async fn operator_transfers_leadership_and_removes_a_peer_that_later_returns() {
 
 #[tokio::test(start_paused = true)]
 async fn node_that_gossip_forgot_fails_and_is_removed_after_reconnect_timeout() {
-    let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 3 * MINUTE).await;
+    let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 2 * SETTLE).await;
     cluster.gossip.insert(client_member("client", 9));
     rt::sleep(Duration::from_secs(2)).await;
     assert_eq!(serf_health(&cluster, "client").await.unwrap(), "passing");
     let leader = cluster.leader().await;
     fail(&mut cluster, leader).await;
     cluster.gossip.forget("client");
-    rt::sleep(MINUTE / 2).await;
+    cluster.leader().await;
+    rt::sleep(2 * SETTLE).await;
     assert_eq!(serf_health(&cluster, "client").await.unwrap(), "passing");
-    rt::sleep(MINUTE).await;
+    rt::sleep(2 * SETTLE).await;
     // The deadline is in the store, so an election does not extend it.
     cluster.server(cluster.leader().await).step_down().await;
-    rt::sleep(MINUTE).await;
     assert_eq!(serf_health(&cluster, "client").await.unwrap(), "critical");
-    rt::sleep(MINUTE * 3 / 2).await;
+    rt::sleep(SETTLE).await;
     assert_eq!(catalog_row(&cluster, "client").await, None);
     cluster.shutdown().await;
 }
@@ -222,8 +224,7 @@ async fn node_that_gossip_forgot_fails_and_is_removed_after_reconnect_timeout() 
 async fn session_survives_an_outage_and_a_deposed_leader() {
     let cluster = TestCluster::start(3).await;
     let first = cluster.leader().await;
-    let session =
-        json!({"Node": TestCluster::name(first), "TTL": "10s", "LockDelay": 0, "NodeChecks": []});
+    let session = json!({"ID": "", "Node": TestCluster::name(first), "TTL": "10s", "LockDelay": 0, "NodeChecks": []});
     let session = CreateSession(serde_json::from_value(session).unwrap());
     let id = cluster.client(first).operate(OPERATOR, session).await.unwrap();
     let renew = async |number| {
@@ -231,7 +232,7 @@ async fn session_survives_an_outage_and_a_deposed_leader() {
         cluster.client(number).operate(OPERATOR, request).await.unwrap().is_some()
     };
     (0..3).for_each(|number| cluster.isolate(number));
-    rt::sleep(MINUTE).await;
+    rt::sleep(2 * SETTLE).await;
     cluster.network.heal();
     let deposed = cluster.leader().await;
     rt::sleep(Duration::from_secs(15)).await;
@@ -263,7 +264,7 @@ async fn apply_version_rises_only_when_every_server_supports_it() {
         cluster.add_server(number, |it| it.max_apply_version = (number == 2).then_some(5)).await;
     }
     wait_for_configuration(&cluster, "0 1 2").await;
-    rt::sleep(MINUTE).await;
+    rt::sleep(SETTLE).await;
     assert_eq!(cluster.server(0).store().apply_version(), 5);
     cluster.kill(2).await;
     cluster.add_server(2, |_| {}).await;

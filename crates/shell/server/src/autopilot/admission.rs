@@ -53,6 +53,16 @@ pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission 
             server.name
         ));
     }
+    // A server that elected itself by accident must not capture the servers meant for the cluster.
+    let voters = cluster.servers.iter().filter(|(_, is_voter)| *is_voter).count();
+    let is_rival = |it: &&Description| it.cluster_id != cluster.id && it.voters.len() >= voters;
+    if let Some(rival) = cluster.responses.iter().find(is_rival).filter(|_| !candidate.has_log) {
+        return Admission::Reject(format!(
+            "server {:?} has no data and may be meant for the other cluster in this gossip pool, \
+             that of {:?}; stop the servers of one of the two clusters",
+            server.name, rival.server.name
+        ));
+    }
     if candidate.is_leaving { Admission::Keep } else { Admission::AddLearner }
 }
 
@@ -63,6 +73,20 @@ mod tests {
 
     fn member(number: u64) -> Description {
         Description { cluster_id: Some(cluster_id(1)), has_log: true, ..empty_server(number) }
+    }
+
+    #[test]
+    fn only_the_larger_of_two_clusters_takes_empty_servers() {
+        for (own, other, is_added) in [(3, 1, true), (1, 3, false), (1, 1, false)] {
+            let servers: Vec<_> =
+                (0..own).map(|number| (member(10 + number).server, true)).collect();
+            let voters = (0..other).map(|number| member(20 + number).server).collect();
+            let responses = [Description { cluster_id: Some(cluster_id(2)), voters, ..member(20) }];
+            let id = Some(cluster_id(1));
+            let cluster =
+                Cluster { id, apply_version: 6, servers: &servers, responses: &responses };
+            assert_eq!(admit(&empty_server(4), cluster) == Admission::AddLearner, is_added);
+        }
     }
 
     #[test]

@@ -56,7 +56,10 @@ pub(super) const REPLACED: &str = "it has failed and another server has replaced
 /// Returns the next change, or `None` if the configuration should stay as it is.
 pub(super) fn next_step(peers: &[Peer], config: &AutopilotConfig) -> Option<Step> {
     let voters = peers.iter().filter(|peer| peer.is_voter).count();
-    let removal = peers.iter().find_map(|peer| {
+    // Dead servers come last, because their removal depends on the number of voters that stay.
+    let (dead, others) =
+        (peers.iter().filter(|it| is_dead(it)), peers.iter().filter(|it| !is_dead(it)));
+    let removal = others.chain(dead).find_map(|peer| {
         let cause = removal_cause(peer, peers, config)?;
         has_quorum_without(peers, peer.raft_id)
             .then_some(Step::Remove { raft_id: peer.raft_id, cause })
