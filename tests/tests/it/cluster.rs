@@ -1,6 +1,7 @@
 //! Clusters of several servers and client agents.
 
 mod client_agents;
+mod client_reads;
 mod forwarding;
 mod gossip;
 mod membership;

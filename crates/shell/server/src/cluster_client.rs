@@ -190,8 +190,8 @@ impl ClusterClient {
         }
     }
 
-    /// Reads the local store or cache without waiting, for synchronous callers such as the DNS threads. The
-    /// result may lag behind the leader.
+    /// Reads the local store or cache without waiting, for synchronous callers such as the DNS
+    /// threads. The result may lag behind the leader.
     ///
     /// # Errors
     /// [`RpcError::TokenNotFound`] or [`RpcError::PermissionDenied`]. On a client agent,

@@ -115,6 +115,17 @@ fn page_data_round_trips_through_json() {
     }
 }
 
+/// A client agent sends the page to a server and receives its data.
+#[test]
+fn page_data_round_trips_through_msgpack() {
+    let sample = SampleCluster::new();
+    for path in PAGES {
+        let data = sample.data(path);
+        let bytes = state::msgpack::write(Vec::new(), &data).unwrap();
+        assert_eq!(state::msgpack::read::<PageData>(&bytes).unwrap(), data, "{path}");
+    }
+}
+
 #[test]
 fn every_string_in_page_data_is_escaped() {
     let sample = SampleCluster::new();

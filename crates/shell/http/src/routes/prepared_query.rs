@@ -98,7 +98,7 @@ async fn explain(call: &Call, name: &str) -> Result<Reply, HttpError> {
 }
 
 async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
-    let execution = ExecuteRequest {
+    let mut execution = ExecuteRequest {
         partition: call.partition()?,
         query: name.into(),
         limit: parse_limit(call)?,
@@ -108,12 +108,19 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         address: call.client_address(),
         seed: rand::random(),
     };
-    let request = call.read_options()?;
+    let mut request = call.read_options()?;
     let cached = request.cached.then(|| {
         let cache_key =
             ("query", &execution.partition, &execution.query, execution.limit, execution.connect);
         call.api.cached_queries().record_local(cache_key)
     });
+    if request.cached && call.api.agent().server().is_none() {
+        // A cached result has one order. It differs between agents, which spreads the load.
+        let mix = |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte));
+        execution.seed = execution.agent.bytes().fold(0, mix);
+        call.cluster().keep_cached(&call.caller, &execution);
+        request = request.stale();
+    }
     let (executed, meta) = call.query(&execution, request.non_blocking()).await?.into_parts();
     let (executed, mut meta) =
         (executed.map_err(lookup_error)?, with_effective_consistency(meta, request));

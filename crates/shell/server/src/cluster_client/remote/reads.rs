@@ -273,7 +273,7 @@ impl Reads {
 
     /// Returns the watch behind [`crate::CachedResult::changed`], which subscribes when it is used.
     fn result_watch(self: &Arc<Self>, entry: &Arc<Entry>, version: Version) -> ResultWatch {
-        let (reads, entry) = (Arc::downgrade(self), Arc::downgrade(entry));
+        let (reads, entry, created_at) = (Arc::downgrade(self), Arc::downgrade(entry), rt::now());
         ResultWatch::remote(version.index, move || {
             // The result of an evicted entry counts as changed.
             let subscribed = Weak::upgrade(&reads).zip(entry.upgrade());
@@ -282,7 +282,12 @@ impl Reads {
             async move {
                 let Some(mut status) = status else { return };
                 let has_changed = |status: &Status| match status {
-                    Status::Live(snapshot) => snapshot.meta.version != version,
+                    // The subscription's result can be older than this one. A page includes the
+                    // time of its read, so the two may never be equal.
+                    Status::Live(Snapshot { meta, received_at, .. }) => {
+                        meta.version.index > version.index
+                            || meta.version != version && *received_at >= created_at
+                    }
                     Status::Failed(_) => true,
                     Status::Starting | Status::Resuming => false,
                 };

@@ -222,7 +222,7 @@ mod tests {
                 server(3, MemberStatus::Leaving, &[]),
                 server(4, MemberStatus::Alive, &[(tag::IMPLEMENTATION, "")]),
                 server(5, MemberStatus::Alive, &[(tag::DATACENTER, "dc2")]),
-                server(6, MemberStatus::Alive, &[(tag::ROLE, "node")]),
+                server(6, MemberStatus::Alive, &[(tag::ROLE, "node"), (tag::RPC_PORT, "")]),
             ]
             .into(),
         ));

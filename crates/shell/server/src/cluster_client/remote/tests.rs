@@ -222,8 +222,10 @@ async fn an_unchanged_result_is_reused_and_a_change_is_announced() {
     let again = upstream.read(&entry.target, Consistency::Default, Some(full.meta.version)).await;
     assert!(full.body.is_some() && again.unwrap().body.is_none());
 
-    // The wait spans the end of a watch and a periodic change of server.
-    assert!(rt::timeout_at(rt::now() + 400 * SECOND, first.changed()).await.is_err());
+    for number in 0..3 {
+        use_server(&client, number);
+        assert!(rt::timeout_at(rt::now() + SECOND, first.changed()).await.is_err());
+    }
     put_at_leader(&cluster, "b", 2).await;
     soon(first.changed()).await;
     assert_eq!(read().await.value().len(), 2);
@@ -233,7 +235,9 @@ async fn an_unchanged_result_is_reused_and_a_change_is_announced() {
 
 #[tokio::test(start_paused = true)]
 async fn held_results_follow_changes_and_outlast_the_servers() {
-    let (cluster, client) = start().await;
+    // A single server sends no heartbeats, which makes the long waits cheap.
+    let cluster = TestCluster::start(1).await;
+    let client = client_with(&cluster, |_| {});
     let held = || client.query_stale(ANONYMOUS, &key("k")).map(|row| row.map(|row| row.flags));
     assert_eq!(held(), Err(RpcError::NotCached));
     assert_eq!(client.fetch_stale(ANONYMOUS, &key("k")).await, Ok(None));
@@ -301,16 +305,20 @@ async fn enforces_the_rate_limit_and_the_timeout() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_periodic_choice_of_server_spreads_the_load() {
+async fn the_periodic_choice_of_server_spreads_over_those_that_answer() {
     let (cluster, client) = start().await;
     let mut used = std::collections::BTreeSet::new();
-    for _ in 0..12 {
+    for _ in 0..40 {
         used.insert(in_use(&client));
-        if used.len() == 1 {
-            rt::sleep(180 * SECOND).await;
-        }
+        remote(&client).upstream.rebalance().await;
     }
-    assert_eq!(used.len(), 2);
+    assert_eq!(used.len(), 3);
+    let silent = cluster.followers().await[0];
+    cluster.network.cut(TestCluster::ip(silent), TestCluster::ip(CLIENT));
+    for _ in 0..5 {
+        remote(&client).upstream.rebalance().await;
+        assert_ne!(in_use(&client), silent);
+    }
     client.shutdown().await;
     cluster.shutdown().await;
 }

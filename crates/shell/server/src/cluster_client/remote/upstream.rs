@@ -220,7 +220,7 @@ impl Upstream {
     }
 
     /// Moves to the faster of two random servers.
-    async fn rebalance(&self) {
+    pub(super) async fn rebalance(&self) {
         let mut others = self.servers.all();
         if others.len() < 2 {
             return;
