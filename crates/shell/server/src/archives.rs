@@ -5,12 +5,13 @@
 //! [`SnapshotRestorer`] spools an upload to disk, validates it, and replicates the decoded state
 //! through the log in parts; a final command swaps it in atomically. The restorer then re-registers
 //! this server, reissues its certificate and resets the peering streams, whose secrets were
-//! replaced.
+//! replaced. Between agents, archives are streamed by `transfer`.
 
 mod download;
 mod frames;
 mod restore;
 mod save;
+mod settle;
 mod transfer;
 mod upload;
 
@@ -18,6 +19,7 @@ pub use restore::RestoreOptions;
 pub(crate) use restore::{Restored, SnapshotRestorer, nothing_restored};
 pub(crate) use save::SnapshotSaver;
 pub use save::{SaveArchive, SavedArchive};
+pub(crate) use settle::{SETTLE, serve_settle};
 pub use transfer::ArchiveUpload;
 pub(crate) use transfer::{
     Destination, RESTORE, SAVE, download_from, serve_restore, serve_save, upload_to,

@@ -74,6 +74,13 @@ impl RpcService {
             .boxed(),
             archives::SAVE => save(backend, peer, body).boxed(),
             archives::RESTORE => restore(backend, peer, body).boxed(),
+            archives::SETTLE => {
+                peer.require_server(method)?;
+                unary(body, |index| async move {
+                    archives::serve_settle(&backend.replica, &backend.operations.ca, index).await
+                })
+                .boxed()
+            }
             server_probe::DESCRIBE => {
                 peer.require_server(method)?;
                 unary(body, move |inquiry| async move { Ok(self.probe.respond(&inquiry)) }).boxed()

@@ -83,6 +83,7 @@ impl Server {
         );
         let restorer = Arc::new(SnapshotRestorer::new(
             replica.clone(),
+            forwarder.clone(),
             tasks.clone(),
             membership.clone(),
             initial_state.clone(),

@@ -16,9 +16,9 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 use state::{Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, pack_for_log, query};
 
-use super::upload::LocalUpload;
+use super::{settle::settle, upload::LocalUpload};
 use crate::{
-    RpcError, acl::maintenance::write_builtin_acl, initial_state::InitialState,
+    RpcError, acl::maintenance::write_builtin_acl, forward::Forwarder, initial_state::InitialState,
     membership::Membership, peers::PeeringManager, replica::Replica, tasks::Tasks,
 };
 
@@ -79,6 +79,7 @@ impl RestoreOptions {
 #[derive(Debug)]
 pub(crate) struct SnapshotRestorer {
     replica: Replica,
+    forwarder: Forwarder,
     tasks: Tasks,
     membership: Membership,
     initial_state: Arc<InitialState>,
@@ -90,12 +91,21 @@ pub(crate) struct SnapshotRestorer {
 impl SnapshotRestorer {
     pub(crate) fn new(
         replica: Replica,
+        forwarder: Forwarder,
         tasks: Tasks,
         membership: Membership,
         initial_state: Arc<InitialState>,
         peerings: PeeringManager,
     ) -> Self {
-        Self { restore_lock: Arc::default(), replica, tasks, membership, initial_state, peerings }
+        Self {
+            restore_lock: Arc::default(),
+            replica,
+            forwarder,
+            tasks,
+            membership,
+            initial_state,
+            peerings,
+        }
     }
 
     /// Restores an uploaded archive and returns warnings for the operator, one line each.
@@ -139,7 +149,7 @@ impl SnapshotRestorer {
             Ok::<_, ArchiveError>((pack_for_log(&store), warnings))
         });
         let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;
-        let (packed, warnings) = prepared
+        let (packed, mut warnings) = prepared
             .map_err(|error| RpcError::InvalidRequest(format!("nothing was restored: {error}")))?;
         let packed = packed.map_err(|error| RpcError::internal(&error))?;
         let restore: Str = uuid::Uuid::new_v4().to_string().into();
@@ -154,7 +164,9 @@ impl SnapshotRestorer {
         }
         tracing::info!(index = self.replica.store().index(), "restored a snapshot");
         self.reinitialize().await;
-        Ok(Restored { index: self.replica.store().index(), warnings })
+        let index = self.replica.store().index();
+        warnings.extend(settle(&self.replica, &self.forwarder, index).await);
+        Ok(Restored { index, warnings })
     }
 
     /// Returns the catalog rows of the other servers, which must outlast the restore: peers learn
