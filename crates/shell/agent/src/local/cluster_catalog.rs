@@ -111,14 +111,16 @@ impl Catalog for ClusterCatalog {
         let queries = entry_queries(partitions);
         let options =
             ReadOptions { min_index: last_index, wait: MAX_QUERY_WAIT, ..ReadOptions::STALE };
-        let mut read = self.cluster.query(&self.tokens.own_caller(), &queries, options).await;
+        let mut caller = self.tokens.own_caller();
+        let mut read = self.cluster.query(&caller, &queries, options).await;
         if read.as_ref().is_err_and(is_denial) {
             // Hidden entries also raise the index, so any valid token detects changes.
-            read = self.cluster.query(&Caller::ANONYMOUS, &queries, options).await;
+            caller = Caller::ANONYMOUS;
+            read = self.cluster.query(&caller, &queries, options).await;
         }
         let read = read.map_err(|error| error.to_string())?;
         let mut entries = Vec::new();
-        if read.filtered_by_acls {
+        if may_be_filtered(&self.cluster, &caller, read.filtered_by_acls) {
             let hidden = self.entries_of_proxies(read.index, partitions).await;
             entries = hidden.map_err(|error| error.to_string())?;
         }
@@ -176,8 +178,13 @@ pub(crate) async fn read_node_rows(
     let read = cluster.query(caller, &query, ReadOptions::default()).await?;
     let (found, checks) = read.result.into_value();
     let (node, services) = found.unzip();
-    let is_partial = read.filtered_by_acls;
+    let is_partial = may_be_filtered(cluster, caller, read.filtered_by_acls);
     Ok(CatalogRows { node, services: services.unwrap_or_default(), checks, is_partial })
+}
+
+/// Returns `true` if ACLs may have removed rows. The servers never tell the anonymous token.
+fn may_be_filtered(cluster: &ClusterClient, caller: &Caller, filtered_by_acls: bool) -> bool {
+    filtered_by_acls || cluster.acls_enabled() && *caller == Caller::ANONYMOUS
 }
 
 fn entry_queries(partitions: &BTreeSet<Str>) -> Vec<query::ConfigEntryList> {

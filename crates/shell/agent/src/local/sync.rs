@@ -203,7 +203,9 @@ async fn sync_once(
             state.adopt_tags(&id, tags);
         }
     });
-    if plan.node.is_some() {
+    // A node that is hidden from the agent cannot be compared, so it is written at full syncs.
+    let is_hidden = rows.is_partial && rows.node.is_none();
+    if plan.node.is_some() && (is_full || !is_hidden) {
         if register_node(local, catalog, progress).await? {
             tracing::info!(node = %node.node, "Synced node info");
         } else if rows.node.is_some_and(|stored| !stored.id.is_empty() && stored.id != node.id) {
