@@ -27,6 +27,10 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "connect.ca_config.private_key_bits" => json!(384),
         "node_id" => json!("99999999-2222-3333-4444-555555555555"),
         "serf_lan_allowed_cidrs" => json!(["10.0.0.0/8"]),
+        "http_config.allow_write_http_from" => json!(["10.0.0.0/8"]),
+        "http_config.block_endpoints" => json!(["/other"]),
+        "auto_encrypt.ip_san" => json!(["10.9.8.7"]),
+        "unix_sockets.mode" => json!("0600"),
         "recursors" => json!(["8.8.8.8"]),
         "ui_config.metrics_proxy.base_url" => json!("http://other"),
         "ui_config.metrics_proxy.path_allowlist" => json!(["/other"]),
@@ -81,7 +85,7 @@ fn every_supported_key_has_an_effect() {
         keys::all().filter(|key| key.support == Support::Supported && key.forwards_to.is_empty())
     {
         let mut changed = base_settings();
-        if key.path == "advertise_reconnect_timeout" {
+        if matches!(key.path, "advertise_reconnect_timeout" | "auto_encrypt.tls") {
             changed.replace("server", json!(false));
         }
         let before = effective_config(changed.clone());

@@ -24,6 +24,7 @@ fn sections_override_defaults() {
            defaults { ca_path = \"/ca\" cert_file = \"/c\" key_file = \"/k\" verify_incoming = true tls_min_version = \"TLSv1_3\" }
            https { cert_file = \"/c2\" key_file = \"/k2\" verify_incoming = false tls_min_version = \"\" }
            grpc { ca_file = \"/ca.pem\" use_auto_cert = true }
+           internal_rpc { verify_server_hostname = true }
          }",
     );
     let certificate = tls_file("tls.https.cert_file", "/c2");
