@@ -82,7 +82,7 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
 
 async fn initialize(replica: &Replica, voters: Vec<ServerInfo>) -> Result<(), String> {
     let peers = voters.iter().map(|voter| &*voter.address).collect::<Vec<_>>().join(",");
-    tracing::info!(?peers, "Found expected number of peers, attempting bootstrap");
+    tracing::info!(%peers, "Found expected number of peers, attempting bootstrap");
     let initialized = replica.consensus().initialize(ClusterId::of(&voters), voters).await;
     initialized.map_err(|error| error.to_string())
 }

@@ -8,9 +8,10 @@ use super::fixed_ports::{PortLock, Side};
 use super::{FORMAT_1, FORMAT_2, ReleaseSample};
 use crate::consul_binary;
 
-/// Paths whose responses do not depend on the number of servers or on which of them are running.
+/// Paths whose responses do not depend on the number of servers.
 const DATA_PATHS: &[&str] = &[
     "/v1/kv/?recurse",
+    "/v1/kv/?keys",
     "/v1/catalog/service/web",
     "/v1/catalog/services?peer=cluster-02",
     "/v1/config/exported-services",
@@ -30,7 +31,7 @@ fn released_servers_grow_into_clusters_that_outlive_them() {
             DATA_PATHS.iter().map(get).map(|response| (response.status, response.body)).collect()
         };
         let before = read(&first);
-        assert!(before[..5].iter().all(|(status, _)| *status == 200), "{before:?}");
+        assert!(before[..6].iter().all(|(status, _)| *status == 200), "{before:?}");
         // The stored configuration takes precedence over the settings of the new servers.
         let autopilot = r#"{"ServerStabilizationTime": "1s", "LastContactThreshold": "2s"}"#;
         first.request_json("PUT", "/v1/operator/autopilot/configuration", autopilot).unwrap();
@@ -47,10 +48,14 @@ fn released_servers_grow_into_clusters_that_outlive_them() {
         datacenter.wait("all servers have the last change of the configuration", || {
             datacenter.leader().request_json("GET", "/v1/operator/autopilot/health", "")
         });
+        for server in datacenter.servers() {
+            assert_eq!(read(server), before, "{release} at {}", server.spec.node);
+        }
         datacenter.kill("a-node");
         datacenter.leader();
         for server in datacenter.servers() {
-            assert_eq!(read(server), before, "{release} at {}", server.spec.node);
+            // The first path is left out, because the dead node's locks are about to be released.
+            assert_eq!(read(server)[1..], before[1..], "{release} at {}", server.spec.node);
         }
     }
 }
