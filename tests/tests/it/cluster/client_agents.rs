@@ -104,7 +104,8 @@ fn serves_services_dns_and_certificates_before_with_and_after_its_server() {
     wait_for_dns(&dc, "c1", "web.service.consul", (NXDOMAIN, 0));
     put(client, "/v1/agent/check/pass/service:web", &Value::Null);
     wait_for_dns(&dc, "c1", "web.service.consul", (NO_ERROR, 1));
-    put(client, "/v1/query", &json!({"Name": "nearest", "Service": {"Service": "web"}}));
+    let query = json!({"Name": "nearest", "Service": {"Service": "web"}});
+    client.request_json("POST", "/v1/query", &query.to_string()).unwrap();
     assert_eq!(resolve(client, "nearest.query.consul"), (NO_ERROR, 1));
     wait_for_rows(client, "/v1/catalog/service/web?near=_agent", 1);
     let plan = "/v1/agent/connect/plan/web-sidecar-proxy";
