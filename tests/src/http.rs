@@ -2,6 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -44,14 +45,26 @@ pub fn request_with_token(
     path: &str,
     body: &str,
 ) -> Result<HttpReply, String> {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    request_at(address, WAIT_TIMEOUT, token, method, path, body)
+}
+
+/// Sends a request to `address`. `timeout` bounds the connection attempt and each read.
+pub fn request_at(
+    address: SocketAddr,
+    timeout: Duration,
+    token: Option<&str>,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> Result<HttpReply, String> {
     let token = token.map(|token| format!("X-Consul-Token: {token}\r\n")).unwrap_or_default();
     let describe_error = |e: std::io::Error| format!("{method} {path}: {e}");
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let mut stream = TcpStream::connect_timeout(&address, WAIT_TIMEOUT).map_err(describe_error)?;
-    stream.set_read_timeout(Some(WAIT_TIMEOUT)).map_err(describe_error)?;
+    let mut stream = TcpStream::connect_timeout(&address, timeout).map_err(describe_error)?;
+    stream.set_read_timeout(Some(timeout)).map_err(describe_error)?;
     let length = body.len();
     let head = format!(
-        "{method} {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\n{token}Content-Length: {length}\r\nConnection: close\r\n\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: {address}\r\n{token}Content-Length: {length}\r\nConnection: close\r\n\r\n"
     );
     stream.write_all(head.as_bytes()).map_err(describe_error)?;
     stream.write_all(body.as_bytes()).map_err(describe_error)?;

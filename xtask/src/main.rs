@@ -9,6 +9,7 @@
 mod arguments;
 mod bench;
 mod browser;
+mod chaos;
 mod clients;
 mod demo;
 mod docs;
@@ -41,6 +42,8 @@ Usage: cargo xtask <command>
                With --peered, kill two peered servers during a full sync and check that they converge
   soak [--minutes=60] [--seed=N] [--binary=PATH | --debug]
                Run two peered clusters under churn and check for leaks
+  chaos [--minutes=30] [--seed=N] [--binary=PATH]
+               Kill, pause and partition the agents of two peered clusters in network namespaces
   bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3]
                Benchmark consul binaries side by side (docs/reference/benchmarks.md)
   profile CASE NAME=PATH [--seconds=3]
@@ -68,6 +71,7 @@ fn main() -> ExitCode {
         Some("screenshot") => browser::screenshot(rest),
         Some("storm") => storm::run(rest),
         Some("soak") => soak::run(rest),
+        Some("chaos") => chaos::run(rest),
         Some("bench") => bench::run(rest),
         Some("profile") => bench::profile(rest),
         Some("package") => package::run(rest),

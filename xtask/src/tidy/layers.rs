@@ -129,6 +129,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("fuzz-libfuzzer", &["fuzz"]),
     ("sim", &["model", "state", "peering", "metrics", "pki", "raft", "rpc", "server"]),
     ("bench", &["model", "pki", "product-tests"]),
+    ("chaos", &["product-tests"]),
     ("xtask", &["product-tests"]),
 ];
 
