@@ -11,6 +11,7 @@
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
+//! - `failover` kills the leaders of two peered clusters under traffic.
 //! - `browser`, `clients` and `lint` drive external programs.
 
 pub mod project;
@@ -24,6 +25,7 @@ pub mod clients;
 pub mod cluster;
 pub mod dig;
 pub mod dns;
+pub mod failover;
 pub mod http;
 pub mod lint;
 pub mod log;

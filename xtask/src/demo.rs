@@ -1,17 +1,18 @@
 //! `cargo xtask demo`: starts two clusters and runs docs/start/walkthrough.md against them.
+//! With `--cluster`, it runs the failover scenario on clusters of several servers instead.
 
 use std::path::PathBuf;
 
 use product_tests::binary::{self, Build};
-use product_tests::curl;
 use product_tests::random::Random;
 use product_tests::walkthrough::{self, Settings};
+use product_tests::{curl, failover};
 
 use product_tests::project::root;
 
 use crate::arguments;
 
-const USAGE: &str = "cargo xtask demo [--keep] [--seed=N] [--fail-at=export]";
+const USAGE: &str = "cargo xtask demo [--keep] [--seed=N] [--fail-at=export], or --cluster alone";
 
 /// Environment variable that enables the failpoint that blocks peering exports.
 const BLOCK_EXPORT_ENV: (&str, &str) = ("FAILPOINTS", "peering-export=return");
@@ -24,11 +25,21 @@ struct Options {
 }
 
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
+    if args == ["--cluster"] {
+        return run_failover();
+    }
     let options = parse(args)?;
     let build = if options.fail_at_export { Build::Failpoints } else { Build::Plain };
     let mut settings = prepare(build, options.seed)?;
     settings.keep_running = options.keep;
     run_walkthrough(&settings)
+}
+
+fn run_failover() -> Result<(), String> {
+    println!("Building consul …");
+    failover::run(&binary::path(Build::Plain)?, "", &mut std::io::stdout())?;
+    println!("\nBoth clusters lost their leader, with the default timers, and no request failed.");
+    Ok(())
 }
 
 fn run_walkthrough(settings: &Settings) -> Result<(), String> {
@@ -98,7 +109,9 @@ mod tests {
         let all = Options { keep: true, seed: Some(7), fail_at_export: true };
         assert_eq!(parse("--keep --seed 7 --fail-at=export"), Ok(all));
         assert_eq!(parse("--seed=9").map(|options| options.seed), Ok(Some(9)));
-        for line in ["--loud", "--seed", "--seed x", "--fail-at=list", "--keep=1"] {
+        for line in
+            ["--loud", "--seed", "--seed x", "--fail-at=list", "--keep=1", "--cluster --keep"]
+        {
             assert!(parse(line).is_err(), "{line}");
         }
     }

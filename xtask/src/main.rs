@@ -28,6 +28,8 @@ Usage: cargo xtask <command>
 
   demo [--keep] [--seed N] [--fail-at=export]
                Start two clusters and run docs/start/walkthrough.md
+  demo --cluster
+               Peer two clusters of three servers and a client agent, and kill both leaders
   test [--quick]
                Run the CI checks: fmt --check, tidy, linters, clippy, all tests, browser tests and
                published clients. --quick skips the linters, the slow suites, and
