@@ -129,7 +129,7 @@ fn run_rounds(
         std::thread::sleep(Duration::from_millis(1_000 + random.below(4_000)));
         let faults: Vec<Fault> =
             leaders.iter().flat_map(|leader| Fault::choose(random, *leader)).collect();
-        let length = Duration::from_millis(500 + random.below(15_000));
+        let length = Duration::from_millis(500 + random.below(20_000));
         let names: Vec<String> = faults.iter().map(Fault::to_string).collect();
         let (minute, second) = (start.elapsed().as_secs() / 60, start.elapsed().as_secs() % 60);
         println!("{minute:02}:{second:02} for {length:.1?}: {}", names.join(", "));

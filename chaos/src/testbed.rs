@@ -95,8 +95,7 @@ fn blocked_pairs(faults: &[Fault]) -> impl Iterator<Item = (Node, Node)> {
     pairs.filter(|(from, to)| from != to && faults.iter().any(|fault| fault.drops(*from, *to)))
 }
 
-/// Leaves gossip and autopilot at their defaults. The Raft timers are shorter than the default, so
-/// that most faults outlast an election.
+/// Leaves all timers at their defaults.
 fn render_config(node: Node, data_dir: &Path) -> String {
     let (cluster, address, data_dir) = (node.cluster, node.address(), data_dir.display());
     let servers = cluster.servers().map(|server| server.address().to_string());
@@ -114,7 +113,6 @@ client_addr = "{address}"
 retry_join = {servers:?}
 retry_interval = "1s"
 peering {{ enabled = true }}
-performance {{ raft_multiplier = 2 }}
 "#
     )
 }
