@@ -267,6 +267,10 @@ pub(super) fn check_write_permissions(
 fn deregister_permissions(deregistration: &Deregistration, store: &Store) -> Required {
     let Deregistration { scope, node, namespace, service_id, check_id } = deregistration;
     let node_write = node_write_permission(scope, node);
+    // Without IDs the node is removed, even if a check or an instance has an empty ID.
+    if service_id.is_empty() && check_id.is_empty() {
+        return node_write;
+    }
     let check = store.checks.get(&check_key(scope, node, namespace, check_id));
     let check_service_id = check.map(|check| &check.service_id).filter(|_| service_id.is_empty());
     match service_row(store, scope, node, namespace, check_service_id.unwrap_or(service_id)) {

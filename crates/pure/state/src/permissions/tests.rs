@@ -124,6 +124,11 @@ fn node_write_allows_deregistering_its_services_and_checks() {
         !is_allowed(&["service web"], &deregister("", ""), &store),
         "deregistering the node requires node:write"
     );
+    let (mut store, mut unnamed_check) = (store, registration("web"));
+    (unnamed_check.checks[0].check_id, unnamed_check.checks[0].name) = ("".into(), "".into());
+    let command = Command::Register(unnamed_check);
+    store.apply(3, &Envelope { format: FORMAT, now: 1, request_id: RequestId(1, 2), command });
+    assert!(!is_allowed(&["service web"], &deregister("", ""), &store));
 }
 
 /// Returns `true` if a token with these rules may send the command.
