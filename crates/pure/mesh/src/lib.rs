@@ -41,5 +41,7 @@ pub use choose::choose;
 pub use plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError};
 pub use read::{PlanError, PlanQuery, ProxyRef, plan, rules_for, trust_for};
 pub use rule::{Rule, rules};
-pub use sidecar::{ApplicationAddress, BindAddress, HostPort, Sidecar, UpstreamSpec};
+pub use sidecar::{
+    ApplicationAddress, BindAddress, HostPort, ServiceAccess, Sidecar, UpstreamSpec,
+};
 pub use trust::{IdentityError, Trust};

@@ -27,7 +27,7 @@ use crate::{
     identity::{service_sni, service_uri},
     plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError},
     rule::{Rule, rules},
-    sidecar::{Sidecar, UpstreamSpec, warnings},
+    sidecar::{ServiceAccess, Sidecar, UpstreamSpec, plan_accesses, warnings},
     trust::Trust,
 };
 
@@ -72,10 +72,10 @@ pub enum PlanError {
     #[error("the cluster has no certificate authority yet")]
     #[serde(rename = "NoAuthority")]
     CaNotInitialized,
-    /// The ACL token lacks one of the [`Sidecar::required_permissions`]. The contained sidecar
-    /// configuration is never sent to the client.
+    /// The ACL token lacks this one of the [`Sidecar::required_permissions`]. The error crosses the
+    /// network, so it must not hold the proxy's configuration.
     #[error("Permission denied")]
-    Denied(Box<Sidecar>),
+    Denied(ServiceAccess),
 }
 
 impl Query for PlanQuery {
@@ -124,8 +124,10 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
             })?
         }
     };
-    if reader.missing_permission(&sidecar.required_permissions()).is_some() {
-        return Err(PlanError::Denied(Box::new(sidecar)));
+    let missing = plan_accesses(&sidecar.tenancy, &sidecar.service, sidecar.upstreams.iter())
+        .find(|access| reader.missing_permission(&access.required_permission()).is_some());
+    if let Some(access) = missing {
+        return Err(PlanError::Denied(access));
     }
     let Sidecar { service, tenancy, listen, upstreams, .. } = sidecar;
     let local = Service { name: service.clone(), tenancy: tenancy.clone() };

@@ -102,12 +102,39 @@ pub(crate) fn plan_permissions<'w>(
     service: &Str,
     upstreams: impl Iterator<Item = &'w UpstreamSpec>,
 ) -> Required {
-    let write = Permission::named(Resource::Service, Write, tenancy, service);
+    let accesses = plan_accesses(tenancy, service, upstreams);
+    Required::All(accesses.map(|access| access.required_permission()).collect())
+}
+
+/// Returns the parts of [`plan_permissions`], beginning with the proxy's own service.
+pub(crate) fn plan_accesses<'w>(
+    tenancy: &Tenancy,
+    service: &Str,
+    upstreams: impl Iterator<Item = &'w UpstreamSpec>,
+) -> impl Iterator<Item = ServiceAccess> {
+    let access = |tenancy: &Tenancy, service: &Str, is_write| ServiceAccess {
+        tenancy: tenancy.clone(),
+        service: service.clone(),
+        is_write,
+    };
     let upstreams = upstreams.filter(|upstream| upstream.peer.is_empty() && !upstream.is_query);
-    let reads = upstreams.map(|upstream| {
-        Permission::named(Resource::Service, Read, &upstream.tenancy, &upstream.name)
-    });
-    Required::All([write].into_iter().chain(reads).collect())
+    let reads = upstreams.map(move |upstream| access(&upstream.tenancy, &upstream.name, false));
+    std::iter::once(access(tenancy, service, true)).chain(reads)
+}
+
+/// One permission on a service, in a form that can be sent to a client agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceAccess {
+    tenancy: Tenancy,
+    service: Str,
+    is_write: bool,
+}
+
+impl ServiceAccess {
+    pub fn required_permission(&self) -> Required {
+        let access = if self.is_write { Write } else { Read };
+        Permission::named(Resource::Service, access, &self.tenancy, &self.service)
+    }
 }
 
 impl Sidecar {

@@ -74,10 +74,9 @@ fn instances_on_nodes_without_node_read_are_hidden() {
         assert_eq!(ports(&plan_for(r#"node "node-3" { policy = "read" }"#)), Ok(vec![3]), "{kind}");
         assert_eq!(plan_for(r#"node_prefix "" { policy = "read" }"#), plan(&cluster), "{kind}");
         assert_eq!(plan_for("").inbound, plan(&cluster).inbound, "intentions are never hidden");
-        assert!(
-            matches!(plan_with_rules(&cluster, &[SERVICES_READ_RULE]), Err(PlanError::Denied(_))),
-            "{kind}"
-        );
+        let denial = plan_with_rules(&cluster, &[SERVICES_READ_RULE]).unwrap_err();
+        assert!(matches!(denial, PlanError::Denied(_)), "{kind}");
+        assert!(!format!("{denial:?}").contains(name), "the error names no upstream: {denial:?}");
     }
 }
 

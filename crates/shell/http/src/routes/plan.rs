@@ -37,9 +37,9 @@ async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
     let query = mesh::PlanQuery { proxy, default: default_policy(call) };
     let ReadResult { result, meta } = call.read(&query).await?;
     let plan = result.value();
-    if let Err(PlanError::Denied(sidecar)) = plan {
+    if let Err(PlanError::Denied(access)) = plan {
         // Repeat the permission check to get a 403 error that names the missing permission.
-        call.cluster().require(&call.caller, &sidecar.required_permissions())?;
+        call.cluster().require(&call.caller, &access.required_permission())?;
         return Err(HttpError::new(http::StatusCode::FORBIDDEN, "Permission denied".to_owned()));
     }
     let plan = plan.as_ref().map_err(|reason| HttpError::not_found(reason.to_string()))?;
