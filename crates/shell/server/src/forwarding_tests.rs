@@ -3,6 +3,7 @@
 mod messages;
 mod reads;
 mod snapshots;
+mod untrusted;
 mod writes;
 
 use std::{

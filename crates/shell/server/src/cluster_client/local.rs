@@ -10,6 +10,7 @@ mod leader;
 mod running;
 mod snapshots;
 mod transact;
+mod validation;
 mod writes;
 
 use std::sync::Arc;

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Makes one attempt, as a client agent does.
-async fn attempt(
+pub(super) async fn attempt(
     cluster: &TestCluster,
     caller: &Caller,
     submission: Submission,

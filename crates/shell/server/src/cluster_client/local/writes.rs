@@ -6,7 +6,10 @@ use model::{Caller, TxnOperation};
 use raft::rt;
 use state::{Accepted, Command};
 
-use super::LocalBackend;
+use super::{
+    LocalBackend,
+    validation::{validate_request, validate_response, validate_txn},
+};
 use crate::{
     ClusterStatus, Consistency, Operation, Outcome, RpcError, ServerHealth, TxnOutcome,
     forward::{Failure, Leader, LeaderRoute},
@@ -73,6 +76,7 @@ impl LocalBackend {
         if operations.iter().any(TxnOperation::is_write) {
             return Err(RpcError::InvalidRequest("a read-only transaction has a write".into()));
         }
+        validate_txn(&operations)?;
         let contact = self.queries.leader_contact(self.pass_barrier(caller, consistency).await?);
         let response = self.run_txn(caller, self.new_submission(), operations).await?;
         Ok(response.map(|outcome| TxnOutcome { contact, ..outcome }))
@@ -96,16 +100,9 @@ impl LocalBackend {
     pub(crate) async fn serve(
         &self,
         peer: &rpc::Peer,
-        Forwarded { credentials, submission, may_relay, request }: Forwarded<LeaderRequest>,
+        Forwarded { credentials, submission, may_relay, mut request }: Forwarded<LeaderRequest>,
     ) -> Result<Served, RpcError> {
-        // The leader builds these commands itself. As plain commands they would bypass the filtering
-        // of a transaction's results and the validation of a session.
-        if let LeaderRequest::Command(command @ (Command::Txn(_) | Command::SessionCreate(_))) =
-            &request
-        {
-            let text = format!("{} cannot be sent as a plain command", command.name());
-            return Err(RpcError::InvalidRequest(text));
-        }
+        validate_request(&mut request)?;
         let caller = &credentials.into_caller(peer);
         let once = self.forwarder.once(request.effect());
         let mut request = Some(request);
@@ -118,7 +115,9 @@ impl LocalBackend {
                 }
             }
         };
-        once.run(&LeaderRoute(&self.replica), attempt).await
+        let served = once.run(&LeaderRoute(&self.replica), attempt).await?;
+        validate_response(&served.response)?;
+        Ok(served)
     }
 
     fn new_submission(&self) -> Submission {

@@ -1,0 +1,82 @@
+//! Requests that only a sender who bypasses the HTTP API can build.
+
+use model::{
+    ConfigEntry, Scope, TxnOperation,
+    catalog::{Deregistration, Registration},
+    coordinate::Coordinate,
+    txn::{KvVerb, MAX_OPERATIONS},
+};
+use state::AclCommand;
+
+use super::{writes::attempt, *};
+use crate::leader_request::{LeaderRequest, Submission};
+
+#[tokio::test(start_paused = true)]
+async fn reused_request_id_does_not_reveal_hidden_transaction_results() {
+    let cluster = TestCluster::start_with(1, with_acls).await;
+    cluster.client(0).command(&root(), put("secret", 1)).await.unwrap();
+    let unknown_session = "11111111-1111-1111-1111-111111111111".into();
+    let txn = LeaderRequest::Txn(vec![
+        TxnOperation::DestroySession(Tenancy::default(), unknown_session),
+        TxnOperation::Kv(KvVerb::GetTree, entry("s", 0)),
+    ]);
+    let submission = Submission::new(0);
+    let response = attempt(&cluster, ANONYMOUS, submission, txn).await.unwrap();
+    assert!(response.into_txn().unwrap().unwrap().results.is_empty());
+
+    let permitted = Command::Acl(AclCommand::Logout { secret_fingerprint: "".into() });
+    for (command, is_repeat) in [(permitted, false), (put("denied", 1), true)] {
+        let (submission, request) =
+            (Submission { is_repeat, ..submission }, LeaderRequest::Command(command));
+        let error = attempt(&cluster, ANONYMOUS, submission, request).await.unwrap_err();
+        assert!(error.to_string().contains("belongs to a transaction"), "{error}");
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_repeats_the_validation_of_the_http_api() {
+    let cluster = TestCluster::start(1).await;
+    let agent = client_agent(&cluster, cluster.leader().await);
+    let (scope, tenancy) = (Scope::peer("default", "east"), Tenancy::default());
+    let registration = Registration {
+        scope: scope.clone(),
+        node: from_json(json!({"Node": "n", "Address": "10.0.0.1"})),
+        skip_node_update: false,
+        service: None,
+        checks: Vec::new(),
+    };
+    let deregistration = Deregistration {
+        scope,
+        node: "n".into(),
+        namespace: "default".into(),
+        service_id: "".into(),
+        check_id: "".into(),
+    };
+    let wildcard = ConfigEntry::decode(&json!({"Kind": "service-defaults", "Name": "*"})).unwrap();
+    let coordinate = model::NodeCoordinate {
+        node: "node-0".into(),
+        segment: "".into(),
+        partition: "default".into(),
+        coord: Coordinate { height: f64::NAN, ..Coordinate::default() },
+    };
+    let export = from_json(json!({"Name": "empty", "Services": []}));
+    let commands = [
+        Command::Register(registration),
+        Command::Deregister(deregistration),
+        Command::ConfigPut { tenancy, entry: wildcard, cas: None },
+        Command::CoordinatesPut(vec![coordinate]),
+        Command::ServiceExportPut { export, cas: None },
+        Command::PeeringDelete { partition: "default".into(), name: "east".into() },
+    ];
+    for command in commands {
+        let (name, result) = (command.name(), agent.command(ANONYMOUS, command).await);
+        assert!(matches!(result, Err(RpcError::InvalidRequest(_))), "{name}: {result:?}");
+    }
+    for verb in [KvVerb::GetTree, KvVerb::Set] {
+        let operations = vec![TxnOperation::Kv(verb, entry("key", 0)); MAX_OPERATIONS + 1];
+        let result = agent.transact(ANONYMOUS, operations, Consistency::Default).await;
+        assert!(matches!(result, Err(RpcError::TooLarge(_))), "{verb:?}");
+    }
+    cluster.shutdown().await;
+}
