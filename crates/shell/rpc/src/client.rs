@@ -138,6 +138,11 @@ impl Client {
         self.pool.entry((address, lane));
     }
 
+    /// Waits until a connection exists. A caller that gives up during this wait has sent nothing.
+    pub async fn connect(&self, address: SocketAddr, lane: Lane) -> Result<(), CallError> {
+        self.pool.entry((address, lane)).connected(address).await.map(drop)
+    }
+
     /// Returns `true` if a call would not have to wait for a connection.
     pub fn is_connected(&self, address: SocketAddr, lane: Lane) -> bool {
         let entry = self.pool.entries.lock().get(&(address, lane)).cloned();
@@ -157,18 +162,14 @@ impl Client {
     }
 
     async fn open(&self, key: Key, method: &'static str) -> Result<OpenCall, CallError> {
-        let not_sent = |reason: &str| {
-            CallError::NotSent(format!("failed to connect to the server at {}: {reason}", key.0))
-        };
         let mut is_last_attempt = false;
         loop {
             let uri = Uri::from_maybe_shared(Bytes::from(["/", method].concat()))
                 .map_err(|_| Rejection::unknown_method(method))?;
             let mut head = Request::new(());
             (*head.method_mut(), *head.uri_mut()) = (Method::POST, uri);
-            let Entry { origin, sender } = self.pool.entry(key);
-            let connected = sender.await.map_err(|_| not_sent("the agent is shutting down"))?;
-            match connected.map_err(|reason| not_sent(&reason))?.send_request(head, false) {
+            let (origin, mut sender) = self.pool.entry(key).connected(key.0).await?;
+            match sender.send_request(head, false) {
                 Ok((response, request)) => return Ok(OpenCall { origin, request, response }),
                 // The connection has just failed, or has used up its 2^30 stream IDs.
                 Err(error) => {
@@ -179,6 +180,19 @@ impl Client {
                 }
             }
         }
+    }
+}
+
+impl Entry {
+    async fn connected(
+        self,
+        address: SocketAddr,
+    ) -> Result<(Arc<Origin>, SendRequest<Bytes>), CallError> {
+        let not_sent = |reason: &str| {
+            CallError::NotSent(format!("failed to connect to the server at {address}: {reason}"))
+        };
+        let connected = self.sender.await.map_err(|_| not_sent("the agent is shutting down"))?;
+        Ok((self.origin, connected.map_err(|reason| not_sent(&reason))?))
     }
 }
 

@@ -60,12 +60,13 @@ impl Forwarder {
 
     /// Starts the hold time of a request.
     pub(crate) fn begin(&self, effect: Effect) -> Hold {
-        Hold::new(effect, self.hold_timeout)
+        Hold::new(effect, self.hold_timeout).connecting_with(self)
     }
 
     /// Starts a request that is attempted only once, because its sender retries it.
     pub(crate) fn once(&self, effect: Effect) -> Hold {
-        Hold::new(effect, SINGLE_ATTEMPT_WAIT.min(self.hold_timeout)).without_retries()
+        let timeout = SINGLE_ATTEMPT_WAIT.min(self.hold_timeout);
+        Hold::new(effect, timeout).connecting_with(self).without_retries()
     }
 
     /// Repeats `attempt` until it has a result or the hold time has passed; see [`Hold::run`].
@@ -107,6 +108,10 @@ impl Forwarder {
     /// Returns what represents `caller` on the network.
     pub(crate) fn credentials(&self, caller: &Caller) -> Credentials {
         Credentials::new(caller, || self.links.agent_token())
+    }
+
+    async fn connect(&self, address: SocketAddr) -> Result<(), Failure> {
+        self.links.rpc.connect(address, Lane::Request).await.map_err(|error| self.failure(error))
     }
 
     fn failure(&self, error: CallError) -> Failure {

@@ -1,14 +1,17 @@
 //! The retry loop of a request, independent of what is sent and to whom.
 
-use std::time::Duration;
+use std::{borrow::Cow, net::SocketAddr, time::Duration};
 
 use raft::rt::{self, Instant};
 
+use super::Forwarder;
 use crate::RpcError;
 
 /// Bounds of the pause between two attempts at the same target. It doubles with each attempt.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
 const MAX_PAUSE: Duration = Duration::from_millis(250);
+
+const NOT_CONNECTED: &str = "no server accepted a connection in time";
 
 /// The choice of a request's target.
 pub(crate) trait Route: Sync {
@@ -23,11 +26,21 @@ pub(crate) trait Route: Sync {
         std::future::pending()
     }
 
+    /// Returns the address to which an attempt at `target` connects, if it is remote.
+    fn address(&self, _target: &Self::Target) -> Option<SocketAddr> {
+        None
+    }
+
     /// Reports that `target` did not respond or knows no leader.
     fn failed(&self, _target: &Self::Target) {}
 
     /// Returns the error of a request that found no target.
     fn no_target(&self) -> RpcError {
+        RpcError::NoLeader
+    }
+
+    /// Returns the error of a write that could connect to none of its targets.
+    fn unreachable(&self, _cause: &str) -> RpcError {
         RpcError::NoLeader
     }
 }
@@ -76,12 +89,26 @@ pub(crate) struct Hold {
     uncertainty: Option<String>,
     /// Cause of the last attempt, unless it was an election.
     last_cause: Option<String>,
+    /// Opens the connection before each attempt of a write. An attempt that is abandoned before it
+    /// has a connection is then known to have had no effect.
+    connector: Option<Forwarder>,
 }
 
 impl Hold {
     pub(super) fn new(effect: Effect, timeout: Duration) -> Self {
         let deadline = rt::now() + timeout;
-        Self { effect, deadline, retries: true, uncertainty: None, last_cause: None }
+        Self {
+            effect,
+            deadline,
+            retries: true,
+            uncertainty: None,
+            last_cause: None,
+            connector: None,
+        }
+    }
+
+    pub(super) fn connecting_with(self, forwarder: &Forwarder) -> Self {
+        Self { connector: (self.effect != Effect::None).then(|| forwarder.clone()), ..self }
     }
 
     pub(super) fn without_retries(self) -> Self {
@@ -105,6 +132,8 @@ impl Hold {
         mut attempt: impl FnMut(R::Target, Attempt) -> F,
     ) -> Result<T, RpcError> {
         let mut pause = MIN_PAUSE;
+        // The best explanation so far, until any attempt gets a connection.
+        let mut connect_error = Some(Cow::Borrowed(NOT_CONNECTED));
         loop {
             let changed = route.changed();
             let Some(target) = route.target() else {
@@ -115,13 +144,29 @@ impl Hold {
                 continue;
             };
             let is_repeat = self.uncertainty.is_some();
+            let mut is_connected = false;
             let result = tokio::select! {
                 biased;
-                result = attempt(target.clone(), Attempt { is_repeat }) => result,
-                () = self.superseded(route, &target, changed) => {
-                    Err(Failure::Lost("the server stopped responding or lost its role".into()))
-                }
+                result = async {
+                    if let Some((forwarder, address)) = self.connector.as_ref().zip(route.address(&target)) {
+                        forwarder.connect(address).await?;
+                    }
+                    is_connected = true;
+                    attempt(target.clone(), Attempt { is_repeat }).await
+                } => Some(result),
+                () = self.superseded(route, &target, changed) => None,
             };
+            if is_connected {
+                connect_error = None;
+            } else if let (Some(error), Some(Err(Failure::NotSent(cause)))) =
+                (&mut connect_error, &result)
+            {
+                *error = Cow::Owned(cause.clone());
+            }
+            let result = result.unwrap_or_else(|| match is_connected {
+                true => Err(Failure::Lost("the server stopped responding or lost its role".into())),
+                false => Err(Failure::NotSent(NOT_CONNECTED.into())),
+            });
             let failure = match result {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
@@ -129,7 +174,10 @@ impl Hold {
             if !matches!(&failure, Failure::Failed(error) if !is_transient(error)) {
                 route.failed(&target);
             }
-            self.record(failure)?;
+            self.record(failure).map_err(|error| match (error, &connect_error) {
+                (RpcError::NoLeader, Some(cause)) => route.unreachable(cause),
+                (error, _) => error,
+            })?;
             let changed = route.changed();
             // A route that rotates through failing servers must not spin.
             if pause > MIN_PAUSE || route.target().as_ref() == Some(&target) {

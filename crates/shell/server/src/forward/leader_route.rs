@@ -25,6 +25,13 @@ impl Route for LeaderRoute<'_> {
         self.0.directory().address_of(&self.0.other_leader()?).map(Leader::Remote)
     }
 
+    fn address(&self, leader: &Leader) -> Option<SocketAddr> {
+        match *leader {
+            Leader::Local => None,
+            Leader::Remote(address) => Some(address),
+        }
+    }
+
     fn changed(&self) -> impl Future<Output = ()> + Send {
         self.0.leader_changed()
     }

@@ -153,6 +153,10 @@ impl Route for Servers {
         self.replaced(*self.0.in_use.borrow())
     }
 
+    fn address(&self, server: &SocketAddr) -> Option<SocketAddr> {
+        Some(*server)
+    }
+
     fn failed(&self, server: &SocketAddr) {
         let mut queue = self.queue();
         // Of many requests that fail together, only the first changes the server.
@@ -164,6 +168,10 @@ impl Route for Servers {
 
     fn no_target(&self) -> RpcError {
         RpcError::NoServers
+    }
+
+    fn unreachable(&self, cause: &str) -> RpcError {
+        RpcError::Unavailable(format!("the write was not sent: {cause}"))
     }
 }
 
