@@ -86,6 +86,14 @@ pub(super) struct ReadMeta {
     pub(super) applied: u64,
 }
 
+impl ReadMeta {
+    /// Returns `true` if the server hears a leader, but has not kept up with its commits.
+    pub(super) fn is_lagging(&self) -> bool {
+        const MAX_LAG: Duration = Duration::from_secs(2);
+        self.known_leader && self.last_contact > MAX_LAG
+    }
+}
+
 /// The part of the cluster's state that a client agent needs without waiting. It is served without
 /// a token, so it holds digests of names: a name can be tested, as through the HTTP API, but the
 /// names cannot be listed.

@@ -53,7 +53,7 @@ impl Served {
         let meta = ReadMeta {
             version: Version { index: 0, digest: digest(&body) },
             known_leader: backend.replica.consensus().has_leader(),
-            last_contact: Duration::ZERO,
+            last_contact: backend.replica.consensus().last_contact(),
             at: now,
             now,
             filtered_by_acls: false,

@@ -115,7 +115,7 @@ impl Reads {
         let Held { snapshot, interrupted_for: None } = entry.held()? else { return None };
         let is_current = snapshot.meta.known_leader
             && !snapshot.meta.is_volatile
-            && self.view.has_leader()
+            && self.view.is_server_current()
             && self.includes_own_writes(&snapshot);
         is_current.then_some(snapshot)
     }

@@ -179,6 +179,49 @@ async fn a_server_that_is_cut_off_neither_holds_readers_nor_lowers_indexes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_write_without_a_connection_is_reported_as_not_sent() {
+    let cluster = TestCluster::start(3).await;
+    cluster.isolate(CLIENT);
+    let client = client_with(&cluster, |_| {});
+    // Other requests change the server while the write is connecting.
+    let rotate = async {
+        rt::sleep(SECOND).await;
+        remote(&client).upstream.servers.failed(&TestCluster::address(in_use(&client)));
+    };
+    let error = tokio::join!(client.command(ANONYMOUS, put_command("k", 1)), rotate).0.unwrap_err();
+    assert!(error.is_retry_safe(), "{error}");
+    assert!(error.to_string().starts_with("the write was not sent: "), "{error}");
+    client.shutdown().await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_server_with_a_full_disk_does_not_hold_readers() {
+    let disks: Vec<_> = (0..3).map(|_| raft::SimulatedDisk::default()).collect();
+    let data_dir = |name: &str| std::path::Path::new("/simulated").join(name);
+    let mounted = disks.clone();
+    let cluster = TestCluster::start_with(3, move |options| {
+        let number = (0..3).position(|number| TestCluster::name(number) == options.node_name);
+        mounted[number.unwrap()].mount(data_dir(&options.node_name));
+        options.data_dir = Some(data_dir(&options.node_name));
+    })
+    .await;
+    let (client, follower) = (client_with(&cluster, |_| {}), cluster.followers().await[0]);
+    use_server(&client, follower);
+    put_at_leader(&cluster, "k", 1).await;
+    let index = client.query(ANONYMOUS, &key("k"), DEFAULT).await.unwrap().index;
+    let reader = block(&client, ANONYMOUS, "k", index);
+    rt::sleep(SECOND).await;
+    assert_eq!(in_use(&client), follower);
+    disks[usize::from(follower)].set_full();
+    put_at_leader(&cluster, "k", 2).await;
+    assert_eq!(flags(&soon(reader).await.unwrap().unwrap()), Some(2));
+    disks[usize::from(follower)].free_space();
+    client.shutdown().await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn stale_reads_work_without_a_quorum_at_a_server_that_lags() {
     let (mut cluster, client) = start().await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);

@@ -234,13 +234,14 @@ impl Upstream {
         }
     }
 
-    /// Measures a ping. Returns `None` if the server is silent or knows no leader.
+    /// Measures a ping. Returns `None` if the server is silent, lags or knows no leader.
     async fn round_trip(&self, server: SocketAddr) -> Option<Duration> {
         let measure = async {
             // The first ping may have to connect.
             self.ping(server).await.ok()?;
             let start = rt::now();
-            self.ping(server).await.ok()?.meta.known_leader.then(|| rt::now() - start)
+            let meta = self.ping(server).await.ok()?.meta;
+            (meta.known_leader && !meta.is_lagging()).then(|| rt::now() - start)
         };
         rt::timeout_at(rt::now() + SILENCE, measure).await.ok()?
     }

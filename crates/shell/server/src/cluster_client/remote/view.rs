@@ -1,9 +1,16 @@
 //! The standing subscription to partitions, namespaces, the leader and the peering switch.
 //!
-//! It also notices when the server in use is cut off from the leader. Such a server would keep
-//! blocked readers waiting while the cluster changes, so the agent moves to the next.
+//! It also notices when the server in use is cut off from the leader, or hears the leader but
+//! applies nothing, as with a full disk. Such a server would keep blocked readers waiting while the
+//! cluster changes, so the agent moves to the next.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use model::{Tenancy, tenancy::DEFAULT};
 use parking_lot::Mutex;
@@ -31,6 +38,8 @@ const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) struct View {
     upstream: Arc<Upstream>,
     latest: Mutex<Option<Latest>>,
+    /// Set if the last reply came from a server that lags.
+    is_lagging: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -42,7 +51,7 @@ struct Latest {
 
 impl View {
     pub(super) fn new(upstream: Arc<Upstream>) -> Arc<Self> {
-        Arc::new(Self { upstream, latest: Mutex::default() })
+        Arc::new(Self { upstream, latest: Mutex::default(), is_lagging: AtomicBool::default() })
     }
 
     pub(super) fn is_known(&self) -> bool {
@@ -51,6 +60,12 @@ impl View {
 
     pub(super) fn has_leader(&self) -> bool {
         self.with(|view| view.leader.is_some()).unwrap_or(false)
+    }
+
+    /// Returns `true` if the server in use keeps up with a leader, so that its silence on a watch
+    /// means that the result is unchanged.
+    pub(super) fn is_server_current(&self) -> bool {
+        self.has_leader() && !self.is_lagging.load(Relaxed)
     }
 
     pub(super) fn leader(&self) -> Option<String> {
@@ -112,7 +127,15 @@ impl View {
                 );
                 known = tokio::select! {
                     biased;
-                    fetched = watch => fetched.and_then(|fetched| self.store(fetched).ok()),
+                    fetched = watch => {
+                        let version = fetched.and_then(|fetched| self.store(fetched).ok());
+                        if version.is_some() && self.is_lagging.load(Relaxed) {
+                            server.inspect(|server| servers.failed(server));
+                            None
+                        } else {
+                            version
+                        }
+                    }
                     () = rt::sleep(LEADERLESS_TIMEOUT), if !has_leader => {
                         server.inspect(|server| servers.failed(server));
                         None
@@ -130,6 +153,7 @@ impl View {
 
     fn store(&self, fetched: Result<Fetched, RpcError>) -> Result<Version, RpcError> {
         let Fetched { meta, body, epoch } = fetched?;
+        self.is_lagging.store(meta.is_lagging(), Relaxed);
         if let Some(body) = body {
             let (view, position) = (decode::<ClusterView>(&body.0)?, (epoch, meta.covers));
             match &mut *self.latest.lock() {
