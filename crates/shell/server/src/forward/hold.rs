@@ -148,7 +148,9 @@ impl Hold {
             let result = tokio::select! {
                 biased;
                 result = async {
-                    if let Some((forwarder, address)) = self.connector.as_ref().zip(route.address(&target)) {
+                    if let Some((forwarder, address)) =
+                        self.connector.as_ref().zip(route.address(&target))
+                    {
                         forwarder.connect(address).await?;
                     }
                     is_connected = true;
