@@ -7,4 +7,5 @@ mod forwarding;
 mod gossip;
 mod membership;
 mod peering;
+mod shared_ports;
 mod tls;

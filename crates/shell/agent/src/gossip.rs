@@ -62,6 +62,8 @@ struct Shared {
     serf: Serf,
     name: Str,
     own: OwnAddresses,
+    /// `true` if another process has the advertised ports, so that this agent must not join.
+    is_isolated: bool,
     join: JoinConfig,
     role: Role,
     retries_exhausted: CancellationToken,
@@ -69,6 +71,11 @@ struct Shared {
     stop_joining: CancellationToken,
     stop: CancellationToken,
     tasks: TaskTracker,
+}
+
+/// Returns `true` if the agent would contact other members after a restart.
+pub(crate) fn has_former_members(config: &AgentConfig) -> bool {
+    !FormerMembers::load(config.state_dir(), true).members().is_empty()
 }
 
 impl LanPool {
@@ -79,6 +86,7 @@ impl LanPool {
         node_id: &str,
         udp: UdpSocket,
         tcp: TcpListener,
+        is_isolated: bool,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
         let (keyring, files) = KeyringFiles::open(&config.gossip_keys, config.data_dir.as_deref())?;
@@ -98,6 +106,7 @@ impl LanPool {
             serf: Serf::start(options, udp, tcp)?,
             name: config.node.name.as_str().into(),
             own: OwnAddresses::lan(&config.cluster),
+            is_isolated,
             join: config.join.clone(),
             role,
             retries_exhausted: CancellationToken::new(),
@@ -155,6 +164,12 @@ impl LanPool {
     /// # Errors
     /// Fails if no agent was reached.
     pub async fn join(&self, target: &str) -> Result<(), JoinFailure> {
+        if self.0.is_isolated {
+            return Err(JoinFailure(vec![format!(
+                "Failed to join {target}: ports.server or ports.serf_lan was in use when this \
+                 agent started; choose free ports and restart it"
+            )]));
+        }
         tracing::info!(lan_addresses = target, "(LAN) joining");
         let joined = self.join_all(&[target.to_owned()], Vec::new()).await;
         match &joined {

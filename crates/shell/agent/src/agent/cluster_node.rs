@@ -40,8 +40,8 @@ impl ClusterNode {
         tokens: &AgentTokens,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
-        let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp } = sockets;
-        let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, metrics)?;
+        let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, is_isolated } = sockets;
+        let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, is_isolated, metrics)?;
         let gossip = Arc::new(pool.clone());
         let hello = rpc::Hello {
             datacenter: config.node.datacenter.as_str().into(),

@@ -3,15 +3,16 @@
 
 use std::{
     io,
-    net::{IpAddr, SocketAddr, UdpSocket},
+    net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket},
 };
 
-use config::{AgentConfig, ListenAddr, UnixSockets};
+use config::{AgentConfig, BootstrapMode, ListenAddr, UnixSockets};
 use socket2::{Protocol, Type};
 use tokio::net::{TcpListener, UdpSocket as AsyncUdpSocket, UnixListener};
 
 use crate::{
     StartError,
+    gossip::has_former_members,
     net::{bind, dns::DnsSockets, unix_socket},
     system::interfaces,
 };
@@ -53,20 +54,51 @@ pub(crate) struct ClusterSockets {
     pub(crate) rpc: Option<TcpListener>,
     pub(crate) gossip_udp: AsyncUdpSocket,
     pub(crate) gossip_tcp: TcpListener,
+    /// `true` if the sockets are not at the advertised addresses, so that no agent can reach them.
+    pub(crate) is_isolated: bool,
 }
 
 impl ClusterSockets {
+    /// Binds the configured ports. Earlier releases did not bind them, so several single servers on
+    /// one host may share them. Such a server still starts, but cannot become part of a cluster.
     fn bind(config: &AgentConfig) -> Result<Self, StartError> {
+        let (rpc, gossip) = (config.cluster.rpc_bind, config.cluster.serf_lan_bind);
+        let is_single_server = || {
+            config.server
+                && config.raft.mode == BootstrapMode::Alone
+                && !config.join.is_configured
+                && !has_former_members(config)
+        };
+        match Self::bind_at(config, rpc, gossip) {
+            Err(StartError::Bind { setting, address, cause, .. })
+                if cause.kind() == io::ErrorKind::AddrInUse && is_single_server() =>
+            {
+                tracing::warn!(
+                    "{address} is in use, so this server runs alone and no agent can join it; \
+                     change {setting} to add servers or client agents"
+                );
+                let unused = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
+                Ok(Self { is_isolated: true, ..Self::bind_at(config, unused, unused)? })
+            }
+            bound => bound,
+        }
+    }
+
+    fn bind_at(
+        config: &AgentConfig,
+        rpc: SocketAddr,
+        gossip: SocketAddr,
+    ) -> Result<Self, StartError> {
         let failed = |name, setting, address: SocketAddr| {
             move |cause| StartError::Bind { name, setting, address: address.to_string(), cause }
         };
-        let (rpc, gossip) = (config.cluster.rpc_bind, config.cluster.serf_lan_bind);
         let bind_rpc = || bind_tcp(rpc).map_err(failed("server RPC", "ports.server", rpc));
         let gossip_failed = failed("LAN gossip", "ports.serf_lan", gossip);
         Ok(Self {
             rpc: config.server.then(bind_rpc).transpose()?,
             gossip_tcp: bind_tcp(gossip).map_err(gossip_failed)?,
             gossip_udp: bind_udp(gossip).map_err(gossip_failed)?,
+            is_isolated: false,
         })
     }
 }
