@@ -156,6 +156,7 @@ fn upsert_payload(url: &str, nonce: &str, id: &str, resource: Any) -> Payload {
         resource_id: id.into(),
         resource: Some(resource),
         operation: Operation::Upsert as i32,
+        unchanged: None,
     })
 }
 

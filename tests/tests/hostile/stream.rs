@@ -30,6 +30,7 @@ async fn rejects_and_reports_protocol_violations() {
         resource_id: "web".into(),
         operation: 2,
         resource: None,
+        unchanged: None,
     };
     mallory.send(Payload::Response(unsupported)).await;
     assert!(mallory.wait_for_ack("3").await.unwrap().message.contains("unsupported operation"));

@@ -147,7 +147,7 @@ pub struct AgentConfig {
     pub disable_remote_exec: bool,
     /// Maximum age of the data in a DNS answer: `dns_config.max_stale`, or zero if
     /// `dns_config.allow_stale` is disabled. `None` is unlimited.
-    pub dns_max_stale: Option<std::time::Duration>,
+    pub dns_max_stale: Option<Duration>,
     /// `translate_wan_addrs`: returns WAN addresses for nodes in other datacenters.
     pub translate_wan_addrs: bool,
     /// Enables network coordinates; the inverse of `disable_coordinates`.
