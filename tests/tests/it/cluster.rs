@@ -2,6 +2,7 @@
 
 mod client_agents;
 mod client_reads;
+mod consul;
 mod failover;
 mod forwarding;
 mod gossip;
