@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use model::{Str, Timestamp, autopilot::failure_tolerance, member::MemberStatus};
+use model::{Str, Timestamp, autopilot::failure_tolerance, member::MemberStatus, tenancy::DEFAULT};
 use raft::{RaftStats, ServerInfo};
 use serde::{Deserialize, Serialize};
 
@@ -136,12 +136,15 @@ impl StatusReporter {
             let Assessment { progress, description, .. } = assessment;
             let (is_voter, last_index) = (progress.is_voter, progress.last_index);
             let description = description.as_ref();
+            let (version, meta) = match description {
+                Some(it) => (it.version.clone(), BTreeMap::clone(&it.registration.node.meta)),
+                // The server has not responded to this leader.
+                None => self.registered_version_and_meta(&progress.server).unwrap_or_default(),
+            };
             ServerHealth {
                 server: server_status(progress.server, leader.as_ref(), is_voter, last_index),
-                version: description.map(|it| it.version.clone()).unwrap_or_default(),
-                meta: description
-                    .map(|it| BTreeMap::clone(&it.registration.node.meta))
-                    .unwrap_or_default(),
+                version,
+                meta,
                 member_status: assessment.status,
                 is_read_replica: !is_voter && description.is_some_and(|it| it.read_replica),
                 problem: assessment.problem,
@@ -154,6 +157,15 @@ impl StatusReporter {
         let mut servers: Vec<_> = self.autopilot.assess().into_iter().map(health).collect();
         servers.sort_by_key(|health| (health.server.node.clone(), !health.is_healthy()));
         servers
+    }
+
+    fn registered_version_and_meta(
+        &self,
+        server: &ServerInfo,
+    ) -> Option<(Str, BTreeMap<Str, Str>)> {
+        let node = self.replica.store().agent_node(DEFAULT, &server.name)?.node;
+        let version = node.meta.get("consul-version").cloned().unwrap_or_default();
+        (node.id == server.node_id).then(|| (version, BTreeMap::clone(&node.meta)))
     }
 
     pub(crate) fn local_status(&self) -> LocalStatus {
