@@ -39,7 +39,9 @@ impl RestartableCluster {
                 serf_lan = {lan} serf_wan = {wan} }}"
         );
         let args = config::parse_args(&["-hcl", &hcl]).unwrap();
-        let (config, _) = agent::load(&args).unwrap();
+        let (mut config, _) = agent::load(&args).unwrap();
+        // A stopped agent holds its gossip socket until its last handle is dropped.
+        product_tests::ports::use_ephemeral([&mut config.cluster.serf_lan_bind]);
         let (agent, _) = Agent::start(args, config).await.unwrap();
         let deadline = Instant::now() + WAIT_TIMEOUT;
         while agent.server().unwrap().wait_ready().await.is_err()

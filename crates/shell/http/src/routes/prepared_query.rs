@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
-use model::PreparedQuery;
-use server::SetPreparedQuery;
+use model::{Caller, PreparedQuery};
+use server::{RpcError, SetPreparedQuery};
 use state::{
     Command, ExecuteRequest,
     query::{self, QueryLookupError},
@@ -78,11 +78,18 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
 }
 
 async fn read(call: &Call, query: query::PreparedQueryGet) -> Result<Reply, HttpError> {
-    // A missing query must return 404 without blocking.
-    if let (Err(error), _) = call.read_non_blocking(&query).await?.into_parts()
+    // A missing query must return 404 without blocking, even for an unknown token.
+    let options = call.read_options()?.non_blocking().to_read_options(0.0);
+    let existing = match call.cluster().query(&call.caller, &query, options).await {
+        Err(unknown @ RpcError::TokenNotFound { .. }) => {
+            call.cluster().query(&Caller::ANONYMOUS, &query, options).await.or(Err(unknown))
+        }
+        existing => existing,
+    };
+    if let Err(error) = existing?.result.value()
         && !matches!(error, QueryLookupError::Hidden)
     {
-        return Err(lookup_error(error));
+        return Err(lookup_error(error.clone()));
     }
     let (found, meta) = call.read_with_consistency(&query).await?.into_parts();
     let found = found.map_err(lookup_error)?;

@@ -11,18 +11,26 @@ use crate::{cluster::Cluster, peers::start_peered_clusters};
 const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
 
 /// Metrics that this test does not trigger, because they need a DNS or TLS listener, an identity
-/// provider, or an expired timer.
-const NOT_EXERCISED: [&str; 11] = [
+/// provider, an expired timer or a second agent.
+const NOT_EXERCISED: [&str; 19] = [
     "acl.authmethod.delete",
     "acl.authmethod.upsert",
     "acl.bindingrule.delete",
     "acl.bindingrule.upsert",
     "acl.logout",
     "agent.tls.cert.expiry",
+    "client.rpc",
+    "client.rpc.exceeded",
+    "client.rpc.failed",
     "dns.domain_query",
     "dns.ptr_query",
     "fsm.tombstone",
     "leader.reapTombstones",
+    "raft.leader.lastContact",
+    "raft.state.follower",
+    "rpc.consistentRead",
+    "rpc.request",
+    "rpc.request_error",
     "session_ttl.invalidate",
 ];
 
