@@ -96,7 +96,7 @@ impl StreamRecord {
 /// | open, no frame for 45 s | FAILING |
 /// | open, no frame yet | FAILING if the previous stream broke, else as stored |
 /// | none, the last one broke | FAILING |
-/// | none, but one existed before this leader was elected | FAILING |
+/// | no frame under this leader, but a stream existed before its election | FAILING |
 /// | none yet, or the last one ended cleanly | as stored |
 ///
 /// `had_stream` is `true` if the store records a stream under this or an earlier leader.
@@ -110,7 +110,7 @@ pub fn reported_state(
         return stored;
     }
     let is_recent = |timestamp: u64| now.saturating_sub(timestamp) <= ACTIVE_WINDOW_MS;
-    let is_down = record.last_error.is_some() || (had_stream && record.link.is_none());
+    let is_down = record.last_error.is_some() || (had_stream && record.established_streams == 0);
     let failing_or_stored = if is_down { PeeringState::Failing } else { stored };
     match record.link.as_ref().filter(|_| record.connected) {
         None => failing_or_stored,
@@ -209,6 +209,15 @@ mod tests {
             reported_state(STORED_STATE, &record_with_stream(1_000, Some(2_000)), true, 2_001),
             PeeringState::Active
         );
+    }
+
+    #[test]
+    fn previously_connected_peer_is_failing_until_first_frame_under_new_leader() {
+        let mut record = record_with_stream(1_000, None);
+        let state = |record: &_| reported_state(PeeringState::Pending, record, true, 2_001);
+        assert_eq!(state(&record), PeeringState::Failing);
+        record.on_stream_end(None, 2_000);
+        assert_eq!(state(&record), PeeringState::Failing);
     }
 
     #[test]
