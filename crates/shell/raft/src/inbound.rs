@@ -1,14 +1,7 @@
 //! Incoming Raft messages. A message reaches openraft only if it names this server and this
 //! cluster, and if this server supports the cluster's apply version.
 
-use std::{
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
-};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use openraft::{
     Raft,
@@ -25,6 +18,7 @@ use crate::{
     machine::{StateMachine, check_apply_version},
     message::{Candidacy, Report, Request, RequestBody, Response, ResponseBody, SnapshotChunk},
     rt::{self, channel::Mutex},
+    skew::SkewDetector,
     snapshot::{SnapshotData, transfer::SnapshotReceiver},
     stored,
     types::{TypeConfig, Vote},
@@ -32,8 +26,6 @@ use crate::{
 
 /// Time for which the response to a heartbeat waits for the disk.
 const HEARTBEAT_FLUSH_TIMEOUT: Duration = Duration::from_millis(10);
-/// Minimum difference from the leader's wall clock that is logged, in milliseconds.
-const MIN_LOGGED_SKEW_MS: u64 = 10_000;
 
 const MALFORMED: &str = "the Raft message is malformed";
 
@@ -47,8 +39,7 @@ pub(crate) struct Inbound {
     joining: Mutex<()>,
     /// Cluster whose message was last rejected, so that each is logged once.
     foreign_cluster: parking_lot::Mutex<Option<ClusterId>>,
-    /// Last term in which the leader's clock was reported as skewed.
-    skewed_term: AtomicU64,
+    skew: parking_lot::Mutex<SkewDetector>,
 }
 
 impl Inbound {
@@ -67,7 +58,7 @@ impl Inbound {
             snapshots: SnapshotReceiver::new(machine.snapshots().clone()),
             joining: Mutex::default(),
             foreign_cluster: parking_lot::Mutex::default(),
-            skewed_term: AtomicU64::default(),
+            skew: parking_lot::Mutex::default(),
         }
     }
 
@@ -262,7 +253,7 @@ impl Inbound {
 
     fn report_skew(&self, term: u64, leader_time: u64) {
         let skew = rt::unix_millis().abs_diff(leader_time);
-        if skew >= MIN_LOGGED_SKEW_MS && self.skewed_term.swap(term, Ordering::Relaxed) != term {
+        if self.skew.lock().observe(term, skew, self.view.now()) {
             tracing::warn!(
                 seconds = skew / 1_000,
                 "this server's clock differs from the leader's; token expiration follows the leader's clock, so synchronize the clocks"

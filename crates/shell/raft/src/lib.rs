@@ -49,6 +49,7 @@ mod message;
 mod network;
 mod published;
 mod reclaim;
+mod skew;
 mod snapshot;
 mod snapshot_file;
 
