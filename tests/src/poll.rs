@@ -21,6 +21,13 @@ pub fn until<T, E>(timeout: Duration, mut attempt: impl FnMut() -> Result<T, E>)
     }
 }
 
+/// Calls `step` at the polling interval for as long as it returns `true`.
+pub fn repeat_while(mut step: impl FnMut() -> bool) {
+    while step() {
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

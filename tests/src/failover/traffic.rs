@@ -10,8 +10,6 @@ use std::time::{Duration, Instant};
 use crate::cluster::WAIT_TIMEOUT;
 use crate::{http, poll};
 
-const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
-
 /// Number of requests of each kind before the failure and after the recovery.
 const STEADY_REQUESTS: usize = 20;
 
@@ -62,7 +60,8 @@ impl Traffic {
         self.tallies.push(Arc::clone(&tally));
         let stop = Arc::clone(&self.stop);
         self.threads.push(std::thread::spawn(move || {
-            for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
+            let mut number = 0;
+            poll::repeat_while(|| {
                 let start = Instant::now();
                 let outcome = request(number);
                 let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
@@ -72,9 +71,9 @@ impl Traffic {
                     tally.failed += 1;
                     tally.first_error.get_or_insert_with(|| format!("{name}: {error}"));
                 }
-                drop(tally);
-                std::thread::sleep(REQUEST_INTERVAL);
-            }
+                number += 1;
+                !stop.load(Ordering::Relaxed)
+            });
         }));
     }
 
