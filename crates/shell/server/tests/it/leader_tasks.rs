@@ -113,7 +113,8 @@ async fn retries_failed_self_registration() {
     drop(server);
 
     let server = start_server(directory.path(), SECOND_NODE_ID).await;
-    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
+    server.initialized().await;
+    assert!(server.certificate().is_ready());
     assert_eq!(
         node_id(&server).as_deref(),
         Some(FIRST_NODE_ID),
@@ -140,7 +141,8 @@ async fn expires_only_unrenewed_sessions() {
     let directory = tempfile::tempdir().unwrap();
     let server = start_server(directory.path(), FIRST_NODE_ID).await;
     // Leader tasks start only after the certificate is issued.
-    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
+    server.initialized().await;
+    assert!(server.certificate().is_ready());
     let (client, tenancy) = (server.cluster(), model::Tenancy::default());
     let mut ids = Vec::new();
     for _ in 0..2 {
@@ -173,7 +175,8 @@ async fn authorizes_against_latest_write_after_crash() {
         SetPreparedQuery(serde_json::from_value(query).unwrap())
     };
     let server = start_server_with_acl(first.path(), FIRST_NODE_ID, acl()).await;
-    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
+    server.initialized().await;
+    assert!(server.certificate().is_ready());
     let mut id = "".into();
     // Raft persists the commit index only with the next write, so the last query is uncommitted in
     // the copy.
@@ -196,7 +199,8 @@ async fn authorizes_against_latest_write_after_crash() {
 async fn restored_node_expires_after_a_day_across_restart() {
     let directory = tempfile::tempdir().unwrap();
     let server = start_server(directory.path(), FIRST_NODE_ID).await;
-    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
+    server.initialized().await;
+    assert!(server.certificate().is_ready());
     let register = serde_json::json!({"Register": {
         "scope": {"partition": "default", "peer": ""}, "skip_node_update": false,
         "node": {"Node": "away", "Address": "10.0.0.1"}, "service": {"ID": "web", "Service": "web"},
@@ -214,7 +218,8 @@ async fn restored_node_expires_after_a_day_across_restart() {
     drop((client, server));
 
     let server = start_server(directory.path(), FIRST_NODE_ID).await;
-    wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
+    server.initialized().await;
+    assert!(server.certificate().is_ready());
     let end = || state::awaited_nodes::next_node_deadline(&server.store());
     advance_time(Duration::from_secs(23 * 3_600)).await;
     server.cluster().command(&Caller::Server, Command::NodesExpire).await.unwrap();

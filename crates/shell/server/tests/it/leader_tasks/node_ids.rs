@@ -54,7 +54,7 @@ async fn restart_under_new_name_removes_old_node() {
         let options = options(directory.path(), FIRST_NODE_ID, AclSettings::default());
         let server = Server::open(ServerOptions { node_name: name.into(), ..options });
         let server = server.await.unwrap();
-        wait_until("the server certificate is issued", || server.certificate().is_ready()).await;
+        server.initialized().await;
         assert_eq!(node_names(&server), [name]);
         server.shutdown().await;
     }
