@@ -4,7 +4,7 @@
 //! that is queued behind a large response does not fail the connection.
 
 use std::{
-    io::{self, IoSlice},
+    io,
     pin::{Pin, pin},
     sync::Arc,
     task::{Context, Poll},
@@ -103,6 +103,8 @@ impl AsyncRead for Monitored {
     }
 }
 
+/// Offers no vectored writes on purpose. With them, `h2` makes a system call for each frame of 256
+/// bytes or more, which includes most calls and replies. Without them the limit is 1 KiB.
 impl AsyncWrite for Monitored {
     fn poll_write(
         mut self: Pin<&mut Self>,
@@ -112,23 +114,88 @@ impl AsyncWrite for Monitored {
         Pin::new(&mut self.io).poll_write(context, bytes)
     }
 
-    fn poll_write_vectored(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-        slices: &[IoSlice<'_>],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.io).poll_write_vectored(context, slices)
-    }
-
-    fn is_write_vectored(&self) -> bool {
-        self.io.is_write_vectored()
-    }
-
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.io).poll_shutdown(context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::IoSlice,
+        sync::atomic::{AtomicUsize, Ordering::Relaxed},
+    };
+
+    use bytes::Bytes;
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// A socket that records the number of writes and their total size, and receives nothing.
+    #[derive(Clone, Default)]
+    struct Counter(Arc<(AtomicUsize, AtomicUsize)>);
+
+    impl AsyncRead for Counter {
+        fn poll_read(
+            self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+            _: &mut ReadBuf<'_>,
+        ) -> Poll<io::Result<()>> {
+            Poll::Pending
+        }
+    }
+
+    impl AsyncWrite for Counter {
+        fn poll_write(
+            self: Pin<&mut Self>,
+            context: &mut Context<'_>,
+            bytes: &[u8],
+        ) -> Poll<io::Result<usize>> {
+            self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+        }
+
+        fn poll_write_vectored(
+            self: Pin<&mut Self>,
+            _: &mut Context<'_>,
+            slices: &[IoSlice<'_>],
+        ) -> Poll<io::Result<usize>> {
+            let size = slices.iter().map(|slice| slice.len()).sum();
+            self.0.0.fetch_add(1, Relaxed);
+            self.0.1.fetch_add(size, Relaxed);
+            Poll::Ready(Ok(size))
+        }
+
+        fn is_write_vectored(&self) -> bool {
+            true
+        }
+
+        fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            Poll::Ready(Ok(()))
+        }
+    }
+
+    #[tokio::test]
+    async fn concurrent_small_calls_share_a_write() {
+        let counter = Counter::default();
+        let (io, _) = Monitored::new(Box::new(counter.clone()));
+        let (mut sender, mut driver) = h2::client::handshake(io).await.unwrap();
+        let mut calls = Vec::new();
+        for _ in 0..20 {
+            let head = http::Request::post("http://server/method").body(()).unwrap();
+            let (response, mut request) = sender.send_request(head, false).unwrap();
+            request.send_data(Bytes::from(vec![0; 500]), true).unwrap();
+            calls.push((response, request));
+        }
+        assert!((&mut driver).now_or_never().is_none());
+        let (writes, bytes) = (counter.0.0.load(Relaxed), counter.0.1.load(Relaxed));
+        assert!(bytes > 20 * 500 && writes <= 3, "{bytes} bytes in {writes} writes");
     }
 }
