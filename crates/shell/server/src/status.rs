@@ -107,10 +107,15 @@ impl StatusReporter {
         Self { replica, initial_state, autopilot, peerings }
     }
 
+    /// Returns the leader that may be reported to clients.
+    pub(crate) fn leader(&self) -> Option<ServerInfo> {
+        self.replica.consensus().leader().filter(|_| self.initial_state.is_initialized())
+    }
+
     /// Returns the latest Raft configuration that this server has, and the leader that it hears.
     pub(crate) fn status(&self) -> ClusterStatus {
         let consensus = self.replica.consensus();
-        let leader = consensus.leader().filter(|_| self.initial_state.is_initialized());
+        let leader = self.leader();
         let (local, progress) = (consensus.identity().server, consensus.replication());
         let status = |(server, is_voter): (ServerInfo, bool)| {
             let last_index = match progress.iter().find(|it| it.server == server) {

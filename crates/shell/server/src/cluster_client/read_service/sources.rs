@@ -23,7 +23,8 @@ use crate::{
     result_cache::{ResultWatch, digest},
 };
 
-/// Interval at which a waiting [`ViewSource`] checks the leader.
+/// Interval at which a [`ViewSource`] without a leader checks again. An elected leader is reported
+/// only once the initial state exists, which is no change of leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) trait Source: Send + Sync {
@@ -187,26 +188,28 @@ impl Source for ViewSource {
         Box::pin(async move {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
             let tenancies = backend.query(&Caller::ANONYMOUS, &TenancyDigests, options).await?;
-            let status = backend.status.status();
-            let tenancies = tenancies.result.into_value();
-            let view = ClusterView { leader: status.leader, peering: status.peering, ..tenancies };
+            let view = ClusterView {
+                leader: backend.status.leader().map(|leader| leader.address),
+                peering: backend.peerings.peering_enabled(),
+                ..tenancies.result.into_value()
+            };
             Served::from_value(backend, &view)
         })
     }
 
     fn changed<'a>(&self, backend: &'a LocalBackend, _: &Caller) -> BoxFuture<'a, ()> {
         let tenancies = backend.queries.cached_result(&TenancyDigests);
-        let current = || {
-            let status = backend.status.status();
-            (status.leader, status.peering)
-        };
-        let before = current();
+        let leader_changed = backend.replica.leader_changed();
+        let has_leader = backend.status.leader().is_some();
+        // The peering switch needs no watch. Only a restore turns it on, which also ends the watch
+        // on the tenancies, and the servers enforce it until the client agent's next read.
         Box::pin(async move {
-            while rt::timeout_at(rt::now() + LEADER_CHECK_INTERVAL, tenancies.changed())
-                .await
-                .is_err()
-                && current() == before
-            {}
+            tokio::select! {
+                biased;
+                () = tenancies.changed() => {}
+                () = leader_changed => {}
+                () = rt::sleep(LEADER_CHECK_INTERVAL), if !has_leader => {}
+            }
         })
     }
 }
