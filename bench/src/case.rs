@@ -46,10 +46,16 @@ pub enum Case {
     Exports,
     /// Fan-out of one change to many peers.
     Hub,
+    /// Writes and reads on three servers and a client agent.
+    Cluster,
+    /// Time from killing the leader to the next acknowledged write.
+    Failover,
+    /// Cost of many idle client agents to a server.
+    Connections,
 }
 
 impl Case {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 24] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -71,7 +77,15 @@ impl Case {
         Self::ConfigEntries,
         Self::Exports,
         Self::Hub,
+        Self::Cluster,
+        Self::Failover,
+        Self::Connections,
     ];
+
+    /// Returns `true` if the case runs three servers and a client agent.
+    pub const fn needs_cluster(self) -> bool {
+        matches!(self, Self::Cluster | Self::Failover | Self::Connections)
+    }
 
     /// Returns the name used on the command line.
     pub const fn name(self) -> &'static str {
@@ -97,6 +111,9 @@ impl Case {
             Self::ConfigEntries => "entries",
             Self::Exports => "exports",
             Self::Hub => "hub",
+            Self::Cluster => "cluster",
+            Self::Failover => "failover",
+            Self::Connections => "connections",
         }
     }
 

@@ -2,11 +2,14 @@
 //! under the IDs in [`crate::metric::METRICS`].
 
 mod calls;
+mod cluster;
+mod connections;
 mod cost;
 mod dns;
 mod entries;
 mod expiry;
 mod exports;
+mod failover;
 mod growth;
 mod health;
 mod hub;
@@ -62,6 +65,9 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Keys => keys::run(harness, target).await,
             Case::ConfigEntries => entries::run(harness, target).await,
             Case::Hub => hub::run(harness, target).await,
+            Case::Cluster => cluster::run(harness, target).await,
+            Case::Failover => failover::run(harness, target).await,
+            Case::Connections => connections::run(harness, target).await,
         }
     });
     // Each wait within a case has a separate timeout. This overall timeout catches a case that

@@ -20,11 +20,11 @@ use crate::server::{Ports, Server};
 /// HCL configuration shared by all binaries.
 ///
 /// `raft_multiplier = 1` is Consul's production recommendation. It reduces Consul's election time
-/// from 5-10 s to 1-2 s. The per-client connection limit is raised from 200 because thousands of
-/// readers connect from one address.
+/// from 5-10 s to 1-2 s. The per-client connection limits are raised because thousands of readers
+/// and agents connect from one address.
 const COMMON_SETTINGS: &str = "disable_update_check = true
 performance { raft_multiplier = 1 }
-limits { http_max_conns_per_client = 10000 }";
+limits { http_max_conns_per_client = 10000  rpc_max_conns_per_client = 10000 }";
 
 /// Number of background services preloaded per unit of `--size`.
 const SERVICES: usize = 50;
@@ -55,7 +55,11 @@ impl Target {
 
     /// Returns `true` if this target can run `case`.
     pub fn supports(&self, case: Case) -> bool {
-        !matches!(self, Self::Envoy(..)) || case == Case::SidecarCalls
+        match self {
+            Self::Consul(..) => true,
+            Self::Envoy(..) => case == Case::SidecarCalls,
+            Self::Baseline => !case.needs_cluster(),
+        }
     }
 }
 
@@ -128,45 +132,78 @@ impl Harness {
 
     /// Starts a server with `settings` appended to the shared configuration.
     async fn launch(&self, target: &Target, settings: &str) -> Result<(Server, Duration), String> {
-        let number = self.servers_started.get() + 1;
-        self.servers_started.set(number);
-        let node = format!("{}-{number}", target.name());
-        let data = self.data.join(&node);
-        std::fs::create_dir_all(&data).map_err(|e| format!("{}: {e}", data.display()))?;
-        let ports = Ports { http: ports::free_port(), dns: ports::free_port() };
-        let (command, spec) = match target {
-            Target::Consul(_, binary) => {
-                // Each server is its own cluster, and peers need distinct datacenter names.
-                let mut spec = AgentSpec::new(binary, &node, &format!("dc-{node}"));
-                (spec.http_port, spec.dns_port) = (ports.http, Some(ports.dns));
-                spec.extra_hcl = format!("{COMMON_SETTINGS}\n{settings}");
-                (spec.prepare_command(consul_command(binary), &self.scratch, &data)?, Some(spec))
-            }
-            Target::Envoy(name, _) => {
-                return Err(format!("{name} is an Envoy binary and cannot run as a server"));
-            }
-            Target::Baseline => {
-                let mut command = Command::new(&self.bench_binary);
-                let ports = [ports.http.to_string(), ports.dns.to_string()];
-                command.arg("serve").args(ports).arg(&data);
-                (command, None)
-            }
+        self.flush_disk();
+        let (start, mut server) = match target {
+            Target::Baseline => self.spawn_baseline()?,
+            _ => self.spawn_agent(self.define_agent(target, settings)?)?,
         };
-        let describe_error = |e| format!("cannot start {node}: {e}");
-        if !self.is_smoke_test() {
-            // Flush dirty pages from a build or an earlier server, which would slow this server's
-            // fsyncs.
-            rustix::fs::sync();
-        }
-        let start = Instant::now();
-        let process = self.scratch.spawn(&node, command).map_err(describe_error)?;
-        let mut server = Server::new(process, ports, data, spec);
         server.wait_for_first_write().await?;
         let elapsed = start.elapsed();
-        if let Some(dir) = self.profile_dir.borrow().as_deref() {
-            server.sampler = Some(Sampler::start(&self.scratch, dir, &node, server.pid())?);
-        }
+        self.attach_profiler(&mut server)?;
         Ok((server, elapsed))
+    }
+
+    /// Flushes dirty pages from a build or an earlier server, which would slow the next fsyncs.
+    pub(crate) fn flush_disk(&self) {
+        if !self.is_smoke_test() {
+            rustix::fs::sync();
+        }
+    }
+
+    /// Defines a single server with `settings` appended to the shared configuration.
+    pub(crate) fn define_agent(
+        &self,
+        target: &Target,
+        settings: &str,
+    ) -> Result<AgentSpec, String> {
+        let Target::Consul(name, binary) = target else {
+            return Err(format!("{} cannot run as an agent", target.name()));
+        };
+        let node = self.next_node_name(name);
+        Ok(AgentSpec {
+            dns_port: Some(ports::free_port()),
+            extra_hcl: format!("{COMMON_SETTINGS}\n{settings}"),
+            // Each server is its own cluster, and peers need distinct datacenter names.
+            ..AgentSpec::new(binary, &node, &format!("dc-{node}"))
+        })
+    }
+
+    /// Starts an agent without waiting for it. Also returns the time of the start.
+    pub(crate) fn spawn_agent(&self, spec: AgentSpec) -> Result<(Instant, Server), String> {
+        let data = self.create_data_dir(&spec.node)?;
+        let ports = Ports { http: spec.http_port, dns: spec.dns_port.unwrap_or(0) };
+        let command = spec.prepare_command(consul_command(&spec.binary), &self.scratch, &data)?;
+        Ok((Instant::now(), Server::new(self.spawn(&spec.node, command)?, ports, data, Some(spec))))
+    }
+
+    /// Starts the baseline server without waiting for it. Also returns the time of the start.
+    fn spawn_baseline(&self) -> Result<(Instant, Server), String> {
+        let node = self.next_node_name(Target::Baseline.name());
+        let data = self.create_data_dir(&node)?;
+        let ports = Ports { http: ports::free_port(), dns: ports::free_port() };
+        let mut command = Command::new(&self.bench_binary);
+        command.arg("serve").args([ports.http.to_string(), ports.dns.to_string()]).arg(&data);
+        Ok((Instant::now(), Server::new(self.spawn(&node, command)?, ports, data, None)))
+    }
+
+    fn next_node_name(&self, prefix: &str) -> String {
+        self.servers_started.update(|count| count + 1);
+        format!("{prefix}-{}", self.servers_started.get())
+    }
+
+    fn create_data_dir(&self, node: &str) -> Result<PathBuf, String> {
+        let data = self.data.join(node);
+        std::fs::create_dir_all(&data).map_err(|e| format!("{}: {e}", data.display()))?;
+        Ok(data)
+    }
+
+    /// Attaches a profiler to `server` if profiling is enabled.
+    pub(crate) fn attach_profiler(&self, server: &mut Server) -> Result<(), String> {
+        if let Some(dir) = self.profile_dir.borrow().as_deref() {
+            let sampler = Sampler::start(&self.scratch, dir, server.process.name(), server.pid())?;
+            server.sampler = Some(sampler);
+        }
+        Ok(())
     }
 
     /// Restarts a server with the same configuration and data. Returns the time from start to the

@@ -26,6 +26,8 @@ mod envoy;
 pub mod harness;
 pub mod sidecars;
 
+pub mod cluster;
+
 pub mod baseline;
 pub mod cases;
 pub mod profile;

@@ -15,15 +15,15 @@ pub struct Metric {
 
 impl Metric {
     /// Returns `true` if the baseline server also reports this metric. The baseline has no session
-    /// expiry, ACLs, sidecars or stored data, and for peering it simulates only one replicated
-    /// change.
+    /// expiry, ACLs, sidecars, cluster or stored data, and for peering it simulates only one
+    /// replicated change.
     pub fn has_baseline(&self) -> bool {
         match self.case {
             Case::Expiry | Case::Tokens => false,
             Case::Peering => self.id == "change",
             Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
-            _ => true,
+            case => !case.needs_cluster(),
         }
     }
 }
@@ -294,6 +294,82 @@ pub const METRICS: &[Metric] = &[
     scaling_metric(Case::Exports, "read", "exports, health of an imported service, CPU, µs"),
     scaling_metric(Case::Hub, "cpu", "hub, add an instance, CPU, µs"),
     scaling_metric(Case::Hub, "all", "hub, replication to all peers, ms"),
+    metric(Case::Cluster, "leader_put_rate", "KV put at the leader, per s", Goal::AtLeast(2.0)),
+    metric(Case::Cluster, "leader_put_p99", "KV put at the leader, p99, ms", Goal::AtMost(0.5)),
+    metric(
+        Case::Cluster,
+        "leader_put_cpu",
+        "KV put at the leader, cluster CPU, µs each",
+        Goal::AtMost(0.4),
+    ),
+    metric(Case::Cluster, "client_put_rate", "KV put at a client agent, per s", Goal::AtLeast(2.0)),
+    metric(Case::Cluster, "client_put_p99", "KV put at a client agent, p99, ms", Goal::AtMost(0.5)),
+    metric(
+        Case::Cluster,
+        "client_put_cpu",
+        "KV put at a client agent, cluster CPU, µs each",
+        Goal::AtMost(0.4),
+    ),
+    metric(Case::Cluster, "follower_get_rate", "KV get at a follower, per s", Goal::AtLeast(1.5)),
+    metric(
+        Case::Cluster,
+        "follower_get_cpu",
+        "KV get at a follower, cluster CPU, µs each",
+        Goal::AtMost(0.4),
+    ),
+    metric(Case::Cluster, "client_get_rate", "KV get at a client agent, per s", Goal::AtLeast(1.5)),
+    metric(
+        Case::Cluster,
+        "client_get_cpu",
+        "KV get at a client agent, cluster CPU, µs each",
+        Goal::AtMost(0.4),
+    ),
+    metric(
+        Case::Cluster,
+        "follower_health_rate",
+        "health at a follower, per s",
+        Goal::AtLeast(4.0),
+    ),
+    metric(
+        Case::Cluster,
+        "follower_health_cpu",
+        "health at a follower, cluster CPU, µs each",
+        Goal::None,
+    ),
+    metric(
+        Case::Cluster,
+        "client_health_rate",
+        "health at a client agent, per s",
+        Goal::AtLeast(4.0),
+    ),
+    metric(
+        Case::Cluster,
+        "client_health_cpu",
+        "health at a client agent, cluster CPU, µs each",
+        Goal::None,
+    ),
+    metric(Case::Cluster, "elections", "elections under load", Goal::AtMostAbsolute(0.0)),
+    metric(Case::Cluster, "client_rss", "idle client agent, memory, MB", Goal::AtMost(1.0 / 3.0)),
+    metric(
+        Case::Failover,
+        "next_write",
+        "killed leader to next acknowledged write, ms",
+        Goal::AtMost(0.5),
+    ),
+    metric(Case::Connections, "rss", "1,000 client connections, server memory, MB", Goal::None),
+    metric(
+        Case::Connections,
+        "memory",
+        "1,000 client connections, server memory, kB each",
+        Goal::None,
+    ),
+    metric(
+        Case::Connections,
+        "idle_cpu",
+        "leader before the connections, CPU, ms per s",
+        Goal::None,
+    ),
+    metric(Case::Connections, "cpu", "1,000 client connections, server CPU, ms per s", Goal::None),
 ];
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Runs every benchmark case briefly on a debug build, to check that the benchmarks still work. The
-//! measured values are not meaningful.
+//! Runs the benchmark cases briefly on a debug build, to check that the benchmarks still work. The
+//! measured values are not meaningful. The cluster cases take too long, and are left out.
 
 use std::path::Path;
 use std::time::Duration;
@@ -12,12 +12,13 @@ use bench::rounds;
 use product_tests::binary::{self, Build};
 
 #[test]
-fn every_case_succeeds_and_reports_all_metrics() {
+fn every_single_server_case_succeeds_and_reports_all_metrics() {
     let bench_binary = Path::new(env!("CARGO_BIN_EXE_bench"));
     let binary = binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"));
     let subjects = vec![NamedBinary { name: "ours".to_owned(), binary }];
     let window = Duration::from_millis(150);
-    let plan = BenchPlan { subjects, cases: Case::ALL.to_vec(), rounds: 1, window, size: 2 };
+    let cases = Case::ALL.into_iter().filter(|case| !case.needs_cluster()).collect();
+    let plan = BenchPlan { subjects, cases, rounds: 1, window, size: 2 };
     let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("bench");
     let harness = Harness::new(&dir, bench_binary, window, plan.size)
         .unwrap_or_else(|error| panic!("{error}"));
@@ -26,7 +27,7 @@ fn every_case_succeeds_and_reports_all_metrics() {
         rounds::run(&plan, &harness, &mut output).unwrap_or_else(|error| panic!("{error}"));
     let output = String::from_utf8_lossy(&output);
     assert_eq!(results.failures(), [] as [String; 0], "{output}");
-    for metric in METRICS {
+    for metric in METRICS.iter().filter(|metric| !metric.case.needs_cluster()) {
         assert_eq!(results.round_count(metric.case, metric.id, "ours"), 1, "{metric:?}\n{output}");
         let limit = usize::from(metric.has_baseline());
         assert_eq!(

@@ -14,10 +14,10 @@ use crate::harness::{Harness, Target};
 use crate::load::{Connection, HttpResponse, Job, encode_request, go_client_request};
 use crate::server::Server;
 
-const CLIENTS: usize = 64;
+pub(super) const CLIENTS: usize = 64;
 pub(super) const INSTANCES: usize = 20;
 pub(super) const SERVICE: &str = "web";
-const PATH: &str = "/v1/health/service/web?passing";
+pub(super) const PATH: &str = "/v1/health/service/web?passing";
 const FULL_CHECK_INTERVAL: u64 = 256;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
@@ -48,7 +48,7 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 }
 
 #[derive(Clone)]
-struct Reader {
+pub(super) struct Reader {
     request: Vec<u8>,
     length: usize,
     /// Expected `X-Consul-Index`, which does not change during the run. `None` for the baseline
@@ -63,7 +63,10 @@ impl Reader {
     }
 
     /// Sends the request once and records the expected length and index.
-    async fn from_initial_response(server: &Server, request: Vec<u8>) -> Result<Self, String> {
+    pub(super) async fn from_initial_response(
+        server: &Server,
+        request: Vec<u8>,
+    ) -> Result<Self, String> {
         let mut connection = Connection::open(server.ports.http).await?;
         let reply = connection.exchange_with_timeout(&request).await?;
         reply.ensure_success()?;

@@ -12,7 +12,7 @@ use crate::harness::{Harness, Target};
 use crate::load::{HttpResponse, Job, RequestTemplate, encode_request};
 use crate::server::Server;
 
-const CLIENTS: u64 = 64;
+pub(super) const CLIENTS: u64 = 64;
 pub(super) const VALUE_BYTES: usize = 128;
 /// Number of keys that each client cycles through.
 const KEYS_PER_CLIENT: u64 = 16;
@@ -46,14 +46,14 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
     Ok(results)
 }
 
-async fn current_index(server: &Server) -> Result<u64, String> {
+pub(super) async fn current_index(server: &Server) -> Result<u64, String> {
     match server.is_baseline() {
         true => Ok(0),
         false => Ok(server.request_json("GET", "/v1/kv/first", "").await?.index),
     }
 }
 
-async fn check_writes(
+pub(super) async fn check_writes(
     server: &Server,
     writers: &[KvWriter],
     before: u64,
@@ -130,14 +130,14 @@ impl Job for KvWriter {
     }
 }
 
-struct KvReader {
+pub(super) struct KvReader {
     request: Vec<u8>,
     /// Expected base64 value, or empty for the baseline, which stores nothing.
     expected_value: Vec<u8>,
 }
 
 impl KvReader {
-    fn new(writer: &KvWriter, is_baseline: bool) -> Self {
+    pub(super) fn new(writer: &KvWriter, is_baseline: bool) -> Self {
         let (path, value) = writer.last_write();
         match is_baseline {
             true => Self {

@@ -128,7 +128,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("fuzz-libfuzzer", &["fuzz"]),
     ("sim", &["model", "state", "peering", "metrics", "pki", "raft", "rpc", "server"]),
-    ("bench", &["model", "pki", "product-tests"]),
+    ("bench", &["model", "pki", "rpc", "product-tests"]),
     ("chaos", &["product-tests"]),
     ("xtask", &["product-tests"]),
 ];
