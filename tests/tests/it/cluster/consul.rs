@@ -1,5 +1,5 @@
-//! Clusters that are peered with Consul or share a gossip pool with it. The tests are skipped unless
-//! `CONSUL_ORACLE` names a Consul binary.
+//! Clusters that are peered with Consul or share a gossip pool with it. The tests are skipped
+//! unless `CONSUL_ORACLE` names a Consul binary.
 //!
 //! `CONSUL_ORACLE_SECONDS` sets the time for which a shared pool is watched for suspicions (20).
 
@@ -230,9 +230,14 @@ fn consul_clients_stay_in_the_pool_and_learn_that_rpc_is_not_served() {
         wait_for_log(&dc, client, NOTICE);
     }
 
+    let mut searched = 0;
     let suspicion = poll::until(Duration::from_secs(seconds), || {
-        // Reading the logs at the polling rate would load the machine and delay probes.
-        std::thread::sleep(Duration::from_secs(1));
+        // Searching every log at the polling rate would load the machine and delay probes.
+        let length = |agent: &Agent| agent.process.log_path().metadata().unwrap().len();
+        let total: u64 = dc.agents().map(length).sum();
+        if std::mem::replace(&mut searched, total) == total {
+            return Err(());
+        }
         dc.agents().find_map(find_suspicion).ok_or(())
     });
     assert_eq!(suspicion.ok(), None, "{}", dc.log_tails());
