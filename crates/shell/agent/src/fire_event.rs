@@ -36,7 +36,8 @@ pub(crate) async fn deliver_events(agent: &Agent) {
     loop {
         receive(agent);
         match arrivals.recv().await {
-            // After a restore or a recovery, the new leader's catalog may lack this node's services.
+            // After a restore or a recovery, the new leader's catalog may lack this node's
+            // services.
             Ok(event) if &*event.name == NEW_LEADER_EVENT && !agent.pool().is_alone() => {
                 agent.local().sync_control().request_full_sync();
             }

@@ -323,7 +323,8 @@ pub(crate) fn read_tracked<T>(
 }
 
 /// Derives a version 4 UUID from a request ID. The derivation is one-way: accessor IDs are not
-/// secret, and a request that reused the ID of a token's creation would be answered with that token.
+/// secret, and a request that reused the ID of a token's creation would be answered with that
+/// token.
 pub(crate) fn uuid_from_request(RequestId(high, low): RequestId) -> Str {
     let id = ((u128::from(high) << 64) | u128::from(low)).to_be_bytes();
     let digest = model::acl::hmac(&id, b"object ID");

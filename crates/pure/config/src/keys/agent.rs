@@ -176,7 +176,7 @@ pub(super) const KEYS: &[Key] = &[
         String,
         "Name to use instead of `node_name` in TLS connections between agents.",
     )
-    .unimplemented("TLS between agents"),
+    .unimplemented("overriding the TLS server name"),
     key(
         "server_rejoin_age_max",
         Duration,
@@ -223,6 +223,6 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("false"),
     key("audit.rpc_enabled", Bool, "Includes RPCs between agents in the audit log.")
-        .unimplemented("multi-server clusters"),
+        .unimplemented("auditing of RPCs"),
     key("audit.sink", Any, "Audit log destinations. Define one `sink` block for each log file."),
 ];

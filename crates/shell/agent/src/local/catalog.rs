@@ -28,7 +28,8 @@ pub trait Catalog: Send + Sync + 'static {
     /// Returns `true` if ACLs can hide rows or deny commands.
     fn has_acls(&self) -> bool;
 
-    /// Applies a command on behalf of `author`. On success it is committed and visible to [`Self::node_rows`].
+    /// Applies a command on behalf of `author`. On success it is committed and visible to
+    /// [`Self::node_rows`].
     fn apply(
         &self,
         command: Command,

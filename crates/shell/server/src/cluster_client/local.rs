@@ -2,8 +2,8 @@
 //! from other agents.
 //!
 //! The backend resolves the caller's token and checks the permissions that the request declares, so
-//! the components behind it perform no authorization. A read passes the [`ReadBarrier`], and is then
-//! authorized and answered from the local store. A write goes to the leader (`writes`), which
+//! the components behind it perform no authorization. A read passes the [`ReadBarrier`], and is
+//! then authorized and answered from the local store. A write goes to the leader (`writes`), which
 //! authorizes it (`leader`). The methods are documented on the client.
 
 mod leader;

@@ -69,8 +69,8 @@ impl VisibleOperations {
 }
 
 impl LocalBackend {
-    /// Authorizes each operation, then runs the transaction. A read-only transaction bypasses the Raft
-    /// log.
+    /// Authorizes each operation, then runs the transaction. A read-only transaction bypasses the
+    /// Raft log.
     pub(super) async fn run_txn(
         &self,
         caller: &Caller,
@@ -106,8 +106,8 @@ impl LocalBackend {
             errors
         };
         if !absent_errors.is_empty() {
-            // The transaction fails and is not committed. Evaluate the visible operations anyway, so
-            // that the response lists every error.
+            // The transaction fails and is not committed. Evaluate the visible operations anyway,
+            // so that the response lists every error.
             let mut errors = store.read_txn(&operations).map_or_else(renumbered, |_| Vec::new());
             errors.extend(absent_errors);
             errors.sort_by_key(|error| error.op_index);

@@ -62,9 +62,9 @@ async fn retries_every_transient_cause() {
 
 #[tokio::test(start_paused = true)]
 async fn reports_no_leader_only_if_nothing_was_sent() {
-    let refusals = || std::iter::repeat_with(refused).take(1_000);
-    assert_eq!(run(write(), refusals().collect()).await.0, Err(RpcError::NoLeader));
-    let lost_first = || [reset()].into_iter().chain(refusals()).collect();
+    let rejections = || std::iter::repeat_with(refused).take(1_000);
+    assert_eq!(run(write(), rejections().collect()).await.0, Err(RpcError::NoLeader));
+    let lost_first = || [reset()].into_iter().chain(rejections()).collect();
     let text = "No cluster leader; the write may or may not have been applied: connection reset";
     assert_eq!(run(write(), lost_first()).await.0, Err(RpcError::OutcomeUnknown(text.into())));
     let read = Hold::new(Effect::None, TIMEOUT);
