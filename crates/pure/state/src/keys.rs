@@ -15,10 +15,11 @@ use model::{
 pub(crate) use prepared_query::{
     QueryKeys, query_key, query_key_from_session_index, query_name_key, session_queries_prefix,
 };
+pub use session::session_key;
 pub(crate) use session::{
     SessionKeys, check_sessions_prefix, kv_key_from_lock_index, lock_key, node_sessions_prefix,
-    session_key, session_key_from_check_index, session_key_from_node_index, session_keys,
-    session_locks_prefix, session_prefix,
+    session_key_from_check_index, session_key_from_node_index, session_keys, session_locks_prefix,
+    session_prefix,
 };
 
 use crate::Key;

@@ -84,6 +84,7 @@ pub use command::{Accepted, AclCommand, Command, DEFAULT_NODE_GRACE_MS, Imported
 pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
 pub use execution::{ExecuteRequest, Executed};
 pub use key::Key;
+pub use keys::session_key;
 pub use permissions::TxnVisibility;
 pub use restored::{ArchiveError, Restored, pack_for_log};
 pub use service_query::ServiceQuery;

@@ -8,9 +8,11 @@
 mod background;
 mod cluster_node;
 mod coordinate;
+pub(crate) mod event_delivery;
 pub(crate) mod https;
 mod options;
 mod reload;
+mod remote_exec;
 mod shutdown;
 mod start;
 

@@ -1,14 +1,14 @@
-//! Fires and delivers user events. The firing agent authorizes an event, because gossip carries no
-//! token; every agent applies the filters to its own node and services.
+//! Fires user events. The firing agent authorizes an event, because gossip carries no token.
 
-use model::{Caller, UserEvent, event::REMOTE_EXEC_EVENT, tenancy::ALL_NAMESPACES};
+use model::{Caller, UserEvent};
 use server::RpcError;
-use tokio::sync::broadcast::error::RecvError;
 use uuid::Uuid;
 
-use crate::{Agent, AgentAction, events, remote_exec};
-
-const NEW_LEADER_EVENT: &str = "consul:new-leader";
+use crate::{
+    Agent, AgentAction,
+    agent::event_delivery::{matches_filters, receive},
+    events,
+};
 
 impl Agent {
     /// Assigns the event an ID and broadcasts it. This agent has received it on return.
@@ -28,44 +28,4 @@ impl Agent {
         receive(self);
         Ok(event)
     }
-}
-
-/// Delivers the events of other agents. Never returns.
-pub(crate) async fn deliver_events(agent: &Agent) {
-    let mut arrivals = agent.pool().serf().events();
-    loop {
-        receive(agent);
-        match arrivals.recv().await {
-            // After a restore or a recovery, the new leader's catalog may lack this node's
-            // services.
-            Ok(event) if &*event.name == NEW_LEADER_EVENT && !agent.pool().is_alone() => {
-                agent.local().sync_control().request_full_sync();
-            }
-            Ok(_) | Err(RecvError::Lagged(_)) => {}
-            Err(RecvError::Closed) => return,
-        }
-    }
-}
-
-fn receive(agent: &Agent) {
-    agent.events().receive(|event| {
-        tracing::debug!(event = &*event.name, id = &*event.id, "new event");
-        let matches = matches_filters(agent, event).unwrap_or_else(|error| {
-            tracing::warn!(event = &*event.name, error, "ignoring an invalid user event");
-            false
-        });
-        let is_exec = &*event.name == REMOTE_EXEC_EVENT;
-        if matches && is_exec {
-            remote_exec::spawn(agent, event);
-        }
-        matches && !is_exec
-    });
-}
-
-/// Validates the event, and returns `true` if its filters select this agent.
-fn matches_filters(agent: &Agent, event: &UserEvent) -> Result<bool, String> {
-    let filters = event.compile_filters().map_err(|error| error.to_string())?;
-    let services = agent.local().services(ALL_NAMESPACES);
-    let services = services.values().map(|service| (&*service.service, &*service.tags));
-    filters.matches_agent(&agent.local().node().node, services).map_err(|error| error.to_string())
 }

@@ -19,6 +19,8 @@
 
 mod agent;
 mod agent_tokens;
+mod auto_encrypt;
+mod cluster_catalog;
 mod configuration;
 mod error;
 mod events;
@@ -27,8 +29,8 @@ mod gossip;
 mod leaf_certs;
 mod logging;
 mod net;
+mod node_partitions;
 mod permissions;
-mod remote_exec;
 mod storage;
 mod system;
 mod telemetry;

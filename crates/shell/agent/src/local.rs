@@ -5,7 +5,6 @@
 //! (`registry_files`). A change is persisted before it is acknowledged and reaches the catalog
 //! asynchronously: `diff` computes the commands and `sync` applies them.
 
-pub(crate) mod cluster_catalog;
 mod error;
 mod settings;
 

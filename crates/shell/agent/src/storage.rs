@@ -4,5 +4,4 @@ pub(crate) mod data_dir;
 pub(crate) mod keyrings;
 pub(crate) mod last_seen;
 pub(crate) mod node_id;
-pub(crate) mod partitions;
 pub(crate) mod small_file;

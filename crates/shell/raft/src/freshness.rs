@@ -41,6 +41,7 @@ impl Freshness {
 mod tests {
     use super::*;
 
+    /// Covers cluster/C-10.
     #[test]
     fn messages_do_not_refresh_state_that_is_not_applied() {
         let mut freshness = Freshness::default();

@@ -64,6 +64,7 @@ mod tests {
         assert!(time.now(stored).0 >= stored + 15_000);
     }
 
+    /// Covers cluster/C-42.
     #[tokio::test(start_paused = true)]
     async fn new_leader_continues_log_time_although_its_clock_is_ahead() {
         let _simulation = rt::simulation::enter(1);

@@ -103,6 +103,7 @@ async fn bootstrap_waits_for_every_known_server_and_later_servers_join_as_learne
     cluster.shutdown().await;
 }
 
+/// Covers cluster/C-4.
 #[tokio::test(start_paused = true)]
 async fn dead_voter_stays_until_it_is_replaced() {
     let mut cluster = TestCluster::start_with(3, |options| {
@@ -131,6 +132,7 @@ async fn dead_voter_stays_until_it_is_replaced() {
     cluster.shutdown().await;
 }
 
+/// Covers cluster/C-7.
 #[tokio::test(start_paused = true)]
 async fn wiped_server_returns_as_a_learner_and_a_dead_one_expires() {
     let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 2 * SETTLE).await;
@@ -154,6 +156,7 @@ async fn wiped_server_returns_as_a_learner_and_a_dead_one_expires() {
     cluster.shutdown().await;
 }
 
+/// Covers cluster/C-5.
 #[tokio::test(start_paused = true)]
 async fn leave_is_refused_unless_the_rest_has_a_quorum() {
     let mut cluster = TestCluster::start(3).await;
@@ -199,6 +202,7 @@ async fn operator_transfers_leadership_and_removes_a_peer_that_later_returns() {
     cluster.shutdown().await;
 }
 
+/// Covers cluster/C-21.
 #[tokio::test(start_paused = true)]
 async fn node_that_gossip_forgot_fails_and_is_removed_after_reconnect_timeout() {
     let mut cluster = TestCluster::start_with(3, |it| it.reconnect_timeout = 2 * SETTLE).await;
@@ -220,6 +224,7 @@ async fn node_that_gossip_forgot_fails_and_is_removed_after_reconnect_timeout() 
     cluster.shutdown().await;
 }
 
+/// Covers cluster/C-23.
 #[tokio::test(start_paused = true)]
 async fn session_survives_an_outage_and_a_deposed_leader() {
     let cluster = TestCluster::start(3).await;

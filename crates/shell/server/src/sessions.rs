@@ -16,7 +16,7 @@ use model::{
 };
 use raft::{Change, rt};
 use serde::{Deserialize, Serialize};
-use state::{Command, RequestId, Store, TableId};
+use state::{Command, RequestId, Store, TableId, session_key};
 
 use crate::{
     RpcError,
@@ -86,7 +86,7 @@ impl SessionManager {
         params.check_ttl(min_ttl).map_err(|error| invalid(error.to_string()))?;
         let id = uuid_from_request(request);
         let session = Session { id: id.clone(), ..params };
-        let key = Store::session_key(&session.tenancy(), &id);
+        let key = session_key(&session.tenancy(), &id);
         self.replica.commit(request, Command::SessionCreate(session.clone())).await?;
         self.timers.renew(&key, &session, rt::now());
         Ok(id)
@@ -107,7 +107,7 @@ impl SessionManager {
         if !self.replica.consensus().has_lease() {
             return Err(RpcError::NoLeader);
         }
-        let key = Store::session_key(&tenancy, &id);
+        let key = session_key(&tenancy, &id);
         let session = self.replica.store().session_at(&key).cloned();
         let now = rt::now();
         let renewed = session.filter(|session| self.timers.renew(&key, session, now));

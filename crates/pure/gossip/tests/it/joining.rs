@@ -27,6 +27,7 @@ fn other_datacenter_is_rejected_on_both_sides() {
     assert_eq!(errors[1], "Member 'n0' part of wrong datacenter 'dc1'");
 }
 
+/// Covers cluster/C-15.
 #[test]
 fn id_of_a_living_member_is_rejected_on_both_sides() {
     let mut network = Network::converged(3, 1);
@@ -39,6 +40,7 @@ fn id_of_a_living_member_is_rejected_on_both_sides() {
     assert!(error.contains("is in use by \"n2\" at 10.0.0.2: "), "{error}");
 }
 
+/// Covers cluster/C-16.
 #[test]
 fn name_of_a_living_member_is_rejected_on_both_sides() {
     let mut network = Network::converged(3, 1);
@@ -49,6 +51,7 @@ fn name_of_a_living_member_is_rejected_on_both_sides() {
     }
 }
 
+/// Covers cluster/C-14.
 #[test]
 fn name_and_id_are_free_once_their_holder_has_failed() {
     // A rebuilt host at a new and at the old address, a renamed host, and a moved host.
@@ -124,6 +127,7 @@ fn addresses_outside_the_allowed_networks_are_kept_out() {
     assert!(network.hosts[0].pool.member("x").is_none());
 }
 
+/// Covers cluster/C-18.
 #[test]
 fn force_leave_refuses_living_and_unknown_members() {
     let mut network = Network::converged(3, 1);
@@ -142,6 +146,7 @@ fn force_leave_refuses_living_and_unknown_members() {
     network.wait(2, |network| network.agrees("n2", None));
 }
 
+/// Covers cluster/C-19.
 #[test]
 fn pruned_member_is_not_revived_by_stale_state_but_can_return() {
     let mut network = Network::converged(5, 1);

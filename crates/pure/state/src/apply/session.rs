@@ -200,10 +200,6 @@ impl Store {
         self.session_at(&session_key(tenancy, id))
     }
 
-    pub fn session_key(tenancy: &Tenancy, id: &str) -> Key {
-        session_key(tenancy, id)
-    }
-
     /// Returns the session stored at `key`, such as a key from [`Touched`].
     pub fn session_at(&self, key: &Key) -> Option<&Arc<Session>> {
         self.sessions.get(key)

@@ -75,6 +75,7 @@ fn archive_round_trips() {
     assert_eq!(keys(&read.to_store().unwrap().store), keys(&saved));
 }
 
+/// Covers cluster/C-28.
 #[test]
 fn restore_replaces_state_and_never_lowers_index() {
     for (old, new) in [(100, 9), (9, 100)] {
@@ -126,6 +127,7 @@ fn invalid_archives_give_one_line_errors() {
     assert_eq!(error_text(&pack_files(&wrong[..0])), "not a snapshot archive: it has no meta.json");
 }
 
+/// Covers cluster/C-31.
 #[test]
 fn accepts_manually_repacked_archive() {
     let mut plain = Vec::new();
@@ -142,6 +144,7 @@ fn accepts_manually_repacked_archive() {
     assert_eq!(keys(&Archive::read(&repacked).unwrap().to_store().unwrap().store).0, ["a"]);
 }
 
+/// Covers cluster/C-33.
 #[test]
 fn oversized_archive_is_rejected_for_restore_only() {
     let with_declared_size = |size| {

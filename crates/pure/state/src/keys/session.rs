@@ -5,7 +5,7 @@ use model::{KvEntry, Scope, Session, Tenancy, tenancy::ALL_NAMESPACES};
 use super::fold_case;
 use crate::Key;
 
-pub(crate) fn session_key(tenancy: &Tenancy, id: &str) -> Key {
+pub fn session_key(tenancy: &Tenancy, id: &str) -> Key {
     Key::of(&[&tenancy.partition, &tenancy.namespace, &fold_case(id)])
 }
 

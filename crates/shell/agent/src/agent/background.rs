@@ -4,17 +4,15 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{ConfigEntry, member::MemberStatus};
 
-use super::{Agent, coordinate};
+use super::{Agent, coordinate, event_delivery::deliver_events};
 use crate::{
+    auto_encrypt::{requester::Requester, signer},
     configuration::{auto_reload::FileWatcher, bootstrap_entries},
-    fire_event::deliver_events,
     leaf_certs,
-    storage::{last_seen, partitions::FormerPartitions},
+    node_partitions::FormerPartitions,
+    storage::last_seen,
     system::wall_clock,
-    tls::{
-        auto_encrypt::{requester::Requester, signer},
-        expiry,
-    },
+    tls::expiry,
 };
 
 fn spawn<F: Future<Output = ()> + Send + 'static>(agent: &Agent, task: impl FnOnce(Agent) -> F) {

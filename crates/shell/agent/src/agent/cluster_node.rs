@@ -11,8 +11,9 @@ use server::{ClusterClient, ClusterLinks, Server};
 use super::options::{client_options, server_options};
 use crate::{
     AgentTokens, LanPool, StartError,
+    auto_encrypt::signer::Signer,
     net::{listeners::ClusterSockets, rpc::RpcListener},
-    tls::{auto_encrypt::signer::Signer, rpc::RpcTls},
+    tls::rpc::RpcTls,
 };
 
 /// The components that connect an agent to its cluster.

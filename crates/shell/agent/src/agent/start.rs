@@ -22,8 +22,9 @@ use super::{
 };
 use crate::{
     AgentTokens, ApiListeners, AuditLog, Connections, Events, LeafCertCache, StartError,
+    cluster_catalog::ClusterCatalog,
     configuration::auto_reload::FileWatcher,
-    local::{Local, LocalError, cluster_catalog::ClusterCatalog},
+    local::{Local, LocalError},
     net::{
         dns::{self, DnsContext, DnsSockets},
         grpc::Grpc,
@@ -31,10 +32,10 @@ use crate::{
         rate_limiter::RateLimiter,
         socket_files::SocketFiles,
     },
+    node_partitions::FormerPartitions,
     storage::{
         data_dir::{DataDir, explain_bind_error},
         last_seen, node_id,
-        partitions::FormerPartitions,
     },
     tls::{expiry::Certificates, files::TlsFiles, rpc::RpcTls},
 };

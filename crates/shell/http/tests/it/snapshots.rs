@@ -113,6 +113,7 @@ async fn restore_wakes_blocking_queries_with_higher_index() {
     old.agent.shutdown().await;
 }
 
+/// Covers cluster/C-29.
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_agents_are_failed_members_until_force_leave() {
     let old = Cluster::with_config("node_name = \"old\"").await;
@@ -189,7 +190,7 @@ async fn restore_warns_about_services_missing_from_local_agent() {
     old.agent.shutdown().await;
 }
 
-/// Covers acl/A-42 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-42, cluster/C-36 and cluster/C-37.
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_replaces_acl_tokens() {
     let (old, new) = (AclCluster::start().await, AclCluster::start().await);
@@ -218,6 +219,7 @@ async fn restore_replaces_acl_tokens() {
     new.cluster.agent.shutdown().await;
 }
 
+/// Covers cluster/C-30.
 #[tokio::test(flavor = "multi_thread")]
 async fn rejects_corrupt_snapshot_without_changes() {
     let cluster = Cluster::with_config("").await;
@@ -282,6 +284,7 @@ fn normalize(value: &Value) -> Value {
     }
 }
 
+/// Covers cluster/C-40.
 #[tokio::test(flavor = "multi_thread")]
 async fn consul_snapshot_reproduces_recorded_responses() {
     let archives = concat!(env!("CARGO_MANIFEST_DIR"), "/../../pure/state/tests/archives");

@@ -48,6 +48,7 @@ async fn isolated_leader_stops_serving_and_its_write_is_bounded() {
     assert!(!keys(&server).contains_key("lost"));
 }
 
+/// Covers cluster/C-2.
 #[tokio::test(start_paused = true)]
 async fn system_suspend_ends_the_lease() {
     let cluster = Cluster::of_three().await;
@@ -86,6 +87,7 @@ async fn restarted_follower_honors_the_lease_that_it_granted() {
         .await;
 }
 
+/// Covers cluster/C-1.
 #[tokio::test(start_paused = true)]
 async fn returning_follower_does_not_disturb_the_leader() {
     let cluster = Cluster::of_three().await;
@@ -149,6 +151,7 @@ async fn follower_applies_the_read_index_without_waiting_for_a_heartbeat() {
     assert_eq!(follower.read_index(ReadMode::Quorum).await, Err(expected));
 }
 
+/// Covers cluster/C-9.
 #[tokio::test(start_paused = true)]
 async fn restarted_follower_is_not_caught_up_until_it_applies_the_commit_index() {
     let mut cluster = Cluster::of_three().await;

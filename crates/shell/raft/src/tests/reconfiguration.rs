@@ -60,6 +60,7 @@ async fn server_of_first_release_grows_and_shrinks_without_restart() {
     assert!(keys(&restarted).contains_key("alone"));
 }
 
+/// Covers cluster/C-6.
 #[tokio::test(start_paused = true)]
 async fn foreign_log_is_rejected_with_both_ids_and_the_remedy() {
     let mut cluster = Cluster::of_three().await;
@@ -78,6 +79,7 @@ async fn foreign_log_is_rejected_with_both_ids_and_the_remedy() {
     assert!(leader.add_learner(copy).await.unwrap_err().to_string().contains("is a copy"));
 }
 
+/// Covers cluster/C-7.
 #[tokio::test(start_paused = true)]
 async fn wiped_server_does_not_answer_for_its_old_id() {
     let mut cluster = Cluster::of_three().await;
@@ -135,6 +137,7 @@ async fn changes_that_need_a_dead_server_are_rejected() {
     assert_eq!(cluster.leader().await, alive);
 }
 
+/// Covers cluster/C-43.
 #[tokio::test(start_paused = true)]
 async fn apply_version_is_the_minimum_and_older_servers_are_rejected() {
     let mut cluster = Cluster::new(1);
@@ -161,6 +164,7 @@ fn peer(number: usize) -> Peer {
     Peer { id: format!("id-{number}"), address: format!("host:{number}"), non_voter: false }
 }
 
+/// Covers cluster/C-8.
 #[tokio::test(start_paused = true)]
 async fn peers_json_recovers_the_longest_log_and_excludes_the_others() {
     let mut cluster = Cluster::new(1);

@@ -51,6 +51,7 @@ async fn thousands_of_blocked_calls_are_cancelled_by_dropping_them() {
     assert_eq!(server.dials.load(SeqCst), 1);
 }
 
+/// Covers cluster/C-13.
 #[tokio::test(start_paused = true)]
 async fn silent_server_fails_calls_and_is_forgotten_by_both_ends() {
     let (server, client) = Server::plaintext();

@@ -28,6 +28,7 @@ async fn run(member: &TestMember, operation: KeyOperation) -> KeyReport {
     member.serf.keyring(operation, 0).await.unwrap()
 }
 
+/// Covers cluster/C-41.
 #[tokio::test]
 async fn key_becomes_primary_only_when_every_living_member_has_it() {
     let store = Arc::new(Store(Mutex::new((Keyring::default(), true))));

@@ -123,6 +123,7 @@ mod tests {
         LocalUpload { spool: Spool::default(), lock, data_dir: Some(data_dir.into()), size }
     }
 
+    /// Covers cluster/C-33.
     #[tokio::test]
     async fn spools_to_unlinked_rereadable_file() {
         let directory = tempfile::tempdir().unwrap();

@@ -57,6 +57,7 @@ pub(super) fn problem(seen: Observation<'_>, config: &AutopilotConfig) -> Option
 mod tests {
     use super::*;
 
+    /// Covers cluster/C-10.
     #[test]
     fn names_the_reason_for_each_kind_of_unhealthy_server() {
         let good = Observation {

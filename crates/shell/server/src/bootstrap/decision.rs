@@ -157,6 +157,7 @@ mod tests {
 
         /// Any two sets of three among five servers overlap. The servers learn of each other in
         /// any order and act on responses of any age.
+        /// Covers cluster/C-6.
         #[test]
         fn five_servers_that_expect_three_form_one_cluster(
             known in prop::array::uniform5(prop::sample::subsequence(vec![0_usize, 1, 2, 3, 4], 2..4)),

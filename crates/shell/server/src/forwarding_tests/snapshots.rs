@@ -56,6 +56,7 @@ async fn restore_through_any_agent_wakes_readers_on_every_server() {
     cluster.shutdown().await;
 }
 
+/// Covers cluster/C-30.
 #[tokio::test(start_paused = true)]
 async fn interrupted_or_invalid_upload_restores_nothing() {
     let mut cluster = TestCluster::start(3).await;

@@ -212,6 +212,7 @@ async fn only_tokens_carry_permissions_to_the_leader() {
     cluster.shutdown().await;
 }
 
+/// Covers acl/A-45.
 #[tokio::test(start_paused = true)]
 async fn follower_knows_a_token_as_soon_as_it_can_be_presented() {
     let cluster = TestCluster::start_with(3, with_acls).await;

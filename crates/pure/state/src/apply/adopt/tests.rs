@@ -47,6 +47,7 @@ fn imports_retired_root_with_rotation_time() {
     }
 }
 
+/// Covers cluster/C-40.
 #[test]
 fn rows_keep_their_indexes_and_bytes() {
     let store = Archive::read(ARCHIVES[2]).unwrap().to_store().unwrap().store;
@@ -76,6 +77,7 @@ fn skips_token_without_accessor() {
     );
 }
 
+/// Covers cluster/C-30.
 #[test]
 fn rejects_non_map_records() {
     // The msgpack encodings of a string, a number, an array and nil.

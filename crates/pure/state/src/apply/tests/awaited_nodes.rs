@@ -84,6 +84,7 @@ fn is_locked(store: &Store) -> bool {
     !store.query(&query).unwrap().session.is_empty()
 }
 
+/// Covers cluster/C-29.
 #[test]
 fn awaited_nodes_are_kept_until_grace_period_ends() {
     let mut store = restored_store(DEFAULT_NODE_GRACE_MS);

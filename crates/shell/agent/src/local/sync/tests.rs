@@ -144,6 +144,7 @@ async fn syncs_and_removes_services_that_the_agent_token_cannot_read() {
     fixture.shutdown().await;
 }
 
+/// Covers cluster/C-20.
 #[tokio::test(start_paused = true)]
 async fn syncs_on_request_and_never_after_it_is_stopped() {
     let fixture = Fixture::start(TestCatalog::default());

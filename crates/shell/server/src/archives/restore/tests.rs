@@ -26,6 +26,7 @@ fn store(new_root: pki::NewRoot) -> Store {
     store
 }
 
+/// Covers cluster/C-34.
 #[test]
 fn keeps_usable_ca_and_warns_of_expired_root() {
     let mut store = store(new_root());
@@ -40,6 +41,7 @@ fn keeps_usable_ca_and_warns_of_expired_root() {
     assert!(store.ca_state().is_some());
 }
 
+/// Covers cluster/C-34.
 #[test]
 fn discards_ca_with_mismatched_key() {
     let mut store = store(pki::NewRoot { private_key: new_root().private_key, ..new_root() });

@@ -87,6 +87,7 @@ impl Leader {
 const SERVER_TAGS: &[(&str, &str)] =
     &[(tag::ROLE, SERVER_ROLE), (tag::IMPLEMENTATION, IMPLEMENTATION), (tag::RPC_PORT, "8300")];
 
+/// Covers cluster/C-19 and cluster/C-20.
 #[test]
 fn node_follows_its_member_and_stays_away_after_leaving() {
     let mut leader = Leader::default();
@@ -129,6 +130,7 @@ fn reaped_member_is_removed_but_forgotten_member_is_only_absent() {
     assert!(!leader.store.agent_node(DEFAULT, "forgotten").unwrap().is_awaited);
 }
 
+/// Covers cluster/C-14 and cluster/C-15.
 #[test]
 fn rebuilt_host_takes_over_its_name_but_a_copy_takes_nothing() {
     let mut leader = Leader::default();

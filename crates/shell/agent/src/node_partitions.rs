@@ -12,10 +12,8 @@ use server::{ClusterClient, RpcError};
 use state::Command;
 
 use crate::{
-    AgentTokens, StartError,
-    agent_tokens::is_denial,
-    local::{cluster_catalog::read_node_rows, leave_partition_commands},
-    storage::small_file,
+    AgentTokens, StartError, agent_tokens::is_denial, cluster_catalog::read_node_rows,
+    local::leave_partition_commands, storage::small_file,
 };
 
 /// Delay between deregistration attempts.
