@@ -8,6 +8,7 @@ mod failover;
 mod forwarding;
 mod gossip;
 mod membership;
+mod operators;
 mod peering;
 mod shared_ports;
 mod tls;

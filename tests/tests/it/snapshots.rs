@@ -20,6 +20,7 @@ fn replace_from_snapshot(scratch: &Scratch, original: Cluster, node: &str) -> Cl
     Cluster { agent, peer }
 }
 
+/// Covers cluster/C-35.
 #[test]
 fn restored_cluster_resumes_peering_without_new_token() {
     let scratch = Scratch::new("snapshots").unwrap();

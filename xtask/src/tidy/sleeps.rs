@@ -6,11 +6,17 @@ use super::mask::{line_of, mask, test_ranges};
 
 /// The file with the polling helper, which is allowed to sleep between attempts.
 const POLL_HELPER_PATH: &str = "tests/src/poll.rs";
+/// Harnesses whose Tokio clock is paused by the tests that use them.
+const VIRTUAL_TIME_PATHS: [&str; 2] =
+    ["crates/shell/raft/src/tests/cluster.rs", "crates/shell/server/src/test_cluster.rs"];
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for file in files.iter().filter(|f| f.is_rust() && f.path != POLL_HELPER_PATH) {
         let masked = mask(&file.text);
+        let virtual_time = VIRTUAL_TIME_PATHS.contains(&&*file.path)
+            || masked.contains("start_paused")
+            || masked.contains("time::pause(");
         let ranges = if file.is_test() {
             std::iter::once(0..masked.len()).collect()
         } else {
@@ -19,7 +25,7 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
         for range in ranges {
             for (offset, _) in masked[range.clone()].match_indices("sleep(") {
                 let at = range.start + offset;
-                if is_real_sleep(&masked, at) {
+                if is_real_sleep(&masked[..at], virtual_time) {
                     findings.push(Finding::new(
                         format!("{}:{}", file.path, line_of(&masked, at)),
                         "a test sleeps: poll with a deadline, or use virtual time",
@@ -31,11 +37,8 @@ pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {
     findings
 }
 
-/// Returns `true` if the sleep call at offset `at` waits in real time. A Tokio sleep counts as
-/// virtual if the file pauses Tokio's clock.
-fn is_real_sleep(masked: &str, at: usize) -> bool {
-    let before = &masked[..at];
-    let virtual_time = masked.contains("start_paused") || masked.contains("time::pause(");
+/// Returns `true` if the sleep call that follows the text `before` waits in real time.
+fn is_real_sleep(before: &str, virtual_time: bool) -> bool {
     let is_other_identifier = before.ends_with(|c: char| c.is_alphanumeric() || c == '_');
     !is_other_identifier && (before.ends_with("thread::") || !virtual_time)
 }

@@ -15,13 +15,14 @@ pub(super) struct Page {
     row_counts: &'static [(char, usize)],
 }
 
-const PAGES: [Page; 2] = [
+const PAGES: [Page; 3] = [
     Page {
         path: "docs/internals/peering-tests.md",
         name: "peering",
         row_counts: &[('T', 45), ('I', 40)],
     },
     Page { path: "docs/internals/acl-tests.md", name: "acl", row_counts: &[('A', 60)] },
+    Page { path: "docs/internals/cluster-tests.md", name: "cluster", row_counts: &[('C', 44)] },
 ];
 const CLASSES: [&str; 4] = ["test", "later:", "by hand:", "out of scope:"];
 

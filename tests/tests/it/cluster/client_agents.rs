@@ -141,6 +141,7 @@ fn serves_services_dns_and_certificates_before_with_and_after_its_server() {
     wait_for_dns(&dc, "c1", "web.service.consul", (NXDOMAIN, 0));
 }
 
+/// Covers acl/A-33 and acl/A-48.
 #[test]
 fn syncs_with_registration_tokens_and_follows_the_down_policy() {
     let scratch = Scratch::new("client-acls").unwrap();
@@ -213,6 +214,7 @@ fn syncs_with_registration_tokens_and_follows_the_down_policy() {
     assert_eq!(read_self(&dc, "c1").unwrap().status, 200, "extend-cache keeps the token");
 }
 
+/// Covers cluster/C-22.
 #[test]
 fn works_in_a_partition_through_planned_stops_of_the_leader() {
     let scratch = Scratch::new("client-partition").unwrap();

@@ -58,6 +58,7 @@ fn run(agent: &Agent, args: &[&str], code: i32) -> String {
     text
 }
 
+/// Covers cluster/C-18.
 #[test]
 fn members_join_fail_return_and_leave() {
     let scratch = Scratch::new("gossip-members").unwrap();
@@ -101,6 +102,7 @@ fn members_join_fail_return_and_leave() {
     wait_for_members(&dc, "a", &[("a", ALIVE), ("b", ALIVE)]);
 }
 
+/// Covers cluster/C-41.
 #[test]
 fn keys_rotate_on_all_members() {
     let scratch = Scratch::new("gossip-keys").unwrap();
@@ -146,6 +148,7 @@ fn serve_pod(listener: &TcpListener, dc: &Datacenter, port: u16) {
     drop(stream.read_to_end(&mut Vec::new()));
 }
 
+/// Covers cluster/C-17.
 #[test]
 fn client_discovers_a_replacement_when_no_server_is_left() {
     let scratch = Scratch::new("gossip-discovery").unwrap();
@@ -246,6 +249,7 @@ fn events_exec_and_coordinates_cross_nodes_under_acls() {
     }
 }
 
+/// Covers cluster/C-5.
 #[test]
 fn server_leaves_only_if_the_rest_keep_a_quorum() {
     let scratch = Scratch::new("gossip-quorum").unwrap();

@@ -134,6 +134,7 @@ fn three_servers_form_a_cluster_and_report_it_from_every_server() {
     wait_for(datacenter.leader(), "/v1/catalog/nodes", |nodes| nodes[1].is_null());
 }
 
+/// Covers cluster/C-6.
 #[test]
 fn foreign_log_is_refused_and_wiped_servers_join_as_new_ones() {
     let scratch = Scratch::new("foreign-log").unwrap();
@@ -162,6 +163,7 @@ fn foreign_log_is_refused_and_wiped_servers_join_as_new_ones() {
     wait_for_keys(&datacenter, &["before"]);
 }
 
+/// Covers cluster/C-3.
 #[test]
 fn restarted_cluster_recovers_even_with_swapped_addresses_and_a_missing_server() {
     let scratch = Scratch::new("full-restart").unwrap();
@@ -186,6 +188,7 @@ fn restarted_cluster_recovers_even_with_swapped_addresses_and_a_missing_server()
     assert!(!logs.contains("Removing server"), "every server keeps its vote");
 }
 
+/// Covers cluster/C-8.
 #[test]
 fn last_of_three_servers_recovers_through_peers_json() {
     let scratch = Scratch::new("peers-json").unwrap();
@@ -217,6 +220,7 @@ fn last_of_three_servers_recovers_through_peers_json() {
     wait_for_keys(&datacenter, &["before", "recovered"]);
 }
 
+/// Covers cluster/C-43.
 #[test]
 fn rolling_upgrade_raises_the_apply_version_last_and_forbids_a_downgrade() {
     const OLD_RELEASE: &str = "raft_max_apply_version = 5\n";

@@ -49,7 +49,7 @@ fn assert_replicates(east: &Datacenter, west: &Datacenter, port: u16) {
     }
 }
 
-/// Covers `cluster/C-26` and `cluster/C-27` in `docs/internals/cluster-tests.md`.
+/// Covers cluster/C-26, cluster/C-27, peering/I-6 and peering/I-7.
 #[test]
 fn peering_works_from_any_agent_and_survives_elections_on_both_sides() {
     let scratch = Scratch::new("cluster-peering").unwrap();
