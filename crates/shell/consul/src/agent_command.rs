@@ -14,6 +14,9 @@ use crate::{
     service_manager::ServiceManager,
 };
 
+/// Time after which a server without a leader reports that it is ready.
+const QUORUM_WAIT: Duration = Duration::from_secs(10);
+
 /// The way in which the agent shuts down.
 enum ShutdownMode {
     /// Leave the cluster gracefully, then exit with code 0.
@@ -137,14 +140,23 @@ fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
 
 /// Notifies the service manager once the leader has initialized the management token, the Autopilot
 /// configuration and the CA. The listeners are already serving by then. A client agent is ready at
-/// once, because it accepts registrations without a server.
+/// once, because it accepts registrations without a server. A server that depends on other servers
+/// waits at most [`QUORUM_WAIT`], or systemd would kill it for as long as they are missing.
 fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
     let (server, stopping) = (agent.server().cloned(), agent.stopping().clone());
+    let config = agent.config();
+    let is_alone = config.raft.mode == config::BootstrapMode::Alone && !config.join.is_configured;
     agent.spawn(async move {
-        if let Some(server) = server
-            && stopping.run_until_cancelled(server.initialized()).await.is_none()
-        {
-            return;
+        if let Some(server) = server {
+            let initialized = async {
+                tokio::select! {
+                    _ = server.initialized() => {}
+                    () = tokio::time::sleep(QUORUM_WAIT), if !is_alone => {}
+                }
+            };
+            if stopping.run_until_cancelled(initialized).await.is_none() {
+                return;
+            }
         }
         manager.notify_ready();
     });
