@@ -4,14 +4,24 @@
 
 data_dir = "/opt/consul"
 
-# Run as a single server with persistent storage.
-server    = true
-bootstrap = true
+# Choose a role before the first start. Without one, this is a client agent that has no servers.
+# Guide: /usr/share/doc/proconsul/docs/operations/deployment.md
+#
+#   Client agent:         retry_join
+#   Server of a cluster:  server, bootstrap_expect and retry_join
+#   Single server:        server alone. It elects itself, and cannot join another cluster later.
+#server = true
+#bootstrap_expect = 3
+#retry_join = ["10.9.0.1", "10.9.0.2", "10.9.0.3"]
+
+# The gossip key, from `consul keygen`. All agents of a cluster need the same key.
+#encrypt = "..."
 
 # The name of this cluster's datacenter.
 #datacenter = "dc1"
 
-# The address to bind to. Required if the machine has several.
+# The address for traffic between agents, on ports 8300 and 8301; all interfaces by default. Without
+# tls.internal_rpc, any host that reaches port 8300 can act as a server.
 #bind_addr = "10.9.0.1"
 
 # Cluster peering. Peers connect to port 8503, so set addresses.grpc_tls to an address that they can

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use product_tests::agent::{self, Agent, AgentSpec};
+use product_tests::cluster::Datacenter;
 use product_tests::peers::{Cluster, connect_with_retry};
 use product_tests::poll;
 use product_tests::project::root;
@@ -12,8 +13,12 @@ use product_tests::scratch::Scratch;
 use crate::consul_binary;
 
 /// Files that contain complete agent configurations.
-const CONFIG_SOURCES: [&str; 3] =
-    ["README.md", "docs/start/two-machines.md", "packaging/linux/consul.hcl"];
+const CONFIG_SOURCES: [&str; 4] = [
+    "README.md",
+    "docs/operations/deployment.md",
+    "docs/start/two-machines.md",
+    "packaging/linux/consul.hcl",
+];
 
 /// Returns the agent configurations in the file `name`. An `.hcl` file is one configuration. In a
 /// Markdown file, each HCL block that mentions `data_dir` is a configuration.
@@ -123,6 +128,36 @@ fn dashboard_uses_only_exported_metrics() {
         }
     });
     result.unwrap_or_else(|error| panic!("{error}"));
+}
+
+#[test]
+fn cluster_dashboard_and_alerts_use_only_metrics_that_a_leader_exports() {
+    let read = |name: &str| std::fs::read_to_string(root().join("packaging").join(name)).unwrap();
+    let dashboard = read("grafana/cluster.json");
+    serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
+    // The test above covers the metrics of the peering dashboard.
+    let metrics = &metric_names(&(dashboard + &read("prometheus/alerts.yml")))
+        - &metric_names(&read("grafana/peering.json"));
+    assert!(metrics.len() > 10, "{metrics:?}");
+
+    let scratch = Scratch::new("cluster-dashboard").unwrap();
+    let hcl = "telemetry { prometheus_retention_time = \"1h\" disable_hostname = true }\n";
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 3, hcl);
+    dc.kill_leader();
+    dc.wait("the leader exports every metric", || {
+        let body = dc.leader().request("GET", "/v1/agent/metrics?format=prometheus", "")?.body;
+        let exported: BTreeSet<&str> =
+            body.lines().filter_map(|line| line.split([' ', '{']).next()).collect();
+        let missing = metrics.iter().find(|name| !exported.contains(name.as_str()));
+        missing.map_or(Ok(()), |name| Err(format!("{name} is missing")))
+    });
+}
+
+#[test]
+fn packaged_configuration_selects_no_role() {
+    let text = read_configurations("packaging/linux/consul.hcl").remove(0);
+    assert!(!text.lines().any(|line| line.starts_with("server") || line.starts_with("bootstrap")));
+    assert!(text.contains("\n#server = true\n"), "postinst enables this line");
 }
 
 #[test]

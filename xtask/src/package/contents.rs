@@ -36,6 +36,16 @@ const FILES: &[(&str, &str, &str)] = &[
         "usr/share/proconsul/grafana/peering.json",
         "grafana/peering.json",
     ),
+    (
+        "packaging/grafana/cluster.json",
+        "usr/share/proconsul/grafana/cluster.json",
+        "grafana/cluster.json",
+    ),
+    (
+        "packaging/prometheus/alerts.yml",
+        "usr/share/proconsul/prometheus/alerts.yml",
+        "prometheus/alerts.yml",
+    ),
     ("CHANGELOG.md", "usr/share/doc/proconsul/CHANGELOG.md", "CHANGELOG.md"),
 ];
 
