@@ -38,11 +38,15 @@ fn starter_configurations_are_valid_and_effective() {
         let found = read_configurations(name);
         assert!(!found.is_empty(), "{name} has no configuration");
         for text in found {
+            let text = text.replace("GOSSIP_KEY", "MDEyMzQ1Njc4OWFiY2RlZg==");
             let file = scratch.write("page.hcl", &text).unwrap();
             let output = Command::new(consul_binary()).arg("validate").arg(file).output().unwrap();
             let stderr = String::from_utf8_lossy(&output.stderr);
             assert!(output.status.success(), "{name}: {stderr}\n{text}");
             assert!(!stderr.contains("no effect"), "{name}: {stderr}\n{text}");
+            // Only the packaged configuration selects no role.
+            let has_no_role = stderr.contains("a client agent without servers");
+            assert_eq!(has_no_role, name.ends_with(".hcl"), "{name}: {stderr}");
         }
     }
 }
@@ -151,13 +155,6 @@ fn cluster_dashboard_and_alerts_use_only_metrics_that_a_leader_exports() {
         let missing = metrics.iter().find(|name| !exported.contains(name.as_str()));
         missing.map_or(Ok(()), |name| Err(format!("{name} is missing")))
     });
-}
-
-#[test]
-fn packaged_configuration_selects_no_role() {
-    let text = read_configurations("packaging/linux/consul.hcl").remove(0);
-    assert!(!text.lines().any(|line| line.starts_with("server") || line.starts_with("bootstrap")));
-    assert!(text.contains("\n#server = true\n"), "postinst enables this line");
 }
 
 #[test]

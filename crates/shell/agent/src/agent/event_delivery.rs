@@ -4,7 +4,6 @@ use model::{UserEvent, event::REMOTE_EXEC_EVENT, tenancy::ALL_NAMESPACES};
 use tokio::sync::broadcast::error::RecvError;
 
 use super::{Agent, remote_exec};
-use crate::events;
 
 const NEW_LEADER_EVENT: &str = "consul:new-leader";
 

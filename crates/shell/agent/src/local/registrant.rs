@@ -45,7 +45,7 @@ impl Registry {
 
 impl Local {
     /// Returns the distinct registrants of the local proxies and gateways.
-    pub(super) fn proxy_registrants(&self) -> Vec<Registrant> {
+    pub(crate) fn proxy_registrants(&self) -> Vec<Registrant> {
         self.shared.with_registry(|state| {
             let mut registrants = Vec::new();
             for entry in state.services.values().filter(|entry| !entry.row.kind.is_empty()) {

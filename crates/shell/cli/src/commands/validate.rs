@@ -61,17 +61,16 @@ impl Subcommand for Validate {
         warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
         check_data_dir(&agent, call.environment).context(context)?;
         let report = if self.quiet { Report::silent() } else { success_report(&warnings) };
-        // A missing `server = true` is only a notice, because the setting may be in a file that was
-        // not passed to this command.
-        Ok(match agent.server || self.quiet {
+        // Only a notice, because the settings may be flags, or in a file that was not passed.
+        Ok(match agent.server || agent.join.is_configured || self.quiet {
             true => report,
-            false => report.notice(NOT_SERVER_NOTICE),
+            false => report.notice(NO_ROLE_NOTICE),
         })
     }
 }
 
-const NOT_SERVER_NOTICE: &str = "This version runs only as a server: set server = true in a file, \
-    or pass -server to the agent.";
+const NO_ROLE_NOTICE: &str = "This configures a client agent without servers: set retry_join, or \
+    set server = true.";
 
 fn success_report(warnings: &[Warning]) -> Report {
     warnings.iter().fold(Report::text("Configuration is valid!"), |report, warning| {
