@@ -81,3 +81,25 @@ async fn interrupted_or_invalid_upload_restores_nothing() {
     assert_eq!(flags(&read), Some(1));
     cluster.shutdown().await;
 }
+
+/// Covers cluster/C-35 in a cluster.
+#[tokio::test(start_paused = true)]
+async fn restore_waits_for_new_certificates_and_names_servers_without_one() {
+    let source = TestCluster::start(1).await;
+    let archive = collect(source.client(0).save_archive(ANONYMOUS, CURRENT).await).await;
+    let root = source.server(0).store().ca_state().unwrap().active_root().unwrap().clone();
+    source.shutdown().await;
+
+    let cluster = TestCluster::start(3).await;
+    let (client, followers) = (cluster.client(cluster.leader().await), cluster.followers().await);
+    cluster.isolate(followers[1]);
+    let upload = append(client.begin_restore(ANONYMOUS).await, &archive).await;
+    let warnings = client.finish_restore(ANONYMOUS, upload, RestoreOptions::default()).await;
+    let expected = format!("until they catch up: {}", TestCluster::name(followers[1]));
+    assert!(matches!(&warnings.unwrap()[..], [warning] if warning.ends_with(&expected)));
+    let is_outdated = |number| {
+        cluster.server(number).certificate().needs_renewal(&root, rt::unix_millis() / 1_000)
+    };
+    assert_eq!([followers[0], followers[1]].map(is_outdated), [false, true]);
+    cluster.shutdown().await;
+}
