@@ -23,7 +23,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{RpcError, links::ClusterLinks};
 
-pub(crate) use codec::{decode, encode, unary};
+pub(crate) use codec::{decode, encode, unary, unary_up_to};
 pub(crate) use credentials::Credentials;
 pub(crate) use hold::{Attempt, Effect, Failure, Hold, Route};
 pub(crate) use leader_route::{Leader, LeaderRoute};

@@ -93,7 +93,7 @@ pub use peers::operations::{
 pub use query_engine::{Consistency, LeaderContact, QueryResult, ReadOptions};
 pub use raft::OpenError;
 pub use result_cache::{CachedResult, Encodings};
-pub use rpc_query::{QueryRequest, QueryResponse, RpcQuery, TopologyQuery};
+pub use rpc_query::{MAX_BATCH_QUERIES, QueryRequest, QueryResponse, RpcQuery, TopologyQuery};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
 pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};

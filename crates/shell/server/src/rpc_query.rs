@@ -6,6 +6,14 @@
 use serde::{Deserialize, Serialize};
 use state::query::{self, Query};
 
+use crate::RpcError;
+
+/// Maximum number of queries in a batch that is sent to a server.
+pub const MAX_BATCH_QUERIES: usize = 256;
+/// Maximum size of an encoded read request, in bytes. The largest legitimate request lists the
+/// names of all nodes.
+pub(crate) const MAX_READ_BYTES: usize = 4 << 20;
+
 /// A query that can be sent to a server.
 pub trait RpcQuery: Query + Into<QueryRequest> {
     /// Wraps a result for the wire.
@@ -160,6 +168,23 @@ rpc_queries! {
     GatewayAndIntentions: (query::GatewayServices, query::IntentionList),
     CatalogAndGateways: (query::CatalogDump, query::AllGatewayServices),
     ServiceTopology: TopologyQuery,
+}
+
+impl QueryRequest {
+    /// Rejects a batch of more than [`MAX_BATCH_QUERIES`], because each query adds to the result.
+    pub(crate) fn check_batch_size(&self) -> Result<(), RpcError> {
+        let count = match self {
+            Self::ConfigEntryLists(batch) => batch.len(),
+            Self::ServicesOfNodes(batch) => batch.len(),
+            _ => 1,
+        };
+        match count {
+            ..=MAX_BATCH_QUERIES => Ok(()),
+            _ => Err(RpcError::TooLarge(format!(
+                "the batch contains too many queries ({count} > {MAX_BATCH_QUERIES}); split it"
+            ))),
+        }
+    }
 }
 
 #[cfg(test)]

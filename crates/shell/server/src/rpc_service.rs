@@ -8,10 +8,11 @@ use rpc::{Body, Peer, Rejection};
 use crate::{
     archives,
     cluster_client::{self, LocalBackend, PageType},
-    forward::unary,
+    forward::{unary, unary_up_to},
     leader_request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
     raft_transport::{self, RAFT},
     read_barrier::READ_INDEX,
+    rpc_query::MAX_READ_BYTES,
     server_probe::{self, ServerProbe},
 };
 
@@ -50,6 +51,8 @@ impl RpcService {
         body: Body,
     ) -> Result<Response, Rejection> {
         let backend = Arc::clone(&self.backend);
+        let max_txn_bytes =
+            backend.replica.options().max_value_bytes.saturating_add(MAX_READ_BYTES);
         Ok(match method {
             RAFT => return Err(Rejection::forbidden("only servers may send Raft messages")),
             SUBMIT => {
@@ -59,7 +62,7 @@ impl RpcService {
                 peer.require_server(method)?;
                 unary(body, |request| async move { backend.barrier.serve(request).await }).boxed()
             }
-            READ_TXN => unary(body, |request: ReadTxn| async move {
+            READ_TXN => unary_up_to(body, max_txn_bytes, |request: ReadTxn| async move {
                 let caller = request.credentials.into_caller(&peer);
                 backend.read_txn(&caller, request.operations, request.consistency).await
             })

@@ -104,11 +104,13 @@ async fn matching_instances(
         namespace: namespace.clone(),
         node: node.node.clone(),
     };
-    let queries: Vec<_> = nodes.iter().map(services_query).collect();
-    let (found, _) = call.read_non_blocking(&queries).await?.into_parts();
     let mut instances = Vec::new();
-    for (node, services) in found.into_iter().flatten() {
-        instances.extend(services.iter().map(|service| ServiceNode::new(&node, service)));
+    for batch in nodes.chunks(server::MAX_BATCH_QUERIES) {
+        let queries: Vec<_> = batch.iter().map(&services_query).collect();
+        let (found, _) = call.read_non_blocking(&queries).await?.into_parts();
+        for (node, services) in found.into_iter().flatten() {
+            instances.extend(services.iter().map(|service| ServiceNode::new(&node, service)));
+        }
     }
     call.apply_filter(instances, SERVICE_NODE).await
 }

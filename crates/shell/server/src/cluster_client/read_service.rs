@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{
     Consistency, RpcError, RpcQuery,
-    forward::{decode, encode, unary},
-    rpc_query::VisitQuery,
+    forward::{decode, encode, unary_up_to},
+    rpc_query::{MAX_READ_BYTES, VisitQuery},
 };
 
 /// Upper limit of a request's wait time.
@@ -79,7 +79,10 @@ pub(crate) fn serve_read(
         let ReadRequest { target, consistency, floor, known, wait } = request;
         let caller = target.credentials.into_caller(&peer);
         let source: Box<dyn Source> = match target.subject {
-            Subject::Query(query) => query.visit(IntoSource),
+            Subject::Query(query) => {
+                query.check_batch_size()?;
+                query.visit(IntoSource)
+            }
             Subject::Page(page) => pages.decode(&page)?,
             Subject::Token => Box::new(TokenSource),
             Subject::View => Box::new(ViewSource),
@@ -88,7 +91,7 @@ pub(crate) fn serve_read(
         let request = ReadRequest { target: (&*source, &caller), consistency, floor, known, wait };
         reply(&backend, request).await
     };
-    unary(body, serve).boxed()
+    unary_up_to(body, MAX_READ_BYTES, serve).boxed()
 }
 
 async fn reply(

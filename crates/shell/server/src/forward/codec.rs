@@ -35,6 +35,20 @@ where
     Response: Serialize,
     F: Future<Output = Result<Response, RpcError>>,
 {
-    let request = decode(&body.bytes().await?).map_err(Rejection::invalid)?;
+    unary_up_to(body, rpc::MAX_REQUEST_BYTES, serve).await
+}
+
+/// Like [`unary`], but rejects a request of more than `limit` bytes before decoding it.
+pub(crate) async fn unary_up_to<Request, Response, F>(
+    body: Body,
+    limit: usize,
+    serve: impl FnOnce(Request) -> F,
+) -> Result<Body, Rejection>
+where
+    Request: DeserializeOwned,
+    Response: Serialize,
+    F: Future<Output = Result<Response, RpcError>>,
+{
+    let request = decode(&body.bytes_up_to(limit).await?).map_err(Rejection::invalid)?;
     encode(&serve(request).await).map(Body::from).map_err(Rejection::internal)
 }
