@@ -67,6 +67,16 @@ fn create(key: &str) -> Command {
     Command::KvPut { entry: entry(key, 1), cas: Some(0) }
 }
 
+fn register(node: &str, service: model::NodeService) -> Command {
+    Command::Register(model::catalog::Registration {
+        scope: model::Scope::default(),
+        node: from_json(json!({"Node": node, "Address": "10.1.1.1"})),
+        skip_node_update: false,
+        service: Some(service),
+        checks: Vec::new(),
+    })
+}
+
 type Read = QueryResult<Option<Arc<KvEntry>>>;
 
 fn mode(consistency: Consistency) -> ReadOptions {

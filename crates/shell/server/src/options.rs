@@ -53,6 +53,8 @@ pub struct ServerOptions {
     pub data_dir: Option<PathBuf>,
     /// Larger of the size limits for KV values and transactions, in bytes.
     pub max_value_bytes: usize,
+    /// `limits.kv_max_value_size`, in bytes. Applies to writes from other agents.
+    pub kv_max_value_size: usize,
     /// `session_ttl_min`: the minimum TTL of a session.
     pub session_ttl_min: Duration,
     /// Cluster UUID, if configured by the operator.

@@ -27,6 +27,7 @@ pub(super) fn server_options(
         grpc_port: config.ports.grpc,
         grpc_tls_port: config.ports.grpc_tls,
         peering_listeners: peering_listeners(config),
+        kv_max_value_size: usize::try_from(config.limits.kv_max_value_size).unwrap_or(usize::MAX),
         max_value_bytes: usize::try_from(config.limits.txn_max_req_len).unwrap_or(usize::MAX),
         session_ttl_min: config.limits.session_ttl_min,
         data_dir: config.state_dir().map(Path::to_owned),

@@ -4,7 +4,7 @@ use model::{
     ConfigEntry, Scope, TxnOperation,
     catalog::{Deregistration, Registration},
     coordinate::Coordinate,
-    txn::{KvVerb, MAX_OPERATIONS},
+    txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
 };
 use state::AclCommand;
 
@@ -77,6 +77,29 @@ async fn server_repeats_the_validation_of_the_http_api() {
         let operations = vec![TxnOperation::Kv(verb, entry("key", 0)); MAX_OPERATIONS + 1];
         let result = agent.transact(ANONYMOUS, operations, Consistency::Default).await;
         assert!(matches!(result, Err(RpcError::TooLarge(_))), "{verb:?}");
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn server_rejects_invalid_instances_and_oversized_values() {
+    let cluster = TestCluster::start_with(1, |options| options.kv_max_value_size = 2).await;
+    let agent = client_agent(&cluster, cluster.leader().await);
+    agent.command(ANONYMOUS, put("key", 1)).await.unwrap();
+    let large = KvEntry { value: vec![0; 3], ..entry("key", 1) };
+    let result = agent.command(ANONYMOUS, Command::KvPut { entry: large.clone(), cas: None }).await;
+    assert!(matches!(result, Err(RpcError::TooLarge(_))), "{result:?}");
+    let operations = vec![TxnOperation::Kv(KvVerb::Set, large)];
+    let result = agent.transact(ANONYMOUS, operations, Consistency::Default).await;
+    assert!(matches!(result, Err(RpcError::TooLarge(_))), "{result:?}");
+
+    let proxy: model::NodeService =
+        from_json(json!({"ID": "proxy", "Service": "proxy", "Kind": "connect-proxy"}));
+    let set = TxnOperation::Service(CatalogVerb::Set, "n".into(), Box::new(proxy.clone()));
+    let in_txn = agent.transact(ANONYMOUS, vec![set], Consistency::Default).await.unwrap_err();
+    let registered = agent.command(ANONYMOUS, register("n", proxy)).await.unwrap_err();
+    for error in [in_txn, registered] {
+        assert!(error.to_string().contains("Port or SocketPath must be set"), "{error}");
     }
     cluster.shutdown().await;
 }

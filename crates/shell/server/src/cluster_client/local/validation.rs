@@ -1,7 +1,11 @@
 //! Validation of writes and transactions from other agents. An agent's HTTP API makes the same
 //! checks, but any client of the RPC port can bypass that API.
 
-use model::{Scope, TxnOperation, txn::MAX_OPERATIONS};
+use model::{
+    KvEntry, Scope, TxnOperation,
+    agent::{validate_instance, validate_instance_meta},
+    txn::{CatalogVerb, MAX_OPERATIONS},
+};
 use state::{Accepted, Command};
 
 use crate::{
@@ -11,10 +15,16 @@ use crate::{
 };
 
 /// Normalizes a request, and rejects one that no HTTP API would have sent.
-pub(super) fn validate_request(request: &mut LeaderRequest) -> Result<(), RpcError> {
+pub(super) fn validate_request(
+    request: &mut LeaderRequest,
+    max_value_size: usize,
+) -> Result<(), RpcError> {
     match request {
-        LeaderRequest::Command(command) => validate_command(command),
-        LeaderRequest::Txn(operations) => validate_txn(operations),
+        LeaderRequest::Command(command) => validate_command(command, max_value_size),
+        LeaderRequest::Txn(operations) => {
+            validate_txn(operations)?;
+            operations.iter().try_for_each(|it| validate_operation(it, max_value_size))
+        }
         // Operations validate their own parameters.
         LeaderRequest::Operation(_)
         | LeaderRequest::RaftConfiguration
@@ -42,14 +52,41 @@ pub(super) fn validate_txn(operations: &[TxnOperation]) -> Result<(), RpcError> 
     }
 }
 
-fn validate_command(command: &mut Command) -> Result<(), RpcError> {
+fn validate_operation(operation: &TxnOperation, max_value_size: usize) -> Result<(), RpcError> {
+    match operation {
+        TxnOperation::Kv(_, entry) => validate_value(entry, max_value_size),
+        TxnOperation::Service(CatalogVerb::Set | CatalogVerb::Cas, node, service) => {
+            validate_instance(service).map_err(invalid_request)?;
+            reject(validate_instance_meta(node, service).err())
+        }
+        _ => Ok(()),
+    }
+}
+
+fn validate_value(entry: &KvEntry, limit: usize) -> Result<(), RpcError> {
+    match entry.value.len() {
+        size if size > limit => Err(RpcError::TooLarge(format!(
+            "the value is too large ({size} > {limit} bytes); raise limits.kv_max_value_size on \
+             the servers"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn validate_command(command: &mut Command, max_value_size: usize) -> Result<(), RpcError> {
     match command {
         // The leader builds these commands itself. As plain commands they would bypass the
         // filtering of a transaction's results and the checks of an operation.
         Command::Txn(_) | Command::SessionCreate(_) | Command::PeeringDelete { .. } => {
             reject(Some(format!("{} cannot be sent as a plain command", command.name())))
         }
-        Command::Register(registration) => require_local(&registration.scope),
+        Command::Register(registration) => {
+            require_local(&registration.scope)?;
+            registration.service.as_ref().map_or(Ok(()), validate_instance).map_err(invalid_request)
+        }
+        Command::KvPut { entry, .. }
+        | Command::KvAcquire { entry }
+        | Command::KvRelease { entry } => validate_value(entry, max_value_size),
         Command::Deregister(deregistration) => require_local(&deregistration.scope),
         Command::ConfigPut { tenancy, entry, .. } => {
             entry.set_tenancy(tenancy);

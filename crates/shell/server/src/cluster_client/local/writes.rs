@@ -102,7 +102,7 @@ impl LocalBackend {
         peer: &rpc::Peer,
         Forwarded { credentials, submission, may_relay, mut request }: Forwarded<LeaderRequest>,
     ) -> Result<Served, RpcError> {
-        validate_request(&mut request)?;
+        validate_request(&mut request, self.replica.options().kv_max_value_size)?;
         let caller = &credentials.into_caller(peer);
         let once = self.forwarder.once(request.effect());
         let mut request = Some(request);
