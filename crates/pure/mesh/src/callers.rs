@@ -4,7 +4,10 @@
 use std::sync::Arc;
 
 use model::{
-    acl::{Access::Read, Permission, Required, Resource},
+    acl::{
+        Access::{Read, Write},
+        Permission, Required, Resource,
+    },
     intention::{Caller, Service},
 };
 use serde::{Deserialize, Serialize};
@@ -63,17 +66,30 @@ impl InboundPolicy {
 pub struct CallersQuery {
     /// Destination service whose inbound policy is read.
     pub service: Service,
+    /// Limits the policy to the part that [`InboundPolicy::decide`] needs for this caller, which
+    /// requires `service:read`. The whole policy requires `service:write`, as a proxy plan does.
+    #[serde(default)]
+    pub source: Option<Caller>,
 }
 
 impl Query for CallersQuery {
     type Output = Arc<InboundPolicy>;
 
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
-        Arc::new(InboundPolicy::read(reader, &self.service))
+        let mut policy = InboundPolicy::read(reader, &self.service);
+        if let Some(source) = &self.source {
+            policy.rules.retain(|rule| rule.matches_caller(source));
+            if let Some(trust) = &mut policy.trust {
+                trust.peers.clear();
+                trust.callers.retain(|peer| peer.eq_ignore_ascii_case(&source.peer));
+            }
+        }
+        Arc::new(policy)
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
-        Permission::named(Resource::Service, Read, &self.service.tenancy, &self.service.name)
+        let access = if self.source.is_some() { Read } else { Write };
+        Permission::named(Resource::Service, access, &self.service.tenancy, &self.service.name)
     }
 
     fn is_filtered(&self) -> bool {

@@ -118,8 +118,8 @@ pub(super) async fn check(call: Call) -> Result<Reply, HttpError> {
     if !matches!(kind, "" | "consul") {
         return Err(HttpError::internal(format!("unsupported SourceType: {kind:?}")));
     }
-    let (callers, _) =
-        read_inbound_policy(&call, destination, call.read_options()?.non_blocking()).await?;
+    let query = mesh::CallersQuery { service: destination, source: Some(source.clone()) };
+    let (callers, _) = call.query(&query, call.read_options()?.non_blocking()).await?.into_parts();
     let decision = callers.decide(&source, default_policy(&call));
     call.json(&match call.flag_param("explain")? {
         true => IntentionCheckResponse::with_explanation(decision, &source, &callers),
@@ -133,7 +133,7 @@ pub(super) async fn read_inbound_policy(
     service: Service,
     request: ReadRequest,
 ) -> Result<(Arc<mesh::InboundPolicy>, Meta), HttpError> {
-    Ok(call.query(&mesh::CallersQuery { service }, request).await?.into_parts())
+    Ok(call.query(&mesh::CallersQuery { service, source: None }, request).await?.into_parts())
 }
 
 /// Runs an intention match query. `cache_key` identifies the request for `?cached`.

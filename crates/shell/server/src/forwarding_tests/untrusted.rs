@@ -103,3 +103,29 @@ async fn server_rejects_invalid_instances_and_oversized_values() {
     }
     cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn service_read_reveals_only_the_intentions_of_a_named_source() {
+    use model::{
+        acl::{Access, Permission, Resource},
+        intention::{self, Service},
+    };
+    use state::query::{KeyListPolicy, Query};
+
+    let cluster = TestCluster::start(1).await;
+    let (client, tenancy) = (cluster.client(cluster.leader().await), Tenancy::default());
+    let sources = json!([{"Name": "web", "Action": "allow"}, {"Name": "api", "Action": "deny"}]);
+    let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
+    let entry = ConfigEntry::decode(&entry).unwrap();
+    let put = Command::ConfigPut { tenancy: tenancy.clone(), entry, cas: None };
+    client_agent(&cluster, 0).command(ANONYMOUS, put).await.unwrap();
+    let web = intention::Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
+    for (source, access, rules) in [(Some(web), Access::Read, 1), (None, Access::Write, 2)] {
+        let query = mesh::CallersQuery { service: Service::in_default_tenancy("db"), source };
+        let required = Permission::named(Resource::Service, access, &tenancy, "db");
+        assert_eq!(query.required_permissions(KeyListPolicy::Disabled), required);
+        let read = client.query(ANONYMOUS, &query, ReadOptions::default()).await.unwrap();
+        assert_eq!(read.result.value().rules.len(), rules);
+    }
+    cluster.shutdown().await;
+}

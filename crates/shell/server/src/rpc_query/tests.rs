@@ -156,7 +156,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
         datacenter: "dc1".into(),
         overrides: Overrides::default(),
     });
-    checker.check(mesh::CallersQuery { service: Service::in_default_tenancy("web") });
+    checker.check(mesh::CallersQuery { service: Service::in_default_tenancy("web"), source: None });
     let proxy = mesh::ProxyRef::Registered {
         tenancy: tenancy(),
         node: "node-1".into(),
