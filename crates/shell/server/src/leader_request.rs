@@ -52,6 +52,9 @@ pub(crate) enum LeaderResponse {
     Operation(Outcome),
     RaftConfiguration(ClusterStatus),
     ServerHealth(Vec<ServerHealth>),
+    /// The leader did not run a first attempt, because replies after its `known_index` were
+    /// evicted: it may have been delayed, and one of those replies may be that of its own retry.
+    Outdated,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -108,6 +111,23 @@ impl Submission {
 
     pub(crate) const fn for_attempt(self, attempt: Attempt) -> Self {
         Self { is_repeat: attempt.is_repeat, ..self }
+    }
+
+    /// Calls `send`, and again with the leader's index if the response is
+    /// [`LeaderResponse::Outdated`]. Only the original sender may do this, because it alone knows
+    /// that no attempt has taken effect.
+    pub(crate) async fn send<F: Future<Output = Result<Served, RpcError>>>(
+        mut self,
+        mut send: impl FnMut(Self) -> F,
+    ) -> Result<Served, RpcError> {
+        const MAX_ROUNDS: usize = 3;
+        for _ in 0..MAX_ROUNDS {
+            match send(self).await? {
+                Served { index, response: LeaderResponse::Outdated } => self.known_index = index,
+                served => return Ok(served),
+            }
+        }
+        Err(RpcError::Unavailable("the leader is overloaded and wrote nothing; try again".into()))
     }
 
     /// Returns the index after which an earlier attempt may have been applied.

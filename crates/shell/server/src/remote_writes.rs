@@ -116,14 +116,16 @@ impl<R: ServerRoute> RemoteWrites<R> {
         request: LeaderRequest,
     ) -> Result<LeaderResponse, RpcError> {
         let (submission, request) = (Submission::new(self.route.known_index()), &request);
-        let send = |server, attempt| async move {
-            let credentials = self.forwarder.credentials(caller);
-            let submission = submission.for_attempt(attempt);
-            let forwarded = Forwarded { credentials, submission, may_relay: true, request };
-            self.forwarder.call(server, SUBMIT, &forwarded).await
+        let hold = |submission: Submission| {
+            let send = move |server, attempt| async move {
+                let credentials = self.forwarder.credentials(caller);
+                let submission = submission.for_attempt(attempt);
+                let forwarded = Forwarded { credentials, submission, may_relay: true, request };
+                self.forwarder.call(server, SUBMIT, &forwarded).await
+            };
+            self.forwarder.hold(&self.route, request.effect(), send)
         };
-        let Served { index, response } =
-            self.forwarder.hold(&self.route, request.effect(), send).await?;
+        let Served { index, response } = submission.send(hold).await?;
         self.route.observe_index(index);
         Ok(response)
     }

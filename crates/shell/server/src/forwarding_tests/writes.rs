@@ -124,7 +124,12 @@ async fn repeat_fails_if_its_reply_may_have_been_evicted() {
     let repeat = Submission { is_repeat: true, ..first };
     let error = attempt(&cluster, ANONYMOUS, repeat, request()).await.unwrap_err();
     assert!(!error.is_retry_safe() && error.to_string().contains("is unknown"), "{error}");
+    let delayed = attempt(&cluster, ANONYMOUS, first, request()).await;
+    assert!(matches!(delayed, Ok(LeaderResponse::Outdated)), "{delayed:?}");
     assert_eq!(flags(&get(&client, ANONYMOUS, "key", ReadOptions::STALE).await.unwrap()), Some(2));
+    // A new client agent knows no index, and must still be able to write.
+    client_agent(&cluster, 0).command(ANONYMOUS, put("key", 3)).await.unwrap();
+    assert_eq!(flags(&get(&client, ANONYMOUS, "key", ReadOptions::STALE).await.unwrap()), Some(3));
     cluster.shutdown().await;
 }
 

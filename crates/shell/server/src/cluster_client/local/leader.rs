@@ -12,7 +12,9 @@ use state::{Accepted, ApplyError, Command, Reply, RequestId, Store};
 
 use super::{LocalBackend, check_caller_kind};
 use crate::{
-    Operation, Outcome, RpcError, TxnOutcome, gateway_certificate,
+    Operation, Outcome, RpcError, TxnOutcome,
+    forward::Effect,
+    gateway_certificate,
     leader_request::{LeaderRequest, LeaderResponse, Served, Submission},
 };
 
@@ -26,7 +28,10 @@ impl LocalBackend {
         submission: Submission,
         request: LeaderRequest,
     ) -> Result<Served, RpcError> {
+        let is_outdated = request.effect() == Effect::Deduplicated
+            && self.replica.store().may_have_evicted(submission.id, submission.known_index);
         let response = match submission.is_repeat {
+            false if is_outdated => LeaderResponse::Outdated,
             false => self.execute(caller, submission, request).await?,
             true => Box::pin(self.repeat(caller, submission, request)).await?,
         };

@@ -171,11 +171,15 @@ impl LocalBackend {
         if *caller == Caller::Recovery {
             self.authorize_recovery(&request)?;
         }
-        let attempt = |leader, attempt| {
-            self.attempt(leader, caller, submission.for_attempt(attempt), &request)
+        let (mut hold, request, route) = (Some(hold), &request, &LeaderRoute(&self.replica));
+        let run = |submission: Submission| {
+            let hold = hold.take().unwrap_or_else(|| self.forwarder.begin(request.effect()));
+            hold.run(route, move |leader, attempt| {
+                self.attempt(leader, caller, submission.for_attempt(attempt), request)
+            })
         };
-        let Served { index, response } = hold.run(&LeaderRoute(&self.replica), attempt).await?;
-        if is_read_locally(&request) {
+        let Served { index, response } = submission.send(run).await?;
+        if is_read_locally(request) {
             drop(self.replica.wait_for_store_index(index, rt::now() + LOCAL_APPLY_WAIT).await);
         }
         Ok(response)
