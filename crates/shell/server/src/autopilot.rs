@@ -163,11 +163,24 @@ impl Autopilot {
 
     async fn admit_servers(&self, local: &Description, responses: &[Description]) {
         let consensus = self.replica.consensus();
+        let members = Members::clone(&self.members.borrow());
+        let is_alive = |server: &ServerInfo| {
+            members.get(&server.name).is_some_and(|member| {
+                member.status == MemberStatus::Alive && member.node_id() == Some(&server.node_id)
+            })
+        };
+        let configured = consensus.configuration().into_iter().map(|(server, _)| server);
+        let alive: Vec<u64> = configured.filter(is_alive).map(|server| server.raft_id).collect();
         for candidate in responses {
             let (server, servers) = (&candidate.server, consensus.configuration());
             let apply_version = self.replica.store().apply_version();
-            let cluster =
-                Cluster { id: local.cluster_id, apply_version, servers: &servers, responses };
+            let cluster = Cluster {
+                id: local.cluster_id,
+                apply_version,
+                servers: &servers,
+                responses,
+                alive: &alive,
+            };
             let (id, name, address) = (&server.node_id, &server.name, &server.address);
             let changed = match admit(candidate, cluster) {
                 Admission::Keep => Ok(()),

@@ -12,6 +12,8 @@ pub(super) struct Cluster<'a> {
     pub(super) servers: &'a [(ServerInfo, bool)],
     /// The latest responses of all servers, including the leader's own description.
     pub(super) responses: &'a [Description],
+    /// Raft IDs of the servers that gossip reports alive under their configured name and node ID.
+    pub(super) alive: &'a [u64],
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,7 +44,17 @@ pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission 
             server.name, twin.name
         ));
     }
-    if known.is_some() {
+    if let Some((known, _)) = known {
+        // One missed probe does not show that the known server is gone.
+        let is_elsewhere = known.name != server.name && known.address != server.address;
+        if is_elsewhere && cluster.alive.contains(&known.raft_id) {
+            return Admission::Reject(format!(
+                "server {:?} has the same Raft ID as {:?}, which is still alive in gossip; if its \
+                 data directory is a copy, stop it, delete the raft directory in its data_dir, \
+                 and start it again",
+                server.name, known.name
+            ));
+        }
         return Admission::Update;
     }
     // A backup from the time when the cluster had one server has the right ID, but has diverged.
@@ -83,9 +95,29 @@ mod tests {
             let voters = (0..other).map(|number| member(20 + number).server).collect();
             let responses = [Description { cluster_id: Some(cluster_id(2)), voters, ..member(20) }];
             let id = Some(cluster_id(1));
-            let cluster =
-                Cluster { id, apply_version: 6, servers: &servers, responses: &responses };
+            let cluster = Cluster {
+                id,
+                apply_version: 6,
+                servers: &servers,
+                responses: &responses,
+                alive: &[],
+            };
             assert_eq!(admit(&empty_server(4), cluster) == Admission::AddLearner, is_added);
+        }
+    }
+
+    #[test]
+    fn copy_does_not_replace_a_living_server_that_missed_a_probe() {
+        let servers = [1, 2, 3].map(|number| (member(number).server, true));
+        let copy = ServerInfo { raft_id: 3, address: "10.9.9.9:8300".into(), ..member(4).server };
+        let moved = ServerInfo { address: "10.9.9.9:8300".into(), ..member(3).server };
+        for (server, expected) in [(copy, "still alive in gossip"), (moved, "Update")] {
+            let responses = [member(1), member(2), Description { server, ..member(3) }];
+            let (id, alive) = (Some(cluster_id(1)), &[1, 2, 3]);
+            let cluster =
+                Cluster { id, apply_version: 6, servers: &servers, responses: &responses, alive };
+            let admission = format!("{:?}", admit(&responses[2], cluster));
+            assert!(admission.contains(expected), "{admission}");
         }
     }
 
@@ -110,8 +142,13 @@ mod tests {
         ] {
             let responses = [member(1), member(2), candidate.clone()];
             let id = Some(cluster_id(1));
-            let cluster =
-                Cluster { id, apply_version: 6, servers: &servers, responses: &responses };
+            let cluster = Cluster {
+                id,
+                apply_version: 6,
+                servers: &servers,
+                responses: &responses,
+                alive: &[],
+            };
             let admission = format!("{:?}", admit(&candidate, cluster));
             assert!(admission.contains(expected), "{admission} for {candidate:?}");
         }
