@@ -169,8 +169,8 @@ impl SnapshotRestorer {
         Ok(Restored { index, warnings })
     }
 
-    /// Returns the catalog rows of the other servers, which must outlast the restore: peers learn
-    /// the servers' addresses from them.
+    /// Returns the catalog rows of the other servers in the Raft configuration, which must outlast
+    /// the restore: peers learn the servers' addresses from them.
     fn other_server_registrations(&self) -> Vec<Registration> {
         let (scope, namespace) = (Scope::default(), default_name());
         let (store, local) = (self.replica.store(), &self.replica.options().node_name);
@@ -192,8 +192,10 @@ impl SnapshotRestorer {
             })
         };
         let names = state::restore::server_nodes(&store).into_iter();
+        let servers = self.replica.consensus().configuration();
         names
             .filter(|name| !name.eq_ignore_ascii_case(local))
+            .filter(|name| servers.iter().any(|(server, _)| server.name.eq_ignore_ascii_case(name)))
             .filter_map(|name| registration(name.into()))
             .collect()
     }

@@ -103,3 +103,18 @@ async fn restore_waits_for_new_certificates_and_names_servers_without_one() {
     assert_eq!([followers[0], followers[1]].map(is_outdated), [false, true]);
     cluster.shutdown().await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn restore_drops_a_consul_service_outside_the_raft_configuration() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    let archive = collect(client.save_archive(ANONYMOUS, CURRENT).await).await;
+    let service = from_json(json!({"ID": "consul", "Service": "consul"}));
+    client.command(&Caller::Server, register("stray", service)).await.unwrap();
+    let servers = || state::restore::server_nodes(&cluster.server(0).store());
+    assert!(servers().contains(&"stray".to_owned()));
+    let upload = append(client.begin_restore(ANONYMOUS).await, &archive).await;
+    client.finish_restore(ANONYMOUS, upload, RestoreOptions::default()).await.unwrap();
+    assert_eq!(servers(), [TestCluster::name(0).to_string()]);
+    cluster.shutdown().await;
+}
