@@ -122,7 +122,7 @@ async fn service_read_reveals_only_the_intentions_of_a_named_source() {
     let web = intention::Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
     for (source, access, rules) in [(Some(web), Access::Read, 1), (None, Access::Write, 2)] {
         let query = mesh::CallersQuery { service: Service::in_default_tenancy("db"), source };
-        let required = Permission::named(Resource::Service, access, &tenancy, "db");
+        let required = Permission::named(Resource::Service, access, &tenancy, &query.service.name);
         assert_eq!(query.required_permissions(KeyListPolicy::Disabled), required);
         let read = client.query(ANONYMOUS, &query, ReadOptions::default()).await.unwrap();
         assert_eq!(read.result.value().rules.len(), rules);
