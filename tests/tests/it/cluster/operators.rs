@@ -47,6 +47,7 @@ fn follower_accepts_edited_archive_and_null_in_proxy_config() {
     // Pads the metadata, and appends an empty map as a record of Enterprise type 64. The archive is
     // an acceptor's, so the restored cluster dials no peer.
     let script = r#"tar -xzf "$0" && printf '  \n\n' >>meta.json && printf '\100\200' >>state.bin &&
+        sed -i "s/\"Size\":[0-9]*/\"Size\":$(wc -c <state.bin)/" meta.json &&
         sha256sum meta.json state.bin >SHA256SUMS &&
         tar -czf edited.snap meta.json state.bin SHA256SUMS"#;
     let original = root().join("crates/pure/state/tests/archives/1.22-accepts.snap");
