@@ -77,7 +77,7 @@ impl InitialState {
                 .is_ok()
             {
                 if consensus.is_caught_up() {
-                    let deadline = *deadline.get_or_insert(rt::now() + FOLLOWER_TIMEOUT);
+                    let deadline = *deadline.get_or_insert_with(|| rt::now() + FOLLOWER_TIMEOUT);
                     if self.has_initial_state() || rt::now() >= deadline {
                         return self.initialized.cancel();
                     }

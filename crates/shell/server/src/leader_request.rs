@@ -36,6 +36,10 @@ pub struct TxnOutcome {
 pub(crate) type TxnResponse = Result<TxnOutcome, Vec<TxnError>>;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "most requests are commands, and a box costs an allocation"
+)]
 pub(crate) enum LeaderRequest {
     Command(Command),
     /// A transaction with at least one write.

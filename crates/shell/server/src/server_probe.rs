@@ -78,7 +78,8 @@ impl Description {
     ) -> Option<String> {
         let name = &self.server.name;
         if (self.has_log || self.cluster_id.is_some()) && self.cluster_id != cluster_id {
-            let text = |id: Option<ClusterId>| id.map_or("unknown".into(), |id| id.to_string());
+            let text =
+                |id: Option<ClusterId>| id.map_or_else(|| "unknown".into(), |id| id.to_string());
             return Some(format!(
                 "server {name:?} has the Raft log of another cluster ({}, not {}), and logs cannot \
                  be merged; choose the cluster whose data you keep, then stop each server of the \

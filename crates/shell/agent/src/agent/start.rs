@@ -219,7 +219,7 @@ async fn start_local_state(agent: &Agent, definitions: FileDefinitions) -> Resul
         agent.agent_tokens().clone(),
         local.clone(),
     ));
-    agent.spawn(async move { local.run(catalog, stop).await });
+    agent.spawn(async move { Box::pin(local.run(catalog, stop)).await });
     background::write_bootstrap_entries(agent, config_entries);
     Ok(())
 }

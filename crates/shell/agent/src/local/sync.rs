@@ -45,10 +45,11 @@ struct Progress {
 
 impl Progress {
     fn warn(&mut self, message: String) {
-        self.warnings.retain(|(at, _)| at.elapsed() < WARNING_INTERVAL);
+        let now = Instant::now();
+        self.warnings.retain(|(at, _)| now.duration_since(*at) < WARNING_INTERVAL);
         if self.warnings.iter().all(|(_, logged)| *logged != message) {
             tracing::warn!("{message}");
-            self.warnings.push((Instant::now(), message));
+            self.warnings.push((now, message));
         }
     }
 

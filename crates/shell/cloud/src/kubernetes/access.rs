@@ -28,10 +28,10 @@ impl Access {
         let from_variable = || environment.variable("KUBECONFIG")?.split(':').next();
         let home = environment.variable("HOME").map(|home| Path::new(home).join(".kube/config"));
         let named = argument.or_else(from_variable).map(PathBuf::from);
-        let Some(path) = named.or(home.filter(|path| path.exists())) else {
+        let Some(path) = named.or_else(|| home.filter(|path| path.exists())) else {
             return Self::in_cluster(environment);
         };
-        let directory = path.parent().unwrap_or(Path::new(""));
+        let directory = path.parent().unwrap_or_else(|| Path::new(""));
         Self::from_kubeconfig(&environment.read(&path)?, directory, environment)
             .map_err(|error| format!("kubeconfig {}: {error}", path.display()))
     }

@@ -81,8 +81,9 @@ pub(super) fn clocks() -> Option<SystemClocks> {
         return Some(clocks());
     }
     with_state(|state| {
-        let uptime =
-            state.first_reading.get_or_insert_with(Instant::now).elapsed() + state.suspended;
+        let uptime = Instant::now()
+            .duration_since(*state.first_reading.get_or_insert_with(Instant::now))
+            + state.suspended;
         SystemClocks { wall: START + uptime, uptime, suspended: state.suspended }
     })
 }

@@ -20,7 +20,7 @@ async fn failover_takes_one_election_timeout_and_loses_no_write() {
         let killed_at = rt::now();
         cluster.put("after").await;
         // Virtual time, so the bounds do not depend on the machine.
-        let took = killed_at.elapsed().as_millis() / multiplier;
+        let took = (rt::now() - killed_at).as_millis() / multiplier;
         assert!((550..900).contains(&took), "seed {seed}: {took} ms per multiplier");
         let restarted = cluster.start(old).await;
         cluster.converge().await;
@@ -226,7 +226,6 @@ fn random_faults_lose_no_write_and_a_seed_replays() {
     };
     let seeds = std::env::var("RAFT_SEEDS").map_or(3, |seeds| seeds.parse().unwrap());
     for seed in 1..seeds {
-        println!("seed {seed}");
         run(seed);
     }
     assert_eq!(run(0), run(0));

@@ -37,5 +37,5 @@ pub(crate) async fn seed_autopilot_config(replica: &Replica) -> bool {
 /// Returns the stored configuration, or the agent's until one is stored.
 pub(super) fn current(replica: &Replica) -> AutopilotConfig {
     let stored = replica.store().query(&query::AutopilotGet);
-    stored.as_deref().unwrap_or(&replica.options().autopilot).clone()
+    stored.as_deref().unwrap_or_else(|| &replica.options().autopilot).clone()
 }

@@ -167,7 +167,7 @@ impl Observer {
         let is_stable = history.is_healthy
             && response.is_some()
             && elapsed(history.stable_since.0) >= stabilization;
-        history.description = response.or(history.description.take());
+        history.description = response.or_else(|| history.description.take());
         Assessment {
             peer: Peer {
                 raft_id: server.raft_id,

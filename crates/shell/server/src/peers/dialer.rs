@@ -175,7 +175,7 @@ pub(super) async fn dial_loop(
             Ok(open_result) => {
                 let end = match dial.is_deleted {
                     true => send_termination(peerings, &dial, open_result).await,
-                    false => run_dialed_stream(peerings, &dial, open_result).await,
+                    false => Box::pin(run_dialed_stream(peerings, &dial, open_result)).await,
                 };
                 end.map_err(|status| AttemptError::connection_lost(&address, status))
             }
@@ -206,7 +206,7 @@ pub(super) async fn dial_loop(
             failed.status.code(),
             Code::Unavailable | Code::DeadlineExceeded | Code::Unknown
         );
-        let was_stable = is_open && started.elapsed() >= MIN_STABLE_DURATION;
+        let was_stable = is_open && rt::now().duration_since(started) >= MIN_STABLE_DURATION;
         unreachable = if was_stable { 1 } else { unreachable + 1 };
         let pause = if is_transport_error && unreachable < dial.addresses.len() {
             NEXT_ADDRESS_DELAY
