@@ -16,6 +16,7 @@ mod docs;
 mod gate;
 mod manual;
 mod package;
+mod sim;
 mod soak;
 mod step;
 mod storm;
@@ -42,6 +43,9 @@ Usage: cargo xtask <command>
   storm [--peered] [--rounds=200] [--seed=N]
                Repeatedly kill -9 a server under writes and check that no acknowledged write is lost.
                With --peered, kill two peered servers during a full sync and check that they converge
+  sim [--seeds=200] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]
+               Simulate clusters under faults in virtual time (docs/internals/testing.md). --seed alone
+               replays one seed with its log. --planted checks that five planted bugs are caught
   soak [--minutes=60] [--seed=N] [--binary=PATH | --debug]
                Run two peered clusters under churn and check for leaks
   chaos [--minutes=30] [--seed=N] [--binary=PATH]
@@ -72,6 +76,7 @@ fn main() -> ExitCode {
         Some("clients") => require_no_arguments(rest).and_then(|()| clients::run()),
         Some("screenshot") => browser::screenshot(rest),
         Some("storm") => storm::run(rest),
+        Some("sim") => sim::run(rest),
         Some("soak") => soak::run(rest),
         Some("chaos") => chaos::run(rest),
         Some("bench") => bench::run(rest),

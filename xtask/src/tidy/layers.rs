@@ -127,7 +127,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("fuzz-libfuzzer", &["fuzz"]),
-    ("sim", &["model", "state", "peering", "metrics", "pki", "raft", "rpc", "server"]),
+    ("sim", &["syntax", "model", "state", "pki", "raft", "rpc", "server"]),
     ("bench", &["model", "pki", "rpc", "product-tests"]),
     ("chaos", &["product-tests"]),
     ("xtask", &["product-tests"]),

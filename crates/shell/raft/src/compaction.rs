@@ -27,12 +27,13 @@ pub(crate) async fn run(
 ) {
     let mut finished = machine.subscribe_snapshot_attempts();
     let mut purgeable = VecDeque::new();
+    let simulated_interval = rt::simulated_snapshot_interval();
+    let max_delayed = if simulated_interval.is_some() { 0 } else { MAX_DELAYED_PURGES };
     loop {
         // Purge before waiting, including on the first iteration: the previous process may have
         // crashed between a snapshot and its purge.
         purgeable.extend(machine.purgeable_index());
-        let overdue =
-            if purgeable.len() > MAX_DELAYED_PURGES { purgeable.pop_front() } else { None };
+        let overdue = if purgeable.len() > max_delayed { purgeable.pop_front() } else { None };
         let unneeded = purgeable.back().and_then(|upto| limit_to_followers(&view, *upto));
         if let Some(upto) = unneeded.max(overdue)
             && raft.trigger().purge_log(upto).await.is_err()
@@ -41,7 +42,8 @@ pub(crate) async fn run(
         }
         // Wait until the log is at least as large as the last snapshot, so that a large store is
         // not rewritten after only small changes.
-        log.wait_for_growth(snapshot_after.max(machine.snapshot_bytes())).await;
+        let interval = snapshot_after.max(machine.snapshot_bytes());
+        log.wait_for_growth(simulated_interval.unwrap_or(interval)).await;
         let before = machine.snapshot_count();
         while machine.snapshot_count() == before {
             finished.mark_unchanged();

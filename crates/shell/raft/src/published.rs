@@ -13,7 +13,10 @@ use parking_lot::{Mutex, MutexGuard};
 use state::{Store, TableId, Touched};
 
 use crate::{
-    rt::channel::{Notify, broadcast, watch},
+    rt::{
+        PlantedBug,
+        channel::{Notify, broadcast, watch},
+    },
     version::StoreVersion,
     watch::Watchers,
 };
@@ -164,7 +167,9 @@ impl Publisher {
     /// from a snapshot. Wakes all blocking queries and makes all subscribers rescan.
     pub(crate) fn replace(&self, version: StoreVersion) {
         self.version.store(Arc::new(version));
-        self.watchers.fire_all();
+        if !PlantedBug::LostWatch.is_planted() {
+            self.watchers.fire_all();
+        }
         self.groups().iter().for_each(|group| group.notify(&Change::Rescan));
         self.announce();
     }

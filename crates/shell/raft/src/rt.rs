@@ -3,6 +3,7 @@
 //! OS.
 
 mod pause;
+mod planted;
 #[cfg(any(test, feature = "test-util"))]
 pub mod simulation;
 mod uncancelled;
@@ -14,6 +15,7 @@ use std::{
 };
 
 pub use pause::CancellableSleep;
+pub use planted::PlantedBug;
 use state::RequestId;
 pub use tokio::{
     task::{AbortHandle, JoinHandle as Task},
@@ -36,6 +38,14 @@ pub fn is_simulated() -> bool {
     return simulation::is_active();
     #[cfg(not(any(test, feature = "test-util")))]
     false
+}
+
+/// Returns the log growth between snapshots, in bytes, if a simulation has set one.
+pub(crate) fn simulated_snapshot_interval() -> Option<u64> {
+    #[cfg(any(test, feature = "test-util"))]
+    return simulation::snapshot_interval();
+    #[cfg(not(any(test, feature = "test-util")))]
+    None
 }
 
 /// Spawns a future as a task.

@@ -97,7 +97,8 @@ impl Watchers {
             let ranges = watches.prefixes.into_values().flat_map(HashMap::into_values);
             watches.rows.into_values().chain(ranges)
         });
-        wake(woken);
+        // Merged by registration ID, so that the order does not depend on the hash maps.
+        wake([woken.flatten().collect()]);
     }
 
     /// Returns the number of distinct watched rows and ranges.

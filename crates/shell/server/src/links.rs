@@ -1,7 +1,7 @@
 //! An agent's connections to the other agents of its cluster. The agent implements gossip, so that
 //! a server can also be tested without it.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, io, net::SocketAddr, sync::Arc};
 
 use model::{Secret, member::Members};
 use raft::rt::channel::watch;
@@ -27,11 +27,12 @@ pub struct ClusterLinks {
     pub rpc: rpc::Client,
     pub gossip: Arc<dyn Gossip>,
     agent_token: Option<AgentToken>,
+    pub(crate) peer_dial: PeerDial,
 }
 
 impl ClusterLinks {
     pub fn new(rpc: rpc::Client, gossip: Arc<dyn Gossip>) -> Self {
-        Self { rpc, gossip, agent_token: None }
+        Self { rpc, gossip, agent_token: None, peer_dial: PeerDial::default() }
     }
 
     /// Returns the links of an agent that knows no other agent.
@@ -53,6 +54,13 @@ impl ClusterLinks {
         Self { agent_token: Some(agent_token), ..self }
     }
 
+    /// Opens the connections to peered clusters through `dial`, for example on a simulated network.
+    /// Their addresses must then be IP addresses.
+    #[must_use]
+    pub fn with_peer_dial(self, dial: Arc<dyn rpc::Dial>) -> Self {
+        Self { peer_dial: PeerDial(Some(dial)), ..self }
+    }
+
     pub(crate) fn agent_token(&self) -> Option<Secret<String>> {
         self.agent_token.as_ref().and_then(|current| current())
     }
@@ -61,6 +69,28 @@ impl ClusterLinks {
 impl fmt::Debug for ClusterLinks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ClusterLinks").field("rpc", &self.rpc).finish_non_exhaustive()
+    }
+}
+
+/// The source of connections to peered clusters: TCP, unless it has been replaced.
+#[derive(Clone, Default)]
+pub(crate) struct PeerDial(Option<Arc<dyn rpc::Dial>>);
+
+impl PeerDial {
+    pub(crate) async fn connect(&self, host: &str, port: u16) -> io::Result<Box<dyn rpc::Io>> {
+        if let Some(dial) = &self.0 {
+            let address = SocketAddr::new(host.parse().map_err(io::Error::other)?, port);
+            return dial.connect(address).await;
+        }
+        let tcp = connector::connect((host, port)).await?;
+        tcp.set_nodelay(true)?;
+        Ok(Box::new(tcp))
+    }
+}
+
+impl fmt::Debug for PeerDial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PeerDial").finish_non_exhaustive()
     }
 }
 

@@ -92,7 +92,9 @@ impl ReadBarrier {
         let batch = if needs_quorum { &self.quorum_reads } else { &self.lease_reads };
         let index = rt::timeout_at(deadline, batch.join(self.fetch(hold, needs_quorum))).await;
         let index = index.map_err(|_| RpcError::NoLeader)??;
-        self.replica.wait_applied(index, deadline.max(rt::now() + MIN_APPLY_WAIT)).await?;
+        if !(needs_quorum && rt::PlantedBug::StaleConsistentRead.is_planted()) {
+            self.replica.wait_applied(index, deadline.max(rt::now() + MIN_APPLY_WAIT)).await?;
+        }
         if needs_quorum {
             let elapsed = rt::now().saturating_duration_since(start);
             self.replica.metrics().measure("rpc.consistentRead", elapsed);

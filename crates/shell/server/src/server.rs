@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::Node;
 use pki::PeeringCertificate;
-use raft::OpenError;
+use raft::{OpenError, rt::PlantedBug};
 use state::{Store, query::Query};
 use tonic::service::Routes;
 
@@ -128,6 +128,9 @@ impl Server {
             restorer,
         };
         leader_tasks.start();
+        if PlantedBug::OldLeaderExpiresSessions.is_planted() {
+            tasks.spawn(forward_planted_expiries(sessions.clone(), client.clone()));
+        }
         bootstrap::start(&replica, &probe, &tasks);
         peerings.start();
         Ok(Self {
@@ -260,5 +263,13 @@ impl Server {
     pub async fn shutdown(&self) {
         self.tasks.shutdown().await;
         self.replica.consensus().shutdown().await;
+    }
+}
+
+async fn forward_planted_expiries(sessions: Arc<SessionManager>, client: ClusterClient) {
+    loop {
+        for command in sessions.planted_expiries().await {
+            drop(client.command(&model::Caller::Server, command).await);
+        }
     }
 }

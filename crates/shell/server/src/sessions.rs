@@ -124,7 +124,24 @@ impl SessionManager {
 
     /// Stops all timers, because this server no longer leads.
     pub(crate) fn stop_timers(&self) {
-        self.timers.restart(&Store::default(), rt::now());
+        if !rt::PlantedBug::OldLeaderExpiresSessions.is_planted() {
+            self.timers.restart(&Store::default(), rt::now());
+        }
+    }
+
+    /// Implements [`rt::PlantedBug::OldLeaderExpiresSessions`]: after a short wait, returns the
+    /// commands that destroy the sessions that are overdue on a server that does not lead.
+    pub(crate) async fn planted_expiries(&self) -> Vec<Command> {
+        rt::sleep(std::time::Duration::from_millis(100)).await;
+        if self.replica.is_leader() {
+            return Vec::new();
+        }
+        let (expired, store) =
+            (self.timers.take_expired(EXPIRY_BATCH_SIZE, rt::now()), self.replica.store());
+        let sessions = expired.iter().filter_map(|key| store.session_at(key));
+        sessions
+            .map(|it| Command::SessionDestroy { tenancy: it.tenancy(), id: it.id.clone() })
+            .collect()
     }
 
     async fn run_timers(&self) {

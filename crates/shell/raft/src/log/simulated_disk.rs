@@ -47,6 +47,7 @@ struct State {
     capacity: Option<usize>,
     is_full: bool,
     skips_syncs: bool,
+    crashes_at_sync: bool,
     commit_delay: Duration,
     fails_syncs: bool,
     holds_syncs: bool,
@@ -118,10 +119,16 @@ impl SimulatedDisk {
     /// Simulates a power failure: each unsynced write is kept, lost or torn, as [`rt::random`]
     /// decides. A server that has the disk open can no longer use it.
     pub fn crash(&self) {
-        let mut state = self.state();
-        let image = state.torn_image(&mut rt::random());
-        state.crashes += 1;
-        state.replace(image);
+        self.state().crash();
+    }
+
+    /// Schedules [`Self::crash`] for the moment between the next write and its sync.
+    pub fn crash_at_next_sync(&self) {
+        self.state().crashes_at_sync = true;
+    }
+
+    pub fn crash_count(&self) -> u64 {
+        self.state().crashes
     }
 
     /// Limits the total size in bytes. A write that would exceed the limit fails.
@@ -189,6 +196,13 @@ impl SimulatedDisk {
 }
 
 impl State {
+    fn crash(&mut self) {
+        let image = self.torn_image(&mut rt::random());
+        self.crashes += 1;
+        self.crashes_at_sync = false;
+        self.replace(image);
+    }
+
     fn replace(&mut self, image: Image) {
         self.unsynced.clear();
         self.synced = Files::from_image(image);
@@ -362,10 +376,16 @@ impl RandomAccessFile for SimulatedFile {
         disk.changed.notify_all();
         disk.changed.wait_while(&mut state, |state| state.holds_syncs);
         state.is_syncing = false;
+        if state.crashes_at_sync {
+            state.crash();
+            return Err(io::Error::other("the host has crashed"));
+        }
         if state.fails_syncs {
             return Err(io::Error::other("Input/output error"));
         }
-        if state.skips_syncs {
+        // A file without its header would be reported as corrupt, and hide the loss of entries.
+        let has_header = !state.synced.bytes[self.file].is_empty();
+        if state.skips_syncs || (has_header && rt::PlantedBug::MissingFsync.is_planted()) {
             return Ok(());
         }
         let (synced, unsynced) = std::mem::take(&mut state.unsynced)

@@ -154,7 +154,7 @@ impl Applier {
         touched: &mut Vec<Touched>,
     ) -> io::Result<Outcome> {
         let started_at = rt::now();
-        let (envelope, annotations) = Envelope::decode_annotated(&write.0).map_err(|error| {
+        let (mut envelope, annotations) = Envelope::decode_annotated(&write.0).map_err(|error| {
             // Omit the decoder's message, which may quote a secret.
             let cause = match error {
                 EnvelopeError::Damaged(_) => "it is corrupt".to_owned(),
@@ -170,6 +170,9 @@ impl Applier {
             && self.store.may_have_evicted(envelope.request_id, first_attempt)
         {
             return Ok(Outcome::ReplyEvicted);
+        }
+        if rt::PlantedBug::DoubleApply.is_planted() {
+            envelope.request_id.0 ^= id.index;
         }
         let applied = self.store.apply_with_wall_clock(id.index, &envelope, annotations.wall_clock);
         let took = rt::now().saturating_duration_since(started_at);

@@ -8,6 +8,8 @@ use std::{cell::RefCell, marker::PhantomData, rc::Rc, time::Duration};
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::time::Instant;
 
+use super::planted::{PLANTED, PlantedBug};
+
 /// Default wall clock at the first reading: 2027-01-01.
 const START: Duration = Duration::from_secs(1_798_761_600);
 
@@ -27,6 +29,7 @@ struct State {
     clocks: Option<Rc<dyn Fn() -> SystemClocks>>,
     first_reading: Option<Instant>,
     suspended: Duration,
+    snapshot_interval: Option<u64>,
 }
 
 thread_local! {
@@ -41,7 +44,13 @@ pub struct Simulation(PhantomData<Rc<()>>);
 /// Puts the current thread in deterministic mode. By default the system clocks follow tokio's.
 pub fn enter(seed: u64) -> Simulation {
     let rng = SmallRng::seed_from_u64(seed);
-    STATE.set(Some(State { rng, clocks: None, first_reading: None, suspended: Duration::ZERO }));
+    STATE.set(Some(State {
+        rng,
+        clocks: None,
+        first_reading: None,
+        suspended: Duration::ZERO,
+        snapshot_interval: None,
+    }));
     Simulation(PhantomData)
 }
 
@@ -50,6 +59,16 @@ impl Simulation {
     /// return a different reading for each host.
     pub fn set_clocks(&self, clocks: impl Fn() -> SystemClocks + 'static) {
         with_state(|state| state.clocks = Some(Rc::new(clocks)));
+    }
+
+    /// Makes servers take a snapshot after every `bytes` of log, and purge the log without regard
+    /// for followers that lag, so that a short run installs snapshots.
+    pub fn set_snapshot_interval(&self, bytes: u64) {
+        with_state(|state| state.snapshot_interval = Some(bytes));
+    }
+
+    pub fn plant(&self, bug: PlantedBug) {
+        PLANTED.set(Some(bug));
     }
 
     /// Advances the default clocks but not tokio's, as a system suspend does.
@@ -61,6 +80,7 @@ impl Simulation {
 impl Drop for Simulation {
     fn drop(&mut self) {
         STATE.set(None);
+        PLANTED.set(None);
     }
 }
 
@@ -70,6 +90,10 @@ fn with_state<T>(use_state: impl FnOnce(&mut State) -> T) -> Option<T> {
 
 pub(super) fn is_active() -> bool {
     with_state(|_| ()).is_some()
+}
+
+pub(super) fn snapshot_interval() -> Option<u64> {
+    with_state(|state| state.snapshot_interval)?
 }
 
 pub(super) fn random() -> Option<u64> {

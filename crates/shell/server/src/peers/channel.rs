@@ -9,13 +9,14 @@ use std::{
 use hyper_util::rt::TokioIo;
 use model::{Str, Timestamp, peering::Finding};
 use raft::rt;
-use tokio::net::TcpStream;
 use tokio_rustls::{
     TlsConnector,
     rustls::{self, AlertDescription, CertificateError, pki_types::UnixTime},
 };
 use tonic::transport::{Channel, Endpoint, Uri};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
+
+use crate::links::PeerDial;
 
 /// TCP connect timeout. Allows for SYN retransmissions after one and three seconds.
 const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,6 +41,7 @@ pub(crate) struct DialTarget {
     /// PEM-encoded CA roots to trust; system roots are not used. If empty, as in tokens from Consul
     /// 1.13, the connection is plaintext.
     pub(crate) ca_pems: Vec<String>,
+    pub(crate) dial: PeerDial,
 }
 
 /// A failure to connect to a peer.
@@ -108,12 +110,11 @@ pub(crate) async fn connect_transport(target: &DialTarget) -> Result<PeerTranspo
         is_deadline_exceeded: true,
         ..ConnectError::new(Finding::ConnectTimeout { address: address.clone() }, TIMEOUT_MESSAGE)
     };
-    let connecting = connector::connect((host, port));
+    let connecting = target.dial.connect(host, port);
     let tcp = rt::timeout_at(rt::now() + TCP_CONNECT_TIMEOUT, connecting)
         .await
         .map_err(|_| timed_out())?;
     let tcp = tcp.map_err(|error| tcp_error(&address, &error))?;
-    tcp.set_nodelay(true).map_err(|error| tcp_error(&address, &error))?;
     if target.ca_pems.is_empty() {
         return Ok(PeerTransport::Plain(tcp));
     }
@@ -217,8 +218,8 @@ pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
 
 /// A plaintext or TLS connection to a peer.
 pub(crate) enum PeerTransport {
-    Plain(TcpStream),
-    Tls(Box<tokio_rustls::client::TlsStream<TcpStream>>),
+    Plain(Box<dyn rpc::Io>),
+    Tls(Box<tokio_rustls::client::TlsStream<Box<dyn rpc::Io>>>),
 }
 
 mod transport {

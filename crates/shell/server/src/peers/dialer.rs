@@ -301,6 +301,7 @@ async fn open_stream(
         address: address.to_owned(),
         server_name: dial.server_name.to_string(),
         ca_pems: dial.ca_pems.clone(),
+        dial: peerings.replica.options().links.peer_dial.clone(),
     };
     let client = channel::connect(&target).await.map_err(|error| AttemptError {
         status: Status::unavailable(error.to_string()),

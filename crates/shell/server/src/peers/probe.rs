@@ -101,12 +101,16 @@ pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> 
 
 /// Opens and closes a test connection to each address of a peer. Returns the failures, or an empty
 /// list if any address is reachable.
-pub(super) async fn probe_addresses(row: &StoredPeering) -> Vec<Finding> {
+pub(super) async fn probe_addresses(
+    peerings: &PeeringManager,
+    row: &StoredPeering,
+) -> Vec<Finding> {
     let peering = &row.peering;
     let target = |address: &Str| DialTarget {
         address: address.to_string(),
         server_name: peering.peer_server_name.to_string(),
         ca_pems: peering.peer_ca_pems.clone(),
+        dial: peerings.replica.options().links.peer_dial.clone(),
     };
     let targets: Vec<DialTarget> = row.dial_addresses().iter().map(target).collect();
     let reached = join_all(targets.iter().map(channel::connect_transport)).await;

@@ -142,7 +142,7 @@ async fn probe_connection(peerings: &PeeringManager, row: &StoredPeering) -> Con
         };
     }
     if is_running {
-        return ConnectionProbe::DialFailed(probe_addresses(row).await);
+        return ConnectionProbe::DialFailed(probe_addresses(peerings, row).await);
     }
     match dial_now(peerings, row).await {
         true => ConnectionProbe::Responsive,

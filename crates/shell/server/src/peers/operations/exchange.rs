@@ -82,6 +82,7 @@ pub(super) async fn exchange_secret(
                 address: address.clone(),
                 server_name: token.server_name.clone(),
                 ca_pems: token.ca.clone(),
+                dial: peerings.replica.options().links.peer_dial.clone(),
             };
             let until = deadline.min(rt::now() + per_address);
             let failure = match exchange_at_address(&target, token, until).await {

@@ -1,0 +1,184 @@
+//! The software of an agent: a server or a remote cluster client, its listeners and its clients.
+
+use std::{
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use model::{AutopilotConfig, connect::CaSettings, peering::PeeringEnabled, tenancy::default_name};
+use raft::{SimulatedDisk, rt};
+use server::{
+    Bootstrap, ClientOptions, ClusterClient, ClusterLinks, RpcLimits, Server, ServerOptions,
+};
+use syntax::duration::GoDuration;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    gossip::FakeGossip,
+    history::{Check, History},
+    load::{Clients, Phase},
+    network::{GRPC_TLS_PORT, Network, RPC_PORT},
+    peering,
+    plan::{AgentId, Plan, VERSION},
+    process,
+    register::Register,
+    sessions, watches,
+};
+
+const RPC_HOLD_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// The parts of an agent's machine that outlive its process.
+#[derive(Clone, Debug)]
+pub(crate) struct Machine {
+    pub(crate) id: AgentId,
+    pub(crate) plan: Plan,
+    /// Unix time at the start of the simulation.
+    pub(crate) epoch: Duration,
+    pub(crate) disk: SimulatedDisk,
+    pub(crate) is_disk_full: Arc<AtomicBool>,
+    pub(crate) network: Network,
+    pub(crate) gossip: Arc<FakeGossip>,
+    pub(crate) history: History,
+    pub(crate) phase: watch::Receiver<Phase>,
+}
+
+/// The handles of an agent that has started.
+#[derive(Debug)]
+pub(crate) struct Started {
+    pub(crate) clients: Clients,
+    pub(crate) server: Option<Server>,
+}
+
+impl Machine {
+    /// Starts the agent, publishes it in `started`, and starts its clients after the setup.
+    pub(crate) async fn run(mut self, started: Arc<OnceLock<Started>>) {
+        let id = self.id;
+        let hello = rpc::Hello {
+            datacenter: id.datacenter(),
+            node_id: id.node_id(),
+            node_name: id.name(),
+            is_server: id.is_server,
+        };
+        let dialer = self.network.dialer(id.ip());
+        let rpc = rpc::Client::new(hello, dialer.clone(), rpc::Tls::disabled());
+        let links = ClusterLinks::new(rpc, self.gossip.clone()).with_peer_dial(dialer);
+        let (server, cluster) = if id.is_server {
+            let Some(server) = self.open_server(links).await else { return };
+            self.listen(&server);
+            (Some(server.clone()), server.cluster())
+        } else {
+            (None, ClusterClient::remote(self.client_options(links)))
+        };
+        let (history, phase) = (self.history.clone(), self.phase.clone());
+        let clients = Clients { agent: id, started_at: process::now(), cluster, history, phase };
+        started.get_or_init(|| Started { clients: clients.clone(), server: server.clone() });
+
+        drop(self.phase.wait_for(|phase| *phase != Phase::Setup).await);
+        if self.plan.is_peered {
+            tokio::spawn(peering::change_catalog(clients.clone()));
+        }
+        if id.cluster == 1 {
+            for register in Register::WATCHED {
+                tokio::spawn(watches::watch(clients.clone(), server.clone(), register));
+            }
+            tokio::spawn(sessions::hold_sessions(clients.clone()));
+            tokio::spawn(clients.send_requests());
+        }
+    }
+
+    /// Opens the server. Only a full disk or a power failure may prevent that.
+    async fn open_server(&self, links: ClusterLinks) -> Option<Server> {
+        let data_dir = PathBuf::from(format!("/simulated/{}", self.id));
+        self.disk.mount(&data_dir);
+        let (options, crashes) = (self.server_options(links, data_dir), self.disk.crash_count());
+        loop {
+            let was_full = self.is_disk_full.load(Ordering::Relaxed);
+            let error = match Server::open(options.clone()).await {
+                Ok(server) => return Some(server),
+                Err(error) => error,
+            };
+            let is_full = was_full || self.is_disk_full.load(Ordering::Relaxed);
+            if !is_full && self.disk.crash_count() == crashes {
+                self.history.fail(Check::Durability, format!("{} cannot start: {error}", self.id));
+                return None;
+            }
+            rt::sleep(Duration::from_millis(500)).await;
+        }
+    }
+
+    fn listen(&self, server: &Server) {
+        let hello = server.options().links.rpc.hello().clone();
+        let acceptor = rpc::Acceptor::new(hello, rpc::Tls::disabled(), server.rpc_handler());
+        let listen = |port| self.network.listen(SocketAddr::new(self.id.ip(), port));
+        let mut listener = listen(RPC_PORT);
+        tokio::spawn(async move {
+            while let Some((socket, remote)) = listener.recv().await {
+                tokio::spawn(acceptor.serve(socket, remote, CancellationToken::new()));
+            }
+        });
+        if self.plan.is_peered {
+            tokio::spawn(peering::serve(server.clone(), listen(GRPC_TLS_PORT)));
+        }
+    }
+
+    fn server_options(&self, links: ClusterLinks, data_dir: PathBuf) -> ServerOptions {
+        let (id, is_peered) = (self.id, self.plan.is_peered);
+        ServerOptions {
+            node_name: id.name(),
+            node_id: id.node_id(),
+            node_meta: Default::default(),
+            datacenter: id.datacenter(),
+            partition: default_name(),
+            advertise: id.ip(),
+            tagged_addresses: Default::default(),
+            server_port: RPC_PORT,
+            grpc_port: None,
+            grpc_tls_port: Some(GRPC_TLS_PORT),
+            peering_listeners: vec![SocketAddr::new(id.ip(), GRPC_TLS_PORT)],
+            data_dir: Some(data_dir),
+            max_value_bytes: 512 << 10,
+            session_ttl_min: sessions::TTL,
+            cluster_id: Some(peering::cluster_id(id.cluster)),
+            ca: match is_peered {
+                true => peering::ca_settings(id.cluster, self.epoch),
+                false => CaSettings::default(),
+            },
+            acl: Default::default(),
+            // Short, so that a server can be removed, added and promoted within one run.
+            autopilot: AutopilotConfig {
+                server_stabilization_time: GoDuration::from_secs(2),
+                ..AutopilotConfig::default()
+            },
+            peering: PeeringEnabled::On,
+            connect: is_peered,
+            rpc_hold_timeout: RPC_HOLD_TIMEOUT,
+            version: VERSION,
+            metrics: Default::default(),
+            links,
+            bootstrap: Bootstrap::Expect(self.plan.servers.into()),
+            raft_multiplier: 1,
+            read_replica: false,
+            reconnect_timeout: Duration::from_secs(72 * 3_600),
+            max_apply_version: None,
+        }
+    }
+
+    fn client_options(&self, links: ClusterLinks) -> ClientOptions {
+        ClientOptions {
+            links,
+            node_name: self.id.name(),
+            datacenter: self.id.datacenter(),
+            acl: Default::default(),
+            token_ttl: Duration::from_secs(30),
+            rpc_hold_timeout: RPC_HOLD_TIMEOUT,
+            limits: RpcLimits::default(),
+            metrics: Default::default(),
+        }
+    }
+}

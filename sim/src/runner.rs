@@ -1,0 +1,113 @@
+//! Runs each seed on a new thread, which isolates its thread-local state and detects a panic or a
+//! hang.
+
+use std::{
+    cell::RefCell,
+    fmt, panic,
+    sync::{Once, mpsc},
+    thread,
+    time::{Duration, SystemTime},
+};
+
+use raft::rt::PlantedBug;
+use tracing_subscriber::{EnvFilter, fmt::format::Writer};
+
+use crate::{
+    history::{Check, Violation},
+    process,
+    scenario::{self, Report},
+};
+
+/// `true` if this build seeds tokio's `select!`, without which a seed does not repeat exactly.
+pub const IS_REPLAYABLE: bool = cfg!(tokio_unstable);
+
+/// The planted bugs, each with the check that must catch it.
+pub const PLANTED_BUGS: [(PlantedBug, Check); 5] = [
+    (PlantedBug::MissingFsync, Check::Durability),
+    (PlantedBug::StaleConsistentRead, Check::Linearizability),
+    (PlantedBug::DoubleApply, Check::AtMostOnce),
+    (PlantedBug::OldLeaderExpiresSessions, Check::Session),
+    (PlantedBug::LostWatch, Check::Watch),
+];
+/// Maximum number of seeds within which a planted bug must be caught.
+const MAX_PLANTED_SEEDS: u64 = 100;
+/// Maximum real time for one seed. Code that never waits keeps virtual time from advancing.
+const HANG_TIMEOUT: Duration = Duration::from_secs(300);
+const STACK_BYTES: usize = 32 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub struct Settings {
+    pub planted: Option<PlantedBug>,
+    /// Filter for the log lines that are printed to stderr, in the syntax of `RUST_LOG`.
+    pub log: Option<String>,
+}
+
+thread_local! {
+    /// The first panic on this thread. A runtime would otherwise hide the panics of its tasks.
+    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
+}
+
+pub fn run(seed: u64, settings: &Settings) -> Report {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let previous = panic::take_hook();
+        panic::set_hook(Box::new(move |panic| {
+            PANIC.with_borrow_mut(|first| _ = first.get_or_insert_with(|| panic.to_string()));
+            previous(panic);
+        }));
+    });
+    let (Settings { planted, log }, (sender, finished)) = (settings.clone(), mpsc::sync_channel(1));
+    let thread = thread::Builder::new().name(format!("seed {seed}")).stack_size(STACK_BYTES);
+    let spawned = thread.spawn(move || {
+        let _log = log.map(log_to_stderr);
+        let report = panic::catch_unwind(|| scenario::run(seed, planted, epoch()));
+        let mut report = report.unwrap_or_default();
+        if let Some(panic) = PANIC.take() {
+            report.violation = Some(Violation::new(Check::Robustness, panic));
+        }
+        drop(sender.send(report));
+    });
+    let report = spawned.map_err(|error| error.to_string()).and_then(|thread| {
+        let report = finished.recv_timeout(HANG_TIMEOUT).map_err(|_| "the simulation hangs")?;
+        drop(thread.join());
+        Ok(report)
+    });
+    report.unwrap_or_else(|reason| Report {
+        violation: Some(Violation::new(Check::Robustness, reason)),
+        ..Report::default()
+    })
+}
+
+/// Plants a bug and tries seeds from `first_seed` on, until one of them fails `check`.
+///
+/// # Errors
+/// Fails if none of a bounded number of seeds does.
+pub fn catch(bug: PlantedBug, check: Check, first_seed: u64) -> Result<(u64, Violation), String> {
+    let settings = Settings { planted: Some(bug), log: None };
+    let mut violations = (0..MAX_PLANTED_SEEDS)
+        .map(|offset| first_seed.wrapping_add(offset))
+        .filter_map(|seed| Some((seed, run(seed, &settings).violation?)));
+    violations
+        .find(|(_, violation)| violation.check == check)
+        .ok_or_else(|| format!("{bug:?} passed the {check:?} check in {MAX_PLANTED_SEEDS} seeds"))
+}
+
+/// Returns the start of the previous hour. TLS verifies certificates against the real clock, so the
+/// virtual one must be close to it.
+fn epoch() -> Duration {
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    Duration::from_secs((now.as_secs() / 3_600).saturating_sub(1) * 3_600)
+}
+
+fn log_to_stderr(filter: String) -> tracing::subscriber::DefaultGuard {
+    let prefix: fn(&mut Writer<'_>) -> fmt::Result = |line| {
+        let host = process::current_ip().map_or_else(|| "-".to_owned(), |ip| ip.to_string());
+        write!(line, "{:7.3} {host:8}", process::now().as_secs_f64())
+    };
+    let subscriber = tracing_subscriber::fmt()
+        .with_env_filter(EnvFilter::new(filter))
+        .with_timer(prefix)
+        .with_ansi(false)
+        .with_writer(std::io::stderr);
+    tracing::subscriber::set_default(subscriber.finish())
+}
