@@ -46,6 +46,14 @@ pub(crate) fn system_clocks(epoch: Duration) -> SystemClocks {
     SystemClocks { wall: epoch + now(), uptime: now(), suspended }
 }
 
+/// Makes the order in which a runtime drops its tasks independent of earlier seeds. That order
+/// follows the low bits of task IDs, which come from one counter for all threads.
+pub(crate) fn align_task_ids() {
+    let Ok(runtime) = Builder::new_current_thread().build() else { return };
+    let next_id = || runtime.spawn(async {}).id().to_string().parse::<u64>();
+    while next_id().is_ok_and(|id| !id.is_multiple_of(64)) {}
+}
+
 /// Dropping a process kills it: no task is polled again.
 #[derive(Debug)]
 pub(crate) struct Process {

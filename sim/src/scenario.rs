@@ -37,6 +37,8 @@ pub struct Report {
 /// Runs a seed on this thread. `epoch` is the Unix time at which the virtual clocks start.
 pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Report {
     let simulation = rt::simulation::enter(seed);
+    rpc::simulation::ignore_real_time();
+    process::align_task_ids();
     simulation.set_clocks(move || process::system_clocks(epoch));
     simulation.set_snapshot_interval(pick(&[8 << 10, 24 << 10, 1 << 20]));
     if let Some(bug) = planted {

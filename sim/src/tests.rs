@@ -76,7 +76,8 @@ fn failed_check(writes: &[Write], reads: &[Read]) -> Option<Check> {
 #[test]
 fn only_a_stale_read_may_miss_an_acknowledged_write() {
     let writes = [write(1, 1, Outcome::Applied(at(2))), write(2, 3, Outcome::Applied(at(4)))];
-    let checks = [Consistent, DefaultMode, Stale].map(|it| failed_check(&writes, &[read(it, 1, 5)]));
+    let checks =
+        [Consistent, DefaultMode, Stale].map(|it| failed_check(&writes, &[read(it, 1, 5)]));
     assert_eq!(checks, [Some(Check::Linearizability), Some(Check::Freshness), None]);
 }
 

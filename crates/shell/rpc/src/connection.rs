@@ -40,6 +40,10 @@ macro_rules! configure {
 
 pub(crate) fn server_builder() -> h2::server::Builder {
     let mut builder = h2::server::Builder::new();
+    #[cfg(feature = "test-util")]
+    if let Some(duration) = crate::simulation::reset_stream_duration() {
+        builder.reset_stream_duration(duration);
+    }
     configure!(builder).max_concurrent_streams(MAX_STREAMS);
     builder
 }
@@ -80,6 +84,10 @@ pub(crate) async fn connect(
     reply.into_result().map_err(ConnectError::Handshake)?;
     let (io, last_read) = Monitored::new(io);
     let mut builder = h2::client::Builder::new();
+    #[cfg(feature = "test-util")]
+    if let Some(duration) = crate::simulation::reset_stream_duration() {
+        builder.reset_stream_duration(duration);
+    }
     configure!(builder).enable_push(false).initial_max_send_streams(MAX_STREAMS as usize);
     let (sender, driver) =
         builder.handshake(io).await.map_err(|e| ConnectError::Unreachable(e.to_string()))?;

@@ -27,6 +27,8 @@ mod handler;
 mod handshake;
 mod keep_alive;
 mod log_limiter;
+#[cfg(feature = "test-util")]
+pub mod simulation;
 mod tls;
 
 pub use acceptor::{Acceptor, Limits};
