@@ -49,6 +49,7 @@ pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Re
         set_up(&mut world)?;
         apply_load(&mut world)?;
         let store = converge(&mut world)?;
+        tracing::warn!("the clusters have converged");
         checks::verify(&history.events(), &store)
     });
     let counts = history.events().counts.clone();
@@ -113,9 +114,10 @@ fn converge(world: &mut World) -> Result<Arc<Store>, Violation> {
             peering::compare_catalogs(&first, &second)?;
             peering::compare_catalogs(&second, &first)
         })?;
+        world.wait_until(Check::Convergence, RECOVERY_TIMEOUT, |world| equal_stores(world, 2))?;
     }
     world.complete(first_server(1), read_all)?;
-    world.wait_until(Check::Convergence, RECOVERY_TIMEOUT, |world| common_store(world, 1))
+    world.wait_until(Check::Convergence, RECOVERY_TIMEOUT, |world| equal_stores(world, 1))
 }
 
 async fn write_eventually(clients: Clients) -> Result<(), String> {
@@ -138,20 +140,29 @@ async fn read_all(clients: Clients) -> Result<(), String> {
     try_join_all(reads).await.map(drop).map_err(|error| format!("reads still fail: {error}"))
 }
 
-/// Returns the store of a cluster if it is the same on all servers.
+fn store_of(world: &World, id: AgentId) -> Result<Arc<Store>, String> {
+    world.agents[&id].store().ok_or_else(|| format!("{id} has not started"))
+}
+
+/// Returns the store of a cluster if all servers are at the same index.
 fn common_store(world: &World, cluster: u8) -> Result<Arc<Store>, String> {
-    let store = |id| world.agents[&id].store().ok_or_else(|| format!("{id} has not started"));
-    let (first, expected) = (first_server(cluster), store(first_server(cluster))?);
+    let (first, expected) = (first_server(cluster), store_of(world, first_server(cluster))?);
     for id in world.servers(cluster) {
-        let (ours, theirs) = (store(id)?.index(), expected.index());
+        let (ours, theirs) = (store_of(world, id)?.index(), expected.index());
         if ours != theirs {
             return Err(format!("{id} is at index {ours}, and {first} at {theirs}"));
         }
     }
+    Ok(expected)
+}
+
+/// Like [`common_store`], and also compares the contents.
+fn equal_stores(world: &World, cluster: u8) -> Result<Arc<Store>, String> {
+    let (first, expected) = (first_server(cluster), common_store(world, cluster)?);
     let encode = |store: &Store| store.write_snapshot().map_err(|error| error.to_string());
     let bytes = encode(&expected)?;
     for id in world.servers(cluster).skip(1) {
-        if encode(&*store(id)?)? != bytes {
+        if encode(&*store_of(world, id)?)? != bytes {
             return Err(format!("{id} and {first} differ at index {}", expected.index()));
         }
     }
@@ -160,7 +171,7 @@ fn common_store(world: &World, cluster: u8) -> Result<Arc<Store>, String> {
 
 /// Checks that the blocking queries at all agents have returned the latest values.
 fn check_watches(world: &World) -> Result<(), String> {
-    let store = world.agents[&first_server(1)].store().ok_or("the first server is down")?;
+    let store = store_of(world, first_server(1))?;
     for id in world.agents.keys().filter(|id| id.cluster == 1) {
         for register in Register::WATCHED {
             let seen = world.history.events().watched.get(&(*id, register)).copied();
