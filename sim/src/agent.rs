@@ -143,6 +143,7 @@ impl Machine {
             peering_listeners: vec![SocketAddr::new(id.ip(), GRPC_TLS_PORT)],
             data_dir: Some(data_dir),
             max_value_bytes: 512 << 10,
+            kv_max_value_size: 512 << 10,
             session_ttl_min: sessions::TTL,
             cluster_id: Some(peering::cluster_id(id.cluster)),
             ca: match is_peered {

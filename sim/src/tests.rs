@@ -43,7 +43,7 @@ fn peered_clusters_survive_faults() {
 #[test]
 fn planted_bugs_are_caught() {
     // The search starts at seeds whose faults are known to expose each bug.
-    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([1, 1, 1, 1, 1]) {
+    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2]) {
         crate::catch(bug, check, first_seed).unwrap();
     }
 }
