@@ -20,7 +20,7 @@ data_dir = "/opt/consul"
 # The name of this cluster's datacenter.
 #datacenter = "dc1"
 
-# The address for traffic between agents, on ports 8300 and 8301; all interfaces by default. Without
+# The address for traffic between agents, on ports 8300 to 8302; all interfaces by default. Without
 # tls.internal_rpc, any host that reaches port 8300 can act as a server.
 #bind_addr = "10.9.0.1"
 

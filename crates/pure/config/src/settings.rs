@@ -94,7 +94,7 @@ impl Settings {
     }
 
     /// Returns `true` if the key was set explicitly rather than defaulted.
-    pub(crate) fn is_explicit(&self, path: &str) -> bool {
+    pub fn is_explicit(&self, path: &str) -> bool {
         self.get(path).is_some_and(|setting| setting.origin.is_explicit())
     }
 

@@ -13,6 +13,11 @@ pub type Tags = BTreeMap<Str, Str>;
 /// Maximum number of members. It bounds the memory that forged messages can occupy.
 pub const MAX_MEMBERS: usize = 50_000;
 
+/// The tag that marks a member of a WAN pool. Such a pool admits every datacenter, but only members
+/// with this tag, which a LAN pool rejects. Consul's servers lack it and so stay out: they would
+/// take the membership for federation.
+pub const WAN_TAG: &str = "wan_pool";
+
 /// Settings of the local member.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -48,6 +53,10 @@ impl Config {
             resolve_name_conflicts: false,
             coordinates: true,
         }
+    }
+
+    pub fn is_wan(&self) -> bool {
+        self.tags.contains_key(WAN_TAG)
     }
 
     pub fn allows(&self, ip: IpAddr) -> bool {

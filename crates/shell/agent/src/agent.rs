@@ -32,7 +32,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::cluster_node::ClusterNode;
 use crate::{
-    AgentTokens, AuditLog, Connections, Events, LanPool, LeafCertCache, LogFeed,
+    AgentTokens, AuditLog, Connections, Events, LanPool, LeafCertCache, LogFeed, WanPool,
     local::Local,
     net::{dns::DnsServer, rate_limiter::RateLimiter, socket_files::SocketFiles},
     storage::data_dir::DataDir,
@@ -163,6 +163,10 @@ impl Agent {
 
     pub fn pool(&self) -> &LanPool {
         &self.shared.node.pool
+    }
+
+    pub fn wan_pool(&self) -> &WanPool {
+        &self.shared.node.wan_pool
     }
 
     /// Returns the audit log.

@@ -5,6 +5,7 @@
 //! - `tags` describes this agent, and `role` hides a server from a Consul cluster in the same pool.
 //! - `addresses` resolves names, and `retry_join` joins until another server is known.
 //! - `former_members` persists the members that a restarted agent contacts again.
+//! - `wan` runs a server's member of the WAN pool.
 //!
 //! A lone agent without `retry_join` runs no timer and writes no file.
 
@@ -13,6 +14,7 @@ mod former_members;
 mod retry_join;
 mod role;
 mod tags;
+pub(crate) mod wan;
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -24,7 +26,6 @@ use model::{
     member::{Member, MemberStatus, Members},
 };
 use serf::{Cidr, PoolState, Serf, SerfOptions, Timing};
-use syntax::multierror::format_errors;
 use tokio::{
     net::{TcpListener, UdpSocket},
     sync::watch,
@@ -32,12 +33,10 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{StartError, storage::keyrings::KeyringFiles};
-use addresses::OwnAddresses;
+pub use addresses::JoinFailure;
+use addresses::{MAX_CONCURRENT_JOINS, OwnAddresses};
 use former_members::FormerMembers;
 use role::Role;
-
-/// Maximum number of state exchanges that one join runs at a time.
-const MAX_CONCURRENT_JOINS: usize = 16;
 
 /// A condition under which the agent must exit, because it cannot be a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -47,11 +46,6 @@ pub enum PoolFailure {
     #[error("the node name {0:?} belongs to another member of the cluster; change node_name")]
     NameLost(Str),
 }
-
-/// A join that reached no agent. Holds one message per address.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}", format_errors(.0))]
-pub struct JoinFailure(Vec<String>);
 
 /// Handle to this agent's member of the LAN pool. Clones share it.
 #[derive(Clone, Debug)]
@@ -177,23 +171,6 @@ impl LanPool {
             Err(error) => tracing::warn!(error = error.0.join("; "), "(LAN) couldn't join"),
         }
         joined.map(drop)
-    }
-
-    /// Handles a join of the WAN pool, which has no other members.
-    ///
-    /// # Errors
-    /// Fails unless `target` is this agent.
-    pub async fn join_wan(config: &AgentConfig, target: &str) -> Result<(), JoinFailure> {
-        if let Some(own) = OwnAddresses::wan(&config.cluster) {
-            let found = own.resolve(target).await.map_err(|error| JoinFailure(vec![error]))?;
-            if found.iter().any(|address| own.contains(*address)) {
-                return Ok(());
-            }
-        }
-        Err(JoinFailure(vec![format!(
-            "Failed to join {target}: WAN gossip is not supported; connect datacenters with \
-             cluster peering"
-        )]))
     }
 
     /// Makes one attempt to join the values of `retry_join`.

@@ -48,7 +48,7 @@ pub use config::AgentTokenKind;
 pub use configuration::load::{LoadError, load};
 pub use error::StartError;
 pub use events::Events;
-pub use gossip::{JoinFailure, LanPool, PoolFailure};
+pub use gossip::{JoinFailure, LanPool, PoolFailure, wan::WanPool};
 pub use leaf_certs::{Leaf, LeafCertCache};
 pub use logging::audit::{AuditGuard, AuditIdentity, AuditLog};
 pub use logging::feed::{LogFeed, LogReader};

@@ -16,7 +16,7 @@ use crate::{
     driver,
     error::JoinError,
     keyring,
-    options::{KnownMember, SerfOptions},
+    options::{KnownMember, SerfOptions, SharedKeys},
     rejoin,
     shared::Shared,
     stream,
@@ -115,6 +115,11 @@ impl Serf {
     /// Returns the figures of the `serf_lan` section of `consul info`.
     pub fn stats(&self) -> Stats {
         self.0.read(gossip::Pool::stats)
+    }
+
+    /// Returns a view of the keys that follows every change, for [`SerfOptions::key_source`].
+    pub fn keys(&self) -> SharedKeys {
+        self.0.keys.clone()
     }
 
     pub fn is_encrypted(&self) -> bool {

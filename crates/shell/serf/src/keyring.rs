@@ -42,6 +42,9 @@ pub(crate) async fn serve(shared: Arc<Shared>, mut queries: mpsc::Receiver<Incom
 }
 
 async fn apply(shared: &Shared, query: &IncomingQuery) -> Result<KeyResponse, String> {
+    if shared.options.key_source.is_some() {
+        return Err("this member uses the keys of its LAN pool; change them there".to_owned());
+    }
     let operation = KeyOperation::from_query(&query.name, query.payload.expose())?;
     let old = shared.envelope().cipher.as_ref().map(|c| c.keyring.clone()).unwrap_or_default();
     let new = operation.apply(&old)?;

@@ -19,7 +19,8 @@ mod stream;
 pub use error::JoinError;
 pub use gossip::{
     Cidr, Config, ConfigError, EventTooLarge, ForceLeaveError, KeyOperation, KeyReport, KeyUsage,
-    PoolState, QueryError, Stats, Tags, Timing, UserEvent,
+    PoolState, QueryError, Stats, Tags, Timing, UserEvent, WAN_TAG,
 };
 pub use handle::Serf;
-pub use options::{KeyringStore, KnownMember, SerfOptions};
+pub use log::reword_for_wan;
+pub use options::{KeyringStore, KnownMember, SerfOptions, SharedKeys};

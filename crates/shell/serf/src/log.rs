@@ -30,13 +30,23 @@ pub(crate) fn member_forgotten(name: &str) {
     info!("serf: EventMemberReap: {}", escaped(name));
 }
 
-#[derive(Debug, Default)]
+/// Adapts a message of the protocol, which names the LAN pool's settings, to the WAN pool.
+pub fn reword_for_wan(text: &str) -> String {
+    text.replace("serf_lan_allowed", "serf_wan_allowed").replace("LAN gossip", "WAN gossip")
+}
+
+#[derive(Debug)]
 pub(crate) struct Warnings {
+    is_wan: bool,
     /// Start of the current window, and the number of warnings in it.
     window: Mutex<Option<(Instant, u32)>>,
 }
 
 impl Warnings {
+    pub(crate) fn new(is_wan: bool) -> Self {
+        Self { is_wan, window: Mutex::default() }
+    }
+
     /// Logs a warning, or a debug line once the window's limit is reached.
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
         let (now, mut window) = (Instant::now(), self.window.lock());
@@ -44,6 +54,7 @@ impl Warnings {
         *window = Some((start, count.saturating_add(1)));
         drop(window);
         let text: String = text.to_string().chars().filter(|c| !c.is_control()).collect();
+        let text = if self.is_wan { format!("(WAN) {}", reword_for_wan(&text)) } else { text };
         match count < MAX_WARNINGS_PER_WINDOW {
             true => warn!("memberlist: {text}"),
             false => debug!("memberlist: {text}"),

@@ -2,10 +2,17 @@
 
 use std::{fmt, io, net::SocketAddr, path::PathBuf, sync::Arc};
 
-use gossip::Config;
+use gossip::{Config, codec::Envelope};
 use metrics::Metrics;
 use model::{Keyring, Str};
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
+
+use crate::cipher::AesGcm;
+
+/// The current keys of a member; see [`crate::Serf::keys`].
+#[derive(Clone, Debug)]
+pub struct SharedKeys(pub(crate) Arc<RwLock<Arc<Envelope<AesGcm>>>>);
 
 /// Durable storage for the keyring.
 pub trait KeyringStore: fmt::Debug + Send + Sync {
@@ -29,6 +36,9 @@ pub struct SerfOptions {
     pub keyring: Keyring,
     /// `None` keeps changes to the keyring in memory.
     pub keyring_store: Option<Arc<dyn KeyringStore>>,
+    /// Another member's keys, which replace `keyring` and the verification settings. This
+    /// member then rejects keyring operations, so that its pool cannot change the other's keys.
+    pub key_source: Option<SharedKeys>,
     /// `encrypt_verify_incoming`.
     pub verify_incoming: bool,
     /// `encrypt_verify_outgoing`.
@@ -48,6 +58,7 @@ impl SerfOptions {
             config,
             keyring: Keyring::default(),
             keyring_store: None,
+            key_source: None,
             verify_incoming: true,
             verify_outgoing: true,
             rejoin: Vec::new(),

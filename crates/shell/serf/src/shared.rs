@@ -25,7 +25,7 @@ use tracing::{debug, error};
 use crate::{
     cipher::AesGcm,
     log::{self, Warnings},
-    options::{KnownMember, SerfOptions},
+    options::{KnownMember, SerfOptions, SharedKeys},
 };
 
 /// Minimum time between two publications of the members, each of which copies the map once.
@@ -43,7 +43,7 @@ pub(crate) struct Shared {
     /// The options at the start, without the keys and the former members.
     pub(crate) options: SerfOptions,
     state: Mutex<State>,
-    envelope: RwLock<Arc<Envelope<AesGcm>>>,
+    pub(crate) keys: SharedKeys,
     pub(crate) udp: UdpSocket,
     pub(crate) local_ip: Option<IpAddr>,
     epoch: Instant,
@@ -112,7 +112,10 @@ impl Shared {
                 scheduled: None,
                 query_waiters: BTreeMap::new(),
             }),
-            envelope: RwLock::new(envelope(&options, keyring)),
+            keys: options
+                .key_source
+                .clone()
+                .unwrap_or_else(|| SharedKeys(Arc::new(RwLock::new(envelope(&options, keyring))))),
             local_ip: udp.local_addr().ok().map(|address| address.ip()),
             udp,
             epoch: Instant::now(),
@@ -126,7 +129,7 @@ impl Shared {
             buffer_budget: Arc::new(Semaphore::new(MAX_BUFFERED_BYTES)),
             codec_permit: Arc::new(Semaphore::new(1)),
             keyring_permit: Semaphore::new(1),
-            warnings: Warnings::default(),
+            warnings: Warnings::new(options.config.is_wan()),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             options,
@@ -141,11 +144,11 @@ impl Shared {
     }
 
     pub(crate) fn envelope(&self) -> Arc<Envelope<AesGcm>> {
-        self.envelope.read().clone()
+        self.keys.0.read().clone()
     }
 
     pub(crate) fn set_keyring(&self, keyring: Keyring) {
-        *self.envelope.write() = envelope(&self.options, keyring);
+        *self.keys.0.write() = envelope(&self.options, keyring);
     }
 
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Pool) -> T) -> T {

@@ -1,10 +1,10 @@
-//! Joining, leaving, keys, events and coordinates in the LAN gossip pool.
+//! Joining, leaving, keys, events and coordinates in the gossip pools.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
-use product_tests::agent::{Agent, Role};
+use product_tests::agent::{Agent, AgentSpec, Role};
 use product_tests::cluster::{Datacenter, FAST_TIMERS, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
@@ -261,4 +261,56 @@ fn server_leaves_only_if_the_rest_keep_a_quorum() {
     run(dc.agent(&followers[1]), &["kv", "put", "still", "serving"], 0);
     run(dc.agent(&followers[1]), &["leave", "-force"], 0);
     assert!(dc.take(&followers[1]).process.wait(WAIT_TIMEOUT).unwrap().success());
+}
+
+#[test]
+fn wan_pool_lists_servers_without_federating() {
+    let scratch = Scratch::new("gossip-wan").unwrap();
+    let [port_a, port_b] = [(); 2].map(|()| product_tests::ports::free_port());
+    let start = |node: &str, datacenter: &str, port: u16| {
+        let mut spec = AgentSpec::new(&consul_binary(), node, datacenter);
+        spec.extra_hcl = format!("encrypt = {OLD_KEY:?}\nports {{ serf_wan = {port} }}");
+        Agent::start(&scratch, spec).unwrap()
+    };
+    let (a, b) = (start("a", "dc1", port_a), start("b", "dc2", port_b));
+    let wan_a = format!("127.0.0.1:{port_a}");
+    let wait_for_statuses = |expected: Value| {
+        let listed = || json!(statuses(&a, "?wan=1").unwrap());
+        let check = || (listed() == expected).then_some(()).ok_or_else(|| listed().to_string());
+        product_tests::poll::until(WAIT_TIMEOUT, check).unwrap();
+    };
+
+    // A server whose WAN port is taken still starts, and the two kinds of pool do not merge.
+    let c = start("c", "dc1", port_a);
+    run(&c, &["join", "-wan", &format!("127.0.0.1:{port_b}")], 1);
+    let lan_c = format!("127.0.0.1:{}", c.spec.serf_lan_port);
+    for error in [run(&c, &["join", &wan_a], 1), run(&a, &["join", "-wan", &lan_c], 1)] {
+        assert!(error.contains("a WAN pool admits only"), "{error}");
+    }
+
+    // The WAN member follows the keyring of its datacenter.
+    let rotate = |agent: &Agent| {
+        for (action, key) in [("-install", NEW_KEY), ("-use", NEW_KEY), ("-remove", OLD_KEY)] {
+            run(agent, &["keyring", action, key], 0);
+        }
+    };
+    rotate(&a);
+    run(&b, &["join", "-wan", &wan_a], 1);
+    rotate(&b);
+    let joined = run(&b, &["join", "-wan", &wan_a], 0);
+    assert!(joined.contains("requests are not forwarded"), "{joined}");
+    wait_for_statuses(json!({"a.dc1": ALIVE, "b.dc2": ALIVE}));
+    let filtered = statuses(&a, "?wan=1&filter=Tags.dc%3D%3Ddc2").unwrap();
+    assert_eq!(json!(filtered), json!({"b.dc2": ALIVE}));
+    assert!(run(&a, &["keyring", "-list"], 0).contains("cover only this datacenter"));
+
+    assert_eq!(json!(statuses(&a, "").unwrap()), json!({"a": ALIVE}));
+    assert_eq!(a.request_json("GET", "/v1/catalog/datacenters", "").unwrap(), json!(["dc1"]));
+    run(&a, &["catalog", "nodes", "-datacenter", "dc2"], 1);
+
+    assert!(run(&a, &["force-leave", "-wan", "b.dc2"], 1).contains("409"));
+    run(&b, &["leave"], 0);
+    wait_for_statuses(json!({"a.dc1": ALIVE, "b.dc2": LEFT}));
+    run(&a, &["force-leave", "-wan", "-prune", "b.dc2"], 0);
+    wait_for_statuses(json!({"a.dc1": ALIVE}));
 }

@@ -1,4 +1,4 @@
-//! Settings of the LAN gossip pool: timers, encryption and allowed networks.
+//! Settings of the gossip pools: timers, encryption and allowed networks.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -27,7 +27,7 @@ impl GossipKeys {
     }
 }
 
-/// `gossip_lan` and the other settings of the LAN pool.
+/// `gossip_lan` and the other gossip settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GossipConfig {
     pub gossip_interval: Duration,
@@ -42,6 +42,8 @@ pub struct GossipConfig {
     pub verify_outgoing: bool,
     /// `serf_lan_allowed_cidrs`, as addresses with prefix lengths; empty allows all networks.
     pub allowed_networks: Vec<(IpAddr, u8)>,
+    /// `serf_wan_allowed_cidrs`, in the same form.
+    pub wan_allowed_networks: Vec<(IpAddr, u8)>,
     /// Time until a failed member is removed.
     pub reconnect_timeout: Duration,
     /// Replacement for the other agents' `reconnect_timeout` when this agent fails.
@@ -72,7 +74,8 @@ impl GossipConfig {
             retransmit_mult: count("gossip_lan.retransmit_mult")?,
             verify_incoming: is_enabled(settings, "encrypt_verify_incoming"),
             verify_outgoing: is_enabled(settings, "encrypt_verify_outgoing"),
-            allowed_networks: allowed_networks(settings)?,
+            allowed_networks: allowed_networks(settings, "serf_lan_allowed_cidrs")?,
+            wan_allowed_networks: allowed_networks(settings, "serf_wan_allowed_cidrs")?,
             reconnect_timeout: timeout("reconnect_timeout")?
                 .unwrap_or(Self::DEFAULT_RECONNECT_TIMEOUT),
             advertise_reconnect_timeout,
@@ -80,8 +83,10 @@ impl GossipConfig {
     }
 }
 
-fn allowed_networks(settings: &Settings) -> Result<Vec<(IpAddr, u8)>, ConfigError> {
-    let key = "serf_lan_allowed_cidrs";
+fn allowed_networks(
+    settings: &Settings,
+    key: &'static str,
+) -> Result<Vec<(IpAddr, u8)>, ConfigError> {
     let parse = |text: &str| match Network::parse(text.trim()) {
         Some(network) => Ok((network.ip, network.prefix)),
         None => Err(ConfigError::InvalidChoice {

@@ -8,8 +8,6 @@ const fn address_key(path: &'static str, doc: &'static str) -> Key {
     key(path, String, doc).templated()
 }
 
-const NO_WAN_GOSSIP_REASON: &str = "the agent does not listen for WAN gossip";
-
 pub(super) const KEYS: &[Key] = &[
     address_key("bind_addr", "Local address to bind for traffic between agents.")
         .default("0.0.0.0")
@@ -39,9 +37,8 @@ pub(super) const KEYS: &[Key] = &[
     ),
     address_key("serf_lan", "Address to bind for LAN gossip; defaults to `bind_addr`.")
         .flags(&["serf-lan-bind"]),
-    address_key("serf_wan", "Address to bind for WAN gossip. Has no effect in this version.")
-        .flags(&["serf-wan-bind"])
-        .no_op(NO_WAN_GOSSIP_REASON),
+    address_key("serf_wan", "Address to bind for WAN gossip; defaults to `bind_addr`.")
+        .flags(&["serf-wan-bind"]),
     address_key(
         "client_addr",
         "Space-separated list of bind addresses for the HTTP, HTTPS, DNS and gRPC interfaces.",
@@ -96,9 +93,13 @@ pub(super) const KEYS: &[Key] = &[
     key("ports.serf_lan", Port, "LAN gossip port; cannot be disabled.")
         .default("8301")
         .flags(&["serf-lan-port"]),
-    key("ports.serf_wan", Port, "WAN gossip port; -1 disables it.")
-        .default("8302")
-        .flags(&["serf-wan-port"]),
+    key(
+        "ports.serf_wan",
+        Port,
+        "WAN gossip port of a server; -1 disables it. The WAN pool only lists members.",
+    )
+    .default("8302")
+    .flags(&["serf-wan-port"]),
     key("ports.proxy_min_port", Port, "Lowest port assigned to managed proxies.")
         .default("20000")
         .unimplemented("managed proxies"),

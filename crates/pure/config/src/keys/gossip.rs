@@ -3,7 +3,7 @@
 use crate::key::Kind::{Bool, Duration, Int, Secret, StringList};
 use crate::key::{Key, key};
 
-const WAN_FEATURE: &str = "WAN gossip; connect datacenters with cluster peering";
+const WAN_FEATURE: &str = "changing the timers of WAN gossip";
 
 pub(super) const KEYS: &[Key] = &[
     key(
@@ -21,8 +21,7 @@ pub(super) const KEYS: &[Key] = &[
     key("serf_lan_allowed_cidrs", StringList, "Networks (CIDR) from which LAN gossip is accepted.")
         .flags(&["serf-lan-allowed-cidrs"]),
     key("serf_wan_allowed_cidrs", StringList, "Networks (CIDR) from which WAN gossip is accepted.")
-        .flags(&["serf-wan-allowed-cidrs"])
-        .no_op("the agent does not listen for WAN gossip, so it accepts none from any network"),
+        .flags(&["serf-wan-allowed-cidrs"]),
     key("gossip_lan.gossip_interval", Duration, "Interval between LAN gossip messages.")
         .default("200ms")
         .dev("100ms"),

@@ -10,7 +10,7 @@ use model::{
 use super::{roster::Roster, tags};
 use crate::{
     codec::Alive,
-    config::{Config, MAX_MEMBERS},
+    config::{Config, MAX_MEMBERS, WAN_TAG},
 };
 
 /// The protocol versions of Consul 1.14 to 1.22; see [`Alive::versions`].
@@ -28,6 +28,11 @@ pub struct Holder {
 pub enum Rejection {
     #[error("Member '{name}' part of wrong datacenter '{datacenter}'")]
     WrongDatacenter { name: Str, datacenter: Str },
+    #[error(
+        "a WAN pool admits only the WAN ports of Proconsul servers; use ports.serf_wan with -wan, \
+         and ports.serf_lan without it"
+    )]
+    WrongPool,
     #[error(
         "node ID {id} is in use by \"{}\" at {}: was its data directory copied?",
         .holder.name,
@@ -76,8 +81,11 @@ pub(super) fn parse(alive: &Alive) -> Result<Member, Rejection> {
 }
 
 pub(super) fn check_datacenter(config: &Config, member: &Member) -> Result<(), Rejection> {
+    if member.tags.contains_key(WAN_TAG) != config.is_wan() {
+        return Err(Rejection::WrongPool);
+    }
     let datacenter = member.tags.get(tag::DATACENTER);
-    if datacenter == config.tags.get(tag::DATACENTER) {
+    if config.is_wan() || datacenter == config.tags.get(tag::DATACENTER) {
         return Ok(());
     }
     let datacenter = datacenter.cloned().unwrap_or_default();

@@ -10,7 +10,7 @@ use server::{ClusterClient, ClusterLinks, Server};
 
 use super::options::{client_options, server_options};
 use crate::{
-    AgentTokens, LanPool, StartError,
+    AgentTokens, LanPool, StartError, WanPool,
     auto_encrypt::signer::Signer,
     net::{listeners::ClusterSockets, rpc::RpcListener},
     tls::rpc::RpcTls,
@@ -26,6 +26,7 @@ pub(super) struct ClusterNode {
     pub(super) certificate: Arc<PeeringCertificate>,
     pub(super) rpc_tls: RpcTls,
     pub(super) pool: LanPool,
+    pub(super) wan_pool: WanPool,
     pub(super) links: ClusterLinks,
     /// `None` on a client agent.
     pub(super) rpc_listener: Option<RpcListener>,
@@ -41,8 +42,9 @@ impl ClusterNode {
         tokens: &AgentTokens,
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
-        let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, is_isolated } = sockets;
+        let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, wan, is_isolated } = sockets;
         let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, is_isolated, metrics)?;
+        let wan_pool = WanPool::start(config, node_id, wan, pool.serf());
         let gossip = Arc::new(pool.clone());
         let hello = rpc::Hello {
             datacenter: config.node.datacenter.as_str().into(),
@@ -63,6 +65,7 @@ impl ClusterNode {
                 certificate,
                 rpc_tls,
                 pool,
+                wan_pool,
                 links,
                 rpc_listener: None,
             });
@@ -70,6 +73,7 @@ impl ClusterNode {
         let server = match Server::open(server_options(config, node_id, &links, metrics)).await {
             Ok(server) => server,
             Err(error) => {
+                wan_pool.shutdown().await;
                 pool.shutdown().await;
                 return Err(error.into());
             }
@@ -78,7 +82,16 @@ impl ClusterNode {
         let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), Arc::new(signer));
         let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
-        Ok(Self { server: Some(server), cluster, certificate, rpc_tls, pool, links, rpc_listener })
+        Ok(Self {
+            server: Some(server),
+            cluster,
+            certificate,
+            rpc_tls,
+            pool,
+            wan_pool,
+            links,
+            rpc_listener,
+        })
     }
 
     pub(super) fn reload(&self, config: &AgentConfig) {
@@ -103,6 +116,7 @@ impl ClusterNode {
         }
         self.cluster.shutdown().await;
         self.links.rpc.shutdown().await;
+        self.wan_pool.shutdown().await;
         self.pool.shutdown().await;
     }
 }

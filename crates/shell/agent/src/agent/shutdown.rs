@@ -15,7 +15,7 @@ impl Agent {
                 tracing::warn!(%error, "failed to leave the Raft configuration");
             }
             let must_drain = self.server().is_some() && !self.pool().is_alone();
-            self.pool().leave().await;
+            tokio::join!(self.pool().leave(), self.wan_pool().leave());
             if must_drain {
                 // Keep answering until the client agents have learnt of the leave.
                 let drain_time = self.startup_config().performance.leave_drain_time;

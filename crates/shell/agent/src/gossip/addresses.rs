@@ -10,6 +10,7 @@ use std::{
 use config::{ClusterAddresses, JoinTarget};
 use futures_util::{StreamExt, stream};
 use rand::seq::SliceRandom;
+use syntax::multierror::format_errors;
 use tokio::{net::lookup_host, time::timeout};
 
 use crate::system::interfaces::machine_addresses;
@@ -19,6 +20,14 @@ use crate::system::interfaces::machine_addresses;
 const MAX_ADDRESSES: usize = 64;
 const MAX_CONCURRENT_LOOKUPS: usize = 8;
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Maximum number of state exchanges that one join runs at a time.
+pub(super) const MAX_CONCURRENT_JOINS: usize = 16;
+
+/// A join that reached no agent. Holds one message per address.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", format_errors(.0))]
+pub struct JoinFailure(pub(super) Vec<String>);
 
 /// The addresses of this agent in one pool.
 #[derive(Clone, Copy, Debug)]

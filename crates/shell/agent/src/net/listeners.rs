@@ -54,6 +54,8 @@ pub(crate) struct ClusterSockets {
     pub(crate) rpc: Option<TcpListener>,
     pub(crate) gossip_udp: AsyncUdpSocket,
     pub(crate) gossip_tcp: TcpListener,
+    /// The sockets for `ports.serf_wan`; `None` unless this is a server that could bind them.
+    pub(crate) wan: Option<(AsyncUdpSocket, TcpListener)>,
     /// `true` if the sockets are not at the advertised addresses, so that no agent can reach them.
     pub(crate) is_isolated: bool,
 }
@@ -80,7 +82,7 @@ impl ClusterSockets {
                 let unused = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
                 Ok(Self { is_isolated: true, ..Self::bind_at(config, unused, unused)? })
             }
-            bound => bound,
+            bound => bound.map(|sockets| Self { wan: bind_wan(config), ..sockets }),
         }
     }
 
@@ -98,6 +100,7 @@ impl ClusterSockets {
             rpc: config.server.then(bind_rpc).transpose()?,
             gossip_tcp: bind_tcp(gossip).map_err(gossip_failed)?,
             gossip_udp: bind_udp(gossip).map_err(gossip_failed)?,
+            wan: None,
             is_isolated: false,
         })
     }
@@ -130,6 +133,25 @@ impl Listeners {
             cluster: ClusterSockets::bind(config)?,
         })
     }
+}
+
+/// Binds the WAN gossip port of a server. A failure is not fatal, because earlier releases did not
+/// bind the port and the cluster does not need it.
+fn bind_wan(config: &AgentConfig) -> Option<(AsyncUdpSocket, TcpListener)> {
+    let address = config.cluster.serf_wan_bind.filter(|_| config.server)?;
+    let error = match bind_tcp(address).and_then(|tcp| Ok((bind_udp(address)?, tcp))) {
+        Ok(sockets) => return Some(sockets),
+        Err(error) => error,
+    };
+    let text = format!(
+        "WAN gossip is disabled: cannot bind {address}: {error}; set ports.serf_wan to a free \
+         port, or to -1"
+    );
+    match config.settings.is_explicit("ports.serf_wan") {
+        true => tracing::warn!("{text}"),
+        false => tracing::info!("{text}"),
+    }
+    None
 }
 
 /// Returns every bind address with the name of its setting.

@@ -14,7 +14,7 @@ use serf::KeyringStore;
 use crate::{StartError, storage::small_file};
 
 const LAN_FILE: &str = "local.keyring";
-/// A copy that is never read. Consul's tools expect it on a server.
+/// A copy that is never read, as both pools use the same keys. Consul's tools expect the file.
 const WAN_FILE: &str = "remote.keyring";
 
 #[derive(Debug)]

@@ -124,8 +124,8 @@ impl Subcommand for Keyring {
         let relays = Some(self.relay_factor).filter(|relays| *relays > 0);
         let relays = relays.map(|relays| relays.to_string()).unwrap_or_default();
         let request = request.query_if_set("relay-factor", &relays).json(&json!({"Key": key}));
-        request.send_ok().await.context("error")?;
-        Ok(Report::silent())
+        let response = request.send_ok().await.context("error")?;
+        Ok(Report::silent().warnings(response.warnings()))
     }
 }
 
@@ -139,8 +139,10 @@ impl Keyring {
         call.print(&Report::text(format!("==> Gathering installed {qualifier}encryption keys...")));
         let request = client.get(KEYRING_PATH);
         let request = if self.local_only { request.query("local-only", "true") } else { request };
-        let pools: Vec<PoolKeyring> = request.fetch().await.context("error")?;
-        Ok(Report::blocks(pools.iter().map(|pool| pool.to_text(self.list))))
+        let response = request.send_ok().await.context("error")?;
+        let pools: Vec<PoolKeyring> = response.json().context("error")?;
+        Ok(Report::blocks(pools.iter().map(|pool| pool.to_text(self.list)))
+            .warnings(response.warnings()))
     }
 }
 

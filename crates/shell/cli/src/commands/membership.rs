@@ -1,5 +1,7 @@
 //! `consul join` and `consul force-leave`: change the cluster's membership.
 
+use std::collections::BTreeSet;
+
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -30,7 +32,8 @@ impl Subcommand for Join {
         set.switch(
             &mut self.wan,
             "wan",
-            "Join the WAN gossip pool. Not supported; connect datacenters with cluster peering.",
+            "Join the WAN gossip pool, which only lists servers. To connect datacenters, use \
+             cluster peering.",
         );
     }
 
@@ -40,11 +43,14 @@ impl Subcommand for Join {
         }
         let client = call.client(&self.http)?;
         let wan = if self.wan { "1" } else { "" };
-        let mut joined = 0;
+        let (mut joined, mut warnings) = (0, BTreeSet::new());
         for address in call.args.clone() {
             let request = client.put(&format!("/v1/agent/join/{address}")).query_if_set("wan", wan);
             match request.send_ok().await {
-                Ok(_) => joined += 1,
+                Ok(response) => {
+                    joined += 1;
+                    warnings.extend(response.warnings().map(str::to_owned));
+                }
                 Err(error) => {
                     call.print_stderr(&format!("Error joining address '{address}': {error}"))
                 }
@@ -54,7 +60,8 @@ impl Subcommand for Join {
             0 => Err(Failure::new("Failed to join any nodes.")),
             _ => Ok(Report::text(format!(
                 "Successfully joined cluster by contacting {joined} nodes."
-            ))),
+            ))
+            .warnings(warnings.iter().map(String::as_str))),
         }
     }
 }

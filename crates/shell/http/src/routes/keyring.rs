@@ -4,7 +4,11 @@ use std::collections::BTreeMap;
 
 use agent::{AgentAction, KeyOperation, KeyReport};
 use http::Method;
-use model::{GossipKey, keyring::KeyError};
+use model::{
+    GossipKey,
+    keyring::KeyError,
+    member::{Member, MemberStatus, tag},
+};
 use syntax::strconv::quote;
 
 use crate::{
@@ -17,15 +21,25 @@ use crate::{
 /// Maximum value of `?relay-factor`.
 const MAX_RELAY_FACTOR: u8 = 5;
 const ALL_POOLS: &[Pool] = &[Pool::Wan, Pool::Lan];
+const OTHER_DATACENTERS: &str = "keyring operations cover only this datacenter; repeat each step \
+    in the other datacenters of the WAN pool before the next one";
 
 /// Lists (`GET`), installs (`POST`), activates (`PUT`) or removes (`DELETE`) keys on all members.
 pub(super) async fn keyring(call: Call) -> Result<Reply, HttpError> {
-    match call.method {
+    let reply = match call.method {
         Method::POST => apply_change(&call, KeyOperation::Install).await,
         Method::PUT => apply_change(&call, KeyOperation::Use).await,
         Method::DELETE => apply_change(&call, KeyOperation::Remove).await,
         _ => list(&call).await,
-    }
+    }?;
+    let is_remote = |member: &Member| {
+        member.status != MemberStatus::Left
+            && member.tags.get(tag::DATACENTER) != Some(call.datacenter())
+    };
+    Ok(match call.api.agent().wan_pool().other_members().iter().any(is_remote) {
+        true => reply.with_warning(OTHER_DATACENTERS),
+        false => reply,
+    })
 }
 
 async fn list(call: &Call) -> Result<Reply, HttpError> {

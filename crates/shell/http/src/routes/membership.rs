@@ -1,11 +1,11 @@
-//! `/v1/agent/members`, `join`, `leave` and `force-leave`: this agent's LAN gossip pool.
+//! `/v1/agent/members`, `join`, `leave` and `force-leave`: this agent's gossip pools.
 //!
 //! Besides the members that gossip knows, the nodes that the servers await after a restore or a
-//! full restart count as failed members. The WAN pool has no members but the server that is asked.
+//! full restart count as failed members.
 
 use std::{sync::Arc, time::Duration};
 
-use agent::{AgentAction, ForceLeaveError, LanPool};
+use agent::{AgentAction, ForceLeaveError, WanPool};
 use http::StatusCode;
 use model::{Node, Scope, Str, tenancy::DEFAULT};
 use server::RpcError;
@@ -36,9 +36,13 @@ pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
     };
     let members: Vec<Member> = if call.flag_param("wan")? {
         let node = agent.local().node();
-        Vec::from_iter(
-            Member::local_wan(agent).filter(|_| is_readable(&node.partition, &node.node)),
-        )
+        let local = Member::local_wan(agent).filter(|_| is_readable(&node.partition, &node.node));
+        let (others, suffix) = (agent.wan_pool().other_members(), format!(".{}", node.datacenter));
+        // A rule for a local node must not reveal its namesake in another datacenter.
+        let others = others.iter().filter(|member| {
+            is_readable(DEFAULT, &member.name.strip_suffix(&suffix).unwrap_or(&member.name).into())
+        });
+        local.into_iter().chain(others.map(Member::from)).collect()
     } else {
         let partition = match call.scope().requested.partition {
             Some(_) => call.partition()?,
@@ -72,12 +76,14 @@ async fn awaited_nodes(call: &Call, partition: Str) -> Vec<Arc<Node>> {
 pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::WriteAgent)?;
     let (agent, target) = (call.api.agent(), &*call.path_suffix);
-    let joined = match call.params.value("wan") {
-        Some(_) => LanPool::join_wan(agent.startup_config(), target).await,
-        None => Box::pin(agent.pool().join(target)).await,
+    let joined_wan = match call.params.value("wan") {
+        Some(_) => Box::pin(agent.wan_pool().join(target)).await,
+        None => Box::pin(agent.pool().join(target)).await.map(|()| false),
     };
-    joined.map_err(|error| HttpError::internal(error.to_string()))?;
-    Ok(Reply::empty_ok())
+    Ok(match joined_wan.map_err(|error| HttpError::internal(error.to_string()))? {
+        true => Reply::empty_ok().with_warning(WanPool::MEMBERSHIP_ONLY),
+        false => Reply::empty_ok(),
+    })
 }
 
 /// `PUT /v1/agent/leave`: responds once the agent has left, and then stops it. A server refuses to
@@ -105,12 +111,14 @@ pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
     let (name, target) = (&*node.node, call.path_suffix.as_str());
     let wan_name = target.strip_suffix(&*node.datacenter).and_then(|name| name.strip_suffix('.'));
     let is_wan = call.params.has("wan");
+    let wan_pool = call.api.agent().wan_pool();
+    let is_alone = pool.is_alone() && (!is_wan || wan_pool.other_members().is_empty());
     // For a lone agent, naming itself has no effect.
-    if pool.is_alone() && (wan_name == Some(name) || (!is_wan && target == name)) {
+    if is_alone && (wan_name == Some(name) || (!is_wan && target == name)) {
         return Ok(Reply::empty_ok());
     }
     let outcome = match is_wan {
-        true => Err(ForceLeaveError::Unknown("".into())),
+        true => wan_pool.force_leave(target, call.params.has("prune")),
         false => pool.serf().force_leave(target, call.params.has("prune")),
     };
     match outcome {

@@ -1,5 +1,5 @@
-//! The responses of `/v1/operator/keyring`. There is no WAN pool, so its row repeats the LAN
-//! pool's.
+//! The responses of `/v1/operator/keyring`. A server uses the LAN pool's keys in the WAN pool, so
+//! the WAN row repeats the LAN row.
 
 use std::collections::BTreeMap;
 
