@@ -233,7 +233,10 @@ impl Reads {
         let known = entry.latest();
         let version = known.as_ref().map(|known| known.meta.version);
         let fetched = Box::pin(self.upstream.read(target, consistency, version)).await;
-        self.store(entry, known, fetched)
+        // A read without a cached entry may have raced with one that created it. That entry must
+        // get the reply, or it could later serve an older result than this reader saw.
+        let cached = if known.is_none() { self.find(&entry.target)? } else { None };
+        self.store(cached.as_ref().unwrap_or(entry), known, fetched)
     }
 
     /// Turns a reply into the entry's result. `known` is the result that the request named.

@@ -100,6 +100,29 @@ async fn soon<T>(future: impl Future<Output = T>) -> T {
     rt::timeout_at(rt::now() + 30 * SECOND, future).await.expect("the wait has ended")
 }
 
+#[tokio::test(start_paused = true)]
+async fn held_result_is_not_older_than_a_read_that_began_before_it_was_cached() {
+    let (cluster, client) = start().await;
+    let (leader, follower) = (cluster.leader().await, cluster.followers().await[0]);
+    use_server(&client, follower);
+    let query = key("k");
+    client.query(ANONYMOUS, &query, DEFAULT).await.unwrap();
+    cluster.network.cut(TestCluster::ip(leader), TestCluster::ip(follower));
+    put_at_leader(&cluster, "k", 1).await;
+    let (default, stale) = tokio::join!(biased; client.query(ANONYMOUS, &query, DEFAULT), async {
+        let stale = client.query(ANONYMOUS, &query, ReadOptions::STALE).await;
+        cluster.network.heal();
+        stale
+    });
+    assert_eq!([stale, default].map(|read| flags(&read.unwrap())), [None, Some(1)]);
+
+    cluster.isolate(CLIENT);
+    let held = client.query(ANONYMOUS, &query, ReadOptions::STALE).await.unwrap();
+    assert_eq!(flags(&held), Some(1));
+    client.shutdown().await;
+    cluster.shutdown().await;
+}
+
 /// Covers cluster/C-24.
 #[tokio::test(start_paused = true)]
 async fn blocked_readers_share_a_request_and_survive_the_loss_of_each_server() {
