@@ -36,10 +36,7 @@ pub struct Report {
 
 /// Runs a seed on this thread. `epoch` is the Unix time at which the virtual clocks start.
 pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Report {
-    let simulation = rt::simulation::enter(seed);
-    rpc::simulation::ignore_real_time();
-    process::align_task_ids();
-    simulation.set_clocks(move || process::system_clocks(epoch));
+    let simulation = enter(seed, epoch);
     simulation.set_snapshot_interval(pick(&[8 << 10, 24 << 10, 1 << 20]));
     if let Some(bug) = planted {
         simulation.plant(bug);
@@ -56,11 +53,20 @@ pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Re
     Report { violation: result.err(), trace: history.trace(), counts }
 }
 
+/// Makes this thread's clocks and random numbers virtual until the guard is dropped.
+pub(crate) fn enter(seed: u64, epoch: Duration) -> rt::simulation::Simulation {
+    let simulation = rt::simulation::enter(seed);
+    simulation.set_clocks(move || process::system_clocks(epoch));
+    rpc::simulation::ignore_real_time();
+    process::align_task_ids();
+    simulation
+}
+
 fn first_server(cluster: u8) -> AgentId {
     AgentId { cluster, number: 1, is_server: true }
 }
 
-fn set_up(world: &mut World) -> Result<(), Violation> {
+pub(crate) fn set_up(world: &mut World) -> Result<(), Violation> {
     world.wait_until(Check::Convergence, RECOVERY_TIMEOUT, World::check_formed)?;
     world.complete(first_server(1), |clients| async move {
         let node = registration(EXTERNAL_NODE, &Value::Null, &[]);

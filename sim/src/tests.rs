@@ -3,6 +3,8 @@
 //! A test build does not seed `select!`, so a seed has the same faults in every run but not exactly
 //! the same interleaving.
 
+mod regressions;
+
 use std::time::Duration;
 
 use server::Consistency::{self, Consistent, Default as DefaultMode, Stale};

@@ -6,6 +6,7 @@
 //! overdue sessions in batches. A new leader restarts every timer: an election can extend a
 //! session, but never shorten it. So does a leader that regains its lease.
 
+mod proposed;
 mod timers;
 
 use std::sync::Arc;
@@ -23,6 +24,7 @@ use crate::{
     replica::{Replica, uuid_from_request},
     tasks::{RETRY_INTERVAL, Term},
 };
+use proposed::ProposedExpiries;
 use timers::SessionTimers;
 
 /// Maximum number of sessions expired by one command, so that a mass expiry does not block other
@@ -62,11 +64,12 @@ impl RenewSession {
 pub(crate) struct SessionManager {
     replica: Replica,
     timers: SessionTimers,
+    proposed: ProposedExpiries,
 }
 
 impl SessionManager {
     pub(crate) fn new(replica: Replica) -> Self {
-        Self { timers: SessionTimers::default(), replica }
+        Self { timers: SessionTimers::default(), proposed: ProposedExpiries::default(), replica }
     }
 
     /// Creates a session and returns its ID.
@@ -110,7 +113,8 @@ impl SessionManager {
         let key = session_key(&tenancy, &id);
         let session = self.replica.store().session_at(&key).cloned();
         let now = rt::now();
-        let renewed = session.filter(|session| self.timers.renew(&key, session, now));
+        let may_expire = self.proposed.raft_term_of(&key).is_some_and(|it| it == self.raft_term());
+        let renewed = session.filter(|it| !may_expire && self.timers.renew(&key, it, now));
         self.replica.metrics().measure("session.renew", now.saturating_duration_since(start));
         Ok(renewed)
     }
@@ -179,6 +183,8 @@ impl SessionManager {
             .map(|session| (session.tenancy(), session.id.clone()))
             .collect();
         let (count, first) = (sessions.len(), sessions.first().map(|(_, id)| id.clone()));
+        self.proposed.prune(&store);
+        let newly_proposed = self.proposed.add(&expired, self.raft_term());
         let result = match first {
             Some(_) => self.replica.command(Command::SessionsExpire { sessions }).await.map(drop),
             None => Ok(()),
@@ -191,11 +197,18 @@ impl SessionManager {
                 None
             }
             Err(error) => {
+                if error.is_retry_safe() {
+                    self.proposed.withdraw(&newly_proposed);
+                }
                 tracing::warn!(%error, "failed to expire sessions; retrying");
                 Some(rt::now() + RETRY_INTERVAL)
             }
         };
         self.timers.finish_expiry(&expired, retry_at);
+    }
+
+    fn raft_term(&self) -> u64 {
+        self.replica.consensus().stats().term
     }
 
     /// Returns the number of sessions with a running TTL timer.
