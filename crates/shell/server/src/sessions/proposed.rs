@@ -1,8 +1,8 @@
 //! The sessions whose expiry may be in the Raft log without being committed.
 //!
 //! A proposal outlives its caller. If it times out, or the leader loses its lease and regains it in
-//! the same Raft term, the entry can still commit, so a renewal would be a false promise. In a later
-//! Raft term the entry has been applied or discarded before the leader serves any request.
+//! the same Raft term, the entry can still commit, so a renewal would be a false promise. In a
+//! later Raft term the entry has been applied or discarded before the leader serves any request.
 
 use std::collections::BTreeMap;
 
