@@ -1,6 +1,5 @@
 //! Allocates unused loopback ports.
 
-use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::sync::Mutex;
@@ -28,23 +27,35 @@ const RECORDED_PORTS: [Range<u16>; 2] = [18_300..18_303, 28_300..28_303];
 /// File in which Linux exposes the ephemeral port range.
 const EPHEMERAL_RANGE_FILE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
 
-static ALLOCATED: Mutex<BTreeSet<u16>> = Mutex::new(BTreeSet::new());
+/// Number of consecutive ports that a process claims at a time.
+const BLOCK_SIZE: u16 = 32;
 
-/// Returns `count` ports that are free for TCP and UDP and not yet allocated by this process.
+/// The blocks of this process: a listener on each block's first port, which keeps other test
+/// processes out of it, and the ports not yet allocated. A port is unbound until its agent starts
+/// and while it restarts, so checking that it is free is not enough.
+static BLOCKS: Mutex<Vec<(TcpListener, Range<u16>)>> = Mutex::new(Vec::new());
+
+/// Returns `count` ports that are free for TCP and UDP and allocated by no running test process.
 pub fn free_ports(count: usize) -> Vec<u16> {
-    let mut random = Random::seeded(Random::fresh_seed() ^ (u64::from(std::process::id()) << 32));
-    let mut allocated = ALLOCATED.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-    let ephemeral = std::fs::read_to_string(EPHEMERAL_RANGE_FILE).unwrap_or_default();
-    let range = range_below_ephemeral(&ephemeral);
+    let mut blocks = BLOCKS.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let mut ports = Vec::new();
     while ports.len() < count {
-        let port = range.start + random.below(u64::from(range.end - range.start)) as u16;
-        if !allocated.contains(&port) && is_free(port) {
-            allocated.insert(port);
-            ports.push(port);
+        match blocks.last_mut().and_then(|(_, unallocated)| unallocated.next()) {
+            Some(port) => ports.extend(is_free(port).then_some(port)),
+            None => blocks.extend(try_claim_block()),
         }
     }
     ports
+}
+
+fn try_claim_block() -> Option<(TcpListener, Range<u16>)> {
+    let mut random = Random::seeded(Random::fresh_seed() ^ (u64::from(std::process::id()) << 32));
+    let ephemeral = std::fs::read_to_string(EPHEMERAL_RANGE_FILE).unwrap_or_default();
+    let range = range_below_ephemeral(&ephemeral);
+    let block = random.below(u64::from((range.end - range.start) / BLOCK_SIZE)) as u16;
+    let first = range.start + block * BLOCK_SIZE;
+    let claim = is_free(first).then(|| TcpListener::bind((Ipv4Addr::LOCALHOST, first)).ok())??;
+    Some((claim, first + 1..first + BLOCK_SIZE))
 }
 
 pub fn free_port() -> u16 {
@@ -83,6 +94,8 @@ fn is_free(port: u16) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
 
     #[test]
