@@ -70,7 +70,7 @@ fn parse_bug(name: &str) -> Result<PlantedBug, String> {
 }
 
 fn run_seeds(Options { seeds, seed, mut settings, .. }: Options) -> Result<(), String> {
-    let count = seeds.unwrap_or(if seed.is_some() { 1 } else { DEFAULT_SEEDS });
+    let count = seeds.unwrap_or_else(|| if seed.is_some() { 1 } else { DEFAULT_SEEDS });
     if count == 1 {
         settings.log.get_or_insert_with(|| REPLAY_LOG.to_owned());
     }

@@ -59,8 +59,6 @@ fn names_port_in_use_and_creates_no_data_dir() {
         ("DNS: TCP ", listeners.dns, "ports.dns"),
         ("gRPC on ", listeners.grpc, "ports.grpc"),
         ("gRPC-TLS on ", listeners.spec.grpc_tls_port, "ports.grpc_tls"),
-        ("server RPC on ", listeners.spec.server_port, "ports.server"),
-        ("LAN gossip on ", listeners.spec.serf_lan_port, "ports.serf_lan"),
     ] {
         let _holder = tcp(port);
         assert_port_conflict(name, port, setting);

@@ -139,7 +139,8 @@ impl Cluster {
         ports::use_ephemeral([&mut config.cluster.rpc_bind, &mut config.cluster.serf_lan_bind]);
         // These agents share one WAN port. It is taken for all, so that none depends on a race.
         let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        config.cluster.serf_wan_bind = config.cluster.serf_wan_bind.and(taken.local_addr().ok());
+        config.cluster.serf_wan_bind =
+            config.cluster.serf_wan_bind.and_then(|_| taken.local_addr().ok());
         if let Some(acl) = acl {
             config.acl = acl;
         }
