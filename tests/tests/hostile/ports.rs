@@ -90,3 +90,18 @@ fn port_conflict_leaves_data_dir_unchanged() {
     let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
     assert_eq!(dump_state(&agent)["/v1/kv/?recurse"], before["/v1/kv/?recurse"]);
 }
+
+/// A single server neither needs nor contacts the server RPC and gossip ports.
+#[test]
+fn single_server_starts_although_cluster_ports_are_in_use() {
+    let scratch = Scratch::new("hostile-server-ports").unwrap();
+    let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
+    let holders = [spec.server_port, spec.serf_lan_port]
+        .map(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap());
+    let agent = Agent::start(&scratch, spec).unwrap_or_else(|error| panic!("{error}"));
+    assert_eq!(agent.request_json("PUT", "/v1/kv/x", "y"), Ok(true.into()));
+    for holder in holders {
+        holder.set_nonblocking(true).unwrap();
+        assert!(holder.accept().is_err(), "the agent must not connect to this port");
+    }
+}
