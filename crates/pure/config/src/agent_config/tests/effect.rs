@@ -26,6 +26,7 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "connect.ca_config.private_key_type" => json!("rsa"),
         "connect.ca_config.private_key_bits" => json!(384),
         "node_id" => json!("99999999-2222-3333-4444-555555555555"),
+        "acl.down_policy" => json!("deny"),
         "serf_lan_allowed_cidrs" | "serf_wan_allowed_cidrs" => json!(["10.0.0.0/8"]),
         "http_config.allow_write_http_from" => json!(["10.0.0.0/8"]),
         "http_config.block_endpoints" => json!(["/other"]),
