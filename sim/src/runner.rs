@@ -31,8 +31,9 @@ pub const PLANTED_BUGS: [(PlantedBug, Check); 5] = [
 ];
 /// Maximum number of seeds within which a planted bug must be caught.
 const MAX_PLANTED_SEEDS: u64 = 100;
-/// Maximum real time for one seed. Code that never waits keeps virtual time from advancing.
-const HANG_TIMEOUT: Duration = Duration::from_secs(300);
+/// Maximum real time for one seed. Code that never waits keeps virtual time from advancing. An
+/// unoptimized seed takes about 25 CPU-seconds, and the other tests compete for the processor.
+const HANG_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1_200 } else { 300 });
 const STACK_BYTES: usize = 32 << 20;
 
 #[derive(Clone, Debug, Default)]

@@ -44,11 +44,16 @@ fn opens_format_1_data_and_resumes_peering() {
     // Expected difference from the recorded release: local proxies now merge `proxy-defaults` and
     // `service-defaults`.
     let merged = "a /v1/agent/services.web-7-sidecar-proxy.Proxy.Config is new: {\"a\":[1,{\"b\":null}],\"protocol\":\"http\"}";
-    sample.wait_for_differences([&a, &b], &[merged], "after loading from disk");
-    wait_for_peering([&a, &b]);
     // Expected difference from the recorded release: a peer now also sends the sidecars of exported
     // services.
     let sidecar = "b /v1/catalog/services?peer=cluster-01.web-sidecar-proxy is new: []";
+    // The peering may resume before the first comparison.
+    let loaded = poll::until(SETTLE_TIMEOUT, || match sample.find_differences([&a, &b]) {
+        found if found == [merged] || found == [merged, sidecar] => Ok(()),
+        found => Err(found),
+    });
+    assert_eq!(loaded, Ok(()), "after loading from disk");
+    wait_for_peering([&a, &b]);
     sample.wait_for_differences([&a, &b], &[merged, sidecar], "after the peering resumed");
     assert_changes_replicate([&a, &b], "web-7");
 }

@@ -24,6 +24,7 @@ pub(super) enum Selection {
 const SLOW_SUITES: &[&str] = &[
     "tests hostile",
     "tests it",
+    "sim lib",
     "bench smoke",
     "fuzz replay",
     "peering pair",
