@@ -159,7 +159,7 @@ impl Route for Servers {
 
     fn failed(&self, server: &SocketAddr) {
         let mut queue = self.queue();
-        // Of many requests that fail together, only the first changes the server.
+        // Fail over only from the current server, so that concurrent failures rotate once.
         if queue.addresses.front() == Some(server) {
             queue.addresses.rotate_left(1);
             self.publish(&queue);
