@@ -23,6 +23,31 @@ fn run_for(world: &mut World, millis: u64) {
 }
 
 #[test]
+fn leader_restarts_after_committing_entries_that_its_slow_disk_lacks() {
+    let epoch = Duration::from_secs(1_800_000_000);
+    let _simulation = scenario::enter(1, epoch);
+    let plan = Plan { servers: 3, clients: 0, is_peered: false };
+    let mut world = World::start(plan, epoch, History::default()).unwrap();
+    scenario::set_up(&mut world).unwrap();
+    let leader = world.leader(1).unwrap();
+    world.agents[&leader].machine.disk.set_commit_delay(Duration::from_millis(300));
+    for _ in 0..10 {
+        let write = world.agents[&leader].with(|started| {
+            let clients = started.clients.clone();
+            tokio::spawn(async move { clients.write_unique().await })
+        });
+        assert!(write.is_some());
+        run_for(&mut world, 50);
+    }
+    let agent = world.agents.get_mut(&leader).unwrap();
+    agent.kill();
+    agent.machine.disk.set_commit_delay(Duration::ZERO);
+    agent.start().unwrap();
+    run_for(&mut world, 5_000);
+    assert_eq!(world.check_formed(), Ok(()));
+}
+
+#[test]
 fn session_is_not_renewed_while_its_expiry_can_still_commit() {
     let epoch = Duration::from_secs(1_800_000_000);
     let _simulation = scenario::enter(1, epoch);

@@ -194,8 +194,10 @@ impl Writer {
     }
 
     /// Appends the committed log ID to `changes` if it has changed since it was last persisted.
+    /// A leader commits entries before its own disk has them, and a log that ends before its hint
+    /// cannot be opened, so the hint waits for every queued batch.
     fn with_committed_hint(&mut self, mut changes: Vec<Change>) -> Vec<Change> {
-        if let Some(committed) = self.committed.take() {
+        if let Some(committed) = self.committed.take_if(|_| self.batches.is_empty()) {
             let row = committed.as_ref().map(StoredLogId::from);
             changes.push(Change::Set(MetadataKey::Committed, stored::encode(&row)));
         }
@@ -263,7 +265,8 @@ impl Batch {
 
 impl Drop for Writer {
     fn drop(&mut self) {
-        if self.committed.is_some() && self.shared.health.rejection_reason().is_none() {
+        let has_hint = self.committed.is_some() && self.batches.is_empty();
+        if has_hint && self.shared.health.rejection_reason().is_none() {
             // Best effort: without this hint, the next startup applies these entries slightly
             // later.
             let changes = self.with_committed_hint(Vec::new());
