@@ -8,7 +8,10 @@
 
 mod batch;
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use raft::{ReadMode, rt};
 use serde::{Deserialize, Serialize};
@@ -39,11 +42,15 @@ pub(crate) struct ReadBarrier {
     forwarder: Forwarder,
     lease_reads: Batch,
     quorum_reads: Batch,
+    /// Set once the store has reached a leader's read index. Raft may learn only from a later
+    /// heartbeat that it has caught up, and stale reads must not wait for an election until then.
+    has_confirmed: AtomicBool,
 }
 
 impl ReadBarrier {
     pub(crate) fn new(replica: Replica, forwarder: Forwarder) -> Self {
-        Self { replica, forwarder, lease_reads: Batch::default(), quorum_reads: Batch::default() }
+        let (lease_reads, quorum_reads, has_confirmed) = Default::default();
+        Self { replica, forwarder, lease_reads, quorum_reads, has_confirmed }
     }
 
     /// Waits until the local store may serve a read.
@@ -63,7 +70,10 @@ impl ReadBarrier {
     pub(crate) fn check(&self, consistency: Consistency) -> Option<Passed> {
         let replica = &self.replica;
         match consistency {
-            Consistency::Stale => replica.consensus().is_caught_up().then_some(Passed::Stale),
+            Consistency::Stale => {
+                let has_confirmed = self.has_confirmed.load(Ordering::Acquire);
+                (has_confirmed || replica.consensus().is_caught_up()).then_some(Passed::Stale)
+            }
             Consistency::Default => replica.consensus().has_lease().then_some(Passed::Leading),
             Consistency::Consistent => {
                 (replica.is_alone() && replica.consensus().has_lease()).then_some(Passed::Leading)
@@ -94,6 +104,7 @@ impl ReadBarrier {
         let index = index.map_err(|_| RpcError::NoLeader)??;
         if !(needs_quorum && rt::PlantedBug::StaleConsistentRead.is_planted()) {
             self.replica.wait_applied(index, deadline.max(rt::now() + MIN_APPLY_WAIT)).await?;
+            self.has_confirmed.store(true, Ordering::Release);
         }
         if needs_quorum {
             let elapsed = rt::now().saturating_duration_since(start);

@@ -126,14 +126,8 @@ impl RemoteBackend {
         query: &Q,
         options: ReadOptions,
     ) -> Result<QueryResult<Q::Output>, RpcError> {
-        let target = self.target(caller, query);
-        let is_watched = options.min_index > 0 || options.consistency == Consistency::Stale;
-        let entry = match is_watched || query.is_cacheable() {
-            true => self.reads.entry(target, decode_query::<Q>)?,
-            // Such a result is no more expensive to send than its version.
-            false => (self.reads.find(&target)?)
-                .unwrap_or_else(|| Arc::new(Entry::new(target, decode_query::<Q>))),
-        };
+        // Every result is cached, so that a later stale read at a lagging server cannot go back.
+        let entry = self.reads.entry(self.target(caller, query), decode_query::<Q>)?;
         self.typed(self.read(caller, &entry, options).await?)
     }
 

@@ -149,10 +149,9 @@ impl Reads {
             let current = status.borrow_and_update().clone();
             match current {
                 Status::Live(snapshot) if is_newer(&snapshot) => {
-                    // The reply may have been on its way since before this reader arrived.
-                    if consistency == Consistency::Consistent
-                        || !self.includes_own_writes(&snapshot)
-                    {
+                    // The reply may have been on its way since before this reader arrived, and
+                    // then lack a write that was acknowledged meanwhile.
+                    if consistency != Consistency::Stale || !self.includes_own_writes(&snapshot) {
                         break;
                     }
                     return Ok(snapshot);

@@ -270,6 +270,24 @@ async fn stale_reads_work_without_a_quorum_at_a_server_that_lags() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn stale_read_at_a_lagging_server_is_not_older_than_an_earlier_default_read() {
+    let (mut cluster, client) = start().await;
+    let (leader, followers) = (cluster.leader().await, cluster.followers().await);
+    rt::sleep(SECOND).await;
+    cluster.isolate(followers[0]);
+    use_server(&client, leader);
+    put_at_leader(&cluster, "k", 1).await;
+    let before = client.query(ANONYMOUS, &key("k"), DEFAULT).await.unwrap();
+    cluster.kill(leader).await;
+    cluster.kill(followers[1]).await;
+    rt::sleep(5 * SECOND).await;
+    let after = client.query(ANONYMOUS, &key("k"), ReadOptions::STALE).await.unwrap();
+    assert_eq!((flags(&after), after.index), (Some(1), before.index));
+    client.shutdown().await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_unchanged_result_is_reused_and_a_change_is_announced() {
     let (cluster, client) = start().await;
     put_at_leader(&cluster, "a", 1).await;
