@@ -87,6 +87,8 @@ fn three_servers_form_a_cluster_and_report_it_from_every_server() {
     assert!(error.contains("500 (No cluster leader)"), "{error}");
     assert_eq!(waiting.request_json("GET", "/v1/status/leader", ""), Ok(json!("")));
     assert_eq!(waiting.request_json("GET", "/v1/status/peers", ""), Ok(json!([])));
+    let stale = waiting.request_json("GET", "/v1/operator/raft/configuration?stale", "").unwrap();
+    assert_eq!(stale["Servers"], json!([]));
 
     datacenter.launch(SERVERS[2]);
     wait_until_healthy(&datacenter, 3);

@@ -35,7 +35,7 @@ async fn autopilot_config_starts_from_agent_config_and_supports_cas() {
         (
             AUTOPILOT_CONFIG_PATH.to_owned(),
             r#"{"LastContactThreshold": "soon"}"#,
-            "Error parsing autopilot config: ",
+            r#"Error parsing autopilot config: "LastContactThreshold": time: invalid duration"#,
         ),
         (
             AUTOPILOT_CONFIG_PATH.to_owned(),
