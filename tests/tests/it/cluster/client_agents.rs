@@ -127,10 +127,13 @@ fn serves_services_dns_and_certificates_before_with_and_after_its_server() {
     dc.kill("dc1-s1");
     let client = dc.agent("c1");
     let has_no_server = || {
-        let reply = client.request("GET", "/v1/catalog/nodes?stale", "")?;
+        let reply = client.request("GET", "/v1/catalog/nodes", "")?;
         reply.body.contains("No known Consul servers").then_some(()).ok_or(reply.body)
     };
     dc.wait("the client notices that the server has failed", has_no_server);
+    wait_for_rows(client, "/v1/catalog/nodes?stale", 2);
+    let unread = client.request("GET", "/v1/kv/unread?stale", "").unwrap();
+    assert_eq!((unread.status, unread.body.trim()), (500, "No known Consul servers"));
     assert_eq!(resolve(client, "web.service.consul"), (NO_ERROR, 1));
     assert_eq!(resolve(client, "other.service.consul").0, SERVFAIL);
     assert_eq!(leaf(client).unwrap()["SerialNumber"], issued["SerialNumber"]);

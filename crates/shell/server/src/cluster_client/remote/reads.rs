@@ -32,7 +32,7 @@ use crate::{
     tasks::Tasks,
 };
 
-/// Time for which a result stays subscribed after a repeated stale read.
+/// Time for which a result stays subscribed after a stale read that found it cached.
 const STALE_HOLD: Duration = Duration::from_secs(60);
 /// Maximum wait for a read in flight, after which a reader sends its own.
 const SHARE_TIMEOUT: Duration = Duration::from_millis(250);
