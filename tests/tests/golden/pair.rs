@@ -170,10 +170,9 @@ impl ReplayAgent {
 
 /// Allocates a free port for each entry of `PORT_OFFSETS`.
 fn allocate_ports() -> BTreeMap<&'static str, u16> {
-    let mut free = ports::free_ports(4 * PORT_OFFSETS.len())
-        .into_iter()
+    let free = std::iter::repeat_with(ports::free_port)
         .filter(|port| !SIDECAR_PORTS.iter().any(|range| range.contains(port)));
-    PORT_OFFSETS.iter().map(|(name, _)| *name).zip(&mut free).collect()
+    PORT_OFFSETS.iter().map(|(name, _)| *name).zip(free).collect()
 }
 
 /// Returns the agent configuration used for the recordings.
