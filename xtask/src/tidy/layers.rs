@@ -15,6 +15,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("state", &["syntax", "model", "auth"]),
     ("peering", &["syntax", "model", "state", "wire"]),
     ("mesh", &["model", "state"]),
+    ("xds", &["syntax", "model", "mesh"]),
     ("dns", &["model", "config", "state"]),
     ("ui", &["syntax", "model", "state"]),
     ("gossip", &["syntax", "model"]),

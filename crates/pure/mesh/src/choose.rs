@@ -1,6 +1,6 @@
 //! Weighted random load balancing.
 
-use crate::plan::{Endpoint, Upstream};
+use crate::old_plan::{Endpoint, Upstream};
 
 /// Picks a random endpoint among those for which `usable` returns `true`, with probability
 /// proportional to its weight. `random` must be a fresh random number for each connection.
@@ -32,7 +32,7 @@ pub fn choose(
 mod tests {
     use super::*;
     use crate::{
-        plan::EndpointGroup,
+        old_plan::EndpointGroup,
         sidecar::{HostPort, UpstreamSpec},
     };
 

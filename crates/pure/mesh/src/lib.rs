@@ -27,7 +27,8 @@ mod authorize;
 // Proxy configuration.
 mod sidecar;
 
-mod plan;
+mod old_plan;
+pub mod plan;
 
 mod choose;
 mod read;
@@ -38,7 +39,7 @@ mod callers;
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
 pub use callers::{CallersQuery, InboundPolicy};
 pub use choose::choose;
-pub use plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError};
+pub use old_plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError};
 pub use read::{PlanError, PlanQuery, ProxyRef, plan, rules_for, trust_for};
 pub use rule::{Rule, rules};
 pub use sidecar::{

@@ -1,167 +1,108 @@
-//! The proxy plan: the complete configuration of one proxy, except for its leaf certificate and
-//! key.
+//! The plan: the configuration of one proxy of any kind, as listeners and clusters.
+//!
+//! Envoy (through the `xds` crate) and the built-in proxy both run from a plan, and neither knows
+//! the kinds of proxy. Endpoints and leaf certificates are not part of it. The plan names them, and
+//! they arrive separately in an [`Update`], so that a change of health recomputes no plan.
 
-use std::time::Duration;
+mod cluster;
+mod endpoints;
+mod http;
+mod listener;
+mod update;
 
-use model::{Str, Tenancy, acl::Required};
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{Str, Tenancy, catalog::AccessLogs, config_entry::MeshTls, intention::Service};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    authorize::{Decision, DefaultPolicy, authorize},
-    rule::Rule,
-    sidecar::{ApplicationAddress, HostPort, UpstreamSpec, plan_permissions},
-    trust::Trust,
+pub use cluster::{Cluster, Discovery, Protocol, UpstreamTls};
+pub use endpoints::{Endpoint, Endpoints, EndpointsQuery, Health, UpstreamError};
+pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
+pub use listener::{
+    Authorization, ChainMatch, Direction, DownstreamTls, FilterChain, Forwarding, Listener,
 };
+pub use update::{Leaf, Update};
 
-/// Complete configuration of a proxy. Plans that describe the same configuration compare equal.
+use crate::trust::Trust;
+
+/// Plans that describe the same configuration compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Plan {
-    /// Service whose certificate the proxy presents.
+    pub kind: ProxyKind,
+    /// The service that a sidecar represents, or a gateway's own name. The proxy's token needs
+    /// `service:write` on it.
     pub service: Str,
-    /// Partition and namespace of the service.
     pub tenancy: Tenancy,
-    /// Inbound listener; `None` for an outbound-only proxy.
-    pub inbound: Option<Inbound>,
-    /// Services that the proxy connects to.
-    pub upstreams: Vec<Upstream>,
-    /// Trusted CA roots.
+    pub datacenter: Str,
+    /// The local roots, and the roots of every peer that a listener or cluster names.
     pub trust: Trust,
-    /// Warnings about ignored parts of the registration, for the proxy's log.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// TLS versions and cipher suites from the `mesh` config entry.
+    pub tls: MeshTls,
+    pub listeners: Vec<Listener>,
+    /// Clusters by the name that Consul gives them. Every cluster that the plan names is present.
+    pub clusters: BTreeMap<Str, Cluster>,
+    pub access_logs: AccessLogs,
+    /// Settings that have no effect with any proxy, one line each.
     pub warnings: Vec<String>,
 }
 
-impl Plan {
-    /// Returns the ACL permissions required to read this plan. They equal the permissions for the
-    /// [`Sidecar`](crate::Sidecar) that the plan was built from.
-    pub fn required_permissions(&self) -> Required {
-        plan_permissions(
-            &self.tenancy,
-            &self.service,
-            self.upstreams.iter().map(|upstream| &upstream.spec),
-        )
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProxyKind {
+    Sidecar,
+    MeshGateway,
+    TerminatingGateway,
+    IngressGateway,
 }
 
-/// Configuration of a proxy's inbound listener.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Inbound {
-    /// Address on which other proxies connect.
-    pub listen: HostPort,
-    /// Address to which authorized connections are forwarded.
-    pub application: ApplicationAddress,
-    /// Timeout for connecting to the application.
-    pub application_timeout: Duration,
-    /// Timeout for the TLS handshake.
-    pub handshake_timeout: Duration,
-    /// Intentions for this service, in precedence order.
-    pub rules: Vec<Rule>,
-    /// Policy for connections that match no intention.
-    pub default: DefaultPolicy,
-}
-
-/// An upstream with its resolved endpoints.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Upstream {
-    /// The upstream's destination and local listener.
-    #[serde(rename = "Wanted")]
-    pub spec: UpstreamSpec,
-    /// Healthy endpoints, grouped by identity.
-    #[serde(rename = "Callees")]
-    pub endpoint_groups: Vec<EndpointGroup>,
-    /// Reason that the upstream has no endpoints, or `None` if it has some.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "Obstacle")]
-    pub error: Option<UpstreamError>,
-}
-
-/// Endpoints that share an SNI and a set of SPIFFE IDs. Their certificates are verified against the
-/// CA roots of the upstream's peer; see [`Trust::upstream_bundle`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct EndpointGroup {
-    /// Server name to send in the TLS handshake.
-    pub sni: Str,
-    /// SPIFFE IDs that the endpoints may present. The server's certificate must contain one of
-    /// them. The list is never empty.
-    #[serde(rename = "Ids")]
-    pub spiffe_ids: Vec<Str>,
-    /// Addresses to connect to. Never empty.
-    pub endpoints: Vec<Endpoint>,
-}
-
-/// Address of a sidecar, gateway or Connect-native instance.
+/// The subject of a leaf certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct Endpoint {
-    /// IP address or host name.
-    pub address: Str,
-    pub port: u16,
-    /// Relative load balancing weight. Never 0.
-    pub weight: u16,
-}
-
-/// Reason that an upstream has no usable endpoint.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[serde(rename_all = "PascalCase")]
-pub enum UpstreamError {
-    /// No prepared query has this name or ID.
-    #[error("no prepared query matches this name: see GET /v1/query")]
-    #[serde(rename = "NoQuery")]
-    UnknownQuery,
-    /// The prepared query returns no instances.
-    #[error("the prepared query returned no healthy instance with a sidecar")]
-    #[serde(rename = "EmptyQuery")]
-    EmptyQueryResult,
-    /// Some instances were filtered by ACLs, and none of the remaining ones is usable.
-    #[error(
-        "its instances are filtered by ACLs: the proxy's token needs service:read on the \
-         service and its sidecar, and node:read on their nodes"
-    )]
-    #[serde(rename = "Hidden")]
-    FilteredByAcls,
-    /// The upstream is in another datacenter.
-    #[error(
-        "upstreams in other datacenters are not supported: peer the clusters and set \
-         destination_peer"
-    )]
-    OtherDatacenter,
-    /// There is no such peering, or it is being deleted.
-    #[error("there is no such peer: see `consul peering list`")]
-    #[serde(rename = "NoPeer")]
-    UnknownPeer,
-    /// The peer's CA roots have not been imported yet.
-    #[error("the peer has not sent its CA roots yet")]
-    #[serde(rename = "NoBundle")]
-    MissingTrustBundle,
-    /// The peer's trust bundle claims the local trust domain.
-    #[error("the peer claims this cluster's trust domain, so its CA roots are rejected")]
-    #[serde(rename = "FalseBundle")]
-    TrustDomainConflict,
-    /// No instance accepts mesh connections.
-    #[error(
-        "no instance with a sidecar was found; a service in a peer must also be exported to \
-         this cluster"
-    )]
-    NoInstance,
-    /// All instances are critical.
-    #[error("none of its instances is healthy")]
-    Unhealthy,
+pub enum Identity {
+    Service(Service),
+    /// Signing it requires `mesh:write`.
+    MeshGateway {
+        partition: Str,
+    },
+    /// An ingress gateway's service identity, with the DNS names that it serves.
+    Ingress {
+        service: Service,
+        dns_names: Vec<Str>,
+    },
 }
 
 impl Plan {
-    /// Authorizes an inbound connection by the URI in the caller's certificate.
-    pub fn authorize(&self, uri: &str) -> Decision {
-        match &self.inbound {
-            Some(inbound) => authorize(&inbound.rules, uri, &self.trust, inbound.default),
-            None => Decision {
-                allowed: false,
-                reason: "This proxy has no inbound listener".into(),
-                rule: None,
-            },
+    /// Returns the leaf certificates that the proxy needs.
+    pub fn identities(&self) -> BTreeSet<&Identity> {
+        let chains = self.listeners.iter().flat_map(|listener| &listener.filter_chains);
+        let downstream = chains.filter_map(|chain| match chain.tls.as_ref()? {
+            DownstreamTls::Mutual { identity, .. } | DownstreamTls::Server { identity, .. } => {
+                Some(identity)
+            }
+            DownstreamTls::Sds { .. } => None,
+        });
+        let upstream = self.clusters.values().filter_map(|cluster| match cluster.tls.as_ref()? {
+            UpstreamTls::Mutual { identity, .. } => Some(identity),
+            UpstreamTls::Files { .. } => None,
+        });
+        downstream.chain(upstream).collect()
+    }
+
+    /// Returns the queries whose results the proxy needs.
+    pub fn endpoints_queries(&self) -> BTreeSet<&EndpointsQuery> {
+        let queries = self.clusters.values().filter_map(|cluster| match &cluster.discovery {
+            Discovery::Query(query) => Some(query),
+            _ => None,
+        });
+        queries.collect()
+    }
+
+    /// Returns the trust of a filter chain that accepts callers from `peers`.
+    pub fn trust_for(&self, peers: &BTreeSet<Str>) -> Trust {
+        let bundle = |peer: &Str| Some((peer.clone(), self.trust.peers.get(peer)?.clone()));
+        Trust {
+            local: self.trust.local.clone(),
+            peers: peers.iter().filter_map(bundle).collect(),
+            callers: peers.clone(),
         }
     }
 }

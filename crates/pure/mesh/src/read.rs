@@ -25,7 +25,7 @@ use state::{
 use crate::{
     authorize::DefaultPolicy,
     identity::{service_sni, service_uri},
-    plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError},
+    old_plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError},
     rule::{Rule, rules},
     sidecar::{ServiceAccess, Sidecar, UpstreamSpec, plan_accesses, warnings},
     trust::Trust,

@@ -1,0 +1,103 @@
+//! The clusters of a plan, in Envoy's sense: groups of endpoints that are called in the same way.
+
+use std::time::Duration;
+
+use model::{
+    Str,
+    config_entry::{LoadBalancer, PassiveHealthCheck, UpstreamLimits},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Identity,
+    endpoints::{Endpoints, EndpointsQuery},
+};
+use crate::sidecar::ApplicationAddress;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Cluster {
+    /// The destination as users name it, for messages: `db at peer east`.
+    pub description: Str,
+    pub discovery: Discovery,
+    pub protocol: Protocol,
+    /// `None` adds no encryption.
+    pub tls: Option<UpstreamTls>,
+    /// Includes the TLS handshake.
+    pub connect_timeout: Duration,
+    pub load_balancer: Option<LoadBalancer>,
+    pub limits: Option<UpstreamLimits>,
+    pub passive_health_check: Option<PassiveHealthCheck>,
+}
+
+/// The source of a cluster's endpoints.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Discovery {
+    Query(EndpointsQuery),
+    /// Endpoints that are known with the plan. A cluster that cannot be called has none, and the
+    /// reason as their error.
+    Static(Endpoints),
+    Application(ApplicationAddress),
+    /// Other clusters, none of which is a failover cluster. The first with a healthy endpoint is
+    /// used, with its own settings.
+    Failover(Vec<Str>),
+    /// The address that a redirected connection was sent to.
+    OriginalDestination,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Protocol {
+    Tcp,
+    Http,
+    Http2,
+    Grpc,
+}
+
+/// TLS that the proxy originates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpstreamTls {
+    Mutual {
+        identity: Identity,
+        /// The peer whose roots verify the server; empty for the local roots.
+        peer: Str,
+        /// In lowercase.
+        sni: Str,
+        /// The server's certificate must have one of these URIs. Never empty. Local IDs are compared
+        /// without regard to ASCII case, as the catalog compares service names.
+        spiffe_ids: Vec<Str>,
+    },
+    /// Files on a terminating gateway's machine. Empty strings are unset, except `ca_file`.
+    Files { ca_file: Str, cert_file: Str, key_file: Str, sni: Str },
+}
+
+impl Cluster {
+    /// Creates a TCP cluster without TLS, and with Consul's default connect timeout.
+    pub const fn new(description: Str, discovery: Discovery) -> Self {
+        Self {
+            description,
+            discovery,
+            protocol: Protocol::Tcp,
+            tls: None,
+            connect_timeout: Duration::from_secs(5),
+            load_balancer: None,
+            limits: None,
+            passive_health_check: None,
+        }
+    }
+}
+
+impl Protocol {
+    /// Parses the protocol of a config entry. Like Consul, treats an unknown one as TCP.
+    pub fn from_name(name: &str) -> Self {
+        match name.to_ascii_lowercase().as_str() {
+            "http" => Self::Http,
+            "http2" => Self::Http2,
+            "grpc" => Self::Grpc,
+            _ => Self::Tcp,
+        }
+    }
+
+    pub const fn is_http(self) -> bool {
+        !matches!(self, Self::Tcp)
+    }
+}

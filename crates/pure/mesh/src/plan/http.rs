@@ -1,0 +1,113 @@
+//! HTTP handling and routes of a filter chain.
+
+use std::time::Duration;
+
+use model::{
+    Str,
+    config_entry::{HashPolicy, HeaderModifiers, HttpRouteMatch, RequestNormalization},
+};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::Protocol;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Http {
+    /// Never [`Protocol::Tcp`].
+    pub protocol: Protocol,
+    /// Consul's name for the route configuration. Equal names in a plan have equal hosts.
+    pub route_name: Str,
+    pub virtual_hosts: Vec<VirtualHost>,
+    pub client_cert_header: ClientCertHeader,
+    /// Applied before intentions and routes see a request. `None` leaves requests as they are.
+    pub normalization: Option<RequestNormalization>,
+    /// `envoy_listener_tracing_json`.
+    pub tracing_json: Option<Str>,
+}
+
+/// Treatment of `x-forwarded-client-cert` in the forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ClientCertHeader {
+    /// Removes the header, but only after authorization has read it.
+    Sanitize,
+    /// Replaces the header with the client's certificate, as a mesh gateway must.
+    SanitizeSet,
+    /// Appends the client's certificate.
+    AppendForward,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct VirtualHost {
+    pub name: Str,
+    /// In Envoy's syntax; `*` matches every host. A request for no listed host gets 404.
+    pub domains: Vec<Str>,
+    /// The first match applies. A request without one gets 404.
+    pub routes: Vec<Route>,
+    pub request_headers: HeaderModifiers,
+    pub response_headers: HeaderModifiers,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Route {
+    /// The default matches every request.
+    pub matching: HttpRouteMatch,
+    /// Never empty.
+    pub clusters: Vec<WeightedCluster>,
+    /// Empty for none.
+    pub prefix_rewrite: Str,
+    /// Sets `Host` to the host name of the chosen endpoint.
+    pub rewrites_host: bool,
+    /// `None` selects Envoy's default of 15 seconds, and zero disables the timeout.
+    pub timeout: Option<Duration>,
+    /// `None` selects the proxy's default, and zero disables the timeout.
+    pub idle_timeout: Option<Duration>,
+    /// Envoy's retry conditions. Without any, nothing is retried.
+    pub retry_on: Vec<Str>,
+    pub retry_status_codes: Vec<u32>,
+    /// Zero selects Envoy's default of one.
+    pub num_retries: u32,
+    pub request_headers: HeaderModifiers,
+    pub response_headers: HeaderModifiers,
+    pub hash_policies: Vec<HashPolicy>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct WeightedCluster {
+    pub cluster: Str,
+    /// Share of the route's requests, in hundredths of a percent.
+    pub weight: u32,
+    pub request_headers: HeaderModifiers,
+    pub response_headers: HeaderModifiers,
+}
+
+impl Route {
+    /// Creates a route that sends every request to `cluster`.
+    pub fn to_cluster(cluster: Str) -> Self {
+        let only = WeightedCluster { cluster, weight: 10_000, ..WeightedCluster::default() };
+        Self { clusters: vec![only], ..Self::default() }
+    }
+}
+
+impl Http {
+    /// Creates a configuration with one virtual host, `host_name`, for all domains.
+    pub fn new(protocol: Protocol, route_name: Str, host_name: Str, routes: Vec<Route>) -> Self {
+        let host = VirtualHost {
+            name: host_name,
+            domains: vec!["*".into()],
+            routes,
+            request_headers: HeaderModifiers::default(),
+            response_headers: HeaderModifiers::default(),
+        };
+        Self {
+            protocol,
+            route_name,
+            virtual_hosts: vec![host],
+            client_cert_header: ClientCertHeader::Sanitize,
+            normalization: None,
+            tracing_json: None,
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The listeners of a plan.
+
+use std::{collections::BTreeSet, net::IpAddr, time::Duration};
+
+use model::{Str, config_entry::MeshDirectionalTls, intention::Service};
+use serde::{Deserialize, Serialize};
+
+use super::{Identity, http::Http};
+use crate::{authorize::DefaultPolicy, rule::Rule, sidecar::BindAddress};
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Listener {
+    /// Consul's name, which ends with the address: `public_listener:0.0.0.0:21000`.
+    pub name: Str,
+    pub address: BindAddress,
+    pub direction: Direction,
+    /// The most specific match applies. A connection that matches no chain is closed.
+    pub filter_chains: Vec<FilterChain>,
+    /// Maximum time for the ClientHello and the TLS handshake.
+    pub handshake_timeout: Duration,
+    /// Envoy's `exact_balance` of connections among its worker threads.
+    pub balances_connections: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Direction {
+    Inbound,
+    Outbound,
+    Unspecified,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FilterChain {
+    pub matching: ChainMatch,
+    /// `None` forwards the bytes as they arrive, whether or not they are encrypted.
+    pub tls: Option<DownstreamTls>,
+    /// Requires [`DownstreamTls::Mutual`].
+    pub authorization: Option<Authorization>,
+    /// Consul's prefix for the chain's statistics.
+    pub stat_prefix: Str,
+    pub max_connections: Option<u32>,
+    pub forwarding: Forwarding,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ChainMatch {
+    Any,
+    /// Server names of the ClientHello, in lowercase and sorted.
+    ServerNames(Vec<Str>),
+    /// The original destination of a redirected connection. No addresses match every address.
+    Destination {
+        addresses: Vec<IpAddr>,
+        port: Option<u16>,
+    },
+    /// Client addresses with their prefix lengths.
+    Source(Vec<(IpAddr, u8)>),
+}
+
+/// TLS that the proxy terminates.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DownstreamTls {
+    /// Requires a client certificate from the local CA or from one of `peers`. See
+    /// [`Plan::trust_for`](super::Plan::trust_for).
+    Mutual { identity: Identity, peers: BTreeSet<Str> },
+    /// An ingress listener, which asks for no client certificate.
+    Server { identity: Identity, parameters: MeshDirectionalTls },
+    /// An ingress listener whose certificate comes from the operator's SDS server.
+    Sds { cluster: Str, resource: Str, parameters: MeshDirectionalTls },
+}
+
+/// The intentions that decide each connection or, with [`Forwarding::Http`], each request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Authorization {
+    pub destination: Service,
+    /// In precedence order.
+    pub rules: Vec<Rule>,
+    pub default: DefaultPolicy,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Forwarding {
+    /// An `idle_timeout` of `None` selects the proxy's default, and zero disables it.
+    Tcp {
+        cluster: Str,
+        idle_timeout: Option<Duration>,
+    },
+    Http(Box<Http>),
+    /// Closes every connection, because a protective setting cannot be enforced.
+    Closed {
+        reason: String,
+    },
+}

@@ -1,0 +1,1 @@
+//! Envoy configuration: resources rendered from a plan, and the delta xDS protocol, without I/O.
