@@ -1,1 +1,9 @@
 //! Envoy configuration: resources rendered from a plan, and the delta xDS protocol, without I/O.
+
+pub mod proto;
+mod resource;
+
+mod render;
+
+pub use render::Renderer;
+pub use resource::{Changes, Resource, ResourceType, Resources, Version};

@@ -1,0 +1,20 @@
+//! Generates the protobuf messages from `proto/`, without requiring `protoc`.
+
+use std::error::Error;
+
+const FILES: [&str; 1] = ["discovery.proto"];
+
+/// Names of the messages that may contain a private key. `src/proto.rs` implements their `Debug`.
+const SECRET: [&str; 1] = [".envoy.Any"];
+
+fn main() -> Result<(), Box<dyn Error>> {
+    println!("cargo::rerun-if-changed=proto");
+    let descriptors = protox::compile(FILES, ["proto"])?;
+    prost_build::Config::new()
+        // Ordered maps make the encoding, and so the version of a resource, deterministic.
+        .btree_map(["."])
+        .bytes(["."])
+        .skip_debug(SECRET)
+        .compile_fds(descriptors)?;
+    Ok(())
+}
