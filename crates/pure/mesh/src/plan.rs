@@ -21,7 +21,7 @@ pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
 pub use listener::{
     Authorization, ChainMatch, Direction, DownstreamTls, FilterChain, Forwarding, Listener,
 };
-pub use update::{Leaf, Update};
+pub use update::{DecodeError, Leaf, Message, StreamError, Update};
 
 use crate::trust::Trust;
 
