@@ -60,6 +60,9 @@ pub struct Ports {
     /// Range of ports assigned to sidecars that are registered without a port (`sidecar_min_port`
     /// to `sidecar_max_port`); 21000 to 21255 by default.
     pub sidecar: Option<RangeInclusive<u16>>,
+    /// Range of ports on which sidecars expose their services' checks (`expose_min_port` to
+    /// `expose_max_port`); 21500 to 21755 by default.
+    pub expose: Option<RangeInclusive<u16>>,
 }
 
 /// The default of `ports.grpc_tls` on servers.
@@ -83,6 +86,7 @@ impl Ports {
             serf_lan: required("ports.serf_lan", "serf-lan-port")?,
             serf_wan: read::port(settings, "ports.serf_wan")?,
             sidecar: sidecar_range(settings)?,
+            expose: expose_range(settings)?,
         })
     }
 }
@@ -93,6 +97,13 @@ fn sidecar_range(settings: &Settings) -> Result<Option<RangeInclusive<u16>>, Con
         Some((min, max)) if min > max => Err(ConfigError::SidecarPortRange { min, max }),
         range => Ok(range.map(|(min, max)| min..=max)),
     }
+}
+
+/// Reads the range for exposed checks. Earlier releases ignored both keys, so an inverted range is
+/// not an error. It has no ports, which the agent reports when a check needs one.
+fn expose_range(settings: &Settings) -> Result<Option<RangeInclusive<u16>>, ConfigError> {
+    let min = read::port(settings, "ports.expose_min_port")?;
+    Ok(min.zip(read::port(settings, "ports.expose_max_port")?).map(|(min, max)| min..=max))
 }
 
 impl Listeners {

@@ -119,11 +119,9 @@ pub(super) const KEYS: &[Key] = &[
     )
     .default("21255"),
     key("ports.expose_min_port", Port, "Lowest port assigned to exposed check paths.")
-        .default("21500")
-        .unimplemented("exposing health checks through proxies"),
+        .default("21500"),
     key("ports.expose_max_port", Port, "Highest port assigned to exposed check paths.")
-        .default("21755")
-        .unimplemented("exposing health checks through proxies"),
+        .default("21755"),
     key("unix_sockets.user", String, "Name or ID of the user that owns Unix socket files."),
     key("unix_sockets.group", String, "Name or ID of the group that owns Unix socket files."),
     key("unix_sockets.mode", String, "Permission bits of Unix socket files, in octal."),

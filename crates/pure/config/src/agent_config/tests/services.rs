@@ -67,6 +67,12 @@ fn validates_sidecar_port_range() {
 }
 
 #[test]
+fn reads_port_range_of_exposed_checks() {
+    assert_eq!(client_config("").ports.expose, Some(21_500..=21_755));
+    assert_eq!(client_config("ports { expose_min_port = 0 }").ports.expose, None);
+}
+
+#[test]
 fn json_in_hcl_file_accepts_object_for_list() {
     let text = r#"{"service": {"name": "s", "checks": {"ttl": "1s"}, "connect": {"sidecar_service":
         {"proxy": {"upstreams": {"destination_name": "db", "local_bind_port": 9}}}}}}"#;
