@@ -37,6 +37,8 @@ pub struct AgentSpec {
     pub http_port: u16,
     /// gRPC TLS port, used for peering.
     pub grpc_tls_port: u16,
+    /// Plaintext gRPC port, or `None` to disable it.
+    pub grpc_port: Option<u16>,
     /// LAN gossip port.
     pub serf_lan_port: u16,
     /// Server RPC port.
@@ -60,6 +62,7 @@ impl AgentSpec {
             join_ports: Vec::new(),
             http_port: ports::free_port(),
             grpc_tls_port: ports::free_port(),
+            grpc_port: None,
             serf_lan_port: ports::free_port(),
             server_port: ports::free_port(),
             dns_port: None,
@@ -80,7 +83,7 @@ impl AgentSpec {
             extra_hcl,
             ..
         } = self;
-        let dns = self.dns_port.map_or_else(|| "-1".to_owned(), |port| port.to_string());
+        let [dns, grpc] = [self.dns_port, self.grpc_port].map(|port| port.map_or(-1, i32::from));
         let data_dir = data_dir.display();
         let membership = self.render_membership();
         format!(
@@ -95,7 +98,7 @@ ports {{
   grpc_tls = {grpc_tls_port}
   serf_lan = {serf_lan_port}
   server = {server_port}
-  grpc = -1
+  grpc = {grpc}
   dns = {dns}
   serf_wan = -1
 }}

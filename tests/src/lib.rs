@@ -8,6 +8,7 @@
 //! - `scratch` owns a run's temporary directory and child processes, and cleans up both even after
 //!   SIGKILL.
 //! - `http`, `dns` and `dig` are minimal clients; `poll` waits for conditions with a timeout.
+//! - `mesh` runs services with sidecars and gateways, as Envoy or as the built-in proxy.
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
@@ -29,6 +30,7 @@ pub mod failover;
 pub mod http;
 pub mod lint;
 pub mod log;
+pub mod mesh;
 pub mod mirror;
 pub mod peers;
 pub mod poll;

@@ -62,6 +62,7 @@ impl PortLock {
             datacenter: if side == Side::A { "dc1" } else { "dc2" }.to_owned(),
             http_port,
             grpc_tls_port: http_port + 3,
+            grpc_port: None,
             serf_lan_port: http_port + 5,
             server_port: http_port + 7,
             dns_port: Some(http_port + 4),

@@ -1,0 +1,9 @@
+//! End-to-end tests of the service mesh, with real Envoy and the built-in proxy.
+//!
+//! `product_tests::mesh` runs the clusters and proxies. `backend` and `call` are the two ends of
+//! every call.
+
+mod backend;
+mod call;
+
+// One module for each topic.
