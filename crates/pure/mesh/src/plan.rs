@@ -12,7 +12,13 @@ mod update;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{Str, Tenancy, catalog::AccessLogs, config_entry::MeshTls, intention::Service};
+use model::{
+    Str, Tenancy,
+    acl::{Access::Write, Permission, Required, Resource},
+    catalog::AccessLogs,
+    config_entry::MeshTls,
+    intention::Service,
+};
 use serde::{Deserialize, Serialize};
 
 pub use cluster::{Cluster, Discovery, Protocol, UpstreamTls};
@@ -63,11 +69,39 @@ pub enum Identity {
     MeshGateway {
         partition: Str,
     },
-    /// An ingress gateway's service identity, with the DNS names that it serves.
+    /// An ingress gateway's service identity, with the DNS names that it serves. In a name that
+    /// starts with [`INGRESS_WILDCARD`], the agent replaces the final `consul` by its DNS domains.
     Ingress {
         service: Service,
         dns_names: Vec<Str>,
     },
+}
+
+/// Prefix of the DNS names under which an ingress gateway serves the services without `Hosts`.
+pub const INGRESS_WILDCARD: &str = "*.ingress.";
+
+impl Identity {
+    /// Returns the permission that obtaining the certificate requires.
+    pub fn required_permission(&self) -> Required {
+        match self {
+            Self::Service(service) | Self::Ingress { service, .. } => {
+                Permission::named(Resource::Service, Write, &service.tenancy, &service.name)
+            }
+            Self::MeshGateway { partition } => {
+                Permission::unnamed(Resource::Mesh, Write, &Tenancy::of_partition(partition))
+            }
+        }
+    }
+}
+
+impl std::fmt::Display for Identity {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Service(service) => write!(f, "service {}", service.name),
+            Self::MeshGateway { .. } => f.write_str("the mesh gateway"),
+            Self::Ingress { service, .. } => write!(f, "ingress gateway {}", service.name),
+        }
+    }
 }
 
 impl Plan {

@@ -12,8 +12,8 @@ use serde_json::Value;
 pub use ca_settings::{
     CaKeyKind, CaSettings, CaSettingsError, KEY_PLACEHOLDER, PROVIDER_STATE_KEY, SigningLimit,
 };
-pub use server_name::{peered_sni, service_sni};
-pub use spiffe_id::{ServiceId, SpiffeId};
+pub use server_name::{is_reserved_for_servers, peered_sni, service_sni};
+pub use spiffe_id::{MeshGatewayId, ServiceId, SpiffeId};
 
 use crate::{Secret, Str, Timestamp, shape};
 

@@ -13,7 +13,8 @@ use crate::{
     table::{Row, Table},
 };
 
-/// Maximum number of individual dependencies. A query that exceeds it watches whole tables instead.
+/// Maximum number of individual dependencies. A query that exceeds it watches the tables that it
+/// read most from as a whole.
 const MAX_DEPENDENCIES: usize = 1_000;
 
 /// A row or key range that a query read. A change triggers the dependency if the changed key equals
@@ -128,10 +129,10 @@ impl<'s> Reader<'s> {
             deduplicate(&mut tracker.dependencies);
             // Switch to whole-table dependencies unless deduplication halved the list. Otherwise
             // every further row could trigger another sort.
-            if tracker.dependencies.len() > MAX_DEPENDENCIES / 2 {
-                widen_to_tables(&mut tracker.dependencies);
-                tracker.whole_tables =
-                    tracker.dependencies.iter().map(|dependency| dependency.table).collect();
+            while tracker.dependencies.len() > MAX_DEPENDENCIES / 2
+                && let Some(table) = widen_largest_table(&mut tracker.dependencies)
+            {
+                tracker.whole_tables.push(table);
             }
         }
     }
@@ -150,15 +151,15 @@ fn deduplicate(dependencies: &mut Vec<Dependency>) {
     dependencies.dedup();
 }
 
-/// Replaces the dependencies on each table with a single dependency on that whole table.
-fn widen_to_tables(dependencies: &mut Vec<Dependency>) {
-    let mut tables: Vec<TableId> = dependencies.iter().map(|d| d.table).collect();
-    tables.sort();
-    tables.dedup();
-    *dependencies = tables
-        .into_iter()
-        .map(|table| Dependency { table, key: Key::of(&[]), exact: false })
-        .collect();
+/// Replaces the dependencies on the table that has the most with one on that whole table, and
+/// returns the table. Other tables stay narrow: a query that reads many config entries and one node
+/// must not wake for every node. The dependencies on each table must be adjacent.
+fn widen_largest_table(dependencies: &mut Vec<Dependency>) -> Option<TableId> {
+    let by_table = dependencies.chunk_by(|a, b| a.table == b.table);
+    let table = by_table.max_by_key(|group| group.len())?.first()?.table;
+    dependencies.retain(|dependency| dependency.table != table);
+    dependencies.push(Dependency { table, key: Key::of(&[]), exact: false });
+    Some(table)
 }
 
 #[cfg(test)]
@@ -179,6 +180,23 @@ mod tests {
     fn repeatedly_read_rows_are_watched_individually() {
         assert_eq!(dependencies(3, 5_000).len(), 3);
         assert_eq!(dependencies(400, 50).len(), 400);
+    }
+
+    #[test]
+    fn widening_spares_tables_with_few_dependencies() {
+        let store = Store::default();
+        let reader = Reader::new(&store);
+        reader.get(&store.nodes, &Key::of(&["read"]));
+        for number in 0..5_000 {
+            reader.get(&store.kv, &Key::of(&[&number.to_string()]));
+        }
+        let dependencies = reader.finish().1;
+        let wakes = |table, key| {
+            let touched = Touched { table, key: Key::of(&[key]) };
+            dependencies.iter().any(|dependency| dependency.is_triggered_by(&touched))
+        };
+        assert!(wakes(TableId::Kv, "unread") && wakes(TableId::Nodes, "read"));
+        assert!(!wakes(TableId::Nodes, "unread"));
     }
 
     #[test]

@@ -1,9 +1,10 @@
-//! Cache of leaf certificates for local services. A certificate is issued on first use and renewed
-//! in the background by [`renewal`]. Private keys are returned only to callers with
-//! `service:write`.
+//! Cache of leaf certificates for local services and gateways. A certificate is issued on first use
+//! and renewed in the background by [`renewal`]. Private keys are returned only to callers with
+//! [`Identity::required_permission`].
 
 mod leaf;
 mod renewal;
+mod subject;
 
 use std::{
     collections::BTreeMap,
@@ -11,13 +12,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mesh::identity::{ServiceId, service_uri};
-use model::{
-    Caller, Str,
-    acl::{Access::Write, Permission, Resource},
-    connect::CaRoots,
-    intention::Service,
-};
+use config::AgentConfig;
+use mesh::plan::Identity;
+use model::{Caller, connect::CaRoots};
 use parking_lot::{Mutex, MutexGuard};
 use server::{ClusterClient, ReadOptions, RpcError, SignLeaf, SignedLeaf};
 use state::query;
@@ -28,10 +25,11 @@ use tokio::{
 
 pub use leaf::Leaf;
 pub(crate) use renewal::run_renewals;
+use subject::Subjects;
 
 use crate::{agent_tokens::is_denial, system::wall_clock::now};
 
-/// Cache of leaf certificates by service. Clones share it.
+/// Cache of leaf certificates by identity. Clones share it.
 #[derive(Clone, Debug)]
 pub struct LeafCertCache {
     shared: Arc<Shared>,
@@ -40,17 +38,17 @@ pub struct LeafCertCache {
 #[derive(Debug)]
 struct Shared {
     cluster: ClusterClient,
-    datacenter: Str,
+    subjects: Subjects,
     is_server: bool,
     /// The roots as last read, used while no server is reachable.
     last_roots: Mutex<Option<CaRoots>>,
-    slots: Mutex<BTreeMap<Service, Arc<Slot>>>,
+    slots: Mutex<BTreeMap<Identity, Arc<Slot>>>,
 }
 
-/// Cache entry for one service.
+/// Cache entry for one identity.
 #[derive(Debug)]
 struct Slot {
-    service: Service,
+    identity: Identity,
     current: watch::Sender<Option<Arc<Leaf>>>,
     /// Held during signing, so that concurrent callers share one request.
     signing_lock: AsyncMutex<()>,
@@ -60,25 +58,26 @@ struct Slot {
 }
 
 impl LeafCertCache {
-    pub(crate) fn new(cluster: ClusterClient, datacenter: Str, is_server: bool) -> Self {
+    pub(crate) fn new(cluster: ClusterClient, config: &AgentConfig) -> Self {
         Self {
             shared: Arc::new(Shared {
                 cluster,
-                datacenter,
-                is_server,
+                subjects: Subjects::new(config),
+                is_server: config.server,
                 last_roots: Mutex::default(),
                 slots: Mutex::default(),
             }),
         }
     }
 
-    /// Returns the service's certificate, signed by the active root.
+    /// Returns the identity's certificate, signed by the active root. If the leader cannot sign
+    /// after a root rotation, returns the previous certificate, whose root is still trusted.
     ///
     /// # Errors
-    /// [`RpcError::PermissionDenied`] without `service:write`, and the errors of [`SignLeaf`].
-    pub async fn get(&self, caller: &Caller, service: &Service) -> Result<Arc<Leaf>, RpcError> {
-        self.authorize(caller, service)?;
-        let slot = self.slot(service, caller);
+    /// [`RpcError::PermissionDenied`] without the permission, and the errors of [`SignLeaf`].
+    pub async fn get(&self, caller: &Caller, identity: &Identity) -> Result<Arc<Leaf>, RpcError> {
+        self.authorize(caller, identity)?;
+        let slot = self.slot(identity, caller);
         let roots = self.roots().await?;
         let is_valid = |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
         if let Some(leaf) = slot.current().filter(|leaf| is_valid(leaf)) {
@@ -88,62 +87,54 @@ impl LeafCertCache {
         // Another caller may have renewed the certificate while this caller waited for the lock.
         match slot.current() {
             Some(leaf) if is_valid(&leaf) => Ok(leaf),
-            _ => self.renew(&slot, &roots).await,
+            previous => self.renew(&slot, &roots).await.or_else(|error| {
+                let is_trusted = |leaf: &Arc<Leaf>| {
+                    leaf.not_after > now() && roots.roots.iter().any(|root| root.id == leaf.root_id)
+                };
+                previous.filter(|leaf| !is_denial(&error) && is_trusted(leaf)).ok_or(error)
+            }),
         }
     }
 
-    /// Returns the service's certificate like [`Self::get`], but first blocks until the
+    /// Returns the certificate like [`Self::get`], but first blocks until the
     /// certificate's index differs from `index`, the caller's permissions change, or `wait`
     /// elapses.
     pub async fn get_blocking(
         &self,
         caller: &Caller,
-        service: &Service,
+        identity: &Identity,
         index: u64,
         wait: Duration,
     ) -> Result<Arc<Leaf>, RpcError> {
-        self.authorize(caller, service)?;
-        let slot = self.slot(service, caller);
+        self.authorize(caller, identity)?;
+        let slot = self.slot(identity, caller);
         let mut current = slot.current.subscribe();
         let has_changed = |leaf: &Option<Arc<Leaf>>| leaf.as_ref().is_none_or(|l| l.index != index);
-        let identity = self.shared.cluster.identify(caller)?;
+        let token = self.shared.cluster.identify(caller)?;
         tokio::select! {
             // On timeout, the current certificate is returned.
             _ = timeout(wait, current.wait_for(has_changed)) => {}
-            () = identity.changed() => {}
+            () = token.changed() => {}
         }
         self.shared.cluster.prepare(caller).await;
-        self.authorize(caller, service)?;
+        self.authorize(caller, identity)?;
         let found = current.borrow().clone();
         match found {
             Some(leaf) => Ok(leaf),
             // No certificate is cached, for example because the agent has restarted since the
             // caller's last request. Issue a new one.
-            None => self.get(caller, service).await,
+            None => self.get(caller, identity).await,
         }
     }
 
-    fn authorize(
-        &self,
-        caller: &Caller,
-        Service { name, tenancy }: &Service,
-    ) -> Result<(), RpcError> {
-        let permission = Permission::named(Resource::Service, Write, tenancy, name);
-        self.shared.cluster.require(caller, &permission)
+    fn authorize(&self, caller: &Caller, identity: &Identity) -> Result<(), RpcError> {
+        self.shared.cluster.require(caller, &identity.required_permission())
     }
 
     /// Generates a key and has the leader sign its CSR.
     async fn renew(&self, slot: &Slot, roots: &CaRoots) -> Result<Arc<Leaf>, RpcError> {
-        let Service { name, tenancy } = slot.service.clone();
-        let uri = service_uri(&ServiceId {
-            host: roots.trust_domain.as_str().into(),
-            partition: tenancy.partition,
-            namespace: tenancy.namespace,
-            datacenter: self.shared.datacenter.clone(),
-            name,
-        });
-        let key = pki::generate_service_csr(&uri)
-            .map_err(|error| RpcError::Internal(error.to_string()))?;
+        let key = self.shared.subjects.generate_csr(&slot.identity, &roots.trust_domain);
+        let key = key.map_err(|error| RpcError::Internal(error.to_string()))?;
         let signed = self.sign(slot, &key.csr_pem).await?;
         let previous_index = slot.current().map_or(0, |leaf| leaf.index);
         let leaf = Leaf::new(signed, key.private_key, previous_index, rand::random());
@@ -179,23 +170,23 @@ impl LeafCertCache {
         }
     }
 
-    fn slot(&self, service: &Service, caller: &Caller) -> Arc<Slot> {
+    fn slot(&self, identity: &Identity, caller: &Caller) -> Arc<Slot> {
         let mut slots = self.slots();
-        let slot = slots.entry(service.clone()).or_insert_with(|| Arc::new(Slot::new(service)));
+        let slot = slots.entry(identity.clone()).or_insert_with(|| Arc::new(Slot::new(identity)));
         *slot.last_used.lock() = Instant::now();
         slot.caller.lock().clone_from(caller);
         Arc::clone(slot)
     }
 
-    fn slots(&self) -> MutexGuard<'_, BTreeMap<Service, Arc<Slot>>> {
+    fn slots(&self) -> MutexGuard<'_, BTreeMap<Identity, Arc<Slot>>> {
         self.shared.slots.lock()
     }
 }
 
 impl Slot {
-    fn new(service: &Service) -> Self {
+    fn new(identity: &Identity) -> Self {
         Self {
-            service: service.clone(),
+            identity: identity.clone(),
             current: watch::Sender::new(None),
             signing_lock: AsyncMutex::default(),
             last_used: Mutex::new(Instant::now()),

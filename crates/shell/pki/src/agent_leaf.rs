@@ -4,16 +4,15 @@ use std::{net::IpAddr, time::Duration};
 
 use model::{
     Secret, Str,
-    connect::{CaRoot, trust_domain},
+    connect::{CaRoot, is_reserved_for_servers, trust_domain},
     tenancy::DEFAULT,
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use rcgen::SanType;
 
 use crate::{
     leaf::SignError,
     service_leaf::{
-        self, CsrError, IssueError, ServiceCsr, ServiceKeyAndCsr, ServiceLeaf, VerifiedCsr,
+        self, IssueError, ServiceKeyAndCsr, ServiceLeaf, VerifiedCsr, alternative_names,
     },
 };
 
@@ -72,11 +71,6 @@ impl AgentId {
     }
 }
 
-fn alternative_names(names: &[String], addresses: &[IpAddr]) -> Result<Vec<SanType>, SignError> {
-    let names = names.iter().map(|name| Ok(SanType::DnsName(name.as_str().try_into()?)));
-    names.chain(addresses.iter().map(|address| Ok(SanType::IpAddress(*address)))).collect()
-}
-
 /// A client agent's CSR whose signature has been verified.
 #[derive(Clone, Debug)]
 pub struct AgentCsr {
@@ -85,29 +79,13 @@ pub struct AgentCsr {
     request: VerifiedCsr,
 }
 
-/// A CSR for either kind of leaf certificate that agents request.
-#[derive(Clone, Debug)]
-pub enum LeafCsr {
-    Service(ServiceCsr),
-    Agent(AgentCsr),
-}
-
-impl LeafCsr {
-    /// # Errors
-    /// Fails unless the CSR is validly signed and identifies one service or one client agent.
-    pub fn from_pem(csr_pem: &str) -> Result<Self, CsrError> {
-        let request = VerifiedCsr::from_pem(csr_pem)?;
-        match AgentId::parse(&request.uri) {
-            Some(id) => Ok(Self::Agent(AgentCsr { id, request })),
-            None => ServiceCsr::from_verified(request).map(Self::Service),
-        }
+impl AgentCsr {
+    /// Returns `None` unless the request identifies a client agent.
+    pub(crate) fn from_verified(request: &VerifiedCsr) -> Option<Self> {
+        Some(Self { id: AgentId::parse(&request.uri)?, request: request.clone() })
     }
 
-    /// Signs the request. The arguments are those of [`crate::issue_service_leaf`].
-    ///
-    /// # Errors
-    /// Fails as that function does, or if an agent requests a name that identifies servers.
-    pub fn issue(
+    pub(crate) fn issue(
         &self,
         root: &CaRoot,
         root_key: &Secret<String>,
@@ -115,20 +93,14 @@ impl LeafCsr {
         now: u64,
         ttl: Duration,
     ) -> Result<ServiceLeaf, IssueError> {
-        let AgentCsr { id, request } = match self {
-            Self::Agent(agent) => agent,
-            Self::Service(service) => {
-                return service_leaf::issue_service_leaf(
-                    root, root_key, service, datacenter, now, ttl,
-                );
-            }
-        };
+        let Self { id, request } = self;
         service_leaf::check_issuer(root, &id.datacenter, datacenter, now)?;
         if request.dns_names.len() + request.addresses.len() > MAX_NAMES {
             return Err(IssueError::TooManyNames { limit: MAX_NAMES });
         }
         let host = trust_domain(&root.external_trust_domain);
-        if let Some(name) = request.dns_names.iter().find(|n| is_reserved(n, datacenter, &host)) {
+        let is_reserved = |name: &&String| is_reserved_for_servers(name, datacenter, &host);
+        if let Some(name) = request.dns_names.iter().find(is_reserved) {
             return Err(IssueError::ReservedName(name.chars().take(255).collect()));
         }
         let names = alternative_names(&request.dns_names, &request.addresses)?;
@@ -137,22 +109,13 @@ impl LeafCsr {
     }
 }
 
-/// Returns `true` for a name with which an agent could pose as a server. Peers verify servers by a
-/// name in the trust domain, and by this CA.
-fn is_reserved(name: &str, datacenter: &str, trust_domain: &str) -> bool {
-    let name = name.trim_end_matches('.').to_ascii_lowercase();
-    let labels: Vec<&str> = name.split('.').collect();
-    name.ends_with(&trust_domain.to_ascii_lowercase())
-        || matches!(labels[..], ["server" | "*", second, ..] if second.eq_ignore_ascii_case(datacenter))
-}
-
 #[cfg(test)]
 mod tests {
     use model::connect::CaSettings;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::new_root;
+    use crate::{LeafCsr, new_root};
 
     const CLUSTER: &str = "aaaaaaaa-1111-1111-1111-111111111111";
     const NOW: u64 = 1_800_000_000;

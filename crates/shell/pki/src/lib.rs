@@ -42,6 +42,8 @@ mod tls;
 
 // Service mesh certificates and mutual TLS.
 mod agent_leaf;
+mod gateway_leaf;
+mod leaf_csr;
 mod service_leaf;
 mod service_tls;
 
@@ -57,16 +59,18 @@ mod server_verifier;
 mod https_client;
 mod jwt_key;
 
-pub use agent_leaf::{AgentCsr, AgentId, LeafCsr};
+pub use agent_leaf::{AgentCsr, AgentId};
 pub use agent_tls::{
     AgentCaParams, AgentCertParams, CertAndKey, issue_agent_certificate, new_agent_ca,
 };
 pub use cert_info::{CertificateError, CertificateInfo, describe_certificate};
 pub use check::{CaError, check_ca_pems};
 pub use cross_sign::attach_cross_signed;
+pub use gateway_leaf::{IngressCsr, MeshGatewayCsr};
 pub use https_client::https_client_config;
 pub use jwt_key::{is_signed_by, parse_signing_key, sign_rs256};
 pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server_leaf};
+pub use leaf_csr::LeafCsr;
 pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
 pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_domain};
 pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentity};
@@ -75,8 +79,8 @@ pub use root_key::RootKeyError;
 pub use rpc_tls::{RpcRole, RpcSettings, RpcTlsConfig, RpcTlsError};
 pub use server_verifier::{describe_verification_error, trust_certificates};
 pub use service_leaf::{
-    CsrError, IssueError, ServiceCsr, ServiceKeyAndCsr, ServiceLeaf, generate_service_csr,
-    issue_service_leaf,
+    CsrError, IssueError, ServiceCsr, ServiceKeyAndCsr, ServiceLeaf, generate_ingress_csr,
+    generate_service_csr, issue_service_leaf,
 };
 pub use service_tls::{
     PeerCertRejection, ServiceIdentity, describe_handshake_error, leaf_uri, sni,

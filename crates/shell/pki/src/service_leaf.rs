@@ -101,6 +101,11 @@ pub enum IssueError {
     ReservedName(String),
     #[error("the CSR has more than {limit} names; shorten auto_encrypt.dns_san and ip_san")]
     TooManyNames { limit: usize },
+    #[error(
+        "an ingress gateway's certificate holds at most {limit} DNS names, and none that is \
+         reserved for servers; shorten Hosts, or use TLS.SDS"
+    )]
+    IngressNames { limit: usize },
     /// The root has expired, so no verifier would accept the leaf.
     #[error("the CA root has expired: configure a new one with `consul connect ca set-config`")]
     RootExpired,
@@ -109,12 +114,31 @@ pub enum IssueError {
     Sign(#[from] SignError),
 }
 
-/// Generates a key and a CSR for the service identified by `uri`.
+/// Generates a key and a CSR for the service or mesh gateway identified by `uri`.
 ///
 /// # Errors
 /// Fails if the URI is not ASCII or key generation fails.
 pub fn generate_service_csr(uri: &str) -> Result<ServiceKeyAndCsr, SignError> {
     generate_csr(uri, Vec::new())
+}
+
+/// Generates a key and a CSR for an ingress gateway: a service identity with DNS names.
+///
+/// # Errors
+/// Fails if the URI or a name is not ASCII, or key generation fails.
+pub fn generate_ingress_csr(
+    uri: &str,
+    dns_names: &[String],
+) -> Result<ServiceKeyAndCsr, SignError> {
+    generate_csr(uri, alternative_names(dns_names, &[])?)
+}
+
+pub(crate) fn alternative_names(
+    names: &[String],
+    addresses: &[IpAddr],
+) -> Result<Vec<SanType>, SignError> {
+    let names = names.iter().map(|name| Ok(SanType::DnsName(name.as_str().try_into()?)));
+    names.chain(addresses.iter().map(|address| Ok(SanType::IpAddress(*address)))).collect()
 }
 
 pub(crate) fn generate_csr(uri: &str, names: Vec<SanType>) -> Result<ServiceKeyAndCsr, SignError> {
@@ -211,12 +235,17 @@ pub fn issue_service_leaf(
     ttl: Duration,
 ) -> Result<ServiceLeaf, IssueError> {
     let ServiceId { host, datacenter: requested, .. } = &request.service;
-    let expected = trust_domain(&root.external_trust_domain);
-    if !host.eq_ignore_ascii_case(&expected) {
-        return Err(IssueError::TrustDomain { requested: host.to_string(), expected });
-    }
+    check_trust_domain(root, host)?;
     check_issuer(root, requested, datacenter, now)?;
     Ok(sign(root, root_key, &request.public_key_der, &request.uri, Vec::new(), now, ttl)?)
+}
+
+pub(crate) fn check_trust_domain(root: &CaRoot, host: &str) -> Result<(), IssueError> {
+    let expected = trust_domain(&root.external_trust_domain);
+    match host.eq_ignore_ascii_case(&expected) {
+        true => Ok(()),
+        false => Err(IssueError::TrustDomain { requested: host.to_owned(), expected }),
+    }
 }
 
 /// Checks that `root`, in `datacenter`, can certify an identity in the `requested` datacenter.

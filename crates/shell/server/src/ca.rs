@@ -259,6 +259,9 @@ impl CaManager {
         let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
         let request = LeafCsr::from_pem(&params.csr_pem).map_err(|error| invalid(&error))?;
         self.replica.wait_ready().await?;
+        if let LeafCsr::Ingress(request) = &request {
+            leaf::check_ingress_names(&self.replica.store(), request)?;
+        }
         let ca = self.wait_for_ca().await?;
         let index = self.replica.store().index();
         let _permit = self.signing_limiter.acquire(ca.settings().signing_limit()).await?;

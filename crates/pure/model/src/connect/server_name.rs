@@ -19,3 +19,12 @@ pub fn peered_sni(name: &str, tenancy: &Tenancy, peer: &str, trust_domain: &str)
     let Tenancy { partition, namespace } = tenancy;
     format!("{name}.{namespace}.{partition}.{peer}.external.{trust_domain}")
 }
+
+/// Returns `true` for a DNS name with which a certificate's holder could pose as a server. Peers
+/// verify servers by a name in the trust domain, and by the Connect CA.
+pub fn is_reserved_for_servers(name: &str, datacenter: &str, trust_domain: &str) -> bool {
+    let name = name.trim_end_matches('.').to_ascii_lowercase();
+    let labels: Vec<&str> = name.split('.').collect();
+    name.ends_with(&trust_domain.to_ascii_lowercase())
+        || matches!(labels[..], ["server" | "*", second, ..] if second.eq_ignore_ascii_case(datacenter))
+}

@@ -8,7 +8,8 @@ use crate::{Str, tenancy::DEFAULT};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SpiffeId {
     Service(ServiceId),
-    /// An agent, a gateway, or the trust domain itself.
+    MeshGateway(MeshGatewayId),
+    /// An agent, or the trust domain itself.
     Other,
 }
 
@@ -22,6 +23,28 @@ pub struct ServiceId {
     pub namespace: Str,
     pub datacenter: Str,
     pub name: Str,
+}
+
+/// The identity that all mesh gateways of a partition share:
+/// `spiffe://HOST[/ap/PARTITION]/gateway/mesh/dc/DATACENTER`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MeshGatewayId {
+    /// The trust domain.
+    pub host: Str,
+    /// Partition name in lowercase, or `default` if the URI has no partition.
+    pub partition: Str,
+    pub datacenter: Str,
+}
+
+impl MeshGatewayId {
+    /// Returns the URI. Valid names of partitions and datacenters need no percent-encoding.
+    pub fn uri(&self) -> String {
+        let Self { host, partition, datacenter } = self;
+        match &**partition {
+            DEFAULT => format!("spiffe://{host}/gateway/mesh/dc/{datacenter}"),
+            _ => format!("spiffe://{host}/ap/{partition}/gateway/mesh/dc/{datacenter}"),
+        }
+    }
 }
 
 impl SpiffeId {
@@ -54,9 +77,12 @@ impl SpiffeId {
                 datacenter: datacenter.into(),
                 name: name.into(),
             })),
-            ["agent", "client", "dc", _, "id", _] | ["gateway", "mesh", "dc", _] => {
-                Some(Self::Other)
-            }
+            ["gateway", "mesh", "dc", datacenter] => Some(Self::MeshGateway(MeshGatewayId {
+                host: host.into(),
+                partition: partition.unwrap_or(DEFAULT).to_lowercase().into(),
+                datacenter: datacenter.into(),
+            })),
+            ["agent", "client", "dc", _, "id", _] => Some(Self::Other),
             ["agent", "server", "dc", _] if partition.is_none() => Some(Self::Other),
             _ => None,
         }
@@ -84,7 +110,7 @@ mod tests {
             SpiffeId::Service(id) => {
                 Some((id.partition.to_string(), id.namespace.to_string(), id.name.to_string()))
             }
-            SpiffeId::Other => None,
+            SpiffeId::MeshGateway(_) | SpiffeId::Other => None,
         }
     }
 
@@ -105,12 +131,24 @@ mod tests {
     }
 
     #[test]
+    fn mesh_gateway_ids_round_trip() {
+        for (partition, uri) in [
+            ("default", "spiffe://1.consul/gateway/mesh/dc/dc1"),
+            ("a", "spiffe://1.consul/ap/a/gateway/mesh/dc/dc1"),
+        ] {
+            let [host, partition, datacenter] = ["1.consul", partition, "dc1"].map(Str::from);
+            let id = MeshGatewayId { host, partition, datacenter };
+            assert_eq!(id.uri(), uri);
+            assert_eq!(SpiffeId::parse(uri), Some(SpiffeId::MeshGateway(id)));
+        }
+    }
+
+    #[test]
     fn accepts_other_identities_and_rejects_invalid_uris() {
         for uri in [
             "spiffe://1.consul",
             "spiffe://1.consul/agent/server/dc/dc1",
             "spiffe://1.consul/agent/client/dc/dc1/id/7",
-            "spiffe://1.consul/ap/a/gateway/mesh/dc/dc1",
         ] {
             assert_eq!(SpiffeId::parse(uri), Some(SpiffeId::Other), "{uri}");
         }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
-    CheckServiceNode, ConfigEntry, GatewayService, Scope, Str, Tenancy,
+    CheckServiceNode, ConfigEntry, GatewayService, NodeService, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     catalog::{CONSUL_SERVICE_NAME, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
     config_entry::Entries,
@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{
     Reader, ServiceQuery,
-    keys::{name_prefix, namespace_prefix, service_key_from_name_index},
+    keys::{name_prefix, namespace_prefix, scope_prefix, service_key_from_name_index},
 };
 
 /// Query for the services linked to a gateway.
@@ -112,6 +112,14 @@ const SERVICE_KIND: &str = "service";
 const DESTINATION_KIND: &str = "destination";
 
 impl Reader<'_> {
+    /// Returns the imported instances that accept mesh connections, unfiltered. The only dependency
+    /// is the peer's range of instances, which a change of health does not touch.
+    pub fn imported_mesh_instances(&self, scope: &Scope) -> Vec<Arc<NodeService>> {
+        let rows = self.range(&self.store.services, &scope_prefix(scope)).into_iter();
+        let rows = rows.filter(|(_, service)| service.connect.peer_meta.is_some());
+        rows.map(|(_, service)| Arc::clone(service)).collect()
+    }
+
     /// Returns the instances of a service. For a mesh lookup in the local catalog, also returns the
     /// terminating gateways that link to the service.
     pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {

@@ -123,11 +123,7 @@ impl Agent {
 fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError> {
     let Prepared { args, config, node_id, metrics, agent_tokens, dns, tls } = prepared;
     let local = Local::open(local_settings(&config, &node_id))?;
-    let leaf_certs = LeafCertCache::new(
-        node.cluster.clone(),
-        config.node.datacenter.as_str().into(),
-        config.server,
-    );
+    let leaf_certs = LeafCertCache::new(node.cluster.clone(), &config);
     let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
     for warning in &tls.warnings {
         tracing::warn!("{warning}");

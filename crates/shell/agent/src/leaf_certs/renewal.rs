@@ -62,7 +62,7 @@ async fn renew_due_certificates(
     if root.0 != roots.active_root_id {
         *root = (roots.active_root_id.clone(), now());
     }
-    let mut next = i64::MAX;
+    let (mut next, mut failure) = (i64::MAX, None);
     for slot in slots {
         let due = |slot: &Slot| slot.current().map(|leaf| leaf.renew_at(&root.0, root.1, now()));
         if due(&slot).is_some_and(|due| due <= now()) {
@@ -72,14 +72,17 @@ async fn renew_due_certificates(
                 match cache.renew(&slot, &roots).await {
                     // Dropping the certificate wakes its readers, which present their own tokens.
                     Err(error) if is_denial(&error) => {
-                        tracing::warn!(service = %slot.service.name, %error, "leaf certificate renewal blocked by ACLs; request the certificate with a valid token");
+                        tracing::warn!(identity = %slot.identity, %error, "leaf certificate renewal blocked by ACLs; request the certificate with a valid token");
                         slot.current.send_replace(None);
                     }
+                    // The leader rejects this request only, which must not hold up the others.
+                    Err(error @ RpcError::InvalidRequest(_)) => failure = Some(error),
                     renewed => drop(renewed?),
                 }
             }
         }
         next = next.min(due(&slot).map_or(i64::MAX, |due| due.0));
     }
-    Ok(Duration::from_nanos(u64::try_from(next.saturating_sub(now().0)).unwrap_or_default()))
+    let nanos = u64::try_from(next.saturating_sub(now().0)).unwrap_or_default();
+    failure.map_or(Ok(Duration::from_nanos(nanos)), Err)
 }

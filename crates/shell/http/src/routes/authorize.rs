@@ -63,7 +63,7 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
 fn require_service_uri(uri: &str) -> Result<(), HttpError> {
     Err(HttpError::bad_request(match SpiffeId::parse(uri) {
         Some(SpiffeId::Service(_)) => return Ok(()),
-        Some(SpiffeId::Other) => "ClientCertURI not a valid Service identifier",
+        Some(_) => "ClientCertURI not a valid Service identifier",
         None => "ClientCertURI not a valid Connect identifier",
     }))
 }

@@ -1,5 +1,6 @@
 //! `GET /v1/agent/connect/ca/leaf/SERVICE`: a service's leaf certificate.
 
+use mesh::plan::Identity;
 use model::{Tenancy, intention::Service};
 
 use super::ca::require_connect;
@@ -17,12 +18,13 @@ pub(super) async fn leaf(call: Call) -> Result<Reply, HttpError> {
     let service = Service { name, tenancy };
     let cached = call.api.cached_queries().record_local(("leaf", &service));
     let leaf_cache = call.api.agent().leaf_certs();
+    let identity = Identity::Service(service.clone());
     let leaf = match request.min_index {
-        0 => leaf_cache.get(&call.caller, &service).await?,
+        0 => leaf_cache.get(&call.caller, &identity).await?,
         index => {
             let wait = request.to_read_options(rand::random()).wait;
             tokio::select! {
-                leaf = leaf_cache.get_blocking(&call.caller, &service, index, wait) => leaf?,
+                leaf = leaf_cache.get_blocking(&call.caller, &identity, index, wait) => leaf?,
                 () = call.api.stopping() => return Err(HttpError::shutting_down()),
             }
         }

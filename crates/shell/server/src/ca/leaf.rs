@@ -1,16 +1,25 @@
-//! Request and response types for signing the leaf certificate of a service or client agent.
+//! Requests to sign the leaf certificate of a service, gateway or client agent, and their ACLs.
 
+use std::collections::BTreeSet;
+
+use mesh::plan::{INGRESS_WILDCARD, Identity};
 use model::{
-    Tenancy, Timestamp,
+    ConfigEntry, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
+    catalog::INGRESS_GATEWAY,
+    connect::ServiceId,
+    intention::Service,
 };
-use pki::LeafCsr;
+use pki::{IngressCsr, LeafCsr};
 use serde::{Deserialize, Serialize};
+use state::{Reader, Store, query::ConfigEntryGet};
+
+use crate::RpcError;
 
 /// A certificate signing request. The private key stays on the requesting agent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SignLeaf {
-    /// PEM-encoded PKCS#10 request that identifies a service or a client agent.
+    /// PEM-encoded PKCS#10 request that identifies a service, a gateway or a client agent.
     pub csr_pem: String,
 }
 
@@ -32,27 +41,56 @@ pub struct SignedLeaf {
 }
 
 impl SignLeaf {
-    /// Returns the permissions needed to sign the CSR: `service:write` on its service. Agents are
-    /// exempt, because they renew certificates on behalf of callers that were already authorized.
-    /// The certificate of a client agent requires `node:write`.
+    /// Returns the permissions needed to sign the CSR: `service:write` on its service, or
+    /// `mesh:write` for a mesh gateway. Agents are exempt, because they renew certificates on
+    /// behalf of callers that were already authorized. The certificate of a client agent requires
+    /// `node:write`.
     pub(crate) fn required_permissions(&self) -> Required {
-        match LeafCsr::from_pem(&self.csr_pem) {
+        let identity = match LeafCsr::from_pem(&self.csr_pem) {
             Ok(LeafCsr::Agent(request)) => {
                 let tenancy = Tenancy::of_partition(&request.id.partition);
-                Permission::named(Resource::Node, Write, &tenancy, &request.id.node)
+                return Permission::named(Resource::Node, Write, &tenancy, &request.id.node);
             }
-            Ok(LeafCsr::Service(request)) => {
-                let service = request.service();
-                let tenancy = Tenancy {
-                    partition: service.partition.clone(),
-                    namespace: service.namespace.clone(),
-                };
-                let permission =
-                    Permission::named(Resource::Service, Write, &tenancy, &service.name);
-                Required::Any(vec![Required::AgentOnly, permission])
+            Ok(LeafCsr::Service(request)) => Identity::Service(service_of(request.service())),
+            Ok(LeafCsr::Ingress(request)) => Identity::Service(service_of(&request.service)),
+            Ok(LeafCsr::MeshGateway(request)) => {
+                Identity::MeshGateway { partition: request.id.partition }
             }
             // A malformed CSR is rejected when it is signed.
-            Err(_) => Required::Nothing,
-        }
+            Err(_) => return Required::Nothing,
+        };
+        Required::Any(vec![Required::AgentOnly, identity.required_permission()])
+    }
+}
+
+fn service_of(id: &ServiceId) -> Service {
+    let tenancy = Tenancy { partition: id.partition.clone(), namespace: id.namespace.clone() };
+    Service { name: id.name.clone(), tenancy }
+}
+
+/// Checks that the service's `ingress-gateway` entry justifies each requested DNS name. Otherwise
+/// `service:write` on any service would obtain a certificate for any host.
+pub(super) fn check_ingress_names(store: &Store, request: &IngressCsr) -> Result<(), RpcError> {
+    let Service { name, tenancy } = service_of(&request.service);
+    let query = ConfigEntryGet { tenancy, kind: INGRESS_GATEWAY.into(), name: name.clone() };
+    let entry = Reader::new(store).query_unfiltered(&query);
+    let Some(ConfigEntry::IngressGateway(entry)) = entry.as_deref() else {
+        return Err(RpcError::PermissionDenied(format!(
+            "Permission denied: only an ingress gateway's certificate may have DNS names; write \
+             an ingress-gateway config entry named {name:?}"
+        )));
+    };
+    let services = entry.listeners.iter().flat_map(|listener| listener.services.iter());
+    let hosts: BTreeSet<String> = services
+        .flat_map(|service| service.hosts.iter())
+        .map(|host| host.trim_end_matches('.').to_ascii_lowercase())
+        .collect();
+    let is_foreign = |name: &&String| !name.starts_with(INGRESS_WILDCARD) && !hosts.contains(*name);
+    match request.dns_names().iter().find(is_foreign) {
+        None => Ok(()),
+        Some(host) => Err(RpcError::PermissionDenied(format!(
+            "Permission denied: ingress gateway {name:?} does not serve \"{host:.255}\"; add it to \
+             Hosts in its config entry"
+        ))),
     }
 }
