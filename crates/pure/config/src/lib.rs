@@ -81,4 +81,5 @@ pub use reload::{RestartRequired, needs_restart};
 pub use setting::{Origin, Setting};
 pub use settings::Settings;
 pub use source::{KeyProblem, Source, SourceError, SourceProblem};
+pub use template::{TemplateError, expand as expand_address_template};
 pub use warning::Warning;

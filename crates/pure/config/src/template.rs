@@ -23,7 +23,7 @@ const MAX_DEPTH: usize = 16;
 /// A template parse or evaluation error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct TemplateError(String);
+pub struct TemplateError(String);
 
 impl TemplateError {
     fn new(text: impl Into<String>) -> Self {
@@ -83,7 +83,10 @@ pub(crate) fn resolve(
 }
 
 /// Replaces each `{{ … }}` action with its result.
-fn expand(text: &str, interfaces: &[Interface]) -> Result<String, TemplateError> {
+///
+/// # Errors
+/// Fails if an action is malformed or calls an unknown function.
+pub fn expand(text: &str, interfaces: &[Interface]) -> Result<String, TemplateError> {
     let mut expanded = String::new();
     let mut rest = text;
     while let Some((before, action)) = rest.split_once("{{") {

@@ -60,6 +60,7 @@ pub use net::preface::PrefaceTimeout;
 pub use net::rate_limiter::{RateLimited, RateLimiter, Rpc};
 pub use permissions::{AgentAction, RegistrationAcl};
 pub use serf::{ForceLeaveError, KeyOperation, KeyReport};
+pub use system::interfaces::list_interfaces;
 pub use system::open_files::raise_open_file_limit;
 pub use telemetry::{Gauge, Labels, MetricNames, ProcessMetric, process_metrics};
 pub use tls::files::TlsFileError;

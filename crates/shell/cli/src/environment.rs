@@ -14,6 +14,8 @@ pub struct Environment {
     pub console: Console,
     /// Base directory for relative paths. If empty, the process's working directory is used.
     pub directory: PathBuf,
+    /// Source of the host's addresses, for address templates.
+    pub list_interfaces: fn() -> Vec<config::Interface>,
 }
 
 impl std::fmt::Debug for Environment {
@@ -26,7 +28,7 @@ impl std::fmt::Debug for Environment {
 impl Environment {
     /// Captures the current process's environment, skipping variables that are not UTF-8.
     #[must_use]
-    pub fn from_process() -> Self {
+    pub fn from_process(list_interfaces: fn() -> Vec<config::Interface>) -> Self {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();
@@ -34,7 +36,13 @@ impl Environment {
         if std::io::stderr().is_terminal() {
             console = console.with_terminal(Box::new(std::io::stderr()));
         }
-        Self { variables, stdin: Box::new(std::io::stdin()), console, directory: PathBuf::new() }
+        Self {
+            variables,
+            stdin: Box::new(std::io::stdin()),
+            console,
+            directory: PathBuf::new(),
+            list_interfaces,
+        }
     }
 
     /// Returns a variable's value, or `None` if it is unset or empty.

@@ -15,8 +15,8 @@ use crate::unknown::unknown_command_message;
 /// Handles every command except `agent`, which the binary runs itself. Exit codes match Consul's: 0
 /// for success, 1 for an error, 2 for command-specific conditions, and 127 for an unknown command.
 #[must_use]
-pub fn run(argv: Vec<String>) -> i32 {
-    run_in(argv, Environment::from_process())
+pub fn run(argv: Vec<String>, list_interfaces: fn() -> Vec<config::Interface>) -> i32 {
+    run_in(argv, Environment::from_process(list_interfaces))
 }
 
 /// Runs a command in the given environment.

@@ -53,7 +53,7 @@ fn main() -> ExitCode {
             if argv.starts_with(&["connect".to_owned(), "proxy".to_owned()]) {
                 agent::raise_open_file_limit();
             }
-            cli::run(argv)
+            cli::run(argv, agent::list_interfaces)
         }
     };
     exit_code(code)

@@ -6,7 +6,7 @@ use config::{Interface, InterfaceFlags};
 use nix::{ifaddrs, net::if_::InterfaceFlags as Flags, sys::socket::SockaddrStorage};
 
 /// Returns all interface addresses in interface order, or none if the OS query fails.
-pub(crate) fn list_interfaces() -> Vec<Interface> {
+pub fn list_interfaces() -> Vec<Interface> {
     let Ok(rows) = ifaddrs::getifaddrs() else { return Vec::new() };
     let routed = default_route_interfaces(
         &read_or_empty("/proc/net/route"),

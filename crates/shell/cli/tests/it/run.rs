@@ -57,6 +57,7 @@ impl CliRunner {
             variables.insert("AWS_EC2_METADATA_DISABLED".to_owned(), "true".to_owned());
         }
         let environment = Environment {
+            list_interfaces: Vec::new,
             variables,
             stdin: Box::new(Cursor::new(self.stdin.clone())),
             console: Console::new(Box::new(out.clone()), Box::new(err.clone())),

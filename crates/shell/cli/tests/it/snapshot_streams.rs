@@ -100,6 +100,7 @@ fn progress_is_shown_on_terminal_and_then_cleared() {
         let screen = scratch.path().join("screen");
         let console = Console::new(Box::new(io::sink()), Box::new(io::sink()));
         let environment = Environment {
+            list_interfaces: Vec::new,
             variables: [("CONSUL_HTTP_ADDR".to_owned(), server.address.clone())].into(),
             stdin: Box::new(io::empty()),
             console: console.with_terminal(Box::new(File::create(&screen).unwrap())),

@@ -11,6 +11,7 @@ use crate::report::Console;
 fn test_environment(variables: &[(&str, &str)]) -> Environment {
     let to_owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
     Environment {
+        list_interfaces: Vec::new,
         variables: variables.iter().map(to_owned).collect(),
         stdin: Box::new(empty()),
         console: Console::new(Box::new(std::io::sink()), Box::new(std::io::sink())),

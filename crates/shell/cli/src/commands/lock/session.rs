@@ -87,6 +87,7 @@ mod tests {
         let agent = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = agent.local_addr().unwrap().to_string();
         let environment = Environment {
+            list_interfaces: Vec::new,
             variables: [("CONSUL_HTTP_ADDR".to_owned(), address)].into(),
             stdin: Box::new(std::io::empty()),
             console: Console::new(Box::new(std::io::sink()), Box::new(std::io::sink())),
