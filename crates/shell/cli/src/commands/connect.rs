@@ -4,6 +4,7 @@ mod ca_get_config;
 mod ca_set_config;
 mod effective_ca_config;
 mod gateway;
+mod lookup;
 mod proxy;
 
 pub(crate) use ca_get_config::CaGetConfig;

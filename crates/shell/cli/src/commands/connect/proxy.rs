@@ -11,7 +11,6 @@ mod authorizer;
 mod errors;
 mod from_flags;
 mod log;
-mod lookup;
 mod pprof;
 mod registration;
 mod session;
@@ -23,6 +22,7 @@ use self::from_flags::{FlagConfig, parse_upstream};
 use self::registration::Registration;
 use self::session::ProxySource;
 
+use super::lookup;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::tenancy;
 use crate::goflag::FlagSet;
