@@ -9,6 +9,7 @@
 //!   SIGKILL.
 //! - `http`, `dns` and `dig` are minimal clients; `poll` waits for conditions with a timeout.
 //! - `mesh` runs services with sidecars and gateways, as Envoy or as the built-in proxy.
+//! - `namespace` runs a test in a network namespace of its own.
 //! - `mirror` checks that imported services match what the peer exports.
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
@@ -32,6 +33,7 @@ pub mod lint;
 pub mod log;
 pub mod mesh;
 pub mod mirror;
+pub mod namespace;
 pub mod peers;
 pub mod poll;
 pub mod ports;

@@ -65,6 +65,7 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
         page,
         consul,
         serve_http: format!("'{}' serve-http", xtask.display()),
+        envoy: None,
         seed: seed.unwrap_or_else(Random::fresh_seed),
         env,
         keep_running: false,

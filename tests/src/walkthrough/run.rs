@@ -22,6 +22,8 @@ pub struct Settings {
     pub consul: PathBuf,
     /// Shell command to run as `serve-http`.
     pub serve_http: String,
+    /// Binary to run as `envoy`, if the page needs it.
+    pub envoy: Option<PathBuf>,
     /// Seed for the randomized names.
     pub seed: u64,
     /// Additional environment variables for every command.
@@ -235,13 +237,19 @@ impl<'a> Runner<'a> {
     }
 }
 
-/// Creates a directory with a `consul` symlink and a `serve-http` wrapper script.
+/// Creates a directory with a `consul` symlink, and wrapper scripts for `serve-http` and `envoy`.
 fn create_bin_dir(dir: &Path, settings: &Settings) -> std::io::Result<()> {
     std::fs::create_dir(dir)?;
     symlink(&settings.consul, dir.join("consul"))?;
-    let serve_http = dir.join("serve-http");
-    std::fs::write(&serve_http, format!("#!/bin/sh\nexec {} \"$@\"\n", settings.serve_http))?;
-    std::fs::set_permissions(&serve_http, std::fs::Permissions::from_mode(0o755))
+    let wrap = |name: &str, command: &str| {
+        std::fs::write(dir.join(name), format!("#!/bin/sh\nexec {command} \"$@\"\n"))?;
+        std::fs::set_permissions(dir.join(name), std::fs::Permissions::from_mode(0o755))
+    };
+    if let Some(envoy) = &settings.envoy {
+        let options = "--concurrency 1 --file-flush-interval-msec 100";
+        wrap("envoy", &format!("'{}' {options}", envoy.display()))?;
+    }
+    wrap("serve-http", &settings.serve_http)
 }
 
 fn indent(text: &str) -> String {
@@ -268,6 +276,7 @@ mod tests {
             page: page.to_owned(),
             consul: PathBuf::from("/bin/echo"),
             serve_http: "true".to_owned(),
+            envoy: None,
             seed: 1,
             env: Vec::new(),
             keep_running: false,

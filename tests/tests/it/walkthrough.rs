@@ -23,6 +23,7 @@ fn run_page(
         page,
         consul: binary::path(build).unwrap_or_else(|error| panic!("{error}")),
         serve_http: format!("'{}'", env!("CARGO_BIN_EXE_serve-http")),
+        envoy: None,
         seed: Random::fresh_seed(),
         env: env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         keep_running: false,

@@ -5,5 +5,6 @@
 
 mod backend;
 mod call;
+mod page;
 
 // One module for each topic.

@@ -14,7 +14,7 @@ pub struct Environment {
     pub console: Console,
     /// Base directory for relative paths. If empty, the process's working directory is used.
     pub directory: PathBuf,
-    /// Source of the host's addresses, for address templates.
+    /// Source of the host's addresses, for address templates. The binary supplies it.
     pub list_interfaces: fn() -> Vec<config::Interface>,
 }
 
@@ -28,7 +28,7 @@ impl std::fmt::Debug for Environment {
 impl Environment {
     /// Captures the current process's environment, skipping variables that are not UTF-8.
     #[must_use]
-    pub fn from_process(list_interfaces: fn() -> Vec<config::Interface>) -> Self {
+    pub fn from_process() -> Self {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();
@@ -41,7 +41,7 @@ impl Environment {
             stdin: Box::new(std::io::stdin()),
             console,
             directory: PathBuf::new(),
-            list_interfaces,
+            list_interfaces: Vec::new,
         }
     }
 

@@ -16,7 +16,7 @@ use crate::unknown::unknown_command_message;
 /// for success, 1 for an error, 2 for command-specific conditions, and 127 for an unknown command.
 #[must_use]
 pub fn run(argv: Vec<String>, list_interfaces: fn() -> Vec<config::Interface>) -> i32 {
-    run_in(argv, Environment::from_process(list_interfaces))
+    run_in(argv, Environment { list_interfaces, ..Environment::from_process() })
 }
 
 /// Runs a command in the given environment.
