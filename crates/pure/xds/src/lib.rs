@@ -4,6 +4,8 @@ pub mod proto;
 mod resource;
 
 mod render;
+mod session;
 
 pub use render::Renderer;
 pub use resource::{Changes, Resource, ResourceType, Resources, Version};
+pub use session::{ACK_TIMEOUT, Progress, Receipt, Rejection, Session, TooManySubscriptions};

@@ -1,0 +1,237 @@
+//! The server's side of one delta xDS stream, as a state machine.
+//!
+//! The caller passes in Envoy's requests ([`Session::receive`]) and the names of changed resources
+//! ([`Session::invalidate`]), and asks for a response whenever it can send one
+//! ([`Session::poll`]). Responses are built from the current resources at that moment, so changes
+//! coalesce while Envoy is slow, and nothing is queued.
+//!
+//! Responses are ordered so that no call is routed to a cluster that Envoy does not have:
+//!
+//! 1. Secrets, extensions, endpoints and new or changed clusters are never held back.
+//! 2. Listeners and routes wait until Envoy has acknowledged the clusters.
+//! 3. Clusters and extensions are removed once Envoy has acknowledged everything that could replace
+//!    their users.
+//!
+//! Each wait is limited, so an Envoy that never acknowledges still receives every change.
+//! All times are durations since the start of the stream.
+
+mod subscription;
+
+use std::time::Duration;
+
+use self::subscription::{Batch, Subscription};
+use crate::{
+    proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
+    resource::{Changes, ResourceType, Resources},
+};
+
+/// Maximum time for which listeners and routes wait for the acknowledgement of clusters.
+const USERS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time for which a removal is deferred. It is longer, so that the order still holds.
+const REMOVALS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which an unanswered response makes the session [unresponsive](Progress).
+pub const ACK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The order in which types are offered. Extensions come first, because they carry denials.
+const SEND_ORDER: [ResourceType; 6] = [
+    ResourceType::Extension,
+    ResourceType::Secret,
+    ResourceType::Cluster,
+    ResourceType::Endpoints,
+    ResourceType::Listener,
+    ResourceType::Route,
+];
+
+/// The protocol state of one stream.
+#[derive(Debug, Default)]
+pub struct Session {
+    /// Indexed by type; `None` until Envoy has sent a request for it.
+    subscriptions: [Option<Box<Subscription>>; ResourceType::ALL.len()],
+    last_nonce: u64,
+    /// End of the current wait of listeners and routes.
+    users_held_until: Option<Duration>,
+    /// End of the current wait of removals.
+    removals_held_until: Option<Duration>,
+}
+
+/// The meaning of a request for an earlier response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Receipt {
+    Accepted(ResourceType),
+    Rejected(Rejection),
+}
+
+/// A response that Envoy did not apply, or applied only in part.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rejection {
+    pub kind: ResourceType,
+    /// Envoy's message, truncated.
+    pub message: String,
+}
+
+/// The state of Envoy's configuration, as far as its requests reveal it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress<'s> {
+    /// Envoy has accepted every resource that it subscribes to, including its listeners.
+    Synced,
+    Pending,
+    /// A resource is still rejected. Listeners and extensions are reported before other types.
+    Rejected(&'s Rejection),
+    /// A response of this type has been unanswered for [`ACK_TIMEOUT`].
+    Unresponsive(ResourceType),
+}
+
+/// The error that ends a stream whose subscriptions exceed the limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the names of the subscribed resources of one type exceed {} MiB; reduce the proxy's \
+     upstreams or exported services",
+    subscription::MAX_SUBSCRIBED_BYTES >> 20
+)]
+pub struct TooManySubscriptions;
+
+impl Session {
+    /// Processes a request. One for an unknown type is ignored, as the protocol requires.
+    ///
+    /// # Errors
+    /// Fails if the subscriptions exceed their limit. The stream must then end.
+    pub fn receive(
+        &mut self,
+        request: &DeltaDiscoveryRequest,
+        resources: &Resources,
+        now: Duration,
+    ) -> Result<Option<Receipt>, TooManySubscriptions> {
+        let Some(kind) = ResourceType::from_type_url(&request.type_url) else { return Ok(None) };
+        let Some(subscription) = self.get_mut(kind) else {
+            let opened = Subscription::open(kind, request, resources)?;
+            self.subscriptions[kind as usize] = Some(Box::new(opened));
+            return Ok(None);
+        };
+        let nonce = u64::from_str_radix(&request.response_nonce, 16).ok();
+        let receipt = nonce.and_then(|nonce| match &request.error_detail {
+            None => subscription.accept(nonce).then_some(Receipt::Accepted(kind)),
+            Some(status) => subscription.reject(nonce, &status.message, now).map(Receipt::Rejected),
+        });
+        subscription.update(request, resources)?;
+        Ok(receipt)
+    }
+
+    /// Records that resources have been added, changed or removed.
+    pub fn invalidate(&mut self, changes: &Changes, resources: &Resources) {
+        for (kind, name) in changes {
+            if let Some(subscription) = self.get_mut(*kind) {
+                subscription.invalidate(name, resources);
+            }
+        }
+    }
+
+    /// Returns the next response that is due. The caller must send it.
+    pub fn poll(&mut self, resources: &Resources, now: Duration) -> Option<DeltaDiscoveryResponse> {
+        let (may_send_users, may_remove) = self.open_gates(now);
+        let nonce = self.last_nonce + 1;
+        let (kind, batch) = SEND_ORDER.into_iter().find_map(|kind| {
+            let is_user = matches!(kind, ResourceType::Listener | ResourceType::Route);
+            let subscription = self.get_mut(kind).filter(|_| may_send_users || !is_user)?;
+            let with_removals = may_remove || !defers_removals(kind);
+            Some((kind, subscription.next_batch(resources, with_removals, nonce, now)?))
+        })?;
+        self.last_nonce = nonce;
+        let Batch { upserts, removals } = batch;
+        if let Some(children) = kind.child().and_then(|child| self.get_mut(child)) {
+            for name in upserts.iter().flat_map(|parent| &parent.children) {
+                children.resend(name, resources);
+            }
+        }
+        Some(DeltaDiscoveryResponse {
+            system_version_info: String::new(),
+            resources: upserts.iter().map(|resource| resource.to_proto(kind)).collect(),
+            type_url: kind.type_url().to_owned(),
+            nonce: format!("{nonce:08x}"),
+            removed_resources: removals.iter().map(ToString::to_string).collect(),
+        })
+    }
+
+    /// Returns the next time after `now` at which [`Self::poll`] or [`Self::progress`] can return
+    /// something new without another event.
+    pub fn deadline(&self, now: Duration) -> Option<Duration> {
+        let holds = [self.users_held_until, self.removals_held_until].into_iter().flatten();
+        let timers = self.subscribed().flat_map(|(_, subscription)| {
+            let unresponsive_at = subscription.unanswered_since().map(|since| since + ACK_TIMEOUT);
+            subscription.timers().chain(unresponsive_at)
+        });
+        holds.chain(timers).filter(|at| *at > now).min()
+    }
+
+    pub fn progress(&self, now: Duration) -> Progress<'_> {
+        let is_overdue = |subscription: &Subscription| {
+            subscription.unanswered_since().is_some_and(|since| now >= since + ACK_TIMEOUT)
+        };
+        if let Some((kind, _)) = self.subscribed().find(|(_, one)| is_overdue(one)) {
+            return Progress::Unresponsive(kind);
+        }
+        let mut kinds = [ResourceType::Listener].into_iter().chain(SEND_ORDER);
+        if let Some(rejection) = kinds.find_map(|kind| self.get(kind)?.rejection()) {
+            return Progress::Rejected(rejection);
+        }
+        let is_synced = self.get(ResourceType::Listener).is_some()
+            && self.subscribed().all(|(_, one)| one.is_settled() && !one.has_removals());
+        if is_synced { Progress::Synced } else { Progress::Pending }
+    }
+
+    /// Returns `true` if Envoy has answered every addition and change of this type.
+    pub fn is_settled(&self, kind: ResourceType) -> bool {
+        self.get(kind).is_none_or(Subscription::is_settled)
+    }
+
+    /// Returns whether listeners and routes may be sent, and whether deferred removals may.
+    fn open_gates(&mut self, now: Duration) -> (bool, bool) {
+        let has_users = [ResourceType::Listener, ResourceType::Route]
+            .into_iter()
+            .any(|kind| self.get(kind).is_some_and(Subscription::has_unsent));
+        let is_held = has_users && !self.is_settled(ResourceType::Cluster);
+        let may_send_users = pass_gate(&mut self.users_held_until, is_held, USERS_TIMEOUT, now);
+
+        let has_removals =
+            self.subscribed().any(|(kind, one)| defers_removals(kind) && one.has_removals());
+        // After a reconnection, the request for listeners follows the one for clusters.
+        let are_users_current = self.get(ResourceType::Listener).is_some_and(|listeners| {
+            let others = [ResourceType::Route, ResourceType::Extension, ResourceType::Secret];
+            listeners.is_settled()
+                && !listeners.has_removals()
+                && others.into_iter().all(|kind| self.is_settled(kind))
+        });
+        let is_held = has_removals && !are_users_current;
+        (may_send_users, pass_gate(&mut self.removals_held_until, is_held, REMOVALS_TIMEOUT, now))
+    }
+
+    fn get(&self, kind: ResourceType) -> Option<&Subscription> {
+        self.subscriptions[kind as usize].as_deref()
+    }
+
+    fn get_mut(&mut self, kind: ResourceType) -> Option<&mut Subscription> {
+        self.subscriptions[kind as usize].as_deref_mut()
+    }
+
+    fn subscribed(&self) -> impl Iterator<Item = (ResourceType, &Subscription)> {
+        SEND_ORDER.into_iter().filter_map(|kind| Some((kind, self.get(kind)?)))
+    }
+}
+
+/// Returns `true` if a listener that Envoy still runs may need a removed resource of this type.
+const fn defers_removals(kind: ResourceType) -> bool {
+    matches!(kind, ResourceType::Cluster | ResourceType::Extension)
+}
+
+/// Returns `true` unless a response is held and has waited less than `timeout`.
+fn pass_gate(
+    until: &mut Option<Duration>,
+    is_held: bool,
+    timeout: Duration,
+    now: Duration,
+) -> bool {
+    *until = is_held.then(|| until.unwrap_or(now + timeout));
+    until.is_none_or(|until| now >= until)
+}
+
+#[cfg(test)]
+mod tests;
