@@ -18,7 +18,7 @@ use state::{
 
 use crate::{
     authorize::{Decision, DefaultPolicy, authorize, decide},
-    read::{rules_for, trust_for},
+    inbound::{rules_for, trust_for},
     rule::Rule,
     trust::Trust,
 };

@@ -30,6 +30,9 @@ mod sidecar;
 mod old_plan;
 pub mod plan;
 
+mod inbound;
+pub mod planner;
+
 mod choose;
 mod read;
 
@@ -39,8 +42,9 @@ mod callers;
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
 pub use callers::{CallersQuery, InboundPolicy};
 pub use choose::choose;
+pub use inbound::{rules_for, trust_for};
 pub use old_plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError};
-pub use read::{PlanError, PlanQuery, ProxyRef, plan, rules_for, trust_for};
+pub use read::{PlanError, PlanQuery, ProxyRef, plan};
 pub use rule::{Rule, rules};
 pub use sidecar::{
     ApplicationAddress, BindAddress, HostPort, ServiceAccess, Sidecar, UpstreamSpec,

@@ -7,14 +7,13 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, CheckStatus, ConfigEntry, Scope, Str, Tenancy,
+    CheckServiceNode, CheckStatus, Scope, Str, Tenancy,
     acl::Required,
     catalog::{PeerMeta, TERMINATING_GATEWAY},
     connect::ServiceId,
-    intention::{Service, matches_name},
+    intention::Service,
     peering::TrustBundle,
     prepared_query::NEAR_IP,
-    tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
 use state::{
@@ -25,8 +24,8 @@ use state::{
 use crate::{
     authorize::DefaultPolicy,
     identity::{service_sni, service_uri},
+    inbound::{local_trust, rules_for, trust_for},
     old_plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError},
-    rule::{Rule, rules},
     sidecar::{ServiceAccess, Sidecar, UpstreamSpec, plan_accesses, warnings},
     trust::Trust,
 };
@@ -149,29 +148,6 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     Ok(Plan { service, tenancy, inbound, upstreams, trust, warnings })
 }
 
-/// Returns the intentions that apply to `service`, in precedence order.
-pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
-    let entries = reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] });
-    rules(entries.iter().map(|entry| &**entry), service)
-}
-
-/// Returns the CA roots trusted for callers of `service`: the local roots and the roots of each
-/// peer that the service is exported to. Returns `None` until the cluster has a CA.
-pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
-    let mut trust = local_trust(reader)?;
-    let partition = &service.tenancy.partition;
-    for peer in consumer_peers(reader, service) {
-        if let Ok(bundle) = read_peer_bundle(reader, partition, &peer)
-            // Exports match peer names case-sensitively, as the peering stream does.
-            && bundle.peer_name == peer
-        {
-            trust.peers.insert(peer.clone(), bundle);
-            trust.callers.insert(peer);
-        }
-    }
-    Some(trust)
-}
-
 /// Returns a registered proxy's configuration and the warnings about its registration.
 fn read_registered_sidecar(
     reader: &Reader<'_>,
@@ -182,43 +158,6 @@ fn read_registered_sidecar(
     let scope = Scope::local(&tenancy.partition);
     let (node, service) = reader.node_with_service(&scope, node, &tenancy.namespace, id)?;
     Some((Sidecar::from_registration(&node, &service)?, warnings(&service.proxy)))
-}
-
-fn local_trust(reader: &Reader<'_>) -> Option<Trust> {
-    let roots = reader.query_unfiltered(&query::CaRootsGet)?;
-    let local = TrustBundle {
-        trust_domain: roots.trust_domain.into(),
-        root_pems: roots.roots.into_iter().map(|root| root.root_cert).collect(),
-        ..TrustBundle::default()
-    };
-    Some(Trust { local: Arc::new(local), ..Trust::default() })
-}
-
-fn read_config_entry(
-    reader: &Reader<'_>,
-    tenancy: Tenancy,
-    kind: &str,
-    name: &str,
-) -> Option<Arc<ConfigEntry>> {
-    let query = query::ConfigEntryGet { tenancy, kind: kind.into(), name: name.into() };
-    reader.query_unfiltered(&query)
-}
-
-/// Returns the peers that a service is exported to. Reads only the `exported-services` config
-/// entry, so the result does not depend on the catalog.
-fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
-    let Service { name, tenancy: Tenancy { partition, namespace } } = service;
-    let found =
-        read_config_entry(reader, Tenancy::of_partition(partition), "exported-services", partition);
-    let Some(ConfigEntry::ExportedServices(exports)) = found.as_deref() else {
-        return BTreeSet::new();
-    };
-    let covers_service = |export: &&model::config_entry::ExportedService| {
-        namespace_matches(&export.namespace, namespace) && matches_name(&export.name, name)
-    };
-    let consumers =
-        exports.services.iter().filter(covers_service).flat_map(|export| &export.consumers);
-    consumers.map(|consumer| consumer.peer.clone()).filter(|peer| !peer.is_empty()).collect()
 }
 
 /// Returns the trust bundle of a peering that is not deleted or terminated.

@@ -89,8 +89,8 @@ pub struct UpstreamSpec {
 }
 
 const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the ACL permissions required to read a proxy's plan: `service:write` on the proxy's
 /// service, and `service:read` on each local upstream service.
@@ -131,6 +131,14 @@ pub struct ServiceAccess {
 }
 
 impl ServiceAccess {
+    pub(crate) fn read(tenancy: &Tenancy, service: &Str) -> Self {
+        Self { tenancy: tenancy.clone(), service: service.clone(), is_write: false }
+    }
+
+    pub(crate) fn write(tenancy: &Tenancy, service: &Str) -> Self {
+        Self { is_write: true, ..Self::read(tenancy, service) }
+    }
+
     pub fn required_permission(&self) -> Required {
         let access = if self.is_write { Write } else { Read };
         Permission::named(Resource::Service, access, &self.tenancy, &self.service)

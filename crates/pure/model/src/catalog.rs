@@ -15,6 +15,7 @@ mod proxy_decode;
 mod proxy_settings;
 mod registration;
 mod reserved_check;
+pub mod selectors;
 mod service;
 mod service_name;
 mod view;

@@ -145,6 +145,41 @@ impl Reader<'_> {
         let (service, ttl) = (query.service.service.clone(), query.dns.ttl.clone());
         Ok(Executed { service, namespace, nodes, ttl, scope, failovers })
     }
+
+    /// Returns the mesh lookups that a prepared query tries, in order, without reading instances.
+    ///
+    /// # Errors
+    /// Returns [`QueryLookupError`] if the query cannot be resolved.
+    pub fn prepared_query_targets(
+        &self,
+        partition: &str,
+        name: &str,
+    ) -> Result<Vec<ServiceQuery>, QueryLookupError> {
+        let query = self.resolve_prepared_query(partition, name)?;
+        let lookup = |Target { scope, namespace, .. }| ServiceQuery {
+            scope,
+            namespace,
+            name: query.service.service.clone(),
+            connect: true,
+            tags: Vec::new(),
+        };
+        Ok(failover_targets(&query).into_iter().map(lookup).collect())
+    }
+
+    /// Removes the instances that a prepared query rejects for their health, tags or metadata.
+    ///
+    /// # Errors
+    /// Returns [`QueryLookupError`] if the query cannot be resolved.
+    pub fn retain_prepared_query_matches(
+        &self,
+        partition: &str,
+        name: &str,
+        instances: &mut Vec<CheckServiceNode>,
+    ) -> Result<(), QueryLookupError> {
+        let query = self.resolve_prepared_query(partition, name)?;
+        instances.retain(|instance| matches_criteria(instance, &query.service));
+        Ok(())
+    }
 }
 
 fn matching_instances(

@@ -14,6 +14,9 @@ pub enum EndpointsQuery {
     /// The local mesh gateways, for an imported service in `local` mode. They are unhealthy while
     /// the imported service is, so that failover needs no failed call.
     LocalGateways { scope: Scope, namespace: Str, name: Str },
+    /// The result of [`Self::Connect`] for one target of the prepared query `query` in `partition`,
+    /// without the instances that the prepared query rejects.
+    Prepared { partition: Str, query: Str, scope: Scope, namespace: Str, name: Str },
     /// The gRPC TLS ports of the local servers.
     Servers,
 }
@@ -93,6 +96,22 @@ pub enum UpstreamError {
          this cluster"
     )]
     NoInstance,
+    #[error(
+        "the filter of its subset names an unknown field or is too costly: correct the \
+         service-resolver"
+    )]
+    InvalidFilter,
+    #[error("its discovery chain cannot be compiled: see GET /v1/discovery-chain/SERVICE")]
+    InvalidChain,
+    #[error(
+        "no local mesh gateway is healthy: run one, or set the mesh gateway mode to \"remote\""
+    )]
+    NoLocalGateway,
+    #[error(
+        "a mesh gateway forwards only to services of its own partition: export the service from \
+         the cluster or partition in which it runs"
+    )]
+    NotLocal,
     /// All instances are critical.
     #[error("none of its instances is healthy")]
     Unhealthy,

@@ -54,6 +54,11 @@ pub enum ChainMatch {
         addresses: Vec<IpAddr>,
         port: Option<u16>,
     },
+    /// The server name, in lowercase, and the original port of a redirected TLS connection.
+    ServerNameAndPort {
+        name: Str,
+        port: u16,
+    },
     /// Client addresses with their prefix lengths.
     Source(Vec<(IpAddr, u8)>),
 }

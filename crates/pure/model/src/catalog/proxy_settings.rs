@@ -82,6 +82,11 @@ impl AccessLogs {
 }
 
 impl EnvoyExtension {
+    /// Returns `true` if a proxy must not admit callers without the extension.
+    pub fn is_protective(&self) -> bool {
+        self.required || &*self.name == "builtin/ext-authz"
+    }
+
     /// Reads an entry of `EnvoyExtensions` in any spelling that Consul accepts. Empty arguments are
     /// treated as absent.
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {

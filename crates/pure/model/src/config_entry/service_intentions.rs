@@ -50,7 +50,7 @@ pub struct ServiceIntentions {
 impl ServiceIntentions {
     /// Returns the names of the referenced `jwt-provider` entries. Consul rejects the entry unless
     /// all of them exist.
-    pub(crate) fn jwt_providers(&self) -> BTreeSet<&Str> {
+    pub fn jwt_providers(&self) -> BTreeSet<&Str> {
         let permissions = self.sources.iter().flat_map(|source| &source.permissions);
         let requirements = permissions.filter_map(|permission| permission.jwt.as_ref());
         let all = self.jwt.iter().chain(requirements);

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{Filter, KeyListPolicy, NodeWithServices, Rows, StoreQuery};
 use crate::{
     Key, Reader,
-    keys::{config_key, name_prefix},
+    keys::{config_key, name_prefix, scope_prefix},
 };
 
 impl StoreQuery for ChainRequest {
@@ -151,6 +151,12 @@ impl Reader<'_> {
             chain.manual_virtual_ips = Some(row.manual.clone());
         }
         Ok(chain)
+    }
+
+    /// Returns the virtual IPs of all services in a scope, without ACL filtering.
+    pub fn virtual_addresses(&self, scope: &Scope) -> Vec<Arc<VirtualAddress>> {
+        let rows = self.range(&self.store.virtual_addresses, &scope_prefix(scope));
+        rows.into_iter().map(|(_, row)| row.clone()).collect()
     }
 
     pub(super) fn virtual_address(

@@ -2,7 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use syntax::{decoder::Fields, duration::GoDuration, multierror::format_errors};
+use syntax::{
+    decoder::{Fields, read_object},
+    duration::GoDuration,
+    multierror::format_errors,
+};
 
 use super::is_balance_strategy;
 use crate::{
@@ -152,11 +156,7 @@ impl UpstreamSettings {
             envoy_cluster_json: fields.text("EnvoyClusterJSON"),
             protocol: fields.text("Protocol"),
             connect_timeout_ms: fields.number("ConnectTimeoutMs"),
-            limits: fields.nested("Limits", |fields| UpstreamLimits {
-                max_connections: read_optional_number(fields, "MaxConnections"),
-                max_pending_requests: read_optional_number(fields, "MaxPendingRequests"),
-                max_concurrent_requests: read_optional_number(fields, "MaxConcurrentRequests"),
-            }),
+            limits: fields.nested("Limits", UpstreamLimits::read),
             passive_health_check: fields.nested("PassiveHealthCheck", PassiveHealthCheck::read),
             mesh_gateway: MeshGatewayMode::read_from_parent(fields),
             balance_outbound_connections: fields.text("BalanceOutboundConnections"),
@@ -183,7 +183,35 @@ impl UpstreamSettings {
     }
 }
 
+/// Decodes an object of an upstream's opaque config, in any spelling. Fails with the first problem.
+fn decode_opaque<T>(
+    value: &Value,
+    read: impl FnOnce(&mut Fields<'_, '_>) -> T,
+    validate: fn(&T) -> Option<&'static str>,
+) -> Result<T, String> {
+    let mut problems = Vec::new();
+    let decoded = read_object("", value, &mut problems, read);
+    let problem = problems.first().map(ToString::to_string);
+    problem.or_else(|| validate(&decoded).map(str::to_owned)).map_or(Ok(decoded), Err)
+}
+
 impl UpstreamLimits {
+    /// Decodes `limits` of an upstream's opaque config.
+    ///
+    /// # Errors
+    /// Fails on an unknown key or an invalid value.
+    pub fn decode(value: &Value) -> Result<Self, String> {
+        decode_opaque(value, Self::read, Self::problem)
+    }
+
+    fn read(fields: &mut Fields<'_, '_>) -> Self {
+        Self {
+            max_connections: read_optional_number(fields, "MaxConnections"),
+            max_pending_requests: read_optional_number(fields, "MaxPendingRequests"),
+            max_concurrent_requests: read_optional_number(fields, "MaxConcurrentRequests"),
+        }
+    }
+
     fn problem(&self) -> Option<&'static str> {
         let negative = |limit: Option<i64>| limit.is_some_and(|limit| limit < 0);
         if negative(self.max_connections) {
@@ -199,6 +227,14 @@ impl UpstreamLimits {
 }
 
 impl PassiveHealthCheck {
+    /// Decodes `passive_health_check` of an upstream's opaque config.
+    ///
+    /// # Errors
+    /// Fails on an unknown key or an invalid value.
+    pub fn decode(value: &Value) -> Result<Self, String> {
+        decode_opaque(value, Self::read, Self::problem)
+    }
+
     pub(in crate::config_entry) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             interval: fields.duration("Interval").unwrap_or_default(),

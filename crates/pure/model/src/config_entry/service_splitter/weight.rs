@@ -12,6 +12,11 @@ use crate::config_entry::settings::Setting;
 pub struct Weight(i32);
 
 impl Weight {
+    /// Returns the weight in hundredths of a percent, or 0 if it is negative.
+    pub fn hundredths(self) -> u32 {
+        u32::try_from(self.0).unwrap_or(0)
+    }
+
     /// Converts a percentage, rounding to two decimal places.
     fn from_percent(percent: f64) -> Self {
         Self((percent * 100.0).round() as i32)

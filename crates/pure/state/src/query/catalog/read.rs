@@ -21,6 +21,7 @@ use crate::{
         node_key, node_key_from_id_index, scope_prefix, service_key_from_kind_index,
         service_key_from_name_index, status_prefix,
     },
+    query::filter::AclFilter,
     service_query::ServiceQuery,
 };
 
@@ -146,6 +147,29 @@ impl Reader<'_> {
             .filter_map(|(key, _)| instance(self, scope, &service_key_from_name_index(key)?))
             .filter(|instance| is_tagged(&instance.service))
             .collect()
+    }
+
+    /// Returns the sidecars and Connect-native instances of a service that the reader may see,
+    /// without their checks, so that a change of health triggers no dependency.
+    pub fn mesh_registrations(
+        &self,
+        scope: &Scope,
+        namespace: &str,
+        name: &str,
+    ) -> Vec<CheckServiceNode> {
+        let registration = |key: &Key| {
+            let key = service_key_from_name_index(key)?;
+            let service = self.get(&self.store.services, &key)?.clone();
+            let node = self.get(&self.store.nodes, &node_key_from_instance(&key)?)?.clone();
+            Some(CheckServiceNode { node, service, checks: Vec::new() })
+        };
+        let prefix = name_prefix(scope, namespace, name);
+        let keys = self.range(&self.store.services_by_destination, &prefix).into_iter();
+        let rows: Vec<CheckServiceNode> = keys.filter_map(|(key, _)| registration(key)).collect();
+        match AclFilter::from_reader(self) {
+            Some(acl) => acl.retain_visible(rows),
+            None => rows,
+        }
     }
 
     /// Returns the instances of a kind such as `mesh-gateway`, ordered by namespace, service name,

@@ -1,0 +1,92 @@
+//! Reads the intentions and trust bundles that govern calls to a service, regardless of ACLs.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{
+    ConfigEntry, Str, Tenancy,
+    intention::{Service, matches_name},
+    peering::TrustBundle,
+    tenancy::namespace_matches,
+};
+use state::{Reader, query};
+
+use crate::{
+    plan::UpstreamError,
+    rule::{Rule, rules},
+    trust::Trust,
+};
+
+/// Returns the intentions that apply to `service`, in precedence order.
+pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
+    let entries = reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] });
+    rules(entries.iter().map(|entry| &**entry), service)
+}
+
+/// Returns the CA roots trusted for callers of `service`: the local roots and the roots of each
+/// peer that the service is exported to. Returns `None` until the cluster has a CA.
+pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
+    let mut trust = local_trust(reader)?;
+    let partition = &service.tenancy.partition;
+    for peer in consumer_peers(reader, service) {
+        if let Ok(bundle) = peer_bundle(reader, partition, &peer)
+            // Exports match peer names case-sensitively, as the peering stream does.
+            && bundle.peer_name == peer
+        {
+            trust.peers.insert(peer.clone(), bundle);
+            trust.callers.insert(peer);
+        }
+    }
+    Some(trust)
+}
+
+pub(crate) fn local_trust(reader: &Reader<'_>) -> Option<Trust> {
+    let roots = reader.query_unfiltered(&query::CaRootsGet)?;
+    let local = TrustBundle {
+        trust_domain: roots.trust_domain.into(),
+        root_pems: roots.roots.into_iter().map(|root| root.root_cert).collect(),
+        ..TrustBundle::default()
+    };
+    Some(Trust { local: Arc::new(local), ..Trust::default() })
+}
+
+fn read_config_entry(
+    reader: &Reader<'_>,
+    tenancy: Tenancy,
+    kind: &str,
+    name: &str,
+) -> Option<Arc<ConfigEntry>> {
+    let query = query::ConfigEntryGet { tenancy, kind: kind.into(), name: name.into() };
+    reader.query_unfiltered(&query)
+}
+
+/// Returns the peers that a service is exported to. Reads only the `exported-services` config
+/// entry, so the result does not depend on the catalog.
+pub(crate) fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
+    let Service { name, tenancy: Tenancy { partition, namespace } } = service;
+    let found =
+        read_config_entry(reader, Tenancy::of_partition(partition), "exported-services", partition);
+    let Some(ConfigEntry::ExportedServices(exports)) = found.as_deref() else {
+        return BTreeSet::new();
+    };
+    let covers_service = |export: &&model::config_entry::ExportedService| {
+        namespace_matches(&export.namespace, namespace) && matches_name(&export.name, name)
+    };
+    let consumers =
+        exports.services.iter().filter(covers_service).flat_map(|export| &export.consumers);
+    consumers.map(|consumer| consumer.peer.clone()).filter(|peer| !peer.is_empty()).collect()
+}
+
+/// Returns the trust bundle of a peering that is not deleted or terminated.
+pub(crate) fn peer_bundle(
+    reader: &Reader<'_>,
+    partition: &Str,
+    peer: &Str,
+) -> Result<Arc<TrustBundle>, UpstreamError> {
+    let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
+    let Some(row) = reader.query_unfiltered(&query) else { return Err(UpstreamError::UnknownPeer) };
+    if !row.peering.state.is_live() {
+        return Err(UpstreamError::UnknownPeer);
+    }
+    let query = query::TrustBundleGet { partition: partition.clone(), peer: peer.clone() };
+    reader.query_unfiltered(&query).ok_or(UpstreamError::MissingTrustBundle)
+}

@@ -1,0 +1,152 @@
+//! Builds plans from the state store.
+//!
+//! ```text
+//! ProxyRef ─► registration ─► central configuration ─► Builder ─► Plan
+//!                                                         ▲
+//!                            sidecar or gateway planner ──┘
+//! ```
+//!
+//! Each kind of proxy has a planner that adds listeners to a `Builder`. The builder compiles
+//! discovery chains into clusters, and collects the trust bundles that they need.
+//!
+//! All reads go through the reader, so a plan can be watched like any other result. No planner
+//! reads a health check: instances are named by an [`EndpointsQuery`](crate::plan::EndpointsQuery).
+
+mod names;
+mod opaque;
+mod proxy_ref;
+
+mod endpoints;
+
+mod builder;
+mod chain;
+mod clusters;
+
+mod exposed;
+mod public_listener;
+mod upstreams;
+
+mod transparent;
+
+use model::{
+    Str, acl::Required, catalog::CONNECT_PROXY, intention::Service,
+    mesh::central_config::merge_central_config,
+};
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader,
+    query::{KeyListPolicy, LeaderView, Query},
+};
+
+use builder::Builder;
+pub use proxy_ref::{LocalProxy, ProxyRef};
+
+use crate::{
+    authorize::DefaultPolicy,
+    plan::{Plan, ProxyKind},
+    sidecar::ServiceAccess,
+};
+
+/// Query for a proxy's plan.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct PlanQuery {
+    pub proxy: ProxyRef,
+    /// The agent's datacenter, which the store does not record.
+    pub datacenter: Str,
+    /// Policy for connections that match no intention, from the agent's configuration.
+    pub default: DefaultPolicy,
+}
+
+/// Reason that a proxy's plan cannot be built yet. The relevant rows are still watched, so a
+/// blocking query wakes up when they change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum PlanError {
+    /// No service has this ID, or it is not a proxy.
+    #[error("proxy {id:?} is not registered on node {node:?}")]
+    ProxyNotRegistered { node: Str, id: Str },
+    #[error("proxies of kind {0:?} are not supported; use an ingress gateway")]
+    UnsupportedKind(Str),
+    #[error("the cluster has no certificate authority yet")]
+    CaNotInitialized,
+    /// The token lacks this permission. The error crosses the network, so it must not hold the
+    /// proxy's configuration.
+    #[error("Permission denied")]
+    Denied(ServiceAccess),
+}
+
+impl Query for PlanQuery {
+    type Output = Result<Plan, PlanError>;
+
+    const SHARES_FILTERED_RESULTS: bool = true;
+
+    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
+        plan(reader, self)
+    }
+
+    /// Requires nothing, because a registered proxy's service is not known until its registration
+    /// is read. [`plan`] checks the permission.
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    fn row_count(output: &Self::Output) -> usize {
+        output.as_ref().map_or(1, |plan| plan.listeners.len() + plan.clusters.len())
+    }
+}
+
+impl Plan {
+    /// Returns the permission that the proxy's token needs to read the plan.
+    pub fn required_permission(&self) -> Required {
+        ServiceAccess::write(&self.tenancy, &self.service).required_permission()
+    }
+}
+
+/// Builds the plan of a proxy. An upstream that the reader may not read gets a cluster without
+/// endpoints. Intentions and CA roots are not filtered, because `service:write` on the proxy's
+/// service grants access to them.
+///
+/// # Errors
+///
+/// Fails if the proxy is not registered, the cluster has no CA, or the token lacks permission.
+pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
+    let not_registered = |(node, id)| PlanError::ProxyNotRegistered { node, id };
+    let registered = query.proxy.read(reader).map_err(not_registered)?;
+    let LocalProxy { node, service, .. } = &registered;
+    let merged = merge_central_config(reader, service)
+        .ok_or_else(|| not_registered((node.node.clone(), service.id.clone())))?;
+    let mut proxy = LocalProxy { service: merged, ..registered.clone() };
+    if matches!(query.proxy, ProxyRef::Inline(_)) {
+        // Flags name every listener, so config entries add none.
+        proxy.service.proxy.expose = Default::default();
+    }
+    let own = Service { name: proxy.service_name().clone(), tenancy: proxy.tenancy() };
+    let access = ServiceAccess::write(&own.tenancy, &own.name);
+    if reader.missing_permission(&access.required_permission()).is_some() {
+        return Err(PlanError::Denied(access));
+    }
+    let (kind, add_listeners): (_, fn(&mut Builder<'_>, &LocalProxy)) = match &*service.kind {
+        CONNECT_PROXY => (ProxyKind::Sidecar, plan_sidecar),
+        _ => return Err(PlanError::UnsupportedKind(service.kind.clone())),
+    };
+    let mut builder = Builder::new(reader, kind, own, &query.datacenter, query.default)
+        .ok_or(PlanError::CaNotInitialized)?;
+    builder.configure(&service.proxy, &proxy.service.proxy);
+    add_listeners(&mut builder, &proxy);
+    Ok(builder.plan)
+}
+
+fn plan_sidecar(builder: &mut Builder<'_>, proxy: &LocalProxy) {
+    public_listener::add(builder, proxy);
+    upstreams::add(builder, &proxy.service.proxy);
+    transparent::add(builder, &proxy.service.proxy);
+    exposed::add(builder, proxy);
+}

@@ -1,0 +1,222 @@
+//! A plan under construction, and the parts that sidecars and gateways have in common.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use model::{
+    Str, Tenancy,
+    catalog::{ConnectProxy, EnvoyExtension},
+    config_entry::{Entries, EntryKind, MeshHttp, RequestNormalization, ServiceIntentions},
+    connect::ServiceId,
+    intention::Service,
+    peering::TrustBundle,
+};
+use state::{Reader, query::IntentionsTo};
+
+use super::opaque;
+use crate::{
+    authorize::DefaultPolicy,
+    inbound::{consumer_peers, local_trust, peer_bundle, rules_for},
+    plan::{
+        Authorization, ClientCertHeader, Cluster, DownstreamTls, Identity, Listener, Plan,
+        ProxyKind, UpstreamError,
+    },
+    sidecar::ServiceAccess,
+};
+
+pub(super) struct Builder<'r> {
+    pub(super) reader: &'r Reader<'r>,
+    pub(super) plan: Plan,
+    pub(super) default: DefaultPolicy,
+    /// `envoy_listener_tracing_json`, for every HTTP filter chain.
+    pub(super) tracing_json: Option<Str>,
+}
+
+impl<'r> Builder<'r> {
+    /// Starts a plan without listeners or clusters. Returns `None` until the cluster has a CA.
+    pub(super) fn new(
+        reader: &'r Reader<'r>,
+        kind: ProxyKind,
+        Service { name, tenancy }: Service,
+        datacenter: &Str,
+        default: DefaultPolicy,
+    ) -> Option<Self> {
+        let tls = reader.mesh(&tenancy.partition).and_then(|mesh| mesh.tls.clone());
+        let plan = Plan {
+            kind,
+            service: name,
+            tenancy,
+            datacenter: datacenter.clone(),
+            trust: local_trust(reader)?,
+            tls: tls.unwrap_or_default(),
+            listeners: Vec::new(),
+            clusters: BTreeMap::new(),
+            access_logs: Default::default(),
+            warnings: Vec::new(),
+        };
+        Some(Self { reader, plan, default, tracing_json: None })
+    }
+
+    /// Applies the settings of every kind of proxy. `merged` includes central configuration.
+    pub(super) fn configure(&mut self, registered: &ConnectProxy, merged: &ConnectProxy) {
+        self.plan.access_logs = merged.access_logs.clone();
+        self.tracing_json = opaque::text(&merged.config, "envoy_listener_tracing_json");
+        for EnvoyExtension { name, .. } in &registered.envoy_extensions {
+            // The agent may have registered the proxy with the config entries' extensions.
+            if !merged.envoy_extensions.iter().any(|central| central.name == *name) {
+                self.warn(format!(
+                    "Envoy extension {name:?} has no effect in a registration, as in Consul"
+                ));
+            }
+        }
+        for extension in merged.envoy_extensions.iter().filter(|it| !it.is_protective()) {
+            let name = &extension.name;
+            self.warn(format!("Envoy extension {name:?} has no effect: it is not supported"));
+        }
+    }
+
+    pub(super) fn warn(&mut self, warning: String) {
+        if !self.plan.warnings.contains(&warning) {
+            self.plan.warnings.push(warning);
+        }
+    }
+
+    pub(super) fn service(&self) -> Service {
+        Service { name: self.plan.service.clone(), tenancy: self.plan.tenancy.clone() }
+    }
+
+    /// Returns the identity of the proxy's own service.
+    pub(super) fn identity(&self) -> Identity {
+        Identity::Service(self.service())
+    }
+
+    /// Returns the SPIFFE ID of a service in this datacenter.
+    pub(super) fn service_id(&self, tenancy: &Tenancy, name: &Str) -> ServiceId {
+        ServiceId {
+            host: self.plan.trust.local.trust_domain.clone(),
+            partition: tenancy.partition.clone(),
+            namespace: tenancy.namespace.clone(),
+            datacenter: self.plan.datacenter.clone(),
+            name: name.clone(),
+        }
+    }
+
+    /// Returns `true` if the token has `service:read` on a local service.
+    pub(super) fn may_read(&self, tenancy: &Tenancy, name: &Str) -> bool {
+        let required = ServiceAccess::read(tenancy, name).required_permission();
+        self.reader.missing_permission(&required).is_none()
+    }
+
+    /// Adds a listener, unless an earlier one has its address.
+    pub(super) fn add_listener(&mut self, listener: Listener) {
+        match self.plan.listeners.iter().find(|other| other.address == listener.address) {
+            Some(other) => self.warn(format!(
+                "listener {:?} is ignored: {:?} has the same address; choose another port",
+                listener.name, other.name
+            )),
+            None => self.plan.listeners.push(listener),
+        }
+    }
+
+    /// Adds a cluster and returns its name. Consul gives one name to upstreams that reach the same
+    /// target with different settings, and drops all but one. Here the later ones are numbered.
+    pub(super) fn add_cluster(&mut self, name: &str, cluster: Cluster) -> Str {
+        let (mut unique, mut number) = (Str::from(name), 1);
+        while self.plan.clusters.get(&unique).is_some_and(|other| *other != cluster) {
+            number += 1;
+            unique = format!("{number}~{name}").into();
+        }
+        self.plan.clusters.insert(unique.clone(), cluster);
+        unique
+    }
+
+    /// Adds a peer's trust bundle to the plan, and returns it. Its `peer_name` is the peering's
+    /// own spelling of `peer`.
+    pub(super) fn peer_bundle(
+        &mut self,
+        partition: &Str,
+        peer: &Str,
+    ) -> Result<Arc<TrustBundle>, UpstreamError> {
+        let bundle = peer_bundle(self.reader, partition, peer)?;
+        let trust = &mut self.plan.trust;
+        let stored = trust.peers.entry(bundle.peer_name.clone()).or_insert_with(|| bundle.clone());
+        // A peer of the same name in another partition must not replace the roots that verify
+        // inbound callers.
+        if *stored != bundle {
+            return Err(UpstreamError::UnknownPeer);
+        }
+        trust.upstream_bundle(&bundle.peer_name).ok_or(UpstreamError::TrustDomainConflict)?;
+        Ok(bundle)
+    }
+
+    /// Returns mutual TLS for local callers and those of `peers` that have a trust bundle.
+    pub(super) fn mutual_tls(
+        &mut self,
+        identity: Identity,
+        peers: impl IntoIterator<Item = Str>,
+    ) -> DownstreamTls {
+        let partition = self.plan.tenancy.partition.clone();
+        // Exports match peer names case-sensitively, as the peering stream does.
+        let has_bundle = |peer: &Str| {
+            self.peer_bundle(&partition, peer).is_ok_and(|bundle| bundle.peer_name == *peer)
+        };
+        let peers: BTreeSet<Str> = peers.into_iter().filter(has_bundle).collect();
+        self.plan.trust.callers.extend(peers.iter().cloned());
+        DownstreamTls::Mutual { identity, peers }
+    }
+
+    /// Returns the TLS with which `service` accepts callers.
+    pub(super) fn inbound_tls(&mut self, service: &Service) -> DownstreamTls {
+        let peers = consumer_peers(self.reader, service);
+        self.mutual_tls(Identity::Service(service.clone()), peers)
+    }
+
+    pub(super) fn authorization(&mut self, service: &Service) -> Authorization {
+        let rules = rules_for(self.reader, service);
+        Authorization { destination: service.clone(), rules, default: self.default }
+    }
+
+    /// Returns the reason to close the filter chain of `service`, if a setting protects the service
+    /// in a way that no proxy enforces.
+    pub(super) fn unenforced_protection(&self, service: &Service) -> Option<String> {
+        let Service { name, tenancy } = service;
+        let query = IntentionsTo { services: vec![service.clone()] };
+        let entries = self.reader.query_unfiltered(&query);
+        let mut intentions = entries.iter().filter_map(|entry| ServiceIntentions::of(entry));
+        if let Some(entry) = intentions.find(|entry| !entry.jwt_providers().is_empty()) {
+            return Some(format!(
+                "service-intentions {:?} requires a JWT, which this version cannot verify; remove \
+                 JWT from the entry",
+                entry.name
+            ));
+        }
+        let global = self.reader.proxy_defaults(&tenancy.partition).map(|it| &it.envoy_extensions);
+        let own = self.reader.service_defaults(tenancy, name).map(|it| &it.envoy_extensions);
+        let extension = global.into_iter().chain(own).flatten().find(|it| it.is_protective())?;
+        Some(format!(
+            "Envoy extension {:?} is required or authorizes callers, and this version cannot \
+             apply it; remove it from service-defaults and proxy-defaults",
+            extension.name
+        ))
+    }
+
+    /// Returns the normalization of inbound requests, which is on by default.
+    pub(super) fn normalization(&self) -> Option<RequestNormalization> {
+        let incoming = self.mesh_http().and_then(|http| http.incoming.as_ref());
+        Some(incoming.and_then(|it| it.request_normalization.clone()).unwrap_or_default())
+    }
+
+    /// Returns the treatment of the header by a proxy that forwards requests to an application.
+    pub(super) fn client_cert_header(&self) -> ClientCertHeader {
+        match self.mesh_http().is_some_and(|http| http.sanitize_x_forwarded_client_cert) {
+            true => ClientCertHeader::Sanitize,
+            false => ClientCertHeader::AppendForward,
+        }
+    }
+
+    fn mesh_http(&self) -> Option<&MeshHttp> {
+        self.reader.mesh(&self.plan.tenancy.partition)?.http.as_ref()
+    }
+}

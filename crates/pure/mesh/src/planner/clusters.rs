@@ -1,0 +1,168 @@
+//! The clusters that reach one local or imported service, and failover between them.
+
+use std::time::Duration;
+
+use model::{
+    Scope, Str, Tenancy,
+    catalog::PeerMeta,
+    config_entry::{PassiveHealthCheck, Subset, UpstreamLimits},
+    connect::service_sni,
+};
+use state::Reader;
+
+use super::{builder::Builder, endpoints::imported_meta, names};
+use crate::{
+    identity::service_uri,
+    plan::{
+        Cluster, Discovery, Endpoints, EndpointsQuery, Identity, Protocol, UpstreamError,
+        UpstreamTls,
+    },
+};
+
+/// The settings that an upstream applies to all of its clusters.
+#[derive(Clone, Debug, Default)]
+pub(super) struct UpstreamOptions {
+    /// `None` keeps the resolver's timeout, or the default.
+    pub(super) connect_timeout: Option<Duration>,
+    pub(super) limits: Option<UpstreamLimits>,
+    pub(super) passive_health_check: Option<PassiveHealthCheck>,
+}
+
+/// A cluster that is not yet part of the plan, with the name that Consul gives it.
+pub(super) struct NamedCluster {
+    pub(super) name: String,
+    pub(super) cluster: Cluster,
+}
+
+/// An imported service. The partition is the local one that holds the peering.
+pub(super) struct Import<'a> {
+    pub(super) tenancy: &'a Tenancy,
+    pub(super) name: &'a Str,
+    pub(super) peer: &'a Str,
+    /// The mesh gateway mode. All but `local` dial the addresses that the peer exports.
+    pub(super) gateway_mode: &'a str,
+}
+
+impl NamedCluster {
+    pub(super) fn unavailable(name: String, description: &str, error: UpstreamError) -> Self {
+        let discovery = Discovery::Static(Endpoints::unavailable(error));
+        Self { name, cluster: Cluster::new(description.into(), discovery) }
+    }
+
+    pub(super) fn configured(mut self, protocol: Protocol, options: &UpstreamOptions) -> Self {
+        let cluster = &mut self.cluster;
+        cluster.protocol = protocol;
+        cluster.connect_timeout = options.connect_timeout.unwrap_or(cluster.connect_timeout);
+        cluster.limits = options.limits.clone();
+        cluster.passive_health_check = options.passive_health_check.clone();
+        self
+    }
+}
+
+impl Builder<'_> {
+    /// Returns the cluster of a service in this datacenter. `sni` defaults to the cluster's name.
+    pub(super) fn local_cluster(
+        &self,
+        identity: Option<&Identity>,
+        (tenancy, name): (&Tenancy, &Str),
+        subset: Option<(&str, &Subset)>,
+        sni: Option<&str>,
+    ) -> NamedCluster {
+        let id = self.service_id(tenancy, name);
+        let service = names::qualified(tenancy, name);
+        let (cluster_name, description) = match subset {
+            Some((subset, _)) => {
+                (format!("{subset}.{}", service_sni(&id)), format!("subset {subset} of {service}"))
+            }
+            None => (service_sni(&id), service),
+        };
+        let Subset { filter, only_passing } = subset.map(|(_, it)| it.clone()).unwrap_or_default();
+        let query = EndpointsQuery::Connect {
+            scope: Scope::local(&tenancy.partition),
+            namespace: tenancy.namespace.clone(),
+            name: name.clone(),
+            filter,
+            only_passing,
+        };
+        let tls = identity.map(|identity| UpstreamTls::Mutual {
+            identity: identity.clone(),
+            peer: Str::default(),
+            sni: sni.unwrap_or(&cluster_name).to_ascii_lowercase().into(),
+            spiffe_ids: vec![service_uri(&id).into()],
+        });
+        let cluster = Cluster { tls, ..Cluster::new(description.into(), Discovery::Query(query)) };
+        NamedCluster { name: cluster_name, cluster }
+    }
+
+    /// Returns the cluster of an imported service, with the protocol that the peer reports. Until
+    /// the peer has sent its roots and the service's identities, the cluster has no endpoints, so
+    /// that no server is trusted unverified.
+    pub(super) fn peer_cluster(
+        &mut self,
+        identity: &Identity,
+        import: &Import<'_>,
+    ) -> NamedCluster {
+        let &Import { tenancy: Tenancy { partition, namespace }, name, peer, gateway_mode } =
+            import;
+        let at_peer = Tenancy { namespace: namespace.clone(), ..Tenancy::default() };
+        let description = format!("{} at peer {peer}", names::qualified(&at_peer, name));
+        let bundle = match self.peer_bundle(partition, peer) {
+            Ok(bundle) => bundle,
+            Err(error) => {
+                let name = format!("{name}.{namespace}.{peer}.external");
+                return NamedCluster::unavailable(name, &description, error);
+            }
+        };
+        let peer = &bundle.peer_name;
+        let cluster_name = format!("{name}.{namespace}.{peer}.external.{}", bundle.trust_domain);
+        let scope = Scope::peer(partition, peer);
+        let Some(PeerMeta { sni, spiffe_id, protocol }) =
+            imported_meta(self.reader, &scope, namespace, name)
+        else {
+            let is_hidden = self.reader.filtered_by_acls() && {
+                let unrestricted = Reader::new(self.reader.store());
+                imported_meta(&unrestricted, &scope, namespace, name).is_some()
+            };
+            let error =
+                if is_hidden { UpstreamError::FilteredByAcls } else { UpstreamError::NoInstance };
+            return NamedCluster::unavailable(cluster_name, &description, error);
+        };
+        let (namespace, name) = (namespace.clone(), name.clone());
+        let query = match gateway_mode {
+            "local" => EndpointsQuery::LocalGateways { scope, namespace, name },
+            _ => {
+                let filter = Str::default();
+                EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
+            }
+        };
+        let tls = UpstreamTls::Mutual {
+            identity: identity.clone(),
+            peer: peer.clone(),
+            sni: sni.first().map(|sni| sni.to_ascii_lowercase()).unwrap_or_default().into(),
+            spiffe_ids: spiffe_id,
+        };
+        let cluster = Cluster {
+            protocol: Protocol::from_name(&protocol),
+            tls: Some(tls),
+            ..Cluster::new(description.into(), Discovery::Query(query))
+        };
+        NamedCluster { name: cluster_name, cluster }
+    }
+
+    /// Adds `primary` under its name. With `fallbacks`, that name goes to a failover cluster over
+    /// all of them. Returns the name.
+    pub(super) fn add_failover(&mut self, primary: NamedCluster, fallbacks: Vec<Cluster>) -> Str {
+        let NamedCluster { name, cluster } = primary;
+        if fallbacks.is_empty() {
+            return self.add_cluster(&name, cluster);
+        }
+        let (description, protocol, connect_timeout) =
+            (cluster.description.clone(), cluster.protocol, cluster.connect_timeout);
+        let members = std::iter::once(cluster).chain(fallbacks).enumerate();
+        let members = members.map(|(index, member)| {
+            self.add_cluster(&format!("failover-target~{index}~{name}"), member)
+        });
+        let failover = Cluster::new(description, Discovery::Failover(members.collect()));
+        self.add_cluster(&name, Cluster { protocol, connect_timeout, ..failover })
+    }
+}

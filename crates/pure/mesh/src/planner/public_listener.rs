@@ -1,0 +1,150 @@
+//! A sidecar's public listener, and the cluster of its application.
+
+use std::time::Duration;
+
+use model::{
+    Str,
+    catalog::ConnectProxy,
+    config_entry::{Entries, UpstreamLimits},
+};
+
+use super::{
+    builder::Builder,
+    names::{self, LOCAL_APP},
+    opaque,
+    proxy_ref::LocalProxy,
+};
+use crate::{
+    plan::{
+        ChainMatch, Cluster, Direction, Discovery, FilterChain, Forwarding, Listener, Protocol,
+        Route,
+    },
+    sidecar::{ApplicationAddress, BindAddress, HANDSHAKE_TIMEOUT, HostPort},
+};
+
+const NAME: &str = "public_listener";
+
+/// Adds the public listener, unless the sidecar has no port and so only makes calls.
+pub(super) fn add(builder: &mut Builder<'_>, sidecar: &LocalProxy) {
+    let proxy = &sidecar.service.proxy;
+    let config = &proxy.config;
+    let port = opaque::number(config, "bind_port").filter(|port| *port != 0);
+    let port = port.unwrap_or(sidecar.service.port);
+    if port == 0 {
+        return;
+    }
+    if opaque::text(config, "envoy_local_cluster_json").is_some() {
+        builder.warn("envoy_local_cluster_json has no effect: it is not supported".to_owned());
+    }
+    let max_connections = opaque::number(config, "max_inbound_connections").filter(|max| *max != 0);
+    let limits = max_connections.map(|max: u32| UpstreamLimits {
+        max_connections: Some(max.into()),
+        ..UpstreamLimits::default()
+    });
+    let application = application(proxy, proxy.local_service_port, protocol(proxy));
+    builder.add_cluster(LOCAL_APP, Cluster { limits, ..application });
+
+    let service = builder.service();
+    let is_custom = opaque::text(config, "envoy_public_listener_json").is_some();
+    let closed = builder.unenforced_protection(&service).or_else(|| {
+        is_custom.then(|| {
+            "envoy_public_listener_json may protect the service, and this version cannot apply \
+             it; remove it from the proxy's config"
+                .to_owned()
+        })
+    });
+    let permissive = permissive_chain(builder, proxy).filter(|_| closed.is_none());
+    let mutual = FilterChain {
+        matching: ChainMatch::Any,
+        tls: Some(builder.inbound_tls(&service)),
+        authorization: Some(builder.authorization(&service)),
+        stat_prefix: NAME.into(),
+        max_connections,
+        forwarding: match closed {
+            Some(reason) => Forwarding::Closed { reason },
+            None => forwarding(builder, proxy),
+        },
+    };
+    let address = bind_address(sidecar, port);
+    builder.add_listener(Listener {
+        name: names::listener(NAME, &address),
+        address,
+        direction: Direction::Inbound,
+        filter_chains: std::iter::once(mutual).chain(permissive).collect(),
+        handshake_timeout: handshake_timeout(proxy),
+        balances_connections: opaque::text(config, "balance_inbound_connections").as_deref()
+            == Some("exact_balance"),
+    });
+}
+
+pub(super) fn protocol(proxy: &ConnectProxy) -> Protocol {
+    Protocol::from_name(&opaque::text(&proxy.config, "protocol").unwrap_or_default())
+}
+
+pub(super) fn handshake_timeout(proxy: &ConnectProxy) -> Duration {
+    opaque::positive_millis(&proxy.config, "handshake_timeout_ms").unwrap_or(HANDSHAKE_TIMEOUT)
+}
+
+/// Returns the address of an inbound listener on `port`.
+pub(super) fn bind_address(sidecar: &LocalProxy, port: u16) -> BindAddress {
+    let service = &sidecar.service;
+    let registered = Some(service.address.clone()).filter(|address| !address.is_empty());
+    let address = opaque::text(&service.proxy.config, "bind_address").or(registered);
+    BindAddress::Tcp(HostPort { address: address.unwrap_or_else(|| "0.0.0.0".into()), port })
+}
+
+/// Returns the cluster of the application's `port`, or of its Unix socket if it has one.
+pub(super) fn application(proxy: &ConnectProxy, port: u16, protocol: Protocol) -> Cluster {
+    let address = match (&*proxy.local_service_socket_path, &*proxy.local_service_address) {
+        ("", "") => ApplicationAddress::Tcp(HostPort { address: "127.0.0.1".into(), port }),
+        ("", address) => ApplicationAddress::Tcp(HostPort { address: address.into(), port }),
+        (path, _) => ApplicationAddress::Unix(path.into()),
+    };
+    let description = format!("the application at {address}").into();
+    let cluster = Cluster::new(description, Discovery::Application(address));
+    let timeout = opaque::positive_millis(&proxy.config, "local_connect_timeout_ms");
+    Cluster { protocol, connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
+}
+
+fn forwarding(builder: &Builder<'_>, proxy: &ConnectProxy) -> Forwarding {
+    let route = Route {
+        timeout: opaque::millis(&proxy.config, "local_request_timeout_ms"),
+        idle_timeout: opaque::millis(&proxy.config, "local_idle_timeout_ms"),
+        ..Route::to_cluster(LOCAL_APP.into())
+    };
+    let mut forwarding = builder.forwarding(protocol(proxy), &NAME.into(), vec![route]);
+    if let Forwarding::Http(http) = &mut forwarding {
+        http.client_cert_header = builder.client_cert_header();
+        http.normalization = builder.normalization();
+    }
+    forwarding
+}
+
+/// Returns the chain for connections that were sent to the application's own port, and so reach the
+/// listener only by redirection.
+fn permissive_chain(builder: &mut Builder<'_>, proxy: &ConnectProxy) -> Option<FilterChain> {
+    let (reader, plan) = (builder.reader, &builder.plan);
+    let own = reader.service_defaults(&plan.tenancy, &plan.service).map(|entry| &entry.proxy);
+    let global = reader.proxy_defaults(&plan.tenancy.partition).map(|entry| &entry.proxy);
+    let settings = own.into_iter().chain(global).find(|it| !it.mutual_tls_mode.is_empty())?;
+    if !settings.is_permissive() {
+        return None;
+    }
+    if &*proxy.mode != "transparent" || proxy.local_service_port == 0 {
+        builder.warn(
+            "MutualTLSMode=permissive has no effect: it requires Mode=transparent and a \
+             local_service_port"
+                .to_owned(),
+        );
+        return None;
+    }
+    let port = Some(proxy.local_service_port);
+    Some(FilterChain {
+        matching: ChainMatch::Destination { addresses: Vec::new(), port },
+        tls: None,
+        authorization: None,
+        stat_prefix: names::stat_prefix("permissive_", NAME),
+        max_connections: None,
+        forwarding: Forwarding::Tcp { cluster: Str::from(LOCAL_APP), idle_timeout: None },
+    })
+}
