@@ -14,7 +14,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("wire", &[]),
     ("state", &["syntax", "model", "auth"]),
     ("peering", &["syntax", "model", "state", "wire"]),
-    ("mesh", &["model", "state"]),
+    ("mesh", &["syntax", "model", "state"]),
     ("xds", &["syntax", "model", "mesh"]),
     ("dns", &["model", "config", "state"]),
     ("ui", &["syntax", "model", "state"]),

@@ -52,7 +52,7 @@ pub fn decide(rules: &[Rule], caller: &Caller, default: DefaultPolicy) -> Decisi
 
 /// Authorizes a caller that may have several identities, one for each peering with its cluster. The
 /// first rule that matches any of them applies.
-fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
+pub(crate) fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolicy) -> Decision {
     let matches_caller = |rule: &Rule| names.iter().any(|caller| rule.matches_caller(caller));
     if let Some(index) = rules.iter().position(matches_caller) {
         let rule = &rules[index];

@@ -3,22 +3,25 @@
 
 use std::sync::Arc;
 
+use http::request::Parts;
 use model::{
     acl::{
         Access::{Read, Write},
         Permission, Required, Resource,
     },
+    config_entry::{Entries, EntryKind, RequestNormalization, ServiceIntentions},
     intention::{Caller, Service},
 };
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
-    query::{KeyListPolicy, LeaderView, Query},
+    query::{IntentionsTo, KeyListPolicy, LeaderView, Query},
 };
 
 use crate::{
     authorize::{Decision, DefaultPolicy, authorize, decide},
     inbound::{rules_for, trust_for},
+    request::{Access, Normalizer},
     rule::Rule,
     trust::Trust,
 };
@@ -31,12 +34,30 @@ pub struct InboundPolicy {
     pub rules: Vec<Rule>,
     /// Trusted CA roots; `None` until the cluster has a CA.
     pub trust: Option<Trust>,
+    /// Settings from the `mesh` config entry, which apply before intentions see a request.
+    #[serde(default)]
+    pub normalization: RequestNormalization,
+    /// `true` if an intention requires a JWT. The service's proxies then admit no request.
+    #[serde(default)]
+    pub requires_jwt: bool,
 }
 
 impl InboundPolicy {
     /// Reads the current intentions and trust bundles for `service`.
     pub fn read(reader: &Reader<'_>, service: &Service) -> Self {
-        Self { rules: rules_for(reader, service), trust: trust_for(reader, service) }
+        let (rules, trust) = (rules_for(reader, service), trust_for(reader, service));
+        let normalization = reader
+            .mesh(&service.tenancy.partition)
+            .and_then(|mesh| mesh.http.as_ref()?.incoming.as_ref()?.request_normalization.clone())
+            .unwrap_or_default();
+        let entries = reader.query_unfiltered(&IntentionsTo { services: vec![service.clone()] });
+        let mut entries = entries.iter().filter_map(|entry| ServiceIntentions::of(entry));
+        let requires_jwt = entries.any(|entry| {
+            let permissions = entry.sources.iter().flat_map(|source| &source.permissions);
+            let mut all = entry.jwt.iter().chain(permissions.filter_map(|item| item.jwt.as_ref()));
+            all.any(|jwt| !jwt.providers.is_empty())
+        });
+        Self { rules, trust, normalization, requires_jwt }
     }
 
     /// Authorizes a connection by the URI in the caller's certificate, as the proxies do.
@@ -51,13 +72,49 @@ impl InboundPolicy {
     /// is denied regardless of intentions, because the service's proxies do not trust that peer's
     /// certificates.
     pub fn decide(&self, caller: &Caller, default: DefaultPolicy) -> Decision {
-        let peer = &caller.peer;
+        self.check_export(caller).map_or_else(deny, |()| decide(&self.rules, caller, default))
+    }
+
+    /// Authorizes a request like [`Self::authorize`], evaluating L7 permissions.
+    pub fn authorize_request(&self, uri: &str, head: Parts, default: DefaultPolicy) -> Decision {
+        match self.trust.as_ref().map(|trust| trust.callers(uri)) {
+            Some(Ok(names)) => self.decide_for_names(&names, head, default),
+            _ => self.authorize(uri, default),
+        }
+    }
+
+    /// Authorizes a request like [`Self::decide`], evaluating L7 permissions.
+    pub fn decide_request(&self, caller: &Caller, head: Parts, default: DefaultPolicy) -> Decision {
+        let names = std::slice::from_ref(caller);
+        self.check_export(caller)
+            .map_or_else(deny, |()| self.decide_for_names(names, head, default))
+    }
+
+    fn decide_for_names(
+        &self,
+        names: &[Caller],
+        mut head: Parts,
+        default: DefaultPolicy,
+    ) -> Decision {
+        if self.requires_jwt {
+            return deny(
+                "An intention of the service requires a JWT, which is not supported".into(),
+            );
+        }
+        match Normalizer::new(&self.normalization).apply(&mut head) {
+            Ok(()) => Access::new(&self.rules, names, default).decide(&head),
+            Err(rejection) => deny(format!("The request is not forwarded: {rejection}")),
+        }
+    }
+
+    fn check_export(&self, caller: &Caller) -> Result<(), String> {
+        let peer = &*caller.peer;
         let is_exported =
             |trust: &Trust| trust.callers.iter().any(|name| name.eq_ignore_ascii_case(peer));
         if peer.is_empty() || self.trust.as_ref().is_some_and(is_exported) {
-            return decide(&self.rules, caller, default);
+            return Ok(());
         }
-        deny(format!("The service is not exported to peer {:?}, or there is no such peer", &**peer))
+        Err(format!("The service is not exported to peer {peer:?}, or there is no such peer"))
     }
 }
 

@@ -29,6 +29,7 @@ mod sidecar;
 
 mod old_plan;
 pub mod plan;
+pub mod request;
 
 mod inbound;
 pub mod planner;

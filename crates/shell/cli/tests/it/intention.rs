@@ -77,6 +77,19 @@ fn replaces_intention_only_with_replace_flag() {
 }
 
 #[test]
+fn check_sends_described_request() {
+    let check = "/v1/connect/intentions/check";
+    let server = MockServer::start(vec![MockResponse::get(check, json!({ "Allowed": true }))]);
+    let args = ["check", "-method=PUT", "-path=/x", "-header=k:1", "-header=k:2", "a", "b"];
+    assert_eq!(run_intention(&CliRunner::against(&server), &args), success("Allowed\n"));
+    let request = "header=k%3A1&header=k%3A2&method=PUT&path=%2Fx";
+    assert_eq!(
+        server.request_lines()[0],
+        format!("GET {check}?destination=b&{request}&source=a&source-type=consul")
+    );
+}
+
+#[test]
 fn check_reports_result_in_exit_code() {
     let check = "/v1/connect/intentions/check";
     let server = MockServer::start(vec![

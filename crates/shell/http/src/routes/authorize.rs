@@ -4,7 +4,9 @@
 use std::time::Instant;
 
 use agent::AgentAction;
+use mesh::request::RequestSpec;
 use model::{Str, Tenancy, connect::SpiffeId, intention::Service};
+use syntax::decoder::Fields;
 
 use super::intentions::{default_policy, read_inbound_policy};
 use crate::{
@@ -20,10 +22,12 @@ struct AuthorizeBody {
     uri: Str,
     partition: Str,
     namespace: Str,
+    request: Option<RequestSpec>,
 }
 
 /// `POST /v1/agent/connect/authorize` with `Target` and `ClientCertURI`. The certificate's serial
-/// number is ignored, because no certificate is ever revoked.
+/// number is ignored, because no certificate is ever revoked. With `Request`, one HTTP request is
+/// decided instead of a connection.
 pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, |fields| {
         fields.ignore(&["ClientCertSerial"]);
@@ -32,6 +36,7 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
             uri: fields.text("ClientCertURI"),
             partition: fields.text("Partition"),
             namespace: fields.text("Namespace"),
+            request: fields.nested("Request", read_request),
         }
     })?;
     let namespace = call
@@ -42,6 +47,8 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
         return Err(HttpError::bad_request("Target service must be specified"));
     }
     require_service_uri(&body.uri)?;
+    let head =
+        body.request.map(|spec| spec.to_head()).transpose().map_err(HttpError::bad_request)?;
     let service = Service { name: body.target, tenancy: Tenancy { partition, namespace } };
     call.identity().map_err(|failure| HttpError {
         text: format!("Could not resolve token to authorizer: {}", failure.text),
@@ -53,10 +60,22 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     let is_cached = call.api.cached_queries().record(("authorize", &service), Instant::now());
     let request = if is_cached { request.stale() } else { request };
     let (callers, meta) = read_inbound_policy(&call, service, request).await?;
-    let decision = callers.authorize(&body.uri, default_policy(&call));
+    let decision = match head {
+        Some(head) => callers.authorize_request(&body.uri, head, default_policy(&call)),
+        None => callers.authorize(&body.uri, default_policy(&call)),
+    };
     let age = u64::try_from(meta.last_contact / 1_000).unwrap_or(u64::MAX);
     let cached = if is_cached { CacheStatus::Hit(age) } else { CacheStatus::Miss };
     Ok(call.json(&Authorization::from(decision))?.with_cache_status(cached))
+}
+
+fn read_request(fields: &mut Fields<'_, '_>) -> RequestSpec {
+    let mut headers = Vec::new();
+    for (name, values) in fields.string_list_map("Header") {
+        headers.extend(values.into_iter().map(|value| (name.clone(), value)));
+    }
+    let (method, path) = (fields.text("Method").to_string(), fields.text("Path").to_string());
+    RequestSpec { method, path, headers }
 }
 
 /// Returns a 400 error unless `uri` is the SPIFFE ID of a service.

@@ -3,8 +3,8 @@
 
 use std::{collections::BTreeMap, hash::Hash, sync::Arc};
 
-use http::Method;
-use mesh::DefaultPolicy;
+use http::{Method, request::Parts};
+use mesh::{DefaultPolicy, request::RequestSpec};
 use model::{
     Str, Tenancy,
     acl::{Access, Permission, Resource},
@@ -105,7 +105,8 @@ fn require_single_partition(services: &[Service]) -> Result<Str, HttpError> {
 }
 
 /// `/v1/connect/intentions/check?source=NAME&destination=NAME`. The source may be `peer:PEER/NAME`.
-/// With `&explain`, the response includes the reason.
+/// With `&explain`, the response includes the reason. `&method`, `&path` and `&header` describe an
+/// HTTP request.
 pub(super) async fn check(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
     let required = |name: &'static str| {
@@ -118,13 +119,34 @@ pub(super) async fn check(call: Call) -> Result<Reply, HttpError> {
     if !matches!(kind, "" | "consul") {
         return Err(HttpError::internal(format!("unsupported SourceType: {kind:?}")));
     }
+    let request = described_request(&call)?;
     let query = mesh::CallersQuery { service: destination, source: Some(source.clone()) };
     let (callers, _) = call.query(&query, call.read_options()?.non_blocking()).await?.into_parts();
-    let decision = callers.decide(&source, default_policy(&call));
+    let decision = match request {
+        Some(head) => callers.decide_request(&source, head, default_policy(&call)),
+        None => callers.decide(&source, default_policy(&call)),
+    };
     call.json(&match call.flag_param("explain")? {
         true => IntentionCheckResponse::with_explanation(decision, &source, &callers),
         false => IntentionCheckResponse::new(&decision),
     })
+}
+
+/// Returns the request that a check's parameters describe, or `None` for a check of a connection.
+fn described_request(call: &Call) -> Result<Option<Parts>, HttpError> {
+    let header = |text: &str| {
+        let (name, value) = text.split_once(':').ok_or_else(|| {
+            HttpError::bad_request("a 'header' parameter has no colon; write it as NAME: VALUE")
+        })?;
+        Ok::<_, HttpError>((name.to_owned(), value.to_owned()))
+    };
+    let spec = RequestSpec {
+        method: call.params.get("method").to_owned(),
+        path: call.params.get("path").to_owned(),
+        headers: call.params.all("header").map(header).collect::<Result<_, _>>()?,
+    };
+    let is_described = spec != RequestSpec::default();
+    is_described.then(|| spec.to_head().map_err(HttpError::bad_request)).transpose()
 }
 
 /// Reads the inbound policy that is used to authorize connections to a service.

@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::check;
+use super::check::{self, RequestFlags};
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
@@ -12,6 +12,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 #[derive(Default)]
 pub(crate) struct Explain {
     http: ClientFlags,
+    request: RequestFlags,
 }
 
 #[derive(Deserialize)]
@@ -32,9 +33,10 @@ impl Subcommand for Explain {
              is allowed or denied. The output shows the intention or default policy that \
              determines the result, followed by any other matching intentions that were not \
              applied. The exit code is 0 if the connection is allowed, 1 if it is denied, and 2 \
-             if an error occurs.",
+             if an error occurs. Use -method, -path or -header to explain one HTTP request.",
             "$ consul intention explain web db",
             "$ consul intention explain peer:east/web db",
+            "$ consul intention explain -path=/admin -header=\"x-role: admin\" web api",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
@@ -42,12 +44,14 @@ impl Subcommand for Explain {
 
     fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
         self.http.bind(set, FlagGroups::SERVER_TENANCY);
+        self.request.bind(set);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let explanation: Explanation = check::check_connection(call, &self.http, true)
-            .await
-            .map_err(|failure| failure.exit(2))?;
+        let explanation: Explanation =
+            check::check_connection(call, &self.http, &self.request, true)
+                .await
+                .map_err(|failure| failure.exit(2))?;
         let exit = u8::from(!explanation.allowed);
         Ok(Report::lines(explanation.lines()).exit(exit))
     }
