@@ -202,10 +202,13 @@ mod tests {
 
     #[test]
     fn skips_unsupported_config_entry_kinds_with_warning() {
-        let entries = "config_entries { bootstrap = [{ kind = \"sameness-group\" name = \"a\" },
+        let entries =
+            "config_entries { bootstrap = [{ kind = \"control-plane-request-limit\" name = \"a\" },
             { kind = \"proxy-defaults\" name = \"global\" config { protocol = \"http\" } }] }";
         let read = read(entries).unwrap();
         assert_eq!(read.config_entries[0].kind(), "proxy-defaults");
-        assert!(read.warnings[0].to_string().ends_with("does not support sameness-group"));
+        assert!(
+            read.warnings[0].to_string().ends_with("does not support control-plane-request-limit")
+        );
     }
 }

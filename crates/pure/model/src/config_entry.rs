@@ -34,6 +34,7 @@ mod inline_certificate;
 mod jwt_provider;
 mod mesh;
 mod proxy_defaults;
+mod sameness_group;
 mod service_defaults;
 mod service_intentions;
 mod service_resolver;
@@ -89,6 +90,7 @@ pub use mesh::{
 pub use proxy_defaults::ProxyDefaults;
 pub use proxy_settings::ProxySettings;
 pub use resource_reference::ResourceReference;
+pub use sameness_group::{GroupMember, SamenessGroup};
 pub use service_defaults::{
     Destination, InstanceRateLimits, PassiveHealthCheck, RateLimits, RouteRateLimits,
     ServiceDefaults, UpstreamConfiguration, UpstreamLimits, UpstreamSettings, is_http_like,
@@ -183,6 +185,27 @@ impl ConfigEntry {
     pub fn normalize(&mut self) -> Result<(), InvalidEntry> {
         self.tenancy_mut().fill_defaults();
         self.normalize_kind()
+    }
+
+    /// Returns the names of the sameness groups that the entry refers to, with repetitions.
+    pub fn referenced_groups(&self) -> Vec<&Str> {
+        let mut names: Vec<&Str> = match self {
+            Self::ExportedServices(entry) => {
+                let consumers = entry.services.iter().flat_map(|service| &service.consumers);
+                consumers.map(|consumer| &consumer.sameness_group).collect()
+            }
+            Self::ServiceIntentions(entry) => {
+                entry.sources.iter().map(|source| &source.sameness_group).collect()
+            }
+            Self::ServiceResolver(entry) => {
+                let redirect = entry.redirect.iter().map(|redirect| &redirect.sameness_group);
+                let failover = entry.failover.values().map(|failover| &failover.sameness_group);
+                redirect.chain(failover).collect()
+            }
+            _ => Vec::new(),
+        };
+        names.retain(|name| !name.is_empty());
+        names
     }
 
     /// Assigns the request's tenancy. Partition-wide kinds go in the partition's default namespace.

@@ -5,6 +5,7 @@
 //! wildcards. If no intention matches, the default policy applies.
 
 mod change;
+mod groups;
 mod peer_intentions;
 
 use std::cmp::Reverse;
@@ -17,6 +18,7 @@ use crate::{
 };
 
 pub use change::{IntentionChange, IntentionError, normalize_keeping_legacy_fields};
+pub use groups::expand_groups;
 pub use peer_intentions::PeerIntentions;
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +72,10 @@ impl Caller {
         let Source { name, peer, partition, namespace, .. } = source;
         let or = |name: &Str, fallback: &Str| if name.is_empty() { fallback } else { name }.clone();
         let tenancy = match peer.is_empty() {
+            true if !source.sameness_group.is_empty() => Tenancy {
+                partition: entry_tenancy.partition().clone(),
+                namespace: or(namespace, &default_name()),
+            },
             true => Tenancy {
                 partition: or(partition, entry_tenancy.partition()),
                 namespace: or(namespace, entry_tenancy.namespace()),
@@ -81,7 +87,9 @@ impl Caller {
 
     /// Returns `true` if `source` resolves to exactly this caller.
     fn is_exactly(&self, source: &Source, entry_tenancy: &EntryTenancy) -> bool {
-        source.name == self.service.name && Self::from_source(source, entry_tenancy) == *self
+        source.name == self.service.name
+            && source.sameness_group.is_empty()
+            && Self::from_source(source, entry_tenancy) == *self
     }
 }
 
@@ -157,6 +165,7 @@ impl Intention<'_> {
     /// Returns `true` if the source matches the local `service`.
     pub fn matches_source(&self, service: &Service) -> bool {
         self.source.peer.is_empty()
+            && self.source.sameness_group.is_empty()
             && matches_name(&self.source.name, &service.name)
             && self.caller().service.tenancy_matches(service)
     }

@@ -13,6 +13,7 @@ mod finding;
 mod freshness;
 pub mod headers;
 mod name;
+mod route;
 mod switch;
 mod token;
 mod tombstone;
@@ -27,6 +28,7 @@ pub use finding::{
 };
 pub use freshness::{Freshness, LiveStatus};
 pub use name::{InvalidPeerName, validate_name};
+pub use route::PeerRoute;
 pub use switch::PeeringEnabled;
 pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
@@ -175,6 +177,13 @@ impl StoredPeering {
     /// Returns `true` if this cluster is the dialer. Only the dialer stores addresses of the peer.
     pub fn is_dialer(&self) -> bool {
         !self.peering.peer_server_addresses.is_empty() || !self.manual_addresses.is_empty()
+    }
+
+    /// Returns the route by which a local mesh gateway reaches the peer. Returns `None` on the
+    /// acceptor, and if the connection has no TLS server name that a gateway could route by.
+    pub fn gateway_route(&self) -> Option<PeerRoute> {
+        let Peering { peer_ca_pems, peer_server_name, .. } = &self.peering;
+        PeerRoute::new(peer_server_name, self.dial_addresses()).filter(|_| !peer_ca_pems.is_empty())
     }
 
     /// Returns the addresses to dial, in order. These are the manual addresses if there are any,

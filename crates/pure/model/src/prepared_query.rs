@@ -81,8 +81,7 @@ pub struct QueryTemplate {
 #[serde(rename_all = "PascalCase", default)]
 pub struct PreparedQueryService {
     pub service: Str,
-    /// Sameness group to query. Sameness groups are not supported, but a value restored from a
-    /// Consul snapshot is preserved.
+    /// Sameness group whose members are queried in order.
     pub sameness_group: Str,
     /// Failover policy, used when there are no healthy local instances.
     pub failover: Failover,

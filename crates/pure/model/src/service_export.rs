@@ -68,6 +68,7 @@ impl ServiceExport {
             let consumers = fields.objects("consumers", |fields| Consumer {
                 peer: fields.text("peer"),
                 partition: fields.text("partition"),
+                sameness_group: Str::default(),
             });
             (services, consumers)
         });
@@ -139,6 +140,7 @@ impl ServiceExport {
             let consumer = |(peer, partition): (&Str, &Str)| Consumer {
                 peer: peer.clone(),
                 partition: partition.clone(),
+                sameness_group: Str::default(),
             };
             let service_consumers = service_consumers.into_iter().map(consumer).collect();
             ExportedService::new(name.clone(), namespace.clone(), service_consumers)

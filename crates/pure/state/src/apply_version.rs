@@ -2,6 +2,8 @@
 //! if it encounters an unknown command, so a command is proposed only once all servers support its
 //! version.
 
+use model::ConfigEntry;
+
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
@@ -24,6 +26,10 @@ pub(crate) const CHAIN_LIMITS_VERSION: u32 = 5;
 
 /// First version that records the eviction of cached replies.
 pub(crate) const EVICTED_REPLIES_VERSION: u32 = 6;
+
+/// First version with sameness groups. An earlier release would take a group's intention source for
+/// a local service.
+const SAMENESS_GROUPS_VERSION: u32 = 6;
 
 /// First version in which a recursive KV delete leaves a single tombstone.
 pub(crate) const PREFIX_TOMBSTONE_VERSION: u32 = 4;
@@ -59,8 +65,7 @@ macro_rules! commands {
                 }
             }
 
-            /// Returns the apply version that introduced the command.
-            pub const fn since(&self) -> u32 {
+            const fn variant_since(&self) -> u32 {
                 match self {
                     $(Self::$name { .. } => $version,)*
                 }
@@ -119,6 +124,20 @@ commands! {
     NodesExpire since 4,
     NodeForceLeave since 4,
     NodesAwait since 6,
+    PeeringRoute since 6,
+}
+
+impl Command {
+    /// Returns the apply version that introduced the command, or a feature that it uses.
+    pub fn since(&self) -> u32 {
+        let uses_groups = match self {
+            Self::ConfigPut { entry: ConfigEntry::SamenessGroup(_), .. } => true,
+            Self::ConfigPut { entry, .. } => !entry.referenced_groups().is_empty(),
+            Self::PreparedQueryPut { query, .. } => !query.service.sameness_group.is_empty(),
+            _ => false,
+        };
+        if uses_groups { SAMENESS_GROUPS_VERSION } else { self.variant_since() }
+    }
 }
 
 impl Store {

@@ -10,7 +10,7 @@ use model::{
     TxnResult,
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
-    peering::{RemoteInfo, StoredPeering, TrustBundle},
+    peering::{PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
@@ -203,6 +203,13 @@ pub enum Command {
         pending: Secret<String>,
         /// Partition and datacenter reported by the dialer.
         remote: RemoteInfo,
+    },
+    /// Lets the mesh gateways forward the dialer's secret exchange, which precedes the peering row.
+    PeeringRoute {
+        /// ID of the exchange.
+        id: Str,
+        /// `None` removes the route.
+        route: Option<PeerRoute>,
     },
     /// Writes the dialer's peering row and stream secret in one commit, after the dialer has
     /// exchanged its token for that secret.

@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 use model::{
     CheckServiceNode, CheckStatus, PeeringState, PreparedQuery, Scope, Secret, Str,
     acl::Required,
+    config_entry::{Entries, GroupMember},
     coordinate::Distances,
     prepared_query::{NEAR_AGENT, NEAR_IP, PreparedQueryService},
     shuffle::SplitMix64,
@@ -119,7 +120,8 @@ impl Reader<'_> {
         is_healthy: &dyn Fn(&Scope) -> bool,
     ) -> Result<Executed, QueryLookupError> {
         let query = self.resolve_prepared_query(&execution.partition, &execution.query)?;
-        let mut failover_targets = failover_targets(&query);
+        let mut failover_targets =
+            group_targets(self, &query).unwrap_or_else(|| failover_targets(&query));
         failover_targets
             .sort_by_key(|target| !target.scope.is_local() && !is_healthy(&target.scope));
         let mut failovers = 0;
@@ -232,6 +234,23 @@ fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> 
     let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
     let matches_address = |text: &str| text.parse() == Ok(address.to_canonical());
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
+}
+
+/// Returns the members of the query's sameness group, or `None` if it has none or it is missing.
+fn group_targets(reader: &Reader<'_>, query: &PreparedQuery) -> Option<Vec<Target>> {
+    let service = &query.service;
+    if service.sameness_group.is_empty() {
+        return None;
+    }
+    let home = if service.partition.is_empty() { &query.partition } else { &service.partition };
+    let home = home.to_lowercase();
+    let members = reader.sameness_group(&home, &service.sameness_group)?.all_members();
+    let target = |(position, GroupMember { partition, peer }): (usize, GroupMember)| Target {
+        scope: if peer.is_empty() { Scope::local(&partition) } else { Scope::peer(&home, &peer) },
+        namespace: service.namespace(),
+        is_primary: position == 0,
+    };
+    (!members.is_empty()).then(|| members.into_iter().enumerate().map(target).collect())
 }
 
 /// Returns the query's primary target, followed by its failover targets in order. Targets in other

@@ -1,6 +1,10 @@
 //! Resolves the `exported-services` entry into the services and instances visible to each peer.
 
 mod affected;
+mod consumers;
+mod control_plane;
+mod links;
+mod mesh;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,13 +14,18 @@ use std::{
 use model::{
     CheckServiceNode, ConfigEntry, QualifiedName, Scope, Str, Tenancy,
     catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, SIDECAR_SUFFIX},
-    config_entry::{Consumer, ExportedService},
+    config_entry::{ExportedService, GroupMember},
     tenancy::{ALL_NAMESPACES, DEFAULT, default_name},
 };
 use serde::{Deserialize, Serialize};
 
 pub use affected::Affected;
+pub use mesh::{MeshExport, export_chain, is_mesh_service, terminating_gateways};
 
+use self::{
+    consumers::ConsumerResolver,
+    links::{chain_name, chain_names},
+};
 use crate::{
     Reader, Store,
     keys::{fold_case, name_prefix, namespace_prefix, scope_prefix},
@@ -53,9 +62,7 @@ pub struct Consumers {
 }
 
 impl Store {
-    /// Returns `true` if the service has a proxy or a Connect-native instance. A sidecar proxy is
-    /// exported along with the service only in that case. [`Affected::listing_changed`] reports
-    /// when the result may have changed.
+    /// Returns `true` if the service has a proxy or a Connect-native instance.
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         self.services_by_destination.range(&prefix).next().is_some()
@@ -88,7 +95,8 @@ impl Reader<'_> {
 
     /// Returns the sorted names of the services exported to `peer`. A service exported by exact
     /// name is listed even if it has no instances. `*` expands to all registered services except
-    /// proxies and gateways. The `consul` service is never exported.
+    /// proxies and gateways, and to the names that have a resolver, splitter or router. The
+    /// `consul` service is never exported.
     pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
         collect_exports(self, partition, peer, |service| expand_names(self, partition, service))
     }
@@ -108,7 +116,10 @@ impl Reader<'_> {
             "*" => candidates
                 .iter()
                 .filter(|name| [ALL_NAMESPACES, &name.namespace].contains(&&*service.namespace))
-                .filter_map(|name| typical_service(self, partition, name))
+                .filter_map(|name| {
+                    typical_service(self, partition, name)
+                        .or_else(|| chain_name(self, partition, name))
+                })
                 .collect(),
             name => {
                 let is_candidate = candidate_names.get(&*fold_case(name)).is_some_and(|name| {
@@ -163,10 +174,12 @@ impl Reader<'_> {
     pub(crate) fn resolved_exports(&self, partition: &str) -> Vec<ResolvedExport> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();
         let entry = exported_services_entry(self, partition);
+        let mut resolver = ConsumerResolver::new(self, partition);
         for service in entry_services(entry.as_deref()) {
+            let members = resolver.members(service);
             for name in expand_names(self, partition, service) {
                 let consumers = all.entry(name).or_default();
-                for Consumer { peer, partition } in &service.consumers {
+                for GroupMember { peer, partition } in &members {
                     if !peer.is_empty() {
                         consumers.peers.insert(peer.clone());
                     } else if !partition.is_empty() {
@@ -195,8 +208,9 @@ fn collect_exports(
 ) -> Vec<QualifiedName> {
     // Consumer names are matched case-sensitively, as in Consul, although peerings are looked up
     // case-insensitively (peering/T-21 in `docs/internals/peering-tests.md`).
+    let mut resolver = ConsumerResolver::new(reader, partition);
     let is_for_peer = |service: &&ExportedService| {
-        service.consumers.iter().any(|consumer| &*consumer.peer == peer)
+        resolver.members(service).iter().any(|member| &*member.peer == peer)
     };
     let entry = exported_services_entry(reader, partition);
     let mut names: Vec<QualifiedName> =
@@ -218,7 +232,14 @@ fn expand_names(
     service: &ExportedService,
 ) -> Vec<QualifiedName> {
     match &*service.name {
-        "*" => typical_services(reader, partition, &service.namespace),
+        "*" => {
+            let mut names = typical_services(reader, partition, &service.namespace);
+            let mut seen: BTreeSet<QualifiedName> =
+                names.iter().map(QualifiedName::case_folded).collect();
+            let chains = chain_names(reader, partition, &service.namespace).into_iter();
+            names.extend(chains.filter(|name| seen.insert(name.case_folded())));
+            names
+        }
         name if name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME) => Vec::new(),
         _ => {
             vec![QualifiedName { namespace: service.namespace.clone(), name: service.name.clone() }]

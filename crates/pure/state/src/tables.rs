@@ -128,6 +128,9 @@ macro_rules! tables {
             /// Restored nodes whose agents have not joined yet, each with the end of its grace
             /// period in milliseconds of log time. Key: (partition, empty peer, node).
             awaited_nodes: AwaitedNodes of u64,
+            /// Mesh gateway routes to the peers with which a secret exchange is in progress. Key:
+            /// (exchange ID).
+            pending_routes: PendingRoutes of model::peering::PeerRoute,
         }
     };
 }

@@ -1,8 +1,8 @@
 //! Read access to a cluster's config entries, for logic that spans several entries.
 
 use super::{
-    ChainBudget, ConfigEntry, EntryKind, ExportedServices, Mesh, ProxyDefaults, ServiceDefaults,
-    ServiceIntentions, ServiceResolver, proxy_defaults,
+    ChainBudget, ConfigEntry, EntryKind, ExportedServices, Mesh, ProxyDefaults, SamenessGroup,
+    ServiceDefaults, ServiceIntentions, ServiceResolver, proxy_defaults,
 };
 use crate::Tenancy;
 
@@ -58,6 +58,18 @@ pub trait Entries {
         let mut intentions = self.all_of_kind::<ServiceIntentions>();
         intentions.retain(|entry| **entry.tenancy.partition() == *partition);
         intentions
+    }
+
+    fn sameness_group(&self, partition: &str, name: &str) -> Option<&SamenessGroup> {
+        self.entry_as(&Tenancy::of_partition(partition), name)
+    }
+
+    /// Returns the sameness groups of a partition. Most discovery chains read them, so a store
+    /// should override this with a lookup that involves no other entries.
+    fn sameness_groups(&self, partition: &str) -> Vec<&SamenessGroup> {
+        let mut groups = self.all_of_kind::<SamenessGroup>();
+        groups.retain(|group| **group.tenancy.partition() == *partition);
+        groups
     }
 
     /// Returns the `mesh` entry of a partition.

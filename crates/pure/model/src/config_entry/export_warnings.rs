@@ -1,6 +1,8 @@
 //! Warnings for exports that are valid but have no effect, such as a misspelled service or peer
 //! name.
 
+use std::collections::BTreeSet;
+
 use syntax::spelling::suggestion_suffix;
 
 use super::ExportedServices;
@@ -10,6 +12,19 @@ use crate::{catalog::CONSUL_SERVICE_NAME, peering::validate_name, sanitize_name}
 const MAX_WARNINGS: usize = 10;
 
 impl ExportedServices {
+    /// Returns a warning for each consumer that is a sameness group but not one of `groups`.
+    pub fn unknown_groups(&self, groups: &[&str]) -> Vec<String> {
+        let consumers = self.services.iter().flat_map(|service| &service.consumers);
+        let names: BTreeSet<&str> = consumers.map(|consumer| &*consumer.sameness_group).collect();
+        let is_known = |name: &str| groups.iter().any(|group| group.eq_ignore_ascii_case(name));
+        let unknown = names.into_iter().filter(|name| !name.is_empty() && !is_known(name));
+        let warning = |name: &str| {
+            let hint = suggestion_suffix(name, groups.iter().copied());
+            format!("there is no sameness group \"{}\"{hint}", sanitize_name(name))
+        };
+        unknown.take(MAX_WARNINGS).map(warning).collect()
+    }
+
     /// Returns a warning for each exported service or consumer peer that has no effect. `services`
     /// lists the service names in the catalog, and `peers` lists the peering names. An unknown name
     /// is not an error, because the service or peering may be created later.

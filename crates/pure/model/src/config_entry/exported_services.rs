@@ -52,13 +52,9 @@ pub struct ExportedService {
         deserialize_with = "shape::null_is_default"
     )]
     pub consumers: Vec<Consumer>,
-    /// Position of the first consumer that names a sameness group. Sameness groups are unsupported
-    /// and fail validation, so the group's name is not stored.
-    #[serde(skip)]
-    sameness_consumer: Option<usize>,
 }
 
-/// A peer or partition that a service is exported to.
+/// A peer, partition or sameness group that a service is exported to.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Consumer {
@@ -69,6 +65,9 @@ pub struct Consumer {
     /// A partition of this cluster.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub partition: Str,
+    /// A sameness group, which stands for its members. An unknown group has none.
+    #[serde(default, skip_serializing_if = "str::is_empty")]
+    pub sameness_group: Str,
 }
 
 impl ExportedServices {
@@ -97,11 +96,9 @@ impl ExportedServices {
             return reject(format!("exported-services Name must be {partition:?}"));
         }
         validate_entry_meta(&self.meta)?;
-        for check in [ExportedService::sameness_problem, ExportedService::problem] {
-            for (i, service) in self.services.iter().enumerate() {
-                if let Some(problem) = check(service) {
-                    return reject(format!("Services[{i}]{problem}"));
-                }
+        for (i, service) in self.services.iter().enumerate() {
+            if let Some(problem) = service.problem() {
+                return reject(format!("Services[{i}]{problem}"));
             }
         }
         Ok(())
@@ -110,31 +107,12 @@ impl ExportedServices {
 
 impl ExportedService {
     pub(crate) const fn new(name: Str, namespace: Str, consumers: Vec<Consumer>) -> Self {
-        Self { name, namespace, consumers, sameness_consumer: None }
+        Self { name, namespace, consumers }
     }
 
     fn read(fields: &mut Fields<'_, '_>) -> Self {
-        let (mut index, mut sameness_consumer) = (0, None);
-        let consumers = fields.objects("Consumers", |fields| {
-            if !fields.text("SamenessGroup").is_empty() {
-                sameness_consumer.get_or_insert(index);
-            }
-            index += 1;
-            Consumer::read(fields)
-        });
-        Self {
-            name: fields.text("Name"),
-            namespace: fields.text("Namespace"),
-            consumers,
-            sameness_consumer,
-        }
-    }
-
-    /// Returns an error message if a consumer names a sameness group. Sameness groups are
-    /// unsupported.
-    fn sameness_problem(&self) -> Option<String> {
-        let j = self.sameness_consumer?;
-        Some(format!(".Consumers[{j}]: sameness-groups are an enterprise-only feature"))
+        let consumers = fields.objects("Consumers", Consumer::read);
+        Self { name: fields.text("Name"), namespace: fields.text("Namespace"), consumers }
     }
 
     fn problem(&self) -> Option<String> {
@@ -148,12 +126,15 @@ impl ExportedService {
             return Some(": must have at least one consumer".to_owned());
         }
         self.consumers.iter().enumerate().find_map(|(j, consumer)| {
-            let text = if !consumer.peer.is_empty() && !consumer.partition.is_empty() {
+            let names = [&consumer.peer, &consumer.partition, &consumer.sameness_group];
+            let text = if names.iter().filter(|name| !name.is_empty()).count() > 1 {
                 "must define at most one of Peer, Partition, or SamenessGroup"
             } else if &*consumer.peer == "*" {
                 "exporting to all peers (wildcard) is not supported"
             } else if &*consumer.partition == "*" {
                 "exporting to all partitions (wildcard) is not supported"
+            } else if &*consumer.sameness_group == "*" {
+                "exporting to all sameness groups (wildcard) is not supported"
             } else {
                 return None;
             };
@@ -173,6 +154,7 @@ impl Consumer {
         Self {
             peer: if peer.is_empty() { peer_name } else { peer },
             partition: fields.text("Partition"),
+            sameness_group: fields.text("SamenessGroup"),
         }
     }
 }

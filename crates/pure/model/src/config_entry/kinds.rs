@@ -6,8 +6,8 @@ use syntax::decoder::{Fields, Problem};
 
 use super::{
     ApiGateway, EntryTenancy, ExportedServices, FileSystemCertificate, HttpRoute, IngressGateway,
-    InlineCertificate, InvalidEntry, JwtIssuer, Mesh, ProxyDefaults, ServiceDefaults,
-    ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute,
+    InlineCertificate, InvalidEntry, JwtIssuer, Mesh, ProxyDefaults, SamenessGroup,
+    ServiceDefaults, ServiceIntentions, ServiceResolver, ServiceRouter, ServiceSplitter, TcpRoute,
     TerminatingGateway,
 };
 use crate::{Indexed, Str, acl::Resource};
@@ -158,6 +158,8 @@ kinds! {
     "mesh": Mesh of a partition, guarded as Mesh,
     /// Defaults for all proxies.
     "proxy-defaults": ProxyDefaults of a partition, guarded as Mesh,
+    /// Partitions and peers whose services are interchangeable.
+    "sameness-group": SamenessGroup of a partition, guarded as Mesh,
     /// Defaults for one service.
     "service-defaults": ServiceDefaults of a namespace, guarded as Service,
     /// Intentions for one destination service.

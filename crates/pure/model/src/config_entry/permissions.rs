@@ -2,22 +2,21 @@
 
 use super::{
     ApiGateway, ConfigEntry, EntryKind, IngressGateway, JwtIssuer, Mesh, ProxyDefaults,
-    ServiceResolver, TerminatingGateway,
+    SamenessGroup, ServiceResolver, TerminatingGateway,
 };
 use crate::{
     Str, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
 };
 
-/// Names of entry kinds that have no Rust type in this crate.
+/// Name of an entry kind that has no Rust type in this crate.
 const BOUND_GATEWAY: &str = "bound-api-gateway";
-const SAMENESS_GROUP: &str = "sameness-group";
 
 /// Returns the permissions required to read an entry.
 pub fn required_to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
     match kind {
         // Every proxy needs these entries.
-        ProxyDefaults::KIND | Mesh::KIND | SAMENESS_GROUP => Required::Nothing,
+        ProxyDefaults::KIND | Mesh::KIND | SamenessGroup::KIND => Required::Nothing,
         // Reading requires `service:read` on the gateway, whereas writing is governed by the `mesh`
         // permission.
         ApiGateway::KIND | BOUND_GATEWAY | IngressGateway::KIND | TerminatingGateway::KIND => {

@@ -90,10 +90,12 @@ impl ServiceIntentions {
         for (i, source) in self.sources.iter().enumerate() {
             source.validate(i, &self.name)?;
             let caller = (&source.peer, &source.partition, &source.namespace, &source.name);
-            if !seen.insert(caller) {
-                let peer = match &*source.peer {
-                    "" => String::new(),
-                    peer => format!("peer({peer:?}) "),
+            let group = source.sameness_group.to_lowercase();
+            if !seen.insert((caller, group)) {
+                let peer = match (&*source.peer, &*source.sameness_group) {
+                    ("", "") => String::new(),
+                    ("", group) => format!("sameness-group({group:?}) "),
+                    (peer, _) => format!("peer({peer:?}) "),
                 };
                 let name = &*source.name;
                 return reject(format!("Sources[{i}] defines {peer}{name:?} more than once"));

@@ -94,7 +94,6 @@ fn every_unknown_key_is_named() {
 fn rejects_unknown_and_unwritable_kinds() {
     let decode = |kind: &str| ConfigEntry::decode(&json!({"Kind": kind})).unwrap_err().to_string();
     assert_eq!(decode("nosuch"), "invalid config entry kind: nosuch");
-    assert_eq!(decode("sameness-group"), "sameness-groups are an enterprise-only feature");
     assert_eq!(decode("bound-api-gateway"), "Permission denied: only writeable by controller");
     let none = ConfigEntry::decode(&json!({})).unwrap_err().to_string();
     assert_eq!(none, "Payload does not contain a kind/Kind key at the top level");
@@ -154,8 +153,8 @@ fn export_errors_match_consul() {
         "Services[0].Consumers[1]: exporting to all partitions (wildcard) is not supported"
     );
     assert_eq!(
-        export_to(json!([{"sameness_group": "g"}, {"Partition": "p"}])),
-        "Services[0].Consumers[0]: sameness-groups are an enterprise-only feature"
+        export_to(json!([{"sameness_group": "g", "Partition": "p"}])),
+        "Services[0].Consumers[0]: must define at most one of Peer, Partition, or SamenessGroup"
     );
     assert_eq!(
         export_to(json!([{"Peer": "east", "Partition": "default"}])),

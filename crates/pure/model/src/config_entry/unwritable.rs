@@ -11,21 +11,16 @@ pub enum UnwritableKind {
     /// Per-IP request rate limits. Enterprise only.
     #[error("invalid config entry kind: control-plane-request-limit")]
     ControlPlaneRequestLimit,
-    /// Groups of interchangeable partitions and peers. Enterprise only.
-    #[error("sameness-groups are an enterprise-only feature")]
-    SamenessGroup,
 }
 
 impl UnwritableKind {
-    pub const ALL: [Self; 3] =
-        [Self::BoundApiGateway, Self::ControlPlaneRequestLimit, Self::SamenessGroup];
+    pub const ALL: [Self; 2] = [Self::BoundApiGateway, Self::ControlPlaneRequestLimit];
 
     /// Returns the value of `Kind`.
     pub const fn kind(self) -> &'static str {
         match self {
             Self::BoundApiGateway => "bound-api-gateway",
             Self::ControlPlaneRequestLimit => "control-plane-request-limit",
-            Self::SamenessGroup => "sameness-group",
         }
     }
 

@@ -123,6 +123,15 @@ impl IntentionChange {
         now: Timestamp,
     ) -> Result<Option<ServiceIntentions>, IntentionError> {
         let changed = match self {
+            Self::Create { source, .. }
+            | Self::Update { source, .. }
+            | Self::Put { source, .. }
+                if !source.sameness_group.is_empty() =>
+            {
+                return Err(IntentionError::Invalid(
+                    "SourceSamenessGroup must be set in the service-intentions config entry".into(),
+                ));
+            }
             Self::Create { destination, source } => create(destination, source, old, now)?,
             Self::Update { source, .. } => Some(update(source, old, now)?),
             Self::Put { destination, source, meta } => {
@@ -232,7 +241,7 @@ pub fn normalize_keeping_legacy_fields(
             "config entry kind changed during validation".to_owned(),
         ));
     };
-    for source in &mut entry.sources {
+    for source in entry.sources.iter_mut().filter(|source| source.sameness_group.is_empty()) {
         if before.is_empty() {
             break;
         }

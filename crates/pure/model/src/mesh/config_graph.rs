@@ -9,6 +9,7 @@ mod binding;
 mod change;
 mod exports;
 mod gateways;
+mod groups;
 mod links;
 
 pub use binding::reconcile_gateway_status;

@@ -107,6 +107,14 @@ pub enum Finding {
     /// them. This may be intended.
     #[serde(rename = "NobodyMayCall")]
     NoAllowingIntention { services: Vec<Str> },
+    /// The connection through the local mesh gateway at `address` failed.
+    LocalGatewayFailed { address: Str, reason: String },
+    /// `PeerThroughMeshGateways` is set, but the stream does not use a mesh gateway.
+    GatewayBypassed { reason: String },
+    /// Exported services are registered, but the peer cannot call them through the mesh.
+    ExportsUncallable { services: Vec<Str>, reason: String },
+    /// Imported services are healthy, but their mesh endpoints are not.
+    ImportsUncallable { services: Vec<Str> },
     /// A kind of finding that this release does not recognize.
     #[serde(other)]
     Other,

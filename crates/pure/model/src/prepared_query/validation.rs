@@ -20,7 +20,7 @@ pub enum InvalidQuery {
     NegativeNearestN(i64),
     #[error("Targets cannot be populated with NearestN or Datacenters")]
     ConflictingFailover,
-    #[error("sameness-groups are an enterprise-only feature")]
+    #[error("SamenessGroup cannot be set with Failover or Peer")]
     SamenessGroup,
     #[error(transparent)]
     Meta(#[from] MetaError),
@@ -53,7 +53,8 @@ impl PreparedQuery {
             return Err(InvalidQuery::ConflictingFailover);
         }
         validate_meta_filter(&service.node_meta)?;
-        if !service.sameness_group.is_empty() {
+        let has_targets = has_datacenters || !failover.targets.is_empty();
+        if !service.sameness_group.is_empty() && (has_targets || !service.peer.is_empty()) {
             return Err(InvalidQuery::SamenessGroup);
         }
         if !self.dns.ttl.is_empty() {

@@ -3,7 +3,7 @@
 
 use model::{
     ConfigEntry, Str, Tenancy,
-    config_entry::{ChainBudget, Entries, InvalidEntry},
+    config_entry::{ChainBudget, Entries, EntryKind, InvalidEntry, SamenessGroup},
     mesh::{
         config_graph::{ReverseLookup, check_change, check_ingress},
         discovery_chain::ServiceId,
@@ -14,7 +14,7 @@ use crate::{
     ApplyError, Key, Store,
     apply_version::{CHAIN_LIMITS_VERSION, GATEWAY_STATUS_VERSION},
     config_index::ConfigIndex,
-    keys::config_key,
+    keys::{config_key, config_prefix},
     table::Table,
 };
 
@@ -64,6 +64,10 @@ impl Entries for ConfigView<'_> {
         self.index.map_or_else(|| self.table.entries(kind), |index| index.entries_of_kind(kind))
     }
 
+    fn sameness_groups(&self, partition: &str) -> Vec<&SamenessGroup> {
+        self.table.sameness_groups(partition)
+    }
+
     fn max_failovers_and_redirects(&self) -> usize {
         if self.apply_version < CHAIN_LIMITS_VERSION {
             usize::MAX
@@ -103,6 +107,11 @@ impl Entries for Table<ConfigEntry> {
             found.extend(self.range(&prefix).map(|(_, row)| &*row.value));
         }
         found
+    }
+
+    fn sameness_groups(&self, partition: &str) -> Vec<&SamenessGroup> {
+        let prefix = config_prefix(&Tenancy::of_partition(partition), SamenessGroup::KIND);
+        self.range(&prefix).filter_map(|(_, row)| SamenessGroup::of(&row.value)).collect()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use model::{
     Indexed, PeeringState, Scope, Secret, Str,
-    peering::{Peering, PeeringSecrets, RemoteInfo, StoredPeering, TrustBundle},
+    peering::{PeerRoute, Peering, PeeringSecrets, RemoteInfo, StoredPeering, TrustBundle},
 };
 
 use super::{catalog, import_budget, peering_tombstones, transaction::Transaction};
@@ -115,6 +115,20 @@ pub(super) fn promote_secret(
     row.peering.remote = remote.clone();
     put_peering(tx, row);
     Ok(Reply::Done)
+}
+
+pub(super) fn put_route(tx: &mut Transaction<'_>, id: &str, route: Option<&PeerRoute>) -> Reply {
+    match route {
+        Some(route) => tx.put(|store| &mut store.pending_routes, Key::of(&[id]), route.clone()),
+        None => drop(tx.remove(|store| &mut store.pending_routes, &Key::of(&[id]))),
+    }
+    Reply::Done
+}
+
+/// Returns the IDs of the stored [`crate::Command::PeeringRoute`]s.
+pub fn pending_route_ids(store: &Store) -> Vec<Str> {
+    let keys = store.pending_routes.rows.keys().filter_map(Key::parts_exact::<1>);
+    keys.map(|[id]| id.into()).collect()
 }
 
 pub(super) fn establish(

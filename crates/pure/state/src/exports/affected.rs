@@ -3,13 +3,18 @@
 
 use std::collections::BTreeSet;
 
-use model::{NodeService, QualifiedName, Scope};
+use model::{
+    NodeService, QualifiedName, Scope, Tenancy,
+    catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, TERMINATING_GATEWAY},
+    mesh::config_graph::linked_services,
+    tenancy::DEFAULT,
+};
 
-use super::MESH_GATEWAY;
+use super::links::{CHAIN_KINDS, add_referrers};
 use crate::{
     Key, Store, TableId, Touched,
     apply::catalog::services_on_node,
-    keys::{scope_prefix, service_key},
+    keys::{config_key, scope_prefix, service_key},
 };
 
 /// Exported resources of one partition that a batch of commands may have changed. This is an
@@ -17,18 +22,21 @@ use crate::{
 /// be unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Affected {
-    /// `true` if the `exported-services` entry changed, which may change any peer's export list.
+    /// `true` if a config entry changed that may change any peer's export list.
     pub export_list: bool,
     /// Lowercase names of the services whose entry in an export list may have changed. This happens
     /// when a service appears, disappears, changes case, gains its first proxy or loses its last
-    /// proxy.
+    /// proxy, and when its discovery chain changes.
     pub listing_changed: BTreeSet<QualifiedName>,
-    /// Lowercase names of services whose instances, nodes or checks changed.
+    /// Lowercase names of services whose instances, nodes, checks or discovery chain changed, and
+    /// of those whose chains lead to one of them.
     pub services: BTreeSet<QualifiedName>,
     /// The subset of [`Self::services`] that gained or lost an instance.
     pub membership_changed: BTreeSet<QualifiedName>,
     /// `true` if the mesh gateways changed.
     pub gateways: bool,
+    /// `true` if any synthetic proxy may have changed.
+    pub proxies: bool,
     /// `true` if the local CA roots changed.
     pub roots: bool,
     /// `true` if the server addresses changed.
@@ -42,6 +50,7 @@ impl Affected {
             export_list: true,
             services,
             gateways: true,
+            proxies: true,
             roots: true,
             addresses: true,
             ..Self::default()
@@ -51,58 +60,107 @@ impl Affected {
     /// Computes the exported resources that the `touched` rows affect. `store` must already contain
     /// those changes.
     pub fn from_touched(store: &Store, partition: &str, touched: &[Touched]) -> Self {
-        let mut affected = Self::default();
-        for row in touched {
-            affected.add(store, partition, row);
-        }
+        let mut changes = Changes::new(store, partition, touched);
+        changes.add_terminated_services();
+        let Changes { mut affected, mut chains, .. } = changes;
         affected.listing_changed.extend(gained_or_lost_proxies(store, partition, touched));
+        add_referrers(store, partition, &mut chains);
+        add_referrers(store, partition, &mut affected.services);
+        affected.services.extend(chains.iter().cloned());
+        affected.listing_changed.append(&mut chains);
+        if partition != DEFAULT {
+            affected.addresses = Changes::new(store, DEFAULT, touched).affected.addresses;
+        }
         affected
     }
+}
 
-    fn add(&mut self, store: &Store, partition: &str, touched: &Touched) {
+/// The direct effects of touched rows on one partition, before config entries are followed.
+struct Changes<'s> {
+    store: &'s Store,
+    partition: &'s str,
+    affected: Affected,
+    /// Services with a changed entry that is part of discovery chains.
+    chains: BTreeSet<QualifiedName>,
+    terminating_gateways: BTreeSet<QualifiedName>,
+}
+
+impl<'s> Changes<'s> {
+    fn new(store: &'s Store, partition: &'s str, touched: &[Touched]) -> Self {
+        let mut changes = Self {
+            store,
+            partition,
+            affected: Affected::default(),
+            chains: BTreeSet::new(),
+            terminating_gateways: BTreeSet::new(),
+        };
+        for row in touched {
+            changes.add(row);
+        }
+        changes
+    }
+
+    fn add(&mut self, touched: &Touched) {
         if touched.table == TableId::Kv {
             return;
         }
         let parts = touched.key.parts();
         let part = |position: usize| parts.get(position).map_or("", String::as_str);
         if touched.table == TableId::Ca {
-            self.roots = true;
+            self.affected.roots = true;
+            // SNIs and SPIFFE IDs contain the trust domain.
+            self.affected.proxies = true;
             return;
         }
-        if part(0) != partition {
+        if part(0) != self.partition {
             return;
         }
         if touched.table == TableId::Config {
-            self.export_list |= part(2) == "exported-services";
-            return;
+            return self.add_entry(part(2), folded(part(1), part(3)));
         }
         if !part(1).is_empty() {
             return;
         }
         match touched.table {
-            TableId::Nodes => self.add_node(store, partition, part(2)),
+            TableId::Nodes => self.add_node(part(2)),
             TableId::Services => {
-                if let Some(service) = store.services.get(&touched.key) {
+                if let Some(service) = self.store.services.get(&touched.key) {
                     self.add_instance(service);
                 }
             }
             // A service name was added, removed or changed case, which affects the expansion of
             // `*`.
-            TableId::ServiceNames => self.listing_changed.extend(service_from_key(&touched.key)),
+            TableId::ServiceNames => {
+                self.affected.listing_changed.extend(service_from_key(&touched.key));
+            }
             TableId::ServicesByName => {
                 self.add_name(part(2), part(3));
-                let (namespace, name) = (part(2).into(), part(3).to_lowercase().into());
-                self.membership_changed.insert(QualifiedName { namespace, name });
+                self.affected.membership_changed.insert(folded(part(2), part(3)));
             }
             TableId::ServicesByDestination => self.add_name(part(2), part(3)),
-            TableId::ServicesByKind => self.gateways |= part(2) == MESH_GATEWAY,
+            TableId::ServicesByKind => self.add_kind(part(2), part(3), part(4)),
             TableId::Checks => {
-                if let Some(check) = store.checks.get(&touched.key) {
-                    self.add_check(store, partition, part(2), part(3), &check.service_id);
+                if let Some(check) = self.store.checks.get(&touched.key) {
+                    self.add_check(part(2), part(3), &check.service_id);
                 }
             }
-            TableId::ChecksByInstance => {
-                self.add_check(store, partition, part(2), part(3), part(4));
+            TableId::ChecksByInstance => self.add_check(part(2), part(3), part(4)),
+            _ => {}
+        }
+    }
+
+    fn add_entry(&mut self, kind: &str, name: QualifiedName) {
+        match kind {
+            "exported-services" => self.affected.export_list = true,
+            // The entry's previous contents are unknown, so any service may be affected.
+            "sameness-group" | TERMINATING_GATEWAY => {
+                self.affected.export_list = true;
+                self.affected.proxies = true;
+            }
+            "proxy-defaults" => self.affected.proxies = true,
+            "mesh" => self.affected.addresses = true,
+            _ if kind == "service-defaults" || CHAIN_KINDS.contains(&kind) => {
+                self.chains.insert(name);
             }
             _ => {}
         }
@@ -116,39 +174,58 @@ impl Affected {
             // exported along with that service.
             self.add_name(&service.namespace, destination);
         }
-        self.gateways |= &*service.kind == MESH_GATEWAY;
+        self.add_kind(&service.kind, &service.namespace, &service.service);
+    }
+
+    fn add_kind(&mut self, kind: &str, namespace: &str, name: &str) {
+        if kind == MESH_GATEWAY {
+            self.affected.gateways = true;
+            // The servers may be reached through the gateways.
+            self.affected.addresses = true;
+        } else if kind == TERMINATING_GATEWAY {
+            self.terminating_gateways.insert(folded(namespace, name));
+        }
     }
 
     fn add_name(&mut self, namespace: &str, name: &str) {
-        let name = name.to_lowercase();
-        self.addresses |= name == super::CONSUL_SERVICE_NAME;
-        self.services.insert(QualifiedName { namespace: namespace.into(), name: name.into() });
+        let service = folded(namespace, name);
+        self.affected.addresses |= &*service.name == CONSUL_SERVICE_NAME;
+        self.affected.services.insert(service);
     }
 
     /// Adds the services affected by a check. A node-level check affects every instance on the
     /// node.
-    fn add_check(
-        &mut self,
-        store: &Store,
-        partition: &str,
-        node: &str,
-        namespace: &str,
-        service_id: &str,
-    ) {
+    fn add_check(&mut self, node: &str, namespace: &str, service_id: &str) {
         if service_id.is_empty() {
-            return self.add_node(store, partition, node);
+            return self.add_node(node);
         }
-        let key = service_key(&Scope::local(partition), node, namespace, service_id);
-        if let Some(service) = store.services.get(&key) {
+        let key = service_key(&Scope::local(self.partition), node, namespace, service_id);
+        if let Some(service) = self.store.services.get(&key) {
             self.add_instance(service);
         }
     }
 
-    fn add_node(&mut self, store: &Store, partition: &str, node: &str) {
-        for service in services_on_node(store, &Scope::local(partition), node) {
+    fn add_node(&mut self, node: &str) {
+        for service in services_on_node(self.store, &Scope::local(self.partition), node) {
             self.add_instance(&service);
         }
     }
+
+    /// Adds the services behind the terminating gateways that changed.
+    fn add_terminated_services(&mut self) {
+        for QualifiedName { namespace, name } in std::mem::take(&mut self.terminating_gateways) {
+            let tenancy = Tenancy { partition: self.partition.into(), namespace };
+            let entry = self.store.config.get(&config_key(&tenancy, TERMINATING_GATEWAY, &name));
+            for linked in entry.into_iter().flat_map(|entry| linked_services(entry)) {
+                self.affected.proxies |= &*linked.name == "*";
+                self.add_name(&linked.tenancy.namespace, &linked.name);
+            }
+        }
+    }
+}
+
+fn folded(namespace: &str, name: &str) -> QualifiedName {
+    QualifiedName { namespace: namespace.into(), name: name.to_lowercase().into() }
 }
 
 /// Returns the services that may have gained their first proxy or lost their last proxy. A service

@@ -97,6 +97,7 @@ impl Command {
             | Self::PeeringGenerate { .. }
             | Self::PeeringExchange { .. }
             | Self::PeeringPromote { .. }
+            | Self::PeeringRoute { .. }
             | Self::PeeringEstablish { .. }
             | Self::PeeringTerminate { .. }
             | Self::PeeringCleanup { .. }

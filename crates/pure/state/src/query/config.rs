@@ -8,9 +8,11 @@ use model::{
         Access::{Read, Write},
         Permission, Required, Resource,
     },
-    config_entry::{EntryKind, ServiceIntentions, permissions::required_to_read as to_read_entry},
-    intention::Service,
-    tenancy::ALL_NAMESPACES,
+    config_entry::{
+        EntryKind, GroupMember, ServiceIntentions, permissions::required_to_read as to_read_entry,
+    },
+    intention::{Service, expand_groups},
+    tenancy::{ALL_NAMESPACES, default_name},
 };
 use serde::{Deserialize, Serialize};
 
@@ -77,6 +79,10 @@ impl StoreQuery for ConfigEntryList {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntentionList {
     pub tenancy: Tenancy,
+    /// If `true`, sources are returned as written, for display. Otherwise a sameness group is
+    /// replaced by its members.
+    #[serde(default)]
+    pub keep_groups: bool,
 }
 
 impl StoreQuery for IntentionList {
@@ -85,7 +91,8 @@ impl StoreQuery for IntentionList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.entries(&self.tenancy, "service-intentions")
+        let entries = reader.entries(&self.tenancy, "service-intentions");
+        if self.keep_groups { entries } else { with_groups_expanded(reader, entries) }
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -100,7 +107,7 @@ impl StoreQuery for IntentionList {
 }
 
 /// Like [`IntentionList`], but returns only the entries whose destination is one of `services` or
-/// `*`.
+/// `*`. Sameness groups are always replaced by their members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IntentionsTo {
     pub services: Vec<Service>,
@@ -112,7 +119,7 @@ impl StoreQuery for IntentionsTo {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        read_intentions_to(reader, &self.services)
+        with_groups_expanded(reader, read_intentions_to(reader, &self.services))
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -256,7 +263,9 @@ impl AclFilter<'_> {
         entry.sources = self.retain(entry.sources, |source| {
             let partition = or_default(&source.partition, tenancy.partition());
             let namespace = or_default(&source.namespace, tenancy.namespace());
-            source.peer.is_empty() && may_read(&partition, &namespace, &source.name)
+            source.peer.is_empty()
+                && source.sameness_group.is_empty()
+                && may_read(&partition, &namespace, &source.name)
         });
         (!entry.sources.is_empty()).then(|| Arc::new(ConfigEntry::ServiceIntentions(entry)))
     }
@@ -292,6 +301,22 @@ fn read_intentions_to(reader: &Reader<'_>, services: &[Service]) -> Vec<Arc<Conf
         }
     }
     keys.iter().filter_map(|key| reader.get(&reader.store.config, key).cloned()).collect()
+}
+
+fn with_groups_expanded(reader: &Reader<'_>, rows: Vec<Arc<ConfigEntry>>) -> Vec<Arc<ConfigEntry>> {
+    let expand = |row: Arc<ConfigEntry>| {
+        let possible_members = || {
+            let partitions = reader.range(&reader.store.partitions, &Key::of(&[])).into_iter();
+            let partitions = partitions.map(|(_, row)| row.name.clone()).chain([default_name()]);
+            let peerings = reader.peerings(row.tenancy().partition());
+            let peers = peerings.iter().map(|row| GroupMember::peer(&row.peering.name));
+            partitions.map(|name| GroupMember::partition(&name)).chain(peers).collect()
+        };
+        let entry = ServiceIntentions::of(&row);
+        let expanded = entry.and_then(|entry| expand_groups(entry, reader, possible_members));
+        expanded.map_or(row, |entry| Arc::new(ConfigEntry::ServiceIntentions(entry)))
+    };
+    rows.into_iter().map(expand).collect()
 }
 
 fn read_service_exports(

@@ -6,7 +6,7 @@ use model::{
     CheckServiceNode, ConfigEntry, NodeService, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     catalog::VirtualAddress,
-    config_entry::Entries,
+    config_entry::{Entries, EntryKind, SamenessGroup},
     mesh::{
         central_config::merge_central_config,
         discovery_chain::{Chain, ChainError, ChainRequest, ServiceId},
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::{Filter, KeyListPolicy, NodeWithServices, Rows, StoreQuery};
 use crate::{
     Key, Reader,
-    keys::{config_key, name_prefix, scope_prefix},
+    keys::{config_key, config_prefix, name_prefix, scope_prefix},
 };
 
 impl StoreQuery for ChainRequest {
@@ -137,6 +137,12 @@ impl Entries for Reader<'_> {
     fn entries(&self, kind: &str) -> Vec<&ConfigEntry> {
         self.watch(&self.store.config, &Key::of(&[]));
         self.store.config.entries(kind)
+    }
+
+    fn sameness_groups(&self, partition: &str) -> Vec<&SamenessGroup> {
+        let prefix = config_prefix(&Tenancy::of_partition(partition), SamenessGroup::KIND);
+        let rows = self.range(&self.store.config, &prefix).into_iter();
+        rows.filter_map(|(_, entry)| SamenessGroup::of(entry)).collect()
     }
 }
 

@@ -269,7 +269,7 @@ impl Reader<'_> {
         self.get(&self.store.peerings, &peering_key(partition, name)).cloned()
     }
 
-    pub(super) fn peerings(&self, partition: &str) -> Vec<Arc<StoredPeering>> {
+    pub(crate) fn peerings(&self, partition: &str) -> Vec<Arc<StoredPeering>> {
         let prefix = match partition {
             ALL_PARTITIONS => Key::of(&[]),
             partition => Key::of(&[partition]),
@@ -278,7 +278,7 @@ impl Reader<'_> {
         rows.into_iter().map(|(_, row)| row.clone()).collect()
     }
 
-    pub(super) fn ca(&self) -> Option<Arc<CaState>> {
+    pub(crate) fn ca(&self) -> Option<Arc<CaState>> {
         self.get(&self.store.ca, &Key::of(&[])).cloned()
     }
 }

@@ -141,7 +141,7 @@ impl Reader<'_> {
         self.get(&self.store.namespaces, &key).cloned()
     }
 
-    pub(super) fn namespaces(&self, partition: &str) -> Vec<Arc<Namespace>> {
+    pub(crate) fn namespaces(&self, partition: &str) -> Vec<Arc<Namespace>> {
         if read_partition(self, partition).is_none() {
             return Vec::new();
         }

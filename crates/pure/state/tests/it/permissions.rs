@@ -47,7 +47,10 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
-    ("PeeringCleanup TenancyCleanup SessionsExpire NodesAwait NodesExpire ReapGraves", Servers),
+    (
+        "PeeringRoute PeeringCleanup TenancyCleanup SessionsExpire NodesAwait NodesExpire ReapGraves",
+        Servers,
+    ),
 ];
 
 fn senders(command: &Command) -> AllowedCallers {

@@ -286,6 +286,9 @@ pub(crate) fn commands() -> Vec<Command> {
         json!("NodesExpire"),
         json!({"NodeForceLeave": {"partition": "default", "node": "unknown"}}),
         json!({"NodesAwait": {"nodes": [["default", "unknown"]], "grace": 1000}}),
+        json!({"PeeringRoute": {"id": "x", "route": {
+            "ServerName": "server.dc2.peering.b.consul", "Addresses": ["10.0.0.2:8443"],
+        }}}),
     ];
     samples.into_iter().map(|sample| command(&sample)).collect()
 }

@@ -94,7 +94,7 @@ fn row<'a>(choice: &'a ExportChoice, peer: &str) -> Row<'a> {
         }
         element.to_string()
     };
-    let consumer = Consumer { peer: peer.into(), partition: "".into() };
+    let consumer = Consumer { peer: peer.into(), ..Consumer::default() };
     let others = &choice.others;
     Row {
         id: choice.element_id(),

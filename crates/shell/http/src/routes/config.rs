@@ -58,7 +58,6 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
 fn unwritable_kind_error(kind: UnwritableKind) -> HttpError {
     let status = match kind {
         UnwritableKind::BoundApiGateway => StatusCode::FORBIDDEN,
-        UnwritableKind::SamenessGroup => StatusCode::INTERNAL_SERVER_ERROR,
         UnwritableKind::ControlPlaneRequestLimit => {
             return HttpError::decode_failed(DECODE_FAILED, &kind);
         }

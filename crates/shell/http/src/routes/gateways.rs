@@ -53,7 +53,10 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, HttpError> {
 /// service linked to the gateway.
 pub(super) async fn intentions(call: Call) -> Result<Reply, HttpError> {
     let wildcard = Tenancy::all_namespaces(&call.partition()?);
-    let query = (gateway_services_query(&call)?, query::IntentionList { tenancy: wildcard });
+    let query = (
+        gateway_services_query(&call)?,
+        query::IntentionList { tenancy: wildcard, keep_groups: false },
+    );
     let ((services, entries), meta) = call.read(&query).await?.into_parts();
     let services: Vec<Service> = services.into_iter().map(to_destination).collect();
     let all = iter_intentions(entries.iter().map(|entry| &**entry));

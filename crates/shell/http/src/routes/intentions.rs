@@ -35,7 +35,8 @@ pub(super) async fn list_or_create(call: Call) -> Result<Reply, HttpError> {
 }
 
 async fn list(call: Call) -> Result<Reply, HttpError> {
-    let query = query::IntentionList { tenancy: call.scope().tenancy_for_list()? };
+    let query =
+        query::IntentionList { tenancy: call.scope().tenancy_for_list()?, keep_groups: true };
     let (entries, meta) = call.read(&query).await?.into_parts();
     let all = sorted_by_precedence(entries.iter().map(|entry| &**entry));
     let rows: Vec<Intention> = all.iter().map(Intention::from).collect();
@@ -71,7 +72,10 @@ pub(super) async fn match_intentions(call: Call) -> Result<Reply, HttpError> {
     let key = ("match", by_source, &services);
     let (entries, meta) = match by_source {
         true => {
-            let query = query::IntentionList { tenancy: Tenancy::all_namespaces(&partition) };
+            let query = query::IntentionList {
+                tenancy: Tenancy::all_namespaces(&partition),
+                keep_groups: false,
+            };
             read_matches(&call, &query, key).await?
         }
         false => {

@@ -101,7 +101,7 @@ async fn apply_versioned_command(call: &Call, command: Command) -> Result<(), Ht
 /// Converts an export to Consul's v2 resource JSON. The resource's `version` is the export's modify
 /// index.
 fn to_resource(export: &ServiceExport) -> Value {
-    let consumer = |Consumer { peer, partition }: &Consumer| match partition.is_empty() {
+    let consumer = |Consumer { peer, partition, .. }: &Consumer| match partition.is_empty() {
         true => json!({"peer": peer}),
         false => json!({"partition": partition}),
     };

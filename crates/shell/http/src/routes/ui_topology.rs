@@ -76,7 +76,10 @@ fn topology_query(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
         namespace: wildcard.namespace.clone(),
     });
     let catalogs = ui_rows::catalog_query(call, &wildcard, CatalogTables::Instances);
-    ((query::IntentionList { tenancy: wildcard }, service, global), (gateways, local, catalogs))
+    (
+        (query::IntentionList { tenancy: wildcard, keep_groups: false }, service, global),
+        (gateways, local, catalogs),
+    )
 }
 
 /// Returns the protocol of a local service from its config entries.

@@ -31,6 +31,8 @@ pub(crate) struct Intention {
     destination_partition: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
     source_peer: Str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    source_sameness_group: Str,
     source_type: Str,
     #[serde(skip_serializing_if = "Option::is_none")]
     action: Option<Action>,
@@ -76,6 +78,7 @@ impl From<&intention::Intention<'_>> for Intention {
             source_partition: caller.tenancy.partition,
             destination_partition: destination.tenancy.partition,
             source_peer: source.peer.clone(),
+            source_sameness_group: source.sameness_group.clone(),
             source_type: source.kind.clone(),
             action: source.action,
             permissions: source.permissions.clone(),

@@ -44,7 +44,6 @@ async fn reports_stray_whitespace() {
 async fn rejects_unwritable_kinds_like_consul() {
     let cluster = Cluster::with_config("").await;
     for (kind, status, text) in [
-        ("sameness-group", 500, "sameness-groups are an enterprise-only feature"),
         ("bound-api-gateway", 403, "Permission denied: only writeable by controller"),
         (
             "control-plane-request-limit",

@@ -92,7 +92,7 @@ fn check_catalog(checker: &mut RoundTripChecker) {
     let gateway = checker.check(GatewayServices { tenancy: tenancy(), gateway: "in".into() });
     let gateways = checker.check(AllGatewayServices { partition: default_name() });
     let peerings = checker.check(PeeringList { partition: default_name() });
-    let intentions = checker.check(IntentionList { tenancy: tenancy() });
+    let intentions = checker.check(IntentionList { tenancy: tenancy(), keep_groups: false });
     let kind = || Str::from("exported-services");
     let entry =
         checker.check(ConfigEntryGet { tenancy: tenancy(), kind: kind(), name: default_name() });

@@ -63,7 +63,7 @@ pub struct Source {
     #[serde(default, with = "optional_time_text", skip_serializing_if = "Option::is_none")]
     pub legacy_update_time: Option<Timestamp>,
     /// Source namespace, or `*` for all. Empty means the destination's namespace, or `default` for
-    /// a peer.
+    /// a peer or a sameness group.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub namespace: Str,
     /// Source partition. Empty means the destination's partition.
@@ -72,7 +72,8 @@ pub struct Source {
     /// Source peer. Empty means the local cluster.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer: Str,
-    /// Sameness group of the source. Must be empty, because sameness groups are not supported.
+    /// Sameness group of the source. Such a source matches nothing until it is expanded by
+    /// [`crate::intention::expand_groups`].
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }
@@ -120,14 +121,14 @@ impl Source {
         if self.kind.is_empty() {
             self.kind = SOURCE_TYPE.into();
         }
-        let implied_namespace = match self.peer.is_empty() {
+        let implied_namespace = match self.peer.is_empty() && self.sameness_group.is_empty() {
             true => &**tenancy.namespace(),
             false => DEFAULT,
         };
         if &*self.namespace == implied_namespace {
             self.namespace = Str::default();
         }
-        if self.partition == *tenancy.partition() {
+        if self.partition == *tenancy.partition() && self.sameness_group.is_empty() {
             self.partition = Str::default();
         }
         self.precedence = precedence(&self.namespace, &self.name, destination);
@@ -141,8 +142,12 @@ impl Source {
         let at = format_args!("Sources[{i}]");
         let problem = if self.name.is_empty() {
             ".Name is required"
-        } else if !self.sameness_group.is_empty() {
-            ".SamenessGroup: Sameness groups are a Consul Enterprise feature. "
+        } else if !self.sameness_group.is_empty() && !self.partition.is_empty() {
+            ".SamenessGroup: cannot set SamenessGroup and Partition at the same time"
+        } else if !self.sameness_group.is_empty() && !self.peer.is_empty() {
+            ".SamenessGroup: cannot set SamenessGroup and Peer at the same time"
+        } else if self.sameness_group.contains('*') {
+            ".SamenessGroup: cannot use wildcard '*' in sameness group"
         } else if let Some(text) = partial_wildcard_problem(&self.name) {
             return reject(format!("{at}.Name: {text}"));
         } else if let Some(text) = partial_wildcard_problem(&self.namespace) {

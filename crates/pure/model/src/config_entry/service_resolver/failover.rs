@@ -29,7 +29,7 @@ pub struct Failover {
     pub targets: Vec<FailoverTarget>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub policy: Option<FailoverPolicy>,
-    /// Sameness group to fail over to. Must be empty, because sameness groups are not supported.
+    /// Sameness group whose members are tried in order.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }
@@ -76,8 +76,14 @@ impl Failover {
         entry: &ServiceResolver,
     ) -> Result<(), InvalidEntry> {
         let prefix = format!("Bad Failover[{subset:?}]");
-        if !self.sameness_group.is_empty() {
-            return reject(format!("{prefix}: Setting SamenessGroup requires Consul Enterprise"));
+        let group_conflicts = [
+            ("Datacenters", self.datacenters.is_empty()),
+            ("ServiceSubset", self.service_subset.is_empty()),
+            ("Targets", self.targets.is_empty()),
+        ];
+        let conflict = group_conflicts.iter().find(|(_, absent)| !absent);
+        if let Some((name, _)) = conflict.filter(|_| !self.sameness_group.is_empty()) {
+            return reject(format!("{prefix}: SamenessGroup cannot be set with {name}"));
         }
         if subset != "*" && !entry.has_subset(subset) {
             return reject(format!("{prefix}: not a valid subset subset"));

@@ -30,7 +30,8 @@ pub struct Redirect {
     /// Peer that exports the service.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub peer: Str,
-    /// Sameness group to redirect to. Must be empty, because sameness groups are not supported.
+    /// Sameness group whose members are tried in order. Local instances are used only if the local
+    /// partition is a member.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub sameness_group: Str,
 }
@@ -49,8 +50,15 @@ impl Redirect {
     }
 
     pub(super) fn validate(&self, entry: &ServiceResolver) -> Result<(), InvalidEntry> {
-        if !self.sameness_group.is_empty() {
-            return reject("Redirect: Setting SamenessGroup requires Consul Enterprise");
+        let group_conflicts = [
+            ("ServiceSubset", &self.service_subset),
+            ("Partition", &self.partition),
+            ("Datacenter", &self.datacenter),
+            ("Peer", &self.peer),
+        ];
+        let conflict = group_conflicts.iter().find(|(_, value)| !value.is_empty());
+        if let Some((name, _)) = conflict.filter(|_| !self.sameness_group.is_empty()) {
+            return reject(format!("Redirect.SamenessGroup cannot be set with Redirect.{name}"));
         }
         if !entry.failover.is_empty() {
             return reject("Redirect and Failover cannot both be set");

@@ -27,8 +27,8 @@ fn rejects_invalid_sources() {
         "Sources[0].Name: wildcard character '*' cannot be used with partial values"
     );
     assert_eq!(
-        web("SamenessGroup", json!("g")),
-        "Sources[0].SamenessGroup: Sameness groups are a Consul Enterprise feature. "
+        web("SamenessGroup", json!("*")),
+        "Sources[0].SamenessGroup: cannot use wildcard '*' in sameness group"
     );
     assert_eq!(
         web("Description", json!("x".repeat(513))),

@@ -39,8 +39,8 @@ fn rejects_invalid_redirects() {
     let redirect = |redirect: Value| resolver_error(json!({"Redirect": redirect}));
     assert_eq!(redirect(json!({})), "Redirect is empty");
     assert_eq!(
-        redirect(json!({"Service": "db", "SamenessGroup": "x"})),
-        "Redirect: Setting SamenessGroup requires Consul Enterprise"
+        redirect(json!({"Partition": "a", "SamenessGroup": "x"})),
+        "Redirect.SamenessGroup cannot be set with Redirect.Partition"
     );
     assert_eq!(
         redirect(json!({"Service": "db", "Peer": "east", "Partition": "x"})),
@@ -93,8 +93,8 @@ fn rejects_invalid_failover() {
         ": Setting failover policies requires Consul Enterprise"
     );
     assert_eq!(
-        failover(json!({"SamenessGroup": "x"})),
-        ": Setting SamenessGroup requires Consul Enterprise"
+        failover(json!({"SamenessGroup": "x", "Datacenters": ["dc2"]})),
+        ": SamenessGroup cannot be set with Datacenters"
     );
     assert_eq!(
         failover(json!({"ServiceSubset": "v2"})),

@@ -152,6 +152,14 @@ Redirect { Service = "db" Peer = "east" }
 LoadBalancer { Policy = "least_request" LeastRequestConfig { ChoiceCount = 7 } }
 "#;
 
+const SAMENESS_GROUP: &str = r#"
+Kind = "sameness-group"
+Name = "shops"
+DefaultForFailover = true
+IncludeLocal = true
+Members = [{ Peer = "east" }, { Partition = "team" }]
+"#;
+
 pub(super) const MESH: &str = r#"
 kind = "mesh"
 transparent_proxy { mesh_destinations_only = true }
@@ -188,6 +196,7 @@ pub(super) fn all() -> Vec<ConfigEntry> {
         SERVICE_RESOLVER,
         REDIRECT,
         MESH,
+        SAMENESS_GROUP,
     ];
     texts.into_iter().chain(gateways::ALL).chain(routing::ALL).map(parse_sample).collect()
 }

@@ -59,6 +59,7 @@ impl ConfigEntry {
             | Self::IngressGateway(_)
             | Self::JwtIssuer(_)
             | Self::Mesh(_)
+            | Self::SamenessGroup(_)
             | Self::ServiceIntentions(_)
             | Self::TerminatingGateway(_) => false,
         }

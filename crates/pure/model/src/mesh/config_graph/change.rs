@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     exports::{Exports, check_exported_chain},
     gateways::{check_listeners, check_name_conflict},
+    groups::{
+        check_group_is_unused, check_groups_exist, check_members_are_unique, dependent_chains,
+    },
     links::{CHAIN_KINDS, ReverseLookup, entry_service_id, linked_services, transitive_referrers},
 };
 use crate::{
@@ -35,6 +38,10 @@ pub fn check_change(
     if keeps_chains_valid(before, after, tenancy, kind, name) {
         return Ok(());
     }
+    if let Some(entry @ (ConfigEntry::ServiceIntentions(_) | ConfigEntry::ServiceResolver(_))) = new
+    {
+        check_groups_exist(entry, after)?;
+    }
     let changed = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
     let mut chains: Vec<ServiceId> = Vec::new();
     let intentions = match (kind, new) {
@@ -53,6 +60,12 @@ pub fn check_change(
             return check_name_conflict(after, &changed, kind, "ingress-gateway");
         }
         ("jwt-provider", None) => return check_provider_is_unused(name, after, partition),
+        ("sameness-group", None) => return check_group_is_unused(after, partition, name),
+        ("sameness-group", Some(ConfigEntry::SamenessGroup(group))) => {
+            check_members_are_unique(group, after)?;
+            chains.extend(dependent_chains(group, after));
+            Vec::new()
+        }
         ("proxy-defaults", _) => {
             let all = CHAIN_KINDS.iter().flat_map(|kind| after.entries(kind)).map(entry_service_id);
             chains.extend(all.filter(|service| *service.tenancy.partition == *partition));

@@ -96,9 +96,12 @@ impl<'e> Exports<'e> {
     }
 }
 
-/// Returns `true` if any consumer is a peer rather than a local partition.
+/// Returns `true` if any consumer is a peer, or a sameness group, which can gain one at any time.
 fn has_peer_consumer(service: &ExportedService) -> bool {
-    service.consumers.iter().any(|consumer| !consumer.peer.is_empty())
+    service
+        .consumers
+        .iter()
+        .any(|consumer| !consumer.peer.is_empty() || !consumer.sameness_group.is_empty())
 }
 
 /// Validates the discovery chain of an exported service after its entries changed. Peers verify a

@@ -81,7 +81,8 @@ pub enum ChainNode {
     },
     /// Resolves to a primary target and optional failover targets.
     Resolver {
-        /// ID of the primary target.
+        /// ID of the primary target or, for a redirect to a sameness group, of the redirected
+        /// service.
         name: Str,
         resolver: ChainResolver,
         #[serde(default, skip_serializing_if = "Option::is_none")]

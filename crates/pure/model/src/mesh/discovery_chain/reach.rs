@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use super::{ServiceId, router_services, splitter_services};
-use crate::config_entry::{Entries, ServiceResolver, ServiceRouter, ServiceSplitter};
+use crate::config_entry::{
+    Entries, SamenessGroup, ServiceResolver, ServiceRouter, ServiceSplitter,
+};
 
 /// The services of a chain, each with its resolver if it has one.
 pub(super) type Resolvers<'e> = BTreeMap<ServiceId, Option<&'e ServiceResolver>>;
@@ -31,6 +33,23 @@ pub(crate) fn resolver_services(resolver: &ServiceResolver) -> BTreeSet<ServiceI
     found
 }
 
+/// Returns the services in local partitions that a resolver reaches through sameness groups.
+fn group_services(entries: &impl Entries, resolver: &ServiceResolver) -> Vec<ServiceId> {
+    let source = ServiceId::from(resolver);
+    let redirect =
+        resolver.redirect.iter().map(|to| (&to.sameness_group, &to.namespace, &to.service));
+    let failover =
+        resolver.failover.values().map(|to| (&to.sameness_group, &to.namespace, &to.service));
+    let mut found = Vec::new();
+    for (group, namespace, service) in redirect.chain(failover).filter(|to| !to.0.is_empty()) {
+        let group = entries.sameness_group(&source.tenancy.partition, group);
+        let members = group.into_iter().flat_map(SamenessGroup::all_members);
+        let partitions = members.filter(|member| member.peer.is_empty());
+        found.extend(partitions.map(|it| source.with_overrides(&it.partition, namespace, service)));
+    }
+    found
+}
+
 /// Returns `services` and all services reachable through their resolvers, each mapped to its
 /// resolver, if any.
 fn follow_resolvers<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> Resolvers<'e> {
@@ -41,6 +60,7 @@ fn follow_resolvers<'e>(entries: &'e impl Entries, services: Vec<ServiceId>) -> 
             let ServiceId { tenancy, name } = vacant.key();
             let resolver = entries.service_resolver(tenancy, name);
             pending.extend(resolver.into_iter().flat_map(resolver_services));
+            pending.extend(resolver.into_iter().flat_map(|it| group_services(entries, it)));
             vacant.insert(resolver);
         }
     }

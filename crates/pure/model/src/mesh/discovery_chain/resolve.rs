@@ -13,9 +13,12 @@ use super::{
     target::{Rewrite, Target},
 };
 use crate::{
-    Str,
+    Str, Tenancy,
     catalog::{MeshGatewayMode, TransparentProxy},
-    config_entry::{Entries, InvalidEntry, ServiceDefaults, ServiceResolver, reject},
+    config_entry::{
+        Entries, Failover, FailoverPolicy, GroupMember, InvalidEntry, SamenessGroup,
+        ServiceDefaults, ServiceResolver, reject,
+    },
     connect::{self, service_sni},
 };
 
@@ -25,28 +28,33 @@ const DEFAULT_CONNECT_TIMEOUT: GoDuration = GoDuration::from_secs(5);
 impl<'e, E: Entries> Compiler<'e, E> {
     /// Builds the resolver node for `step` and returns its key.
     pub(super) fn resolver_node(&mut self, step: &Step) -> Result<Str, InvalidEntry> {
-        let target = self.resolve(Target::new(step, self.request))?;
+        let target = self.follow_redirects(Target::new(step, self.request))?;
         let id = Str::from(target.id());
         let key = Str::from(format!("resolver:{id}"));
         if self.nodes.contains_key(&key) {
             return Ok(key);
         }
         let entry = self.resolver_for(&target.service);
-        let failover = self.resolve_failover(&target, entry)?;
+        let mut targets = self.record_targets(&target)?;
+        targets.extend(self.resolve_failover(&target, entry)?);
+        let mut targets = targets.into_iter();
+        let primary = targets.next().unwrap_or_else(|| id.clone());
+        let targets: Vec<Str> = targets.collect();
         let resolver = ChainResolver {
             connect_timeout: self.connect_timeout(entry),
-            is_default: entry.is_default(),
+            is_default: entry.is_default() && targets.is_empty(),
             request_timeout: entry.request_timeout,
-            target: id.clone(),
-            failover,
+            target: primary,
+            failover: (!targets.is_empty())
+                .then(|| ChainFailover { targets, policy: self.failover_policy(&target, entry) }),
         };
         let load_balancer = entry.load_balancer.clone();
         self.nodes.insert(key.clone(), ChainNode::Resolver { name: id, resolver, load_balancer });
         Ok(key)
     }
 
-    /// Follows redirects and default subsets, and records the final target.
-    fn resolve(&mut self, mut target: Target) -> Result<Target, InvalidEntry> {
+    /// Follows default subsets and redirects, except those to a sameness group.
+    fn follow_redirects(&mut self, mut target: Target) -> Result<Target, InvalidEntry> {
         let (mut path, mut visited) = (Vec::new(), BTreeSet::new());
         loop {
             if target.peer.is_empty() {
@@ -59,7 +67,9 @@ impl<'e, E: Entries> Compiler<'e, E> {
                 let path = path.join(" -> ");
                 return reject(format!("detected circular resolver redirect: [{path}]"));
             }
-            if let Some(redirect) = &resolver.redirect {
+            if let Some(redirect) = &resolver.redirect
+                && redirect.sameness_group.is_empty()
+            {
                 let other = target.rewritten(&Rewrite::from(redirect), self.request);
                 if other.id() != id {
                     self.count_failovers_and_redirects(1)?;
@@ -78,10 +88,103 @@ impl<'e, E: Entries> Compiler<'e, E> {
                     "service {service:?} does not have a subset named {subset:?}"
                 ));
             }
-            let chain_target = self.build_target(&target, resolver)?;
-            self.targets.insert(id.into(), chain_target);
             return Ok(target);
         }
+    }
+
+    /// Records `target` or, if it redirects to a sameness group, the group's targets. Returns their
+    /// IDs in order, of which there is at least one.
+    fn record_targets(&mut self, target: &Target) -> Result<Vec<Str>, InvalidEntry> {
+        let resolver = self.resolver_for(&target.service);
+        let redirect = resolver.redirect.as_ref().filter(|_| target.peer.is_empty());
+        let Some(redirect) = redirect.filter(|redirect| !redirect.sameness_group.is_empty()) else {
+            return Ok(vec![self.record_target(target, resolver)?]);
+        };
+        let group = self.find_group(target, &redirect.sameness_group)?;
+        self.record_members(target, group, &Rewrite::from(redirect))
+    }
+
+    fn record_target(
+        &mut self,
+        target: &Target,
+        resolver: &ServiceResolver,
+    ) -> Result<Str, InvalidEntry> {
+        let chain_target = self.build_target(target, resolver)?;
+        let id = chain_target.id.clone();
+        self.targets.insert(id.clone(), chain_target);
+        Ok(id)
+    }
+
+    fn find_group(&self, target: &Target, name: &str) -> Result<&'e SamenessGroup, InvalidEntry> {
+        let ServiceId { tenancy, name: service } = &target.service;
+        let entries: &'e E = self.entries;
+        match entries.sameness_group(&tenancy.partition, name) {
+            Some(group) if !group.all_members().is_empty() => Ok(group),
+            _ => reject(format!(
+                "service {:?} refers to the sameness group {name:?}, which does not exist",
+                &**service
+            )),
+        }
+    }
+
+    /// Records the counterpart of `target` in each member of `group`, and returns their IDs. A
+    /// member's own redirect to a sameness group is not followed.
+    fn record_members(
+        &mut self,
+        target: &Target,
+        group: &SamenessGroup,
+        base: &Rewrite,
+    ) -> Result<Vec<Str>, InvalidEntry> {
+        let members = group.all_members();
+        self.count_failovers_and_redirects(members.len())?;
+        let mut ids = Vec::new();
+        for GroupMember { partition, peer } in members {
+            // Members have the same namespaces, whereas other peer targets default to `default`.
+            let namespace = match base.namespace.is_empty() {
+                true => target.service.tenancy.namespace.clone(),
+                false => base.namespace.clone(),
+            };
+            let rewrite = Rewrite { partition, peer, namespace, ..base.clone() };
+            let mut other = target.rewritten(&rewrite, self.request);
+            if !other.peer.is_empty() || other.service != target.service {
+                other.subset = Str::default();
+            }
+            let mut resolver = self.resolver_for(&target.service);
+            if other.peer.is_empty() {
+                other = self.follow_redirects(other)?;
+                resolver = self.resolver_for(&other.service);
+            }
+            ids.push(self.record_target(&other, resolver)?);
+        }
+        Ok(ids)
+    }
+
+    /// Returns the group with `DefaultForFailover` that applies to a target without a resolver.
+    /// Partitions in which the service has another protocol are omitted, because a default must not
+    /// make a chain invalid.
+    fn default_group(&self, target: &Target) -> Option<SamenessGroup> {
+        let ServiceId { tenancy, name } = &target.service;
+        let is_local = target.peer.is_empty()
+            && target.datacenter == self.request.datacenter
+            && tenancy.partition == self.request.service.tenancy.partition;
+        if !is_local || self.resolvers.get(&target.service).is_some_and(Option::is_some) {
+            return None;
+        }
+        let groups = self.entries.sameness_groups(&tenancy.partition);
+        let mut group = groups.into_iter().find(|group| group.default_for_failover)?.clone();
+        let defaults = self.entries.service_defaults(tenancy, name);
+        if defaults.is_some_and(|defaults| !defaults.external_sni.is_empty()) {
+            return None;
+        }
+        group.members.retain(|GroupMember { partition, peer }| {
+            let tenancy = Tenancy { partition: partition.clone(), ..tenancy.clone() };
+            let member_protocol = || {
+                let defaults = self.entries.service_defaults(&tenancy, name);
+                protocol(defaults, self.entries.proxy_defaults(partition))
+            };
+            !peer.is_empty() || Some(member_protocol()) == self.protocol
+        });
+        Some(group)
     }
 
     fn count_failovers_and_redirects(&mut self, count: usize) -> Result<(), InvalidEntry> {
@@ -217,31 +320,55 @@ impl<'e, E: Entries> Compiler<'e, E> {
         (MeshGatewayMode { mode }, transparent_proxy)
     }
 
-    /// Resolves the failover targets of `target`.
+    /// Resolves the failover targets of `target`, and returns their IDs.
     fn resolve_failover(
         &mut self,
         target: &Target,
         resolver: &ServiceResolver,
-    ) -> Result<Option<ChainFailover>, InvalidEntry> {
-        let all = &resolver.failover;
-        let Some(failover) = all.get(&*target.subset).or_else(|| all.get("*")) else {
-            return Ok(None);
-        };
+    ) -> Result<Vec<Str>, InvalidEntry> {
         let id = target.id();
-        let mut targets = Vec::new();
-        let rewrites = Rewrite::from_failover(failover);
-        self.count_failovers_and_redirects(rewrites.len())?;
-        for rewrite in rewrites {
-            let other = target.rewritten(&rewrite, self.request);
-            if other.id() != id {
-                targets.push(self.resolve(other)?.id().into());
+        let mut members = match failover_of(target, resolver) {
+            None => match self.default_group(target) {
+                Some(group) => self.record_members(target, &group, &Rewrite::default())?,
+                None => Vec::new(),
+            },
+            Some(failover) if !failover.sameness_group.is_empty() => {
+                let group = self.find_group(target, &failover.sameness_group)?;
+                let (service, namespace) = (failover.service.clone(), failover.namespace.clone());
+                let base = Rewrite { service, namespace, ..Rewrite::default() };
+                self.record_members(target, group, &base)?
             }
-        }
-        let global = self.entries.proxy_defaults(&target.service.tenancy.partition);
-        let global_policy = || global.and_then(|global| global.failover_policy.clone());
-        let policy = failover.policy.clone().or_else(global_policy);
-        Ok((!targets.is_empty()).then_some(ChainFailover { targets, policy }))
+            Some(failover) => {
+                let mut targets = Vec::new();
+                let rewrites = Rewrite::from_failover(failover);
+                self.count_failovers_and_redirects(rewrites.len())?;
+                for rewrite in rewrites {
+                    let other = target.rewritten(&rewrite, self.request);
+                    if other.id() != id {
+                        let other = self.follow_redirects(other)?;
+                        targets.extend(self.record_targets(&other)?);
+                    }
+                }
+                return Ok(targets);
+            }
+        };
+        members.retain(|member| **member != *id);
+        Ok(members)
     }
+
+    fn failover_policy(
+        &self,
+        target: &Target,
+        resolver: &ServiceResolver,
+    ) -> Option<FailoverPolicy> {
+        let global = self.entries.proxy_defaults(&target.service.tenancy.partition);
+        let policy = failover_of(target, resolver).and_then(|failover| failover.policy.clone());
+        policy.or_else(|| global?.failover_policy.clone())
+    }
+}
+
+fn failover_of<'r>(target: &Target, resolver: &'r ServiceResolver) -> Option<&'r Failover> {
+    resolver.failover.get(&*target.subset).or_else(|| resolver.failover.get("*"))
 }
 
 /// Rejects redirects, subsets and failover on a service with an external SNI.

@@ -170,7 +170,8 @@ fn intention_is_visible_from_source_and_destination() {
         };
         json!(rows.iter().map(sources).collect::<Vec<_>>())
     }
-    let all = query::IntentionList { tenancy: Tenancy::all_namespaces("default") };
+    let all =
+        query::IntentionList { tenancy: Tenancy::all_namespaces("default"), keep_groups: false };
     let to_db =
         query::IntentionsTo { services: vec![model::intention::Service::in_default_tenancy("db")] };
     for (service, expected) in

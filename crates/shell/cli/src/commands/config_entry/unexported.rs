@@ -69,7 +69,8 @@ fn is_exported_to(
             if service.namespace.is_empty() { DEFAULT } else { &service.namespace };
         (service_namespace == "*" || service_namespace == &**namespace)
             && (&*service.name == "*" || service.name.eq_ignore_ascii_case(&intentions.name))
-            && service.consumers.iter().any(|consumer| &*consumer.peer == peer)
+            // The members of a sameness group are not known here, so it may include the peer.
+            && service.consumers.iter().any(|consumer| &*consumer.peer == peer || !consumer.sameness_group.is_empty())
     })
 }
 

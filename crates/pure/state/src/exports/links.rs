@@ -1,0 +1,133 @@
+//! Finds the config entries that lead to a service: discovery chains and terminating gateways.
+
+use std::collections::BTreeSet;
+
+use model::{
+    ConfigEntry, QualifiedName, Str, Tenancy,
+    catalog::{CONSUL_SERVICE_NAME, TERMINATING_GATEWAY},
+    mesh::{config_graph::ReverseLookup, discovery_chain::ServiceId},
+    tenancy::namespace_matches,
+};
+
+use crate::{Key, Reader, Store, keys::config_prefix};
+
+/// Entry kinds that give a name a discovery chain.
+pub(super) const CHAIN_KINDS: [&str; 3] =
+    ["service-resolver", "service-router", "service-splitter"];
+
+/// Maximum number of namespaces that a reverse lookup watches individually.
+const MAX_WATCHED_NAMESPACES: usize = 32;
+
+pub(super) fn service_id(partition: &str, service: &QualifiedName) -> ServiceId {
+    let tenancy = Tenancy { partition: partition.into(), namespace: service.namespace.clone() };
+    ServiceId { tenancy, name: service.name.clone() }
+}
+
+pub(super) fn entry_name(entry: &ConfigEntry) -> QualifiedName {
+    QualifiedName { namespace: entry.tenancy().namespace().clone(), name: entry.name().clone() }
+}
+
+/// Returns the entries of `kind` in `partition` that send traffic directly to `service`. Records no
+/// dependency; see [`watch_kinds`].
+pub(super) fn entries_referencing<'s>(
+    store: &'s Store,
+    kind: &str,
+    partition: &str,
+    service: &QualifiedName,
+) -> Vec<&'s ConfigEntry> {
+    let id = service_id(partition, service);
+    let mut entries = match store.config_index.is_current(&store.config) {
+        true => store.config_index.entries_referencing(kind, &id),
+        false => store.config.entries_referencing(kind, &id),
+    };
+    entries.retain(|entry| **entry.tenancy().partition() == *partition);
+    entries
+}
+
+/// Returns the terminating gateway entries that link `service` by name or with `*`.
+pub(super) fn terminating_entries<'s>(
+    store: &'s Store,
+    partition: &str,
+    service: &QualifiedName,
+    include_wildcards: impl FnOnce() -> bool,
+) -> Vec<&'s ConfigEntry> {
+    let mut entries = entries_referencing(store, TERMINATING_GATEWAY, partition, service);
+    let any = QualifiedName { namespace: service.namespace.clone(), name: "*".into() };
+    let mut wildcards = entries_referencing(store, TERMINATING_GATEWAY, partition, &any);
+    wildcards.retain(|entry| !entries.iter().any(|named| std::ptr::eq(*named, *entry)));
+    if !wildcards.is_empty() && include_wildcards() {
+        entries.append(&mut wildcards);
+    }
+    entries
+}
+
+/// Adds to `services` those whose discovery chains may lead to one of them. Names are in lowercase.
+pub(super) fn add_referrers(
+    store: &Store,
+    partition: &str,
+    services: &mut BTreeSet<QualifiedName>,
+) {
+    if store.config.rows.is_empty() {
+        return;
+    }
+    let mut pending: Vec<QualifiedName> = services.iter().cloned().collect();
+    while let Some(service) = pending.pop() {
+        let entries = CHAIN_KINDS
+            .iter()
+            .flat_map(|kind| entries_referencing(store, kind, partition, &service));
+        let referrers = entries.map(|entry| entry_name(entry).case_folded());
+        pending.extend(referrers.filter(|referrer| services.insert(referrer.clone())));
+    }
+}
+
+/// Records a dependency on all entries of `kinds` in a partition.
+pub(super) fn watch_kinds(reader: &Reader<'_>, partition: &str, kinds: &[&str]) {
+    let tenancies = tenancies(reader, partition, "*");
+    if tenancies.len() > MAX_WATCHED_NAMESPACES {
+        return reader.watch(&reader.store.config, &Key::of(&[partition]));
+    }
+    for tenancy in &tenancies {
+        for kind in kinds {
+            reader.watch(&reader.store.config, &config_prefix(tenancy, kind));
+        }
+    }
+}
+
+/// Returns the service's name as its resolver, router or splitter spells it, if it has one.
+pub(super) fn chain_name(
+    reader: &Reader<'_>,
+    partition: &str,
+    service: &QualifiedName,
+) -> Option<QualifiedName> {
+    let ServiceId { tenancy, name } = service_id(partition, service);
+    let entry = CHAIN_KINDS.iter().find_map(|kind| reader.entry(&tenancy, kind, &name))?;
+    is_exportable(&name).then(|| entry_name(&entry))
+}
+
+/// Returns the names of the resolvers, then the routers, then the splitters in `namespace`, which
+/// may be `*`.
+pub(super) fn chain_names(
+    reader: &Reader<'_>,
+    partition: &str,
+    namespace: &str,
+) -> Vec<QualifiedName> {
+    let mut names = Vec::new();
+    for tenancy in tenancies(reader, partition, namespace) {
+        for kind in CHAIN_KINDS {
+            let rows = reader.range(&reader.store.config, &config_prefix(&tenancy, kind));
+            names.extend(rows.into_iter().map(|(_, entry)| entry_name(entry)));
+        }
+    }
+    names.retain(|service| is_exportable(&service.name));
+    names
+}
+
+fn is_exportable(name: &str) -> bool {
+    name != "*" && !name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)
+}
+
+fn tenancies(reader: &Reader<'_>, partition: &str, pattern: &str) -> Vec<Tenancy> {
+    let names = reader.namespaces(partition).into_iter().map(|namespace| namespace.name.clone());
+    let tenancy = |namespace: Str| Tenancy { partition: partition.into(), namespace };
+    names.filter(|name| namespace_matches(pattern, name)).map(tenancy).collect()
+}
