@@ -275,8 +275,6 @@ impl fmt::Display for ApplicationAddress {
 
 /// Returns one warning for each part of a registration that the built-in proxy ignores.
 pub(crate) fn warnings(proxy: &ConnectProxy) -> Vec<String> {
-    let settings = proxy.ignored_settings().into_iter();
-    let settings = settings.map(|name| format!("the built-in proxy does not support {name}"));
     let is_unbound = |upstream: &&Upstream| {
         upstream.local_bind_port == 0
             && upstream.local_bind_socket_path.is_empty()
@@ -286,7 +284,7 @@ pub(crate) fn warnings(proxy: &ConnectProxy) -> Vec<String> {
         let name = &*upstream.destination_name;
         format!("upstream {name:?} is ignored: set local_bind_port or local_bind_socket_path")
     });
-    settings.chain(unbound).collect()
+    unbound.collect()
 }
 
 fn application(proxy: &ConnectProxy) -> ApplicationAddress {

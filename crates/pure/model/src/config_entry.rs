@@ -9,8 +9,8 @@
 //!    messages.
 //!
 //! Code that depends on several entries, such as the discovery chain compiler, reads them through
-//! the [`Entries`] trait. Some settings are stored for compatibility but have no effect; these
-//! produce warnings.
+//! the [`Entries`] trait. Settings that are stored but that not every proxy applies produce
+//! warnings.
 
 mod kinds;
 mod newer_fields;

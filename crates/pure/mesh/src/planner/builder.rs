@@ -175,6 +175,11 @@ impl<'r> Builder<'r> {
 
     pub(super) fn authorization(&mut self, service: &Service) -> Authorization {
         let rules = rules_for(self.reader, service);
+        for rule in &rules {
+            if let Some(problem) = rule.permissions_problem() {
+                self.warn(format!("intention {rule} denies every request: {problem}"));
+            }
+        }
         Authorization { destination: service.clone(), rules, default: self.default }
     }
 

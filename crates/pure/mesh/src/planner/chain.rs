@@ -15,7 +15,10 @@ use super::{
     builder::Builder,
     clusters::{Import, NamedCluster, UpstreamOptions},
 };
-use crate::plan::{Forwarding, Http, Identity, Protocol, Route, UpstreamError, WeightedCluster};
+use crate::{
+    plan::{Forwarding, Http, Identity, Protocol, Route, UpstreamError, WeightedCluster},
+    request::route_problem,
+};
 
 /// Envoy's timeout for a route that sets none.
 const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -103,7 +106,16 @@ impl Builder<'_> {
             }
             Some(route)
         });
-        routes.collect()
+        let routes: Vec<Route> = routes.collect();
+        for (index, route) in routes.iter().enumerate() {
+            if let Some(problem) = route_problem(&route.matching) {
+                let name = &chain.service_name;
+                self.warn(format!(
+                    "Routes[{index}] of service-router {name:?} gives 503: {problem}"
+                ));
+            }
+        }
+        routes
     }
 
     fn add_resolver(

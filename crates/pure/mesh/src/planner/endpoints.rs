@@ -18,6 +18,9 @@ use state::{
 
 use crate::plan::{Endpoint, Endpoints, EndpointsQuery, Health, UpstreamError};
 
+/// Maximum length of a TLS server name, in bytes.
+const MAX_SNI_LEN: usize = 255;
+
 impl Query for EndpointsQuery {
     type Output = Endpoints;
 
@@ -97,7 +100,12 @@ pub(super) fn imported_meta(
 /// Returns an imported instance's metadata, if it suffices to verify the instance.
 fn peer_meta(instance: &CheckServiceNode) -> Option<&PeerMeta> {
     let meta = instance.service.connect.peer_meta.as_ref();
-    meta.filter(|meta| !meta.sni.is_empty() && !meta.spiffe_id.is_empty())
+    // Envoy rejects a whole update for one name that it cannot use, and a peer chooses these.
+    let is_sni = |sni: &Str| {
+        (1..=MAX_SNI_LEN).contains(&sni.len()) && !sni.contains(|letter: char| letter.is_control())
+    };
+    let has_ids = |ids: &[Str]| !ids.is_empty() && ids.iter().all(|id| !id.is_empty());
+    meta.filter(|meta| meta.sni.first().is_some_and(is_sni) && has_ids(&meta.spiffe_id))
 }
 
 fn lookup(scope: &Scope, namespace: &Str, name: &Str, connect: bool) -> ServiceQuery {

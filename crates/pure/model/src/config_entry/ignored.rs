@@ -1,127 +1,145 @@
-//! Detection of config entry and proxy registration settings that are stored but ignored by both
-//! the server and the built-in proxy.
+//! The settings of config entries that are stored, but that not every proxy applies.
 
 use serde_json::Value;
 
 use super::ConfigEntry;
-use crate::catalog::ConnectProxy;
+use crate::catalog::EnvoyExtension;
 
-/// Dotted JSON paths of the ignored settings that are common to `proxy-defaults`,
-/// `service-defaults` and proxy registrations.
-const IGNORED_COMMON_PROXY_PATHS: &[&str] = &[
-    "Mode",
-    "TransparentProxy",
-    "MutualTLSMode",
-    "MeshGateway.Mode",
-    "Expose",
-    "EnvoyExtensions",
-    "AccessLogs.Enabled",
-];
-const IGNORED_PROXY_DEFAULTS_PATHS: &[&str] = &["FailoverPolicy", "PrioritizeByLocality"];
-const IGNORED_SERVICE_DEFAULTS_PATHS: &[&str] = &[
-    "ExternalSNI",
-    "Destination",
-    "MaxInboundConnections",
-    "LocalRequestTimeoutMs",
-    "BalanceInboundConnections",
-    "RateLimits",
-    "UpstreamConfig.Defaults.Limits",
-    "UpstreamConfig.Defaults.PassiveHealthCheck",
-    "UpstreamConfig.Defaults.MeshGateway.Mode",
-    "UpstreamConfig.Overrides.Limits",
-    "UpstreamConfig.Overrides.PassiveHealthCheck",
-    "UpstreamConfig.Overrides.MeshGateway.Mode",
-];
-const IGNORED_RESOLVER_PATHS: &[&str] = &[
-    "DefaultSubset",
-    "Subsets",
-    "Redirect",
-    "Failover",
-    "PrioritizeByLocality",
-    "ConnectTimeout",
-    "RequestTimeout",
-    "LoadBalancer",
-];
-const IGNORED_MESH_PATHS: &[&str] = &[
-    "Peering.PeerThroughMeshGateways",
-    "TransparentProxy.MeshDestinationsOnly",
-    "TLS",
-    "HTTP",
-    "ValidateClusters",
-];
-const IGNORED_REGISTRATION_PATHS: &[&str] = &["Upstreams.MeshGateway.Mode"];
+/// The consequence of a setting, from the most to the least serious.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    /// The setting protects a service, and no proxy enforces it.
+    ClosesListener,
+    /// The setting sends calls to a datacenter, which may not be the local one.
+    NamesDatacenter,
+    Ignored,
+    NeedsEnvoy,
+}
 
-/// Values of `Mode` settings that match the built-in proxy's behavior and therefore cause no
-/// warning.
-const SUPPORTED_MODES: [&str; 3] = ["direct", "none", "strict"];
+use Effect::{ClosesListener, Ignored, NamesDatacenter, NeedsEnvoy};
+
+/// A setting by its dotted JSON path, and a test of its value. A path passes through lists, and `*`
+/// passes through the values of a map.
+type Setting = (&'static str, fn(&Value) -> bool, Effect);
+
+const PROXIES: &[Setting] = &[
+    ("EnvoyExtensions", is_protective, ClosesListener),
+    ("EnvoyExtensions", |extension| extension.is_object() && !is_protective(extension), Ignored),
+    ("Mode", |mode| mode == "transparent", NeedsEnvoy),
+    ("TransparentProxy", is_set, NeedsEnvoy),
+    ("MutualTLSMode", |mode| mode == "permissive", NeedsEnvoy),
+];
+const PROXY_DEFAULTS: &[Setting] = &[
+    ("Config.envoy_public_listener_json", is_set, ClosesListener),
+    ("Config.envoy_local_cluster_json", is_set, Ignored),
+    ("FailoverPolicy", orders_by_locality, Ignored),
+    ("AccessLogs.Enabled", is_set, NeedsEnvoy),
+    ("Config.envoy_listener_tracing_json", is_set, NeedsEnvoy),
+];
+const SERVICE_DEFAULTS: &[Setting] = &[
+    ("UpstreamConfig.Defaults.EnvoyListenerJSON", is_set, Ignored),
+    ("UpstreamConfig.Defaults.EnvoyClusterJSON", is_set, Ignored),
+    ("UpstreamConfig.Overrides.EnvoyListenerJSON", is_set, Ignored),
+    ("UpstreamConfig.Overrides.EnvoyClusterJSON", is_set, Ignored),
+    ("UpstreamConfig.Defaults.PassiveHealthCheck", is_set, NeedsEnvoy),
+    ("UpstreamConfig.Overrides.PassiveHealthCheck", is_set, NeedsEnvoy),
+    ("Destination", is_set, NeedsEnvoy),
+];
+const INTENTIONS: &[Setting] =
+    &[("JWT", is_set, ClosesListener), ("Sources.Permissions.JWT", is_set, ClosesListener)];
+const RESOLVER: &[Setting] = &[
+    ("Redirect.Datacenter", is_set, NamesDatacenter),
+    ("Failover.*.Datacenters", is_set, NamesDatacenter),
+    ("Failover.*.Targets.Datacenter", is_set, NamesDatacenter),
+    ("Failover.*.Policy", orders_by_locality, Ignored),
+    ("LoadBalancer.Policy", |name| name == "round_robin" || name == "least_request", NeedsEnvoy),
+];
+const ROUTER: &[Setting] = &[
+    ("Routes.Destination.RequestHeaders", has_variable, NeedsEnvoy),
+    ("Routes.Destination.ResponseHeaders", has_variable, NeedsEnvoy),
+];
+const SPLITTER: &[Setting] = &[
+    ("Splits.RequestHeaders", has_variable, NeedsEnvoy),
+    ("Splits.ResponseHeaders", has_variable, NeedsEnvoy),
+];
+const MESH: &[Setting] = &[("TransparentProxy.MeshDestinationsOnly", is_set, NeedsEnvoy)];
+
+impl Effect {
+    const ALL: [Self; 4] = [ClosesListener, NamesDatacenter, Ignored, NeedsEnvoy];
+
+    fn describe(self, list: &str) -> String {
+        match self {
+            ClosesListener => format!(
+                "the services that it covers accept no connections until you remove {list}, which \
+                 this version cannot enforce"
+            ),
+            NamesDatacenter => format!(
+                "calls to another datacenter fail, so peer the clusters and use Peer instead of \
+                 {list}"
+            ),
+            Ignored => format!("no proxy applies {list}"),
+            NeedsEnvoy => format!("only Envoy applies {list}, and the built-in proxy does not"),
+        }
+    }
+}
 
 impl ConfigEntry {
-    /// Returns a warning listing the entry's settings that have no effect, if any.
+    /// Returns a warning that lists the entry's settings that not every proxy applies, if any.
     pub(super) fn ignored_settings(&self) -> Option<String> {
-        const UNSUPPORTED_BY_PROXY: &str = "the built-in proxy does not support these settings";
-        let (paths, reason): (&[&[&str]], _) = match self {
-            Self::ProxyDefaults(_) => {
-                (&[IGNORED_COMMON_PROXY_PATHS, IGNORED_PROXY_DEFAULTS_PATHS], UNSUPPORTED_BY_PROXY)
-            }
-            Self::ServiceDefaults(_) => (
-                &[IGNORED_COMMON_PROXY_PATHS, IGNORED_SERVICE_DEFAULTS_PATHS],
-                UNSUPPORTED_BY_PROXY,
-            ),
-            Self::ServiceResolver(_) => (
-                &[IGNORED_RESOLVER_PATHS],
-                "the built-in proxy connects directly to upstream instances; for failover or \
-                 tag filtering, use a prepared query as the upstream",
-            ),
-            Self::Mesh(_) => (
-                &[IGNORED_MESH_PATHS],
-                "this version does not support mesh gateways or Envoy, and servers dial their \
-                 peers directly",
-            ),
+        let tables: &[&[Setting]] = match self {
+            Self::ProxyDefaults(_) => &[PROXIES, PROXY_DEFAULTS],
+            Self::ServiceDefaults(_) => &[PROXIES, SERVICE_DEFAULTS],
+            Self::ServiceIntentions(_) => &[INTENTIONS],
+            Self::ServiceResolver(_) => &[RESOLVER],
+            Self::ServiceRouter(_) => &[ROUTER],
+            Self::ServiceSplitter(_) => &[SPLITTER],
+            Self::Mesh(_) => &[MESH],
             _ => return None,
         };
-        let names = configured_paths(&serde_json::to_value(self).ok()?, paths);
+        let json = serde_json::to_value(self).ok()?;
+        let clause = |effect: Effect| {
+            let settings = tables.iter().copied().flatten().filter(|setting| setting.2 == effect);
+            let found = settings.filter(|(path, test, _)| any_at(&json, path, *test));
+            let paths: Vec<&str> = found.map(|(path, ..)| *path).collect();
+            (!paths.is_empty()).then(|| effect.describe(&paths.join(", ")))
+        };
+        let clauses: Vec<String> = Effect::ALL.into_iter().filter_map(clause).collect();
         let (kind, name) = (self.kind(), &**self.name());
-        let verb = if names.len() == 1 { "has" } else { "have" };
-        let list = names.join(", ");
-        (!names.is_empty())
-            .then(|| format!("{kind} {name:?} is stored, but {list} {verb} no effect: {reason}"))
+        (!clauses.is_empty())
+            .then(|| format!("{kind} {name:?} is stored, but {}", clauses.join("; ")))
     }
 }
 
-impl ConnectProxy {
-    /// Returns the settings of this registration that the built-in proxy does not support.
-    pub fn ignored_settings(&self) -> Vec<&'static str> {
-        let json = serde_json::to_value(self).unwrap_or_default();
-        configured_paths(&json, &[IGNORED_COMMON_PROXY_PATHS, IGNORED_REGISTRATION_PATHS])
+fn any_at(json: &Value, path: &str, test: fn(&Value) -> bool) -> bool {
+    match (json, path.split_once('.').unwrap_or((path, ""))) {
+        (Value::Array(items), _) => items.iter().any(|item| any_at(item, path, test)),
+        (_, ("", _)) => test(json),
+        (Value::Object(map), ("*", rest)) => map.values().any(|value| any_at(value, rest, test)),
+        (_, (field, rest)) => json.get(field).is_some_and(|value| any_at(value, rest, test)),
     }
 }
 
-fn configured_paths(json: &Value, paths: &[&[&'static str]]) -> Vec<&'static str> {
-    paths.iter().flat_map(|paths| paths.iter().copied()).filter(|path| is_set(json, path)).collect()
-}
-
-/// Returns `true` if the value at a dotted path differs from its default. Lists are searched item
-/// by item.
-fn is_set(json: &Value, path: &str) -> bool {
-    if let Value::Array(items) = json {
-        return items.iter().any(|item| is_set(item, path));
-    }
-    match path.split_once('.') {
-        Some((field, rest)) => is_set(&json[field], rest),
-        None if path.ends_with("Mode") => json[path]
-            .as_str()
-            .is_some_and(|mode| !mode.is_empty() && !SUPPORTED_MODES.contains(&mode)),
-        None => has_content(&json[path]),
-    }
-}
-
-fn has_content(json: &Value) -> bool {
+fn is_set(json: &Value) -> bool {
     match json {
         Value::Null => false,
         Value::Bool(flag) => *flag,
         Value::Number(number) => number.as_i64() != Some(0),
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => !items.is_empty(),
-        Value::Object(fields) => fields.values().any(has_content),
+        Value::Object(fields) => fields.values().any(is_set),
     }
+}
+
+fn is_protective(extension: &Value) -> bool {
+    serde_json::from_value::<EnvoyExtension>(extension.clone()).is_ok_and(|it| it.is_protective())
+}
+
+fn orders_by_locality(policy: &Value) -> bool {
+    policy["Mode"] == "order-by-locality" || is_set(&policy["Regions"])
+}
+
+/// Returns `true` if a header modifier has a value with one of Envoy's `%VARIABLE%`s.
+fn has_variable(modifiers: &Value) -> bool {
+    let is_variable = |value: &Value| value.as_str().is_some_and(|text| text.contains('%'));
+    any_at(modifiers, "Add.*", is_variable) || any_at(modifiers, "Set.*", is_variable)
 }

@@ -25,19 +25,19 @@ impl ConfigEntry {
         };
         vec![warning]
     }
-    /// Returns a warning if the entry, or some of its settings, is stored but has no effect.
+
+    /// Returns a warning if the entry has no effect, or if not every proxy applies its settings.
     pub fn no_effect_warning(&self) -> Option<String> {
         let reason = match self {
-            Self::ServiceRouter(_) => "requests are not routed by path, header or method",
-            Self::ServiceSplitter(_) => "traffic is not split by weight",
-            Self::JwtIssuer(_) => "JWTs are not verified",
+            Self::JwtIssuer(_) => {
+                "this version cannot verify JWTs, and a service whose intentions require one \
+                 accepts no connections"
+            }
             Self::ApiGateway(_)
             | Self::FileSystemCertificate(_)
             | Self::HttpRoute(_)
-            | Self::IngressGateway(_)
             | Self::InlineCertificate(_)
-            | Self::TcpRoute(_)
-            | Self::TerminatingGateway(_) => "this version does not support this type of gateway",
+            | Self::TcpRoute(_) => "this version has no API gateway; use an ingress gateway",
             _ => return self.ignored_settings(),
         };
         Some(format!("{} {:?} is stored and has no effect: {reason}", self.kind(), &**self.name()))

@@ -9,17 +9,16 @@ use crate::cluster::Cluster;
 #[tokio::test]
 async fn stores_ineffective_entry_with_warning() {
     let cluster = Cluster::with_config("").await;
-    let entry =
-        json!({"Kind": "terminating-gateway", "Name": "edge", "Services": [{"Name": "db"}]});
+    let entry = json!({"Kind": "tcp-route", "Name": "edge", "Services": [{"Name": "db"}]});
     let written = cluster.put("/v1/config", &entry.to_string()).await;
     assert_eq!((written.status, &*written.body), (200, "true"));
     assert_eq!(
         written.headers["x-consul-warning"],
-        "terminating-gateway \"edge\" is stored and has no effect: this version does not support this type of gateway"
+        "tcp-route \"edge\" is stored and has no effect: this version has no API gateway; use an ingress gateway"
     );
-    let listed = cluster.get("/v1/config/terminating-gateway").await.json();
-    assert_eq!(listed[0]["Services"], entry["Services"]);
-    assert_eq!(cluster.get("/v1/config/terminating-gateway/edge").await.json(), listed[0]);
+    let listed = cluster.get("/v1/config/tcp-route").await.json();
+    assert_eq!(listed[0]["Services"][0]["Name"], "db");
+    assert_eq!(cluster.get("/v1/config/tcp-route/edge").await.json(), listed[0]);
 }
 
 #[tokio::test]

@@ -226,11 +226,12 @@ fn jwt_provider_errors_match_consul() {
 #[test]
 fn warns_about_entries_without_effect() {
     let warning = |text: &str| decode_hcl(text).unwrap().no_effect_warning();
-    assert_eq!(
-        warning(SPLITTER).unwrap(),
-        "service-splitter \"web\" is stored and has no effect: traffic is not split by weight"
-    );
-    assert!(ALL.into_iter().chain(super::gateways::ALL).all(|text| warning(text).is_some()));
+    assert_eq!(warning(SPLITTER), None);
+    for text in [REMOTE_JWT_PROVIDER, LOCAL_JWT_PROVIDER].into_iter().chain(super::gateways::ALL) {
+        let entry = decode_hcl(text).unwrap();
+        let has_effect = matches!(entry.kind(), "ingress-gateway" | "terminating-gateway");
+        assert_eq!(warning(text).is_none(), has_effect, "{}", entry.kind());
+    }
     let others = ["mesh", "proxy-defaults", "exported-services"];
     assert!(
         others.iter().all(|kind| valid_entry(json!({"Kind": kind})).no_effect_warning().is_none())
