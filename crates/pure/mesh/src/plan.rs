@@ -80,6 +80,11 @@ pub enum Identity {
 /// Prefix of the DNS names under which an ingress gateway serves the services without `Hosts`.
 pub const INGRESS_WILDCARD: &str = "*.ingress.";
 
+/// Returns the DNS name that certifies one of an ingress gateway's `Hosts`, which may have a port.
+pub fn certified_name(host: &str) -> String {
+    host.split(':').next().unwrap_or(host).trim_end_matches('.').to_ascii_lowercase()
+}
+
 impl Identity {
     /// Returns the permission that obtaining the certificate requires.
     pub fn required_permission(&self) -> Required {

@@ -28,8 +28,16 @@ mod upstreams;
 
 mod transparent;
 
+mod gateway;
+mod ingress_gateway;
+mod mesh_gateway;
+mod terminating_gateway;
+
 use model::{
-    Str, acl::Required, catalog::CONNECT_PROXY, intention::Service,
+    Str,
+    acl::Required,
+    catalog::{CONNECT_PROXY, INGRESS_GATEWAY, MESH_GATEWAY, TERMINATING_GATEWAY},
+    intention::Service,
     mesh::central_config::merge_central_config,
 };
 use serde::{Deserialize, Serialize};
@@ -135,6 +143,9 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     }
     let (kind, add_listeners): (_, fn(&mut Builder<'_>, &LocalProxy)) = match &*service.kind {
         CONNECT_PROXY => (ProxyKind::Sidecar, plan_sidecar),
+        MESH_GATEWAY => (ProxyKind::MeshGateway, mesh_gateway::plan),
+        TERMINATING_GATEWAY => (ProxyKind::TerminatingGateway, terminating_gateway::plan),
+        INGRESS_GATEWAY => (ProxyKind::IngressGateway, ingress_gateway::plan),
         _ => return Err(PlanError::UnsupportedKind(service.kind.clone())),
     };
     let mut builder = Builder::new(reader, kind, own, &query.datacenter, query.default)

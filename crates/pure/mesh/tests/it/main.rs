@@ -2,5 +2,8 @@
 
 mod calls;
 mod cluster;
+mod edge_gateways;
+mod gateway_fixture;
+mod mesh_gateway;
 mod plans;
 mod upstreams;

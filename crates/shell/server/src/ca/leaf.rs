@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mesh::plan::{INGRESS_WILDCARD, Identity};
+use mesh::plan::{INGRESS_WILDCARD, Identity, certified_name};
 use model::{
     ConfigEntry, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
@@ -83,7 +83,7 @@ pub(super) fn check_ingress_names(store: &Store, request: &IngressCsr) -> Result
     let services = entry.listeners.iter().flat_map(|listener| listener.services.iter());
     let hosts: BTreeSet<String> = services
         .flat_map(|service| service.hosts.iter())
-        .map(|host| host.trim_end_matches('.').to_ascii_lowercase())
+        .map(|host| certified_name(host))
         .collect();
     let is_foreign = |name: &&String| !name.starts_with(INGRESS_WILDCARD) && !hosts.contains(*name);
     match request.dns_names().iter().find(is_foreign) {

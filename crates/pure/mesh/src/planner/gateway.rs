@@ -1,0 +1,190 @@
+//! The parts that all kinds of gateway have in common: bind addresses, settings and filter chains
+//! that are selected by server name.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use model::{NodeService, Str, Tenancy, catalog::VIRTUAL_IP_TAG};
+use serde_json::Value;
+
+use super::{
+    builder::Builder,
+    names,
+    opaque::{self, Config},
+    public_listener::handshake_timeout,
+};
+use crate::{
+    plan::{ChainMatch, Cluster, Direction, Discovery, FilterChain, Forwarding, Listener},
+    sidecar::{BindAddress, HostPort},
+};
+
+/// Consul's settings that no proxy applies.
+const IGNORED_KEYS: [&str; 4] = [
+    "envoy_dns_discovery_type",
+    "envoy_gateway_remote_tcp_keepalive_time",
+    "envoy_gateway_remote_tcp_keepalive_interval",
+    "envoy_gateway_remote_tcp_keepalive_probes",
+];
+
+/// An address of a gateway, with the name that its listeners start with.
+pub(super) struct Bind {
+    pub(super) name: Str,
+    pub(super) address: HostPort,
+}
+
+/// Returns the distinct addresses to listen on, sorted by name.
+pub(super) fn binds(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Bind> {
+    let config = &service.proxy.config;
+    let mut named: Vec<(Str, Str, u16)> = Vec::new();
+    if !flag(config, "no_default_bind") {
+        named.push(("default".into(), service.address.clone(), service.port));
+    }
+    if flag(config, "bind_tagged_addresses") {
+        let tagged = service.tagged_addresses.iter();
+        let tagged = tagged.filter(|(tag, _)| !tag.starts_with(VIRTUAL_IP_TAG));
+        named.extend(tagged.map(|(tag, it)| (tag.clone(), it.address.clone(), it.port)));
+    }
+    for (name, fields) in setting(config, "bind_addresses").into_iter().flat_map(object) {
+        let fields: Config =
+            object(fields).map(|(key, value)| (key.to_lowercase(), value.clone())).collect();
+        let address = opaque::text(&fields, "address").unwrap_or_default();
+        named.push((name.as_str().into(), address, opaque::number(&fields, "port").unwrap_or(0)));
+    }
+    named.sort();
+    let mut binds: Vec<Bind> = Vec::new();
+    for (name, address, port) in named {
+        let address = if address.is_empty() { "0.0.0.0".into() } else { address };
+        let address = HostPort { address, port: if port == 0 { service.port } else { port } };
+        if address.address.parse::<IpAddr>().is_err() {
+            builder.warn(format!(
+                "the gateway does not listen on {address}, its address {name:?}: bind an IP address"
+            ));
+        } else if binds.iter().all(|bind| bind.address != address) {
+            binds.push(Bind { name, address });
+        }
+    }
+    if binds.is_empty() {
+        builder.warn("the gateway has no address to listen on: set -bind-address".to_owned());
+    }
+    binds
+}
+
+/// Looks up a setting under its name, and under the older one of mesh gateways.
+fn setting<'c>(config: &'c Config, name: &str) -> Option<&'c Value> {
+    let keys = [format!("envoy_gateway_{name}"), format!("envoy_mesh_gateway_{name}")];
+    keys.iter().find_map(|key| config.get(key))
+}
+
+fn flag(config: &Config, name: &str) -> bool {
+    match setting(config, name) {
+        Some(Value::Bool(flag)) => *flag,
+        Some(Value::String(text)) => text.eq_ignore_ascii_case("true") || text == "1",
+        Some(number) => number.as_u64() == Some(1),
+        None => false,
+    }
+}
+
+/// Returns the members of an object. HCL turns a block into a list of objects.
+fn object(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
+    let blocks = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    blocks.iter().filter_map(Value::as_object).flatten()
+}
+
+/// Adds a listener. A gateway with a protective extension closes every connection.
+pub(super) fn add_listener(
+    builder: &mut Builder<'_>,
+    service: &NodeService,
+    Bind { name, address }: Bind,
+    direction: Direction,
+    mut filter_chains: Vec<FilterChain>,
+) {
+    if address.port == 0 {
+        return builder.warn(format!("listener {name:?} is ignored: it has no valid port"));
+    }
+    for key in IGNORED_KEYS.iter().filter(|key| service.proxy.config.contains_key(**key)) {
+        builder.warn(format!("{key} has no effect: it is not supported"));
+    }
+    if let Some(extension) = service.proxy.envoy_extensions.iter().find(|it| it.is_protective()) {
+        let reason = format!(
+            "Envoy extension {:?} is required or authorizes callers, and this version cannot \
+             apply it; remove it from service-defaults and proxy-defaults",
+            extension.name
+        );
+        for chain in &mut filter_chains {
+            chain.forwarding = Forwarding::Closed { reason: reason.clone() };
+        }
+    }
+    let address = BindAddress::Tcp(address);
+    builder.add_listener(Listener {
+        name: names::listener(&name, &address),
+        address,
+        direction,
+        filter_chains,
+        handshake_timeout: handshake_timeout(&service.proxy),
+        balances_connections: false,
+    });
+}
+
+/// Returns a plain cluster with the gateway's `connect_timeout_ms`.
+pub(super) fn cluster(service: &NodeService, description: &str, discovery: Discovery) -> Cluster {
+    let cluster = Cluster::new(description.into(), discovery);
+    let timeout = opaque::positive_millis(&service.proxy.config, "connect_timeout_ms");
+    Cluster { connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
+}
+
+/// Returns a filter chain for every connection, without TLS or authorization.
+pub(super) const fn open_chain(stat_prefix: Str, forwarding: Forwarding) -> FilterChain {
+    FilterChain {
+        matching: ChainMatch::Any,
+        tls: None,
+        authorization: None,
+        stat_prefix,
+        max_connections: None,
+        forwarding,
+    }
+}
+
+/// Returns `PREFIX` followed by `NAME.NAMESPACE.PARTITION.DATACENTER`.
+pub(super) fn stat_prefix(builder: &Builder<'_>, prefix: &str, at: &Tenancy, name: &str) -> Str {
+    let (Tenancy { partition, namespace }, datacenter) = (at, &builder.plan.datacenter);
+    names::stat_prefix(prefix, &format!("{name}.{namespace}.{partition}.{datacenter}"))
+}
+
+/// Returns `true` if `name` can only match itself. Envoy rejects a whole listener for a server name
+/// with a misplaced wildcard.
+pub(super) fn is_exact_server_name(name: &str) -> bool {
+    (1..=255).contains(&name.len())
+        && !name.starts_with('.')
+        && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'*')
+}
+
+/// Filter chains by server name. Each name has a chain of its own, because Envoy drains the
+/// connections of a chain whose names change.
+#[derive(Clone, Default)]
+pub(super) struct NamedChains(BTreeMap<Str, FilterChain>);
+
+impl NamedChains {
+    /// Adds a chain for `server_name`, unless the name is invalid or has one.
+    pub(super) fn add(&mut self, builder: &mut Builder<'_>, server_name: &str, chain: FilterChain) {
+        let name = Str::from(server_name.to_ascii_lowercase());
+        if !is_exact_server_name(&name) {
+            builder.warn(format!(
+                "\"{:.255}\" is not forwarded: a TLS server name has at most 255 printable ASCII \
+                 characters, and no *; rename the service",
+                name.escape_debug().to_string()
+            ));
+        } else if self.0.contains_key(&name) {
+            builder.warn(format!("two destinations claim {name:?}; only the first is forwarded"));
+        } else {
+            let matching = ChainMatch::ServerNames(vec![name.clone()]);
+            self.0.insert(name, FilterChain { matching, ..chain });
+        }
+    }
+
+    pub(super) fn get(&self, server_name: &str) -> Option<&FilterChain> {
+        self.0.get(&*server_name.to_ascii_lowercase())
+    }
+
+    pub(super) fn into_vec(self) -> Vec<FilterChain> {
+        self.0.into_values().collect()
+    }
+}

@@ -1,0 +1,234 @@
+//! The plan of a mesh gateway: a filter chain for each server name that peering needs.
+//!
+//! | Server name | Destination |
+//! | --- | --- |
+//! | `server.DC.peering.DOMAIN` | The local servers |
+//! | `SERVICE.NAMESPACE.PARTITION.PEER.external.DOMAIN` | An exported service |
+//! | The same two in a peer's trust domain | That peer's gateways or servers |
+//!
+//! Peers choose the names in the last row, so those are added last and displace no others. Any
+//! other connection is closed, which keeps services that are not exported out of reach.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{
+    NodeService, Scope, Str, Tenancy,
+    acl::{
+        Access::{self, Read, Write},
+        Permission, Resource,
+    },
+    config_entry::{Entries, UpstreamLimits},
+    connect::peered_sni,
+    mesh::discovery_chain::{Overrides, ServiceId},
+    peering::PeerRoute,
+    tenancy::DEFAULT,
+};
+use state::{exports::MeshExport, query::PeeringList};
+
+use super::{
+    builder::Builder,
+    chain::ChainOptions,
+    clusters::UpstreamOptions,
+    gateway::{self, NamedChains, open_chain},
+    names,
+    proxy_ref::LocalProxy,
+};
+use crate::plan::{
+    ClientCertHeader, Cluster, Direction, Discovery, Endpoint, Endpoints, EndpointsQuery,
+    Forwarding, Health, Identity, Protocol,
+};
+
+/// A destination to which TLS passes through, under a cluster that is named after its server name.
+struct Passthrough {
+    server_name: Str,
+    cluster: Str,
+}
+
+pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &LocalProxy) {
+    if !allows(builder, Resource::Mesh, Read) {
+        // Without a listener, the gateway's check fails and peers avoid it.
+        return builder.warn(
+            "the gateway opens no listener: its token needs mesh:read, and mesh:write to serve \
+             HTTP services"
+                .to_owned(),
+        );
+    }
+    let mut exports = NamedChains::default();
+    for export in builder.reader.mesh_exports(&builder.plan.tenancy.partition.clone()) {
+        add_export(builder, &export, &mut exports);
+    }
+    let imports = imports(builder, service);
+    let (servers, peer_servers) = control_plane(builder, service);
+    let binds = gateway::binds(builder, service);
+    let has_lan = binds.iter().any(|bind| &*bind.name == "lan");
+    for bind in binds {
+        let mut chains = exports.clone();
+        let mut pass = |builder: &mut Builder<'_>, to: &Passthrough, prefix, name: &str| {
+            let forwarding = Forwarding::Tcp { cluster: to.cluster.clone(), idle_timeout: None };
+            let chain = open_chain(names::stat_prefix(prefix, name), forwarding);
+            chains.add(builder, &to.server_name, chain);
+        };
+        if let Some(servers) = &servers {
+            let name = format!("{}.{}", bind.name, builder.plan.datacenter);
+            pass(builder, servers, "mesh_gateway_local_peering_server.", &name);
+        }
+        // Local proxies and servers dial the LAN address, so outsiders need no way to the peers.
+        if !(has_lan && &*bind.name == "wan") {
+            for to in &peer_servers {
+                pass(builder, to, "mesh_gateway_remote_peering_servers.", &to.server_name);
+            }
+            for to in &imports {
+                pass(builder, to, "mesh_gateway_local.", &bind.name);
+            }
+        }
+        gateway::add_listener(builder, service, bind, Direction::Unspecified, chains.into_vec());
+    }
+}
+
+fn allows(builder: &Builder<'_>, resource: Resource, access: Access) -> bool {
+    let partition = Tenancy::of_partition(&builder.plan.tenancy.partition);
+    builder.reader.missing_permission(&Permission::unnamed(resource, access, &partition)).is_none()
+}
+
+/// Returns the limits of every cluster, from the gateway's own `service-defaults`.
+fn limits(builder: &Builder<'_>) -> Option<UpstreamLimits> {
+    let defaults = builder.reader.service_defaults(&builder.plan.tenancy, &builder.plan.service)?;
+    defaults.upstream_config.as_ref()?.defaults.as_ref()?.limits.clone()
+}
+
+/// Adds a filter chain for each peer of an export that has sent its CA roots.
+fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut NamedChains) {
+    let partition = builder.plan.tenancy.partition.clone();
+    let mut peers = export.peers.clone();
+    peers.retain(|peer| builder.peer_bundle(&partition, peer).is_ok());
+    if peers.is_empty() {
+        return;
+    }
+    let tenancy =
+        Tenancy { partition: partition.clone(), namespace: export.service.namespace.clone() };
+    let id = ServiceId { tenancy, name: export.service.name.clone() };
+    let chain = match builder.compile(&id, Overrides::default()) {
+        Ok(chain) => chain,
+        Err(error) => return builder.warn(format!("export {id} is not forwarded: {error}")),
+    };
+    let identity = Protocol::from_name(&chain.protocol).is_http();
+    let identity = identity.then_some(Identity::MeshGateway { partition });
+    if identity.is_some() && !allows(builder, Resource::Mesh, Write) {
+        builder.warn(
+            "exported HTTP services cannot be called: the gateway's token needs mesh:write"
+                .to_owned(),
+        );
+    }
+    let options = ChainOptions {
+        identity: identity.clone(),
+        prefix: "exported~",
+        route_name: names::qualified(&id.tenancy, &id.name).into(),
+        is_local_only: true,
+        settings: UpstreamOptions { limits: limits(builder), ..UpstreamOptions::default() },
+    };
+    let mut forwarding = builder.add_chain(&chain, &options);
+    if let Forwarding::Http(http) = &mut forwarding {
+        http.client_cert_header = ClientCertHeader::SanitizeSet;
+    }
+    let prefix = gateway::stat_prefix(builder, "mesh_gateway_local_peered.", &id.tenancy, &id.name);
+    for peer in peers {
+        let domain = &builder.plan.trust.local.trust_domain;
+        let server_name = peered_sni(&id.name, &id.tenancy, &peer, domain);
+        let mut chain = open_chain(prefix.clone(), forwarding.clone());
+        chain.tls = identity.clone().map(|identity| builder.mutual_tls(identity, [peer]));
+        chains.add(builder, &server_name, chain);
+    }
+}
+
+/// Adds a cluster for each imported service, which sidecars in `local` mode reach.
+fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough> {
+    let partition = builder.plan.tenancy.partition.clone();
+    let mut imports = Vec::new();
+    for row in builder.reader.query_unfiltered(&PeeringList { partition: partition.clone() }) {
+        let peer = &row.peering.name;
+        let Ok(bundle) = builder.peer_bundle(&partition, peer) else { continue };
+        let suffix = format!(".external.{}", bundle.trust_domain).to_ascii_lowercase();
+        let scope = Scope::peer(&partition, peer);
+        let mut services = BTreeMap::new();
+        let mut rejected = BTreeSet::new();
+        for instance in builder.reader.imported_mesh_instances(&scope) {
+            let meta = instance.connect.peer_meta.as_ref();
+            let Some(sni) = meta.and_then(|meta| meta.sni.first()) else { continue };
+            let name = match instance.connect.native {
+                true => instance.service.clone(),
+                false => instance.proxy.destination_service_name.clone(),
+            };
+            let sni = sni.to_ascii_lowercase();
+            if sni.ends_with(&suffix) && gateway::is_exact_server_name(&sni) {
+                services.entry(sni).or_insert((instance.namespace.clone(), name));
+            } else {
+                rejected.insert(name);
+            }
+        }
+        if let Some(first) = rejected.first() {
+            builder.warn(format!(
+                "{} of the services of peer {peer} are not forwarded, such as {first:?}: their \
+                 server names are invalid or outside the peer's trust domain",
+                rejected.len()
+            ));
+        }
+        for (sni, (namespace, name)) in services {
+            let description = format!("{name} at peer {peer}");
+            let (scope, filter) = (scope.clone(), Str::default());
+            let query =
+                EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false };
+            let cluster = gateway::cluster(service, &description, Discovery::Query(query));
+            imports.push(add_passthrough(builder, &sni, cluster));
+        }
+    }
+    imports
+}
+
+/// Adds the clusters of the local servers and of the servers that they dial.
+fn control_plane(
+    builder: &mut Builder<'_>,
+    service: &NodeService,
+) -> (Option<Passthrough>, Vec<Passthrough>) {
+    if &*builder.plan.tenancy.partition != DEFAULT || !builder.reader.peers_through_gateways() {
+        return (None, Vec::new());
+    }
+    let (datacenter, domain) = (&builder.plan.datacenter, &builder.plan.trust.local.trust_domain);
+    let name = format!("server.{datacenter}.peering.{domain}").to_ascii_lowercase();
+    let discovery = Discovery::Query(EndpointsQuery::Servers);
+    let servers = gateway::cluster(service, "the local servers", discovery);
+    let servers = Some(add_passthrough(builder, &name, servers));
+    if !allows(builder, Resource::Peering, Read) {
+        builder.warn(
+            "the servers cannot dial peers through this gateway: its token needs peering:read"
+                .to_owned(),
+        );
+        return (servers, Vec::new());
+    }
+    let mut peer_servers = Vec::new();
+    for PeerRoute { server_name, addresses } in builder.reader.peer_routes() {
+        let endpoints: BTreeSet<Endpoint> =
+            addresses.iter().filter_map(|it| endpoint(it)).collect();
+        if !endpoints.is_empty() {
+            let endpoints = Endpoints { endpoints: endpoints.into_iter().collect(), error: None };
+            let cluster = gateway::cluster(service, &server_name, Discovery::Static(endpoints));
+            peer_servers.push(add_passthrough(builder, &server_name, cluster));
+        }
+    }
+    (servers, peer_servers)
+}
+
+fn add_passthrough(builder: &mut Builder<'_>, server_name: &str, cluster: Cluster) -> Passthrough {
+    let cluster = Cluster { limits: limits(builder), ..cluster };
+    Passthrough {
+        server_name: server_name.into(),
+        cluster: builder.add_cluster(server_name, cluster),
+    }
+}
+
+/// Parses `HOST:PORT`, where an IPv6 address may lack its brackets.
+fn endpoint(address: &str) -> Option<Endpoint> {
+    let (host, port) = address.rsplit_once(':')?;
+    let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+    let port = port.parse().ok().filter(|port| *port != 0 && !host.is_empty())?;
+    Some(Endpoint { address: host.into(), port, weight: 1, health: Health::Healthy })
+}
