@@ -23,7 +23,8 @@ fn start_tls_backend() -> (u16, String) {
     let issued = rcgen::generate_simple_self_signed(["vault.example".to_owned()]).unwrap();
     let key = PrivateKeyDer::try_from(issued.signing_key.serialize_der()).unwrap();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let config =
+        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.unwrap().with_no_client_auth();
     let config = Arc::new(config.with_single_cert(vec![issued.cert.der().clone()], key).unwrap());
     let port = ports::free_port();
@@ -65,7 +66,9 @@ fn link_services(east: &MeshCluster) -> (TcpBackend, [HttpBackend; 2]) {
         east.register(ServiceSpec::new(name, port).without_sidecar());
     }
     let destination = json!({"Addresses": ["localhost"], "Port": billing.port});
-    east.write_config(&json!({"Kind": "service-defaults", "Name": "far", "Destination": destination}));
+    east.write_config(
+        &json!({"Kind": "service-defaults", "Name": "far", "Destination": destination}),
+    );
     east.write_config(&json!({"Kind": "terminating-gateway", "Name": "egress", "Services": [
         {"Name": "billing"}, {"Name": "ledger"}, {"Name": "far"}, {"Name": "forbidden"},
         {"Name": "vault", "CAFile": ca_file, "SNI": "vault.example"},
@@ -82,7 +85,8 @@ fn terminating_gateway_serves_local_callers_and_peers() {
     let west = ClusterSpec::new("west").start(&scratch);
     mesh::peer(&east, &west);
     let (billing, ledger) = link_services(&east);
-    let spec = GatewaySpec::terminating("egress", &["billing", "ledger", "far", "vault", "misnamed"]);
+    let spec =
+        GatewaySpec::terminating("egress", &["billing", "ledger", "far", "vault", "misnamed"]);
     let egress = east.start_gateway(&spec, Proxy::Envoy);
     let upstreams = ["billing", "ledger", "vault", "misnamed"].into_iter();
     let shop = east.register(upstreams.fold(ServiceSpec::client("shop"), ServiceSpec::upstream));
@@ -100,13 +104,16 @@ fn terminating_gateway_serves_local_callers_and_peers() {
     let suffix = format!("default.east.internal.{}", trust_domain(&east));
     let as_shop = TlsClient::as_service(&east, "shop");
     let destination = format!("destination.localhost.far.{suffix}");
-    mesh::wait_eq("the destination responds", "billing", || as_shop.call(egress.port, &destination));
+    mesh::wait_eq("the destination responds", "billing", || {
+        as_shop.call(egress.port, &destination)
+    });
     for name in [format!("forbidden.{suffix}"), format!("shop.{suffix}"), "127.0.0.1".to_owned()] {
         assert!(as_shop.connect(egress.port, &name).is_err(), "{name} is served");
     }
     let (intruder, text) = (TlsClient::as_service(&east, "intruder"), marker());
     assert!(intruder.send(egress.port, &format!("billing.{suffix}"), &text).is_err());
-    let response = intruder.get(egress.port, &format!("v1.ledger.{suffix}"), &format!("x: {text}\r\n"));
+    let response =
+        intruder.get(egress.port, &format!("v1.ledger.{suffix}"), &format!("x: {text}\r\n"));
     assert!(response.as_ref().unwrap().starts_with("HTTP/1.1 403"), "{response:?}");
     assert!(!billing.has_received(&text) && !ledger[0].has_received(&text));
 
@@ -125,7 +132,9 @@ fn terminating_gateway_serves_local_callers_and_peers() {
     });
     east.allow("*", &["shop", "web"]);
     call::wait_for_tcp_denial(web.upstream("billing"), &billing);
-    mesh::wait_eq("the peer is denied", 403, || Ok(HttpCall::get("/").send(web.upstream("ledger"))?.status));
+    mesh::wait_eq("the peer is denied", 403, || {
+        Ok(HttpCall::get("/").send(web.upstream("ledger"))?.status)
+    });
     egress.assert_no_rejections();
     gateway.assert_no_rejections();
 }
@@ -148,12 +157,15 @@ fn ingress_gateway_serves_tcp_hosts_wildcards_and_tls() {
     let scratch = Scratch::new("ingress").unwrap();
     let spec = ClusterSpec::new("east").with_acls().with_client_agent();
     let east = spec.with_hcl("alt_domain = \"corp\"").start(&scratch);
-    let (db, api, docs) = (TcpBackend::start("db"), HttpBackend::start("api"), HttpBackend::start("docs"));
-    let _sidecars = [("db", "tcp", db.port), ("api", "http", api.port), ("docs", "http", docs.port)]
-        .map(|(name, protocol, port)| {
-            east.set_protocol(name, protocol);
-            east.start_sidecar(&east.register(ServiceSpec::new(name, port)), Proxy::BuiltIn)
-        });
+    let (db, api, docs) =
+        (TcpBackend::start("db"), HttpBackend::start("api"), HttpBackend::start("docs"));
+    let _sidecars =
+        [("db", "tcp", db.port), ("api", "http", api.port), ("docs", "http", docs.port)].map(
+            |(name, protocol, port)| {
+                east.set_protocol(name, protocol);
+                east.start_sidecar(&east.register(ServiceSpec::new(name, port)), Proxy::BuiltIn)
+            },
+        );
     east.write_config(&json!({"Kind": "service-router", "Name": "api", "Routes": [
         {"Match": {"HTTP": {"PathPrefix": "/docs"}}, "Destination": {"Service": "docs"}},
     ]}));
@@ -185,9 +197,11 @@ fn ingress_gateway_serves_tcp_hosts_wildcards_and_tls() {
     assert!(edge.admin("/clusters").unwrap().contains("default_priority::max_connections::77"));
 
     let client = TlsClient::trusting(&east);
-    for (host, backend) in
-        [("secure.example", "api"), ("docs.ingress.consul", "docs"), ("docs.ingress.east.corp", "docs")]
-    {
+    for (host, backend) in [
+        ("secure.example", "api"),
+        ("docs.ingress.consul", "docs"),
+        ("docs.ingress.east.corp", "docs"),
+    ] {
         mesh::wait_eq(host, true, || Ok(client.get(tls, host, "")?.ends_with(backend)));
     }
     assert!(client.connect(tls, "other.example").is_err());

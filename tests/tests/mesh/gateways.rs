@@ -141,7 +141,8 @@ impl Peers {
         let claim = format!("spiffe://{}/ns/default/dc/west/svc/web", trust_domain(&self.west));
         let forged = format!("x-forwarded-client-cert: By=x;URI={claim}\r\nx-marker: {text}\r\n");
         for (api, backend) in &self.http {
-            let response = intruder.get(gateway.port, &self.server_name(&api.name, "west"), &forged);
+            let response =
+                intruder.get(gateway.port, &self.server_name(&api.name, "west"), &forged);
             assert!(response.as_ref().unwrap().starts_with("HTTP/1.1 403"), "{response:?}");
             assert!(!backend.has_received(&text));
         }
@@ -184,7 +185,9 @@ impl Peers {
         wait_until_unreachable(&self.tcp[0]);
         let peer_domain = trust_domain(&self.west);
         mesh::wait_eq("Envoy trusts the peer no more", false, || {
-            Ok(self.sidecars[0].admin("/config_dump?resource=dynamic_active_secrets")?.contains(&peer_domain))
+            Ok(self.sidecars[0]
+                .admin("/config_dump?resource=dynamic_active_secrets")?
+                .contains(&peer_domain))
         });
         assert_eq!(unrelated.call().unwrap(), TCP[1].0);
         self.east.request("DELETE", "/v1/peering/west", &json!(null));
@@ -241,7 +244,8 @@ fn every_mix_of_proxies_calls_through_gateways() {
     peers.probe(&second);
 
     // In local mode nothing is called until the importer has a gateway of its own.
-    let local = json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "local"}});
+    let local =
+        json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "local"}});
     west.write_config(&local);
     for proxy in Proxy::ALL {
         for caller in &peers.callers {
@@ -255,10 +259,14 @@ fn every_mix_of_proxies_calls_through_gateways() {
 
     // A host name replaces the gateway's IP address for the peer.
     let wan = json!({"Address": "localhost", "Port": second.port});
-    east.request("PUT", "/v1/agent/service/register", &json!({
-        "Kind": "mesh-gateway", "Name": "mesh-gateway", "ID": second.id,
-        "Address": "127.0.0.1", "Port": second.port, "TaggedAddresses": {"wan": wan},
-    }));
+    east.request(
+        "PUT",
+        "/v1/agent/service/register",
+        &json!({
+            "Kind": "mesh-gateway", "Name": "mesh-gateway", "ID": second.id,
+            "Address": "127.0.0.1", "Port": second.port, "TaggedAddresses": {"wan": wan},
+        }),
+    );
     let envoy_caller = &peers.sidecars[peers.sidecars.len() - 2];
     mesh::wait_eq("Envoy has the host name", true, || {
         Ok(envoy_caller.admin("/clusters")?.contains("hostname::localhost"))

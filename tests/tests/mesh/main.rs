@@ -6,5 +6,8 @@
 mod backend;
 mod call;
 mod page;
+mod tls_client;
 
 // One module for each topic.
+mod edge;
+mod gateways;

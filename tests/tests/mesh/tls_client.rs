@@ -80,7 +80,8 @@ impl TlsClient {
     /// Sends a GET request for `host` with further header lines, and returns the whole response.
     pub(crate) fn get(&self, port: u16, host: &str, headers: &str) -> Result<String, String> {
         let mut stream = self.connect(port, host)?;
-        let request = format!("GET / HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n{headers}\r\n");
+        let request =
+            format!("GET / HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).map_err(|error| error.to_string())?;
         let mut response = Vec::new();
         // A proxy may close the connection without a TLS alert.
