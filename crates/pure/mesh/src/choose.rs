@@ -1,26 +1,18 @@
-//! Weighted random load balancing.
+//! Weighted load balancing over the healthy endpoints of a cluster.
 
-use crate::old_plan::{Endpoint, Upstream};
+use crate::plan::{Endpoint, Health};
 
-/// Picks a random endpoint among those for which `usable` returns `true`, with probability
+/// Picks a random healthy endpoint among those for which `usable` returns `true`, with probability
 /// proportional to its weight. `random` must be a fresh random number for each connection.
-///
-/// Returns the index of the endpoint's group and the endpoint, or `None` if no endpoint is usable.
 pub fn choose(
-    upstream: &Upstream,
+    endpoints: &[Endpoint],
     random: u64,
     usable: impl Fn(&Endpoint) -> bool,
-) -> Option<(usize, &Endpoint)> {
-    let usable_endpoints = || {
-        let groups = upstream.endpoint_groups.iter().enumerate();
-        let pairs = groups.flat_map(|(index, group)| {
-            group.endpoints.iter().map(move |endpoint| (index, endpoint))
-        });
-        pairs.filter(|(_, endpoint)| usable(endpoint))
-    };
-    let sum: u64 = usable_endpoints().map(|(_, endpoint)| u64::from(endpoint.weight)).sum();
+) -> Option<&Endpoint> {
+    let candidates = || healthy(endpoints).filter(|endpoint| usable(endpoint));
+    let sum: u64 = candidates().map(|endpoint| u64::from(endpoint.weight)).sum();
     let mut remaining = random.checked_rem(sum)?;
-    usable_endpoints().find(|(_, endpoint)| {
+    candidates().find(|endpoint| {
         let weight = u64::from(endpoint.weight);
         let is_selected = remaining < weight;
         remaining = remaining.saturating_sub(weight);
@@ -28,49 +20,82 @@ pub fn choose(
     })
 }
 
+/// Like [`choose`], but by weighted rendezvous hashing: equal hashes pick the same endpoint in every
+/// proxy, and the loss of an endpoint moves only the hashes that picked it.
+pub fn choose_by_hash(
+    endpoints: &[Endpoint],
+    hash: u64,
+    usable: impl Fn(&Endpoint) -> bool,
+) -> Option<&Endpoint> {
+    let score = |endpoint: &Endpoint| {
+        let bytes = endpoint.address.bytes().chain(endpoint.port.to_be_bytes());
+        let mixed = bytes.fold(mix(hash), |state, byte| mix(state ^ u64::from(byte)));
+        let uniform = (f64::from((mixed >> 32) as u32) + 0.5) / (f64::from(u32::MAX) + 1.0);
+        -f64::from(endpoint.weight) / uniform.ln()
+    };
+    let candidates = healthy(endpoints).filter(|endpoint| usable(endpoint));
+    let scored = candidates.map(|endpoint| (score(endpoint), endpoint));
+    scored.max_by(|(a, _), (b, _)| a.total_cmp(b)).map(|(_, endpoint)| endpoint)
+}
+
+fn healthy(endpoints: &[Endpoint]) -> impl Iterator<Item = &Endpoint> {
+    endpoints.iter().filter(|endpoint| endpoint.health == Health::Healthy)
+}
+
+/// Applies the finalizer of SplitMix64. The standard library's hashes may change between releases.
+const fn mix(value: u64) -> u64 {
+    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    value ^ (value >> 31)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        old_plan::EndpointGroup,
-        sidecar::{HostPort, UpstreamSpec},
-    };
 
-    fn upstream(weights: &[u16]) -> Upstream {
+    fn endpoints(weights: &[u16]) -> Vec<Endpoint> {
         let endpoint = |(port, weight): (u16, &u16)| Endpoint {
             address: "127.0.0.1".into(),
             port,
             weight: *weight,
+            health: Health::Healthy,
         };
-        let listen = HostPort { address: "127.0.0.1".into(), port: 1 };
-        let group =
-            |endpoints| EndpointGroup { sni: "x".into(), spiffe_ids: Vec::new(), endpoints };
-        let (first, second) = weights.split_at(weights.len() / 2);
-        Upstream {
-            spec: UpstreamSpec::local("db", listen),
-            endpoint_groups: vec![
-                group((0..).zip(first).map(endpoint).collect()),
-                group((100..).zip(second).map(endpoint).collect()),
-            ],
-            error: None,
-        }
+        (0..).zip(weights).map(endpoint).collect()
     }
 
     #[test]
     fn picks_endpoints_in_proportion_to_weight() {
-        let upstream = upstream(&[1, 2, 3, 4]);
-        let chosen = |random| choose(&upstream, random, |_| true).unwrap().1.port;
+        let endpoints = endpoints(&[1, 2, 3, 4]);
+        let chosen = |random| choose(&endpoints, random, |_| true).unwrap().port;
         let ports: Vec<u16> = (20..30).map(chosen).collect();
-        assert_eq!(ports, [0, 1, 1, 100, 100, 100, 101, 101, 101, 101]);
+        assert_eq!(ports, [0, 1, 1, 2, 2, 2, 3, 3, 3, 3]);
     }
 
     #[test]
-    fn picks_only_usable_endpoints() {
-        let upstream = upstream(&[1, 2, 3, 4]);
+    fn picks_only_healthy_and_usable_endpoints() {
+        let mut endpoints = endpoints(&[1, 2, 3, 4]);
+        endpoints[3].health = Health::Unhealthy;
         for random in [0, 7, u64::MAX] {
-            let found = choose(&upstream, random, |endpoint| endpoint.port == 100).unwrap();
-            assert_eq!(found.1.port, 100);
+            let is_usable = |endpoint: &Endpoint| endpoint.port >= 2;
+            assert_eq!(choose(&endpoints, random, is_usable).unwrap().port, 2);
+            assert_eq!(choose_by_hash(&endpoints, random, is_usable).unwrap().port, 2);
         }
-        assert_eq!(choose(&upstream, 7, |_| false), None);
+        assert_eq!(choose(&endpoints, 7, |_| false), None);
+    }
+
+    #[test]
+    fn hashes_follow_weights_and_survive_the_loss_of_another_endpoint() {
+        let endpoints = endpoints(&[1, 1, 2]);
+        let mut counts = [0; 3];
+        for hash in 0..4_000 {
+            let before = choose_by_hash(&endpoints, hash, |_| true).unwrap().port;
+            let after = choose_by_hash(&endpoints[1..], hash, |_| true).unwrap().port;
+            assert!(before == 0 || before == after);
+            counts[usize::from(before)] += 1;
+        }
+        assert!(
+            (850..1_150).contains(&counts[0]) && (1_800..2_200).contains(&counts[2]),
+            "{counts:?}"
+        );
     }
 }

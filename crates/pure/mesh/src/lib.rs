@@ -34,6 +34,7 @@ pub mod request;
 mod inbound;
 pub mod planner;
 
+pub mod builtin;
 mod choose;
 mod read;
 
@@ -42,7 +43,7 @@ mod callers;
 
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
 pub use callers::{CallersQuery, InboundPolicy};
-pub use choose::choose;
+pub use choose::{choose, choose_by_hash};
 pub use inbound::{rules_for, trust_for};
 pub use old_plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError};
 pub use read::{PlanError, PlanQuery, ProxyRef, plan};

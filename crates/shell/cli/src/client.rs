@@ -25,7 +25,7 @@ pub(crate) use encode::query as encode_query;
 pub(crate) use error::{ApiErrorKind, ClientError};
 pub(crate) use options::{ClientOptions, flag_or_env, tenancy};
 pub(crate) use request::Request;
-pub(crate) use response::Response;
+pub(crate) use response::{LineStream, Response};
 pub(crate) use upload::Upload;
 
 use std::cell::RefCell;

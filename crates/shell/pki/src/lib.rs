@@ -83,6 +83,6 @@ pub use service_leaf::{
     generate_service_csr, issue_service_leaf,
 };
 pub use service_tls::{
-    PeerCertRejection, ServiceIdentity, describe_handshake_error, leaf_uri, sni,
+    PeerCertRejection, ServiceIdentity, TlsOptions, describe_handshake_error, leaf_uri, sni,
 };
 pub use tls::{PeeringCertificate, TlsError, peering_client_config};

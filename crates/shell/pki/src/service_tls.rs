@@ -4,13 +4,15 @@ use std::{fmt, io, sync::Arc};
 
 use model::{
     Secret, Str,
+    config_entry::MeshDirectionalTls,
     connect::{ServiceId, SpiffeId},
     peering::TrustBundle,
     tenancy::DEFAULT,
 };
 use rustls::{
     CertificateError, CipherSuite, ClientConfig, DigitallySignedStruct, DistinguishedName, Error,
-    OtherError, RootCertStore, ServerConfig, SignatureScheme,
+    OtherError, RootCertStore, ServerConfig, SignatureScheme, SupportedCipherSuite,
+    SupportedProtocolVersion,
     client::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
@@ -40,6 +42,46 @@ use crate::{
 pub struct ServiceIdentity {
     certified: Arc<CertifiedKey>,
     uri: Arc<str>,
+}
+
+/// Options of a TLS configuration between proxies.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TlsOptions {
+    /// Versions and cipher suites from the `mesh` config entry. Unsupported ones are left out.
+    pub parameters: MeshDirectionalTls,
+    /// Application protocols, in order of preference.
+    pub alpn: &'static [&'static [u8]],
+    /// Makes a server accept the local cluster's mesh gateways as clients. A peer's gateway is
+    /// never accepted.
+    pub accepts_local_gateway: bool,
+}
+
+impl TlsOptions {
+    fn restrict(&self, mut provider: CryptoProvider) -> CryptoProvider {
+        let MeshDirectionalTls { tls_min_version, tls_max_version, cipher_suites } =
+            &self.parameters;
+        provider.cipher_suites.retain(|suite| match suite {
+            SupportedCipherSuite::Tls13(_) => {
+                !matches!(&**tls_max_version, "TLSv1_0" | "TLSv1_1" | "TLSv1_2")
+            }
+            SupportedCipherSuite::Tls12(_) => {
+                let is_listed = |name: &Str| suite.suite().as_str() == Some(name);
+                &**tls_min_version != "TLSv1_3"
+                    && !matches!(&**tls_max_version, "TLSv1_0" | "TLSv1_1")
+                    && (cipher_suites.is_empty() || cipher_suites.iter().any(is_listed))
+            }
+        });
+        provider
+    }
+
+    fn alpn_protocols(&self) -> Vec<Vec<u8>> {
+        self.alpn.iter().map(|name| name.to_vec()).collect()
+    }
+}
+
+/// Returns the TLS versions for which `provider` has a cipher suite.
+fn versions(provider: &CryptoProvider) -> Vec<&'static SupportedProtocolVersion> {
+    provider.cipher_suites.iter().map(SupportedCipherSuite::version).collect()
 }
 
 /// The reason for rejecting a peer's certificate. It is logged locally; the peer sees only a TLS
@@ -93,19 +135,33 @@ impl ServiceIdentity {
     /// # Errors
     /// Fails if rustls rejects the provider's cipher suites.
     pub fn server_config(&self, bundles: &[&TrustBundle]) -> Result<Arc<ServerConfig>, TlsError> {
-        let provider = Arc::new(provider());
+        self.server_config_with(bundles, &TlsOptions::default())
+    }
+
+    /// Like [`Self::server_config`], with options.
+    ///
+    /// # Errors
+    /// Fails if the options leave no TLS version with a cipher suite.
+    pub fn server_config_with(
+        &self,
+        bundles: &[&TrustBundle],
+        options: &TlsOptions,
+    ) -> Result<Arc<ServerConfig>, TlsError> {
+        let provider = Arc::new(options.restrict(provider()));
         let clusters = bundles.iter().filter_map(|bundle| ClusterVerifier::new(bundle, &provider));
         let verifier = DownstreamVerifier {
             clusters: clusters.collect(),
+            accepts_local_gateway: options.accepts_local_gateway,
             algorithms: provider.signature_verification_algorithms,
         };
-        let mut config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
+        let mut config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&versions(&provider))?
             .with_client_cert_verifier(Arc::new(verifier))
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&self.certified))));
         // Disable resumption, so that every connection is verified against the current roots.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
+        config.alpn_protocols = options.alpn_protocols();
         Ok(Arc::new(config))
     }
 
@@ -122,21 +178,36 @@ impl ServiceIdentity {
         bundle: &TrustBundle,
         ids: &[Str],
     ) -> Result<Arc<ClientConfig>, TlsError> {
-        let provider = Arc::new(provider());
+        self.client_config_with(bundle, ids, &TlsOptions::default())
+    }
+
+    /// Like [`Self::client_config`], with options.
+    ///
+    /// # Errors
+    /// Also fails if the options leave no TLS version with a cipher suite.
+    pub fn client_config_with(
+        &self,
+        bundle: &TrustBundle,
+        ids: &[Str],
+        options: &TlsOptions,
+    ) -> Result<Arc<ClientConfig>, TlsError> {
+        let provider = Arc::new(options.restrict(provider()));
         let verifier = UpstreamVerifier {
             roots: build_bundle_root_store(bundle).ok_or(TlsError::NoRoots)?,
             trust_domain: bundle.trust_domain.clone(),
             ids: ids.to_vec(),
+            is_local: bundle.peer_name.is_empty(),
             algorithms: provider.signature_verification_algorithms,
         };
-        let mut config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
+        let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(&versions(&provider))?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(verifier))
             .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(
                 &self.certified,
             ))));
         config.resumption = Resumption::disabled();
+        config.alpn_protocols = options.alpn_protocols();
         Ok(Arc::new(config))
     }
 }
@@ -202,6 +273,7 @@ struct ClusterVerifier {
 #[derive(Debug)]
 struct DownstreamVerifier {
     clusters: Vec<ClusterVerifier>,
+    accepts_local_gateway: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -211,6 +283,8 @@ struct UpstreamVerifier {
     roots: RootCertStore,
     trust_domain: Str,
     ids: Vec<Str>,
+    /// Local service names are compared without regard to ASCII case, as in the catalog.
+    is_local: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
@@ -255,6 +329,12 @@ impl ClientCertVerifier for DownstreamVerifier {
         let cluster = match SpiffeId::parse(&uri) {
             Some(SpiffeId::Service(service)) => {
                 self.clusters.iter().find(|cluster| cluster.covers(&service))
+            }
+            Some(SpiffeId::MeshGateway(gateway)) if self.accepts_local_gateway => {
+                self.clusters.iter().find(|cluster| {
+                    cluster.partition.is_none()
+                        && cluster.trust_domain.eq_ignore_ascii_case(&gateway.host)
+                })
             }
             _ => return Err(rejection_error(PeerCertRejection::NoIdentity)),
         };
@@ -308,8 +388,9 @@ impl ServerCertVerifier for UpstreamVerifier {
         // Otherwise the peer could claim an identity in the local trust domain.
         let (host, path) =
             split_spiffe_uri(&uri).ok_or_else(|| rejection_error(PeerCertRejection::NoIdentity))?;
+        let is_same = |p: &str| p == path || (self.is_local && p.eq_ignore_ascii_case(path));
         let is_expected = |id: &Str| {
-            split_spiffe_uri(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && p == path)
+            split_spiffe_uri(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && is_same(p))
         };
         match host.eq_ignore_ascii_case(&self.trust_domain) && self.ids.iter().any(is_expected) {
             true => Ok(ServerCertVerified::assertion()),
@@ -341,7 +422,7 @@ impl ServerCertVerifier for UpstreamVerifier {
 }
 
 /// Splits a SPIFFE URI into its trust domain and its path. Callers must compare the trust domain
-/// case-insensitively and the path exactly.
+/// case-insensitively.
 fn split_spiffe_uri(uri: &str) -> Option<(&str, &str)> {
     let rest = uri.strip_prefix("spiffe://")?;
     Some(rest.split_at(rest.find('/').unwrap_or(rest.len())))
@@ -370,9 +451,8 @@ fn build_bundle_root_store(bundle: &TrustBundle) -> Option<RootCertStore> {
 /// time, and AES-256 costs 25 % more than AES-128.
 fn provider() -> CryptoProvider {
     let mut provider = tls::provider();
-    let is_fast = |suite: &rustls::SupportedCipherSuite| {
-        suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256
-    };
+    let is_fast =
+        |suite: &SupportedCipherSuite| suite.suite() == CipherSuite::TLS13_AES_128_GCM_SHA256;
     provider.cipher_suites.sort_by_key(|suite| !is_fast(suite));
     provider
 }

@@ -1,4 +1,4 @@
-//! Per-address limits on pending handshakes and open connections.
+//! Limits on pending handshakes and open connections, per client address and in total.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,6 +15,7 @@ use crate::limits::Limits;
 #[derive(Debug)]
 pub(crate) struct ClientLimiter {
     max_handshakes: usize,
+    max_total_handshakes: usize,
     max_connections: usize,
     table: Mutex<ClientTable>,
 }
@@ -23,6 +24,8 @@ pub(crate) struct ClientLimiter {
 struct ClientTable {
     next_id: u64,
     clients: HashMap<IpAddr, ClientState>,
+    /// The pending handshakes of all clients, oldest first.
+    pending_handshakes: BTreeMap<u64, CancellationToken>,
 }
 
 #[derive(Debug, Default)]
@@ -39,8 +42,7 @@ pub(crate) struct HandshakePermit {
     clients: Arc<ClientLimiter>,
     address: IpAddr,
     id: u64,
-    /// Cancellation token that fires when this handshake is evicted by a newer handshake from the
-    /// same client.
+    /// Cancellation token that fires when this handshake is evicted by a newer one.
     pub(crate) evicted: CancellationToken,
 }
 
@@ -53,9 +55,10 @@ pub(crate) struct ConnectionPermit {
 
 impl ClientLimiter {
     pub(crate) fn new(limits: &Limits) -> Arc<Self> {
-        let Limits { max_handshakes, max_connections, .. } = *limits;
+        let Limits { max_handshakes, max_total_handshakes, max_connections, .. } = *limits;
         Arc::new(Self {
             max_handshakes: max_handshakes.max(1),
+            max_total_handshakes: max_total_handshakes.max(1),
             max_connections,
             table: Mutex::default(),
         })
@@ -73,12 +76,16 @@ impl ClientLimiter {
         if client.open_connections >= self.max_connections {
             return None;
         }
-        if client.pending_handshakes.len() >= self.max_handshakes
-            && let Some((_, oldest)) = client.pending_handshakes.pop_first()
-        {
+        let is_full = client.pending_handshakes.len() >= self.max_handshakes;
+        let own_oldest = is_full.then(|| client.pending_handshakes.pop_first()).flatten();
+        client.pending_handshakes.insert(id, evicted.clone());
+        let pending = &mut table.pending_handshakes;
+        let is_full = pending.len() >= self.max_total_handshakes;
+        if let Some((id, oldest)) = own_oldest.or_else(|| is_full.then(|| pending.pop_first())?) {
+            pending.remove(&id);
             oldest.cancel();
         }
-        client.pending_handshakes.insert(id, evicted.clone());
+        pending.insert(id, evicted.clone());
         Some(HandshakePermit { clients: Arc::clone(self), address, id, evicted })
     }
 
@@ -107,6 +114,7 @@ impl HandshakePermit {
 
 impl Drop for HandshakePermit {
     fn drop(&mut self) {
+        self.clients.lock().pending_handshakes.remove(&self.id);
         self.clients
             .update(self.address, |client| drop(client.pending_handshakes.remove(&self.id)));
     }
@@ -151,6 +159,17 @@ mod tests {
         let third = clients.begin_handshake(address).unwrap();
         assert!(first.evicted.is_cancelled());
         assert!([&second, &third, &other].iter().all(|permit| !permit.evicted.is_cancelled()));
+    }
+
+    #[test]
+    fn bounds_handshakes_of_all_addresses() {
+        let clients = ClientLimiter::new(&Limits { max_total_handshakes: 3, ..Limits::default() });
+        let begin = |host| clients.begin_handshake(IpAddr::from([10, 0, 0, host])).unwrap();
+        let permits = [1, 2, 3, 4, 5].map(begin);
+        let evicted = permits.each_ref().map(|permit| permit.evicted.is_cancelled());
+        assert_eq!(evicted, [true, true, false, false, false]);
+        drop(permits);
+        assert!(clients.lock().pending_handshakes.is_empty());
     }
 
     #[test]

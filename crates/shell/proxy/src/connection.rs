@@ -1,31 +1,22 @@
 //! State shared by all connections, and connection teardown.
 
 use std::{
-    future::Future,
+    future::{Future, pending},
     sync::Arc,
-    task::{Context, Poll},
+    time::Duration,
 };
 
-use tokio_rustls::TlsStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    counters::{Counters, OpenConnectionGuard},
     limits::Limits,
-    read_ahead::ReadAhead,
-    relay::{ByteCounters, RelayError, relay},
-    socket::{LocalStream, PollTransmitted, ResetOnDrop},
+    log_throttle::ThrottledLog,
+    relay::{RelayError, relay},
+    socket::ResetOnDrop,
+    stats::{Counter, Counters},
+    stream::Stream,
     suspension::Suspension,
 };
-
-/// An authenticated TLS connection to another proxy.
-pub(crate) type MeshStream = TlsStream<ReadAhead>;
-
-impl PollTransmitted for MeshStream {
-    fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
-        self.get_ref().0.get_ref().poll_transmitted(cx)
-    }
-}
 
 /// The reason for closing a connection.
 #[derive(Debug)]
@@ -34,10 +25,11 @@ pub(crate) enum CloseReason {
     Clean,
     /// Reading from or writing to one end of the connection failed.
     Failed(RelayError),
-    /// Authorization was revoked.
+    /// Authorization was revoked, or the filter chain was removed.
     Revoked,
     /// The drain timeout expired during shutdown or suspension.
     DrainTimeout,
+    IdleTimeout,
 }
 
 /// State shared by all connections of a proxy.
@@ -47,37 +39,61 @@ pub(crate) struct ConnectionContext {
     pub(crate) limits: Limits,
     /// Tracks all tasks, so that shutdown can wait for them.
     pub(crate) tasks: TaskTracker,
+    /// Cancellation token that fires when shutdown begins.
+    pub(crate) draining: CancellationToken,
     /// Cancellation token that terminates all remaining connections.
     pub(crate) force_close: CancellationToken,
     pub(crate) suspension: Suspension,
+    pub(crate) denials: Arc<ThrottledLog>,
+    pub(crate) failures: Arc<ThrottledLog>,
 }
 
 impl ConnectionContext {
-    /// Relays data between the application and the TLS connection until both close, either fails,
-    /// `revoked` completes, or the drain timeout expires. Both sockets are reset unless they closed
-    /// cleanly.
+    /// Waits until the drain timeout of a shutdown or a suspension has expired.
+    pub(crate) async fn drain_expired(&self) {
+        tokio::select! {
+            () = self.force_close.cancelled() => {}
+            () = self.suspension.clone().wait_until_active_for(self.limits.drain_timeout) => {}
+        }
+    }
+
+    /// Relays data until both streams close, either fails, `revoked` completes, or a timeout
+    /// expires. Both sockets are reset unless they closed cleanly.
     pub(crate) async fn proxy_connection(
         &self,
-        mut plain: LocalStream,
-        mut tls: MeshStream,
-        byte_counters: ByteCounters<'_>,
+        downstream: &mut Stream,
+        upstream: &mut Stream,
+        idle_timeout: Option<Duration>,
         revoked: impl Future<Output = ()>,
     ) -> CloseReason {
-        let _open = OpenConnectionGuard::new(&self.counters);
         // Enable reset-on-close (`SO_LINGER` of zero) before relaying, so that the sockets are also
         // reset if this process is killed. Otherwise the kernel would close both sockets cleanly,
         // and a truncated stream would look complete.
-        plain.enable_reset_on_drop();
-        tls.get_ref().0.get_ref().enable_reset_on_drop();
+        downstream.enable_reset_on_drop();
+        upstream.enable_reset_on_drop();
+        let progress = Counter::default();
+        let idle = async {
+            match idle_timeout.filter(|period| !period.is_zero()) {
+                Some(period) => progress.wait_until_idle_for(period).await,
+                None => pending().await,
+            }
+        };
+        let interrupted = async {
+            tokio::select! {
+                () = revoked => CloseReason::Revoked,
+                () = self.drain_expired() => CloseReason::DrainTimeout,
+                () = idle => CloseReason::IdleTimeout,
+            }
+        };
         let close_reason = tokio::select! {
-            result = relay(&mut plain, &mut tls, byte_counters, self.limits.linger_timeout) => result.map_or_else(CloseReason::Failed, |()| CloseReason::Clean),
-            () = revoked => CloseReason::Revoked,
-            () = self.force_close.cancelled() => CloseReason::DrainTimeout,
-            () = self.suspension.clone().wait_until_active_for(self.limits.drain_timeout) => CloseReason::DrainTimeout,
+            result = relay(downstream, upstream, &progress, self.limits.linger_timeout) => {
+                result.map_or_else(CloseReason::Failed, |()| CloseReason::Clean)
+            }
+            reason = interrupted => reason,
         };
         if matches!(close_reason, CloseReason::Clean) {
-            plain.disable_reset_on_drop();
-            tls.get_ref().0.get_ref().disable_reset_on_drop();
+            downstream.disable_reset_on_drop();
+            upstream.disable_reset_on_drop();
         }
         close_reason
     }

@@ -1,44 +1,53 @@
-//! The built-in sidecar: a layer 4 mutual TLS proxy.
+//! The built-in proxy, which runs a [`mesh::plan::Plan`] as a sidecar or as a gateway.
 //!
-//! The inbound side terminates TLS, authorizes each client and relays its bytes to the local
-//! application. The outbound side opens a local listener per upstream and relays each connection
-//! over TLS to a healthy instance. If one end of a relayed connection fails, the other end is
-//! reset, so that a truncated stream is never mistaken for a complete stream.
+//! The proxy knows listeners, filter chains and clusters, but not the kinds of proxy:
+//!
+//! ```text
+//! accept ──► ClientHello ──► filter chain ──► TLS ─┬─ TCP: authorize ──► dial ──► relay
+//!            (if chains have server names)         └─ HTTP: authorize and route each request
+//! ```
+//!
+//! If one end of a relayed connection fails, the other end is reset, so that a truncated stream is
+//! never mistaken for a complete stream. [`mesh::builtin`] lists the parts of a plan that the proxy
+//! does not support.
 //!
 //! The crate neither calls the HTTP API nor issues certificates. The caller provides:
 //!
-//! * [`Settings`] in a [`tokio::sync::watch`] channel. They hold the plan ([`mesh::plan`]), which
-//!   lists the proxy's listeners, upstreams and intentions, and the service's certificate and key
-//!   ([`pki::ServiceIdentity`]). On an update, listeners are reconciled and connections that are
-//!   still authorized stay open. If the sender is dropped, the last settings remain in effect.
-//! * an [`Authority`] that authorizes each client, with the plan as the fallback.
+//! * a channel of [`Update`](mesh::plan::Update)s with the plan, the endpoints and the leaf
+//!   certificates. Connections that are still authorized stay open across updates. If the sender is
+//!   dropped, the last configuration remains in effect.
+//! * an [`Authority`] that authorizes each TCP client, with the plan as the fallback.
 //! * optionally, a flag that suspends the proxy ([`Proxy::with_suspension`]).
 //! * a cancellation token for shutdown.
 //!
 //! ```no_run
-//! # async fn run(first: proxy::Settings) {
-//! let (settings, receiver) = tokio::sync::watch::channel(first);
+//! # async fn run(first: mesh::plan::Update) {
+//! let (updates, receiver) = tokio::sync::mpsc::channel(1);
+//! let _ = updates.send(first).await;
 //! let stop = tokio_util::sync::CancellationToken::new();
 //! let proxy = proxy::Proxy::new(receiver, proxy::PlanOnlyAuthority);
 //! let counters = proxy.counters();
 //! // Runs until `stop` is cancelled and the last connection has ended.
 //! proxy.run(stop).await;
 //! println!("{:?}", counters.read());
-//! # drop(settings); }
+//! # }
 //! ```
 
-// Proxy configuration and authorization.
+// Inputs.
 mod authorizer;
+mod endpoints;
 mod limits;
-mod settings;
 mod suspension;
 
 // Metrics and logging.
-mod counters;
 mod log_throttle;
+mod stats;
+
+mod prometheus;
 
 // Sockets and I/O.
 mod buffer;
+mod client_hello;
 mod records;
 mod socket;
 mod unix_listener;
@@ -46,21 +55,32 @@ mod unix_listener;
 mod read_ahead;
 
 mod relay;
+mod stream;
+
+// The running form of a plan.
+mod http_rules;
+mod tls;
+
+mod chain;
+mod cluster;
 
 // Connection handling.
 mod clients;
 mod connection;
 mod listener;
 
-mod inbound;
+mod dialer;
 
-mod outbound;
+mod http;
+
+mod serve;
 
 // Main loop.
+mod configuration;
+
 mod run;
 
 pub use authorizer::{Authority, PlanOnlyAuthority};
-pub use counters::{CounterSnapshot, Counters};
 pub use limits::Limits;
 pub use run::Proxy;
-pub use settings::Settings;
+pub use stats::{CounterSnapshot, Counters, Status};

@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-/// Resource limits and timeouts. The defaults suit a sidecar.
+/// Resource limits and timeouts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
     /// Maximum number of pending handshakes per client address. At the limit, a new connection
     /// evicts the oldest pending handshake, so that stalled handshakes cannot block new clients.
     pub max_handshakes: usize,
+    /// Maximum number of pending handshakes of all clients. At the limit, a new connection evicts
+    /// the oldest one.
+    pub max_total_handshakes: usize,
     /// Maximum number of open connections per client address. Further connections are rejected.
     pub max_connections: usize,
     /// Timeout for an authorization decision from the [`crate::Authority`].
@@ -17,7 +20,8 @@ pub struct Limits {
     pub ejection_time: Duration,
     /// Maximum number of instances tried per outbound connection.
     pub max_dial_attempts: usize,
-    /// Grace period for open connections on shutdown or suspension.
+    /// Grace period for open connections on shutdown or suspension, and after a gateway stops
+    /// forwarding their server name.
     pub drain_timeout: Duration,
     /// Maximum time spent flushing already received data to the other end after one end of a
     /// connection fails.
@@ -28,6 +32,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             max_handshakes: 1_024,
+            max_total_handshakes: 8_192,
             max_connections: 32_768,
             authorize_timeout: Duration::from_secs(2),
             ejection_time: Duration::from_secs(10),

@@ -12,7 +12,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     connection::ConnectionContext,
-    socket::{LocalStream, configure_tcp},
+    socket::{Socket, configure_tcp},
     unix_listener::UnixSocketListener,
 };
 
@@ -34,27 +34,15 @@ impl Listener {
     /// succeeds.
     pub(crate) fn start(
         connections: &ConnectionContext,
-        addr: HostPort,
-        description: String,
-        on_accept: impl FnMut(TcpStream, SocketAddr) + Send + 'static,
-    ) -> Self {
-        Self::spawn(connections, async move { listen(&addr, &description, on_accept).await })
-    }
-
-    /// Spawns an accept loop like [`Self::start`], for an upstream's local address, which may be a
-    /// TCP address or a Unix socket.
-    pub(crate) fn start_local(
-        connections: &ConnectionContext,
         addr: BindAddress,
         description: String,
-        mut on_accept: impl FnMut(LocalStream) + Send + 'static,
+        mut on_accept: impl FnMut(Socket, Option<SocketAddr>) + Send + 'static,
     ) -> Self {
         match addr {
-            BindAddress::Tcp(addr) => {
-                Self::start(connections, addr, description, move |stream, _| {
-                    on_accept(LocalStream::Tcp(stream))
-                })
-            }
+            BindAddress::Tcp(addr) => Self::spawn(connections, async move {
+                let on_accept = |stream, from| on_accept(Socket::Tcp(stream), Some(from));
+                listen(&addr, &description, on_accept).await;
+            }),
             BindAddress::Unix { path, mode } => Self::spawn(connections, async move {
                 let file = bind_with_retry(&path, &description, || {
                     UnixSocketListener::bind(&path, &mode, BACKLOG)
@@ -62,7 +50,7 @@ impl Listener {
                 .await;
                 loop {
                     match file.listener.accept().await {
-                        Ok((stream, _)) => on_accept(LocalStream::Unix(stream)),
+                        Ok((stream, _)) => on_accept(Socket::Unix(stream), None),
                         Err(error) => handle_accept_error(&error, &path, &description).await,
                     }
                 }

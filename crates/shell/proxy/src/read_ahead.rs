@@ -1,4 +1,4 @@
-//! A read buffer between the TCP socket and rustls. rustls reads 4 KiB at a time, so without the
+//! A read buffer between the socket and rustls. rustls reads 4 KiB at a time, so without the
 //! buffer a full-size TLS record would take five system calls.
 
 use std::{
@@ -7,17 +7,19 @@ use std::{
     task::{Context, Poll, ready},
 };
 
-use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::TcpStream,
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::{
+    buffer::{BUFFER_SIZE, Buffer},
+    client_hello::MAX_CLIENT_HELLO,
+    records::RecordTracker,
+    socket::Socket,
 };
 
-use crate::{buffer::Buffer, records::RecordTracker, socket::PollTransmitted};
-
-/// A TCP stream with buffered reads and unbuffered writes. EOF inside a TLS record is an error.
+/// A socket with buffered reads and unbuffered writes. EOF inside a TLS record is an error.
 #[derive(Debug)]
 pub(crate) struct ReadAhead {
-    stream: TcpStream,
+    stream: Socket,
     records: RecordTracker,
     /// Buffered data; `bytes[pos..end]` is unconsumed.
     bytes: Option<Buffer>,
@@ -26,11 +28,20 @@ pub(crate) struct ReadAhead {
 }
 
 impl ReadAhead {
-    pub(crate) fn new(stream: TcpStream) -> Self {
-        Self { stream, records: RecordTracker::default(), bytes: None, pos: 0, end: 0 }
+    /// `hello` was already read from the socket, and has at most [`MAX_CLIENT_HELLO`] bytes.
+    pub(crate) fn new(stream: Socket, hello: &[u8]) -> Self {
+        const { assert!(MAX_CLIENT_HELLO <= BUFFER_SIZE) };
+        let mut records = RecordTracker::default();
+        records.advance(hello);
+        let bytes = (!hello.is_empty()).then(|| {
+            let mut bytes = Buffer::acquire();
+            bytes[..hello.len()].copy_from_slice(hello);
+            bytes
+        });
+        Self { stream, records, bytes, pos: 0, end: hello.len() }
     }
 
-    pub(crate) const fn get_ref(&self) -> &TcpStream {
+    pub(crate) const fn get_ref(&self) -> &Socket {
         &self.stream
     }
 }
@@ -93,7 +104,6 @@ impl AsyncWrite for ReadAhead {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        ready!(self.stream.poll_transmitted(cx));
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

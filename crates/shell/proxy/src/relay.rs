@@ -1,10 +1,9 @@
-//! Bidirectional relay between the application and a TLS connection, with half-close support.
+//! Bidirectional relay between two connections, with half-close support.
 
 use std::{
     future::poll_fn,
     io,
     pin::Pin,
-    sync::atomic::AtomicU64,
     task::{Context, Poll, ready},
     time::Duration,
 };
@@ -14,22 +13,13 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{buffer::Buffer, counters::add, socket::PollTransmitted};
-
-/// Byte counters for both directions.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct ByteCounters<'c> {
-    /// Number of bytes relayed from the application to the TLS connection.
-    pub(crate) encrypted: &'c AtomicU64,
-    /// Number of bytes relayed from the TLS connection to the application.
-    pub(crate) decrypted: &'c AtomicU64,
-}
+use crate::{buffer::Buffer, socket::PollTransmitted, stats::Counter};
 
 /// An error that terminated a relayed connection.
 #[derive(Debug)]
 pub(crate) struct RelayError {
     pub(crate) error: io::Error,
-    /// `true` if any data was received over the TLS connection.
+    /// `true` if any data was received from the upstream.
     pub(crate) received_data: bool,
 }
 
@@ -69,41 +59,41 @@ struct Direction {
 }
 
 /// Relays data in both directions until both streams reach EOF. A stream that has closed its write
-/// half keeps receiving data.
+/// half keeps receiving data. `progress` counts the relayed bytes.
 ///
 /// # Errors
 /// Fails if either stream fails. Before returning, spends at most `linger` on delivering the failed
 /// stream's remaining data to the other stream. The caller must then reset the other stream, so
 /// that its remote end does not mistake the truncated data for a complete stream.
-pub(crate) async fn relay<P, T>(
-    plain: &mut P,
-    tls: &mut T,
-    byte_counters: ByteCounters<'_>,
+pub(crate) async fn relay<D, U>(
+    downstream: &mut D,
+    upstream: &mut U,
+    progress: &Counter,
     linger: Duration,
 ) -> Result<(), RelayError>
 where
-    P: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
-    T: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
+    D: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
+    U: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
 {
-    let (mut to_tls, mut to_plain) = (Direction::default(), Direction::default());
-    let failure = poll_fn(|cx| match to_tls.poll(cx, plain, tls, byte_counters.encrypted) {
+    let (mut to_upstream, mut to_downstream) = (Direction::default(), Direction::default());
+    let failure = poll_fn(|cx| match to_upstream.poll(cx, downstream, upstream, progress) {
         Poll::Ready(Err(CopyError::Sender(error))) => Poll::Ready(Some((error, true))),
         Poll::Ready(Err(CopyError::Receiver(error))) => Poll::Ready(Some((error, false))),
-        first => match ready!(to_plain.poll(cx, tls, plain, byte_counters.decrypted)) {
+        first => match ready!(to_downstream.poll(cx, upstream, downstream, progress)) {
             Err(CopyError::Sender(error)) => Poll::Ready(Some((error, false))),
             Err(CopyError::Receiver(error)) => Poll::Ready(Some((error, true))),
             Ok(()) => first.map(|_| None),
         },
     });
-    let Some((error, plain_failed)) = failure.await else { return Ok(()) };
+    let Some((error, downstream_failed)) = failure.await else { return Ok(()) };
     let rest = async {
-        match plain_failed {
-            true => to_tls.deliver_remaining(plain, tls, byte_counters.encrypted).await,
-            false => to_plain.deliver_remaining(tls, plain, byte_counters.decrypted).await,
+        match downstream_failed {
+            true => to_upstream.deliver_remaining(downstream, upstream, progress).await,
+            false => to_downstream.deliver_remaining(upstream, downstream, progress).await,
         }
     };
     let _ = timeout(linger, rest).await;
-    Err(RelayError { error, received_data: to_plain.has_read })
+    Err(RelayError { error, received_data: to_downstream.has_read })
 }
 
 impl Direction {
@@ -111,7 +101,7 @@ impl Direction {
     ///
     /// Data arriving from `to` is discarded in the meantime, because its remote end may not start
     /// reading until it has finished writing.
-    async fn deliver_remaining<R, W>(&mut self, from: &mut R, to: &mut W, counter: &AtomicU64)
+    async fn deliver_remaining<R, W>(&mut self, from: &mut R, to: &mut W, counter: &Counter)
     where
         R: AsyncRead + Unpin,
         W: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
@@ -142,7 +132,7 @@ impl Direction {
         cx: &mut Context<'_>,
         from: &mut R,
         to: &mut W,
-        counter: &AtomicU64,
+        counter: &Counter,
     ) -> Poll<Result<(), CopyError>>
     where
         R: AsyncRead + Unpin,
@@ -161,7 +151,7 @@ impl Direction {
                             let error = io::ErrorKind::WriteZero.into();
                             return Poll::Ready(Err(CopyError::Receiver(error)));
                         }
-                        add(counter, written);
+                        counter.add(written);
                         self.pos += written;
                         continue;
                     }

@@ -1,20 +1,23 @@
-//! The proxy's main loop: applies settings updates and drains on shutdown.
+//! The proxy's main loop: applies updates, follows the suspension flag and drains on shutdown.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
 
-use tokio::{sync::watch, time::timeout};
+use mesh::plan::Update;
+use tokio::{
+    sync::{mpsc, watch},
+    time::timeout,
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    authorizer::Authority, connection::ConnectionContext, counters::Counters,
-    inbound::InboundProxy, limits::Limits, outbound::Upstreams, settings::Settings,
-    suspension::Suspension,
+    authorizer::Authority, configuration::Configuration, connection::ConnectionContext,
+    limits::Limits, serve::Server, stats::Counters, suspension::Suspension,
 };
 
 /// A configured proxy, started with [`Proxy::run`].
 #[derive(Debug)]
 pub struct Proxy<A> {
-    settings: watch::Receiver<Settings>,
+    updates: mpsc::Receiver<Update>,
     authority: A,
     limits: Limits,
     counters: Arc<Counters>,
@@ -22,10 +25,10 @@ pub struct Proxy<A> {
 }
 
 impl<A: Authority> Proxy<A> {
-    /// Creates a proxy with the default limits.
-    pub fn new(settings: watch::Receiver<Settings>, authority: A) -> Self {
+    /// Creates a proxy with the default limits. It listens once it has received a plan.
+    pub fn new(updates: mpsc::Receiver<Update>, authority: A) -> Self {
         let (limits, suspension) = (Limits::default(), Suspension::never());
-        Self { settings, authority, limits, counters: Arc::default(), suspension }
+        Self { updates, authority, limits, counters: Arc::default(), suspension }
     }
 
     /// Overrides the default limits.
@@ -38,13 +41,14 @@ impl<A: Authority> Proxy<A> {
     ///
     /// While `suspended` is `true`, all listeners are closed, so that TCP health checks of the
     /// proxy fail. Open connections are reset after [`Limits::drain_timeout`], because a suspended
-    /// proxy receives no intention updates.
+    /// proxy receives no intention updates. Updates that were sent before the flag was cleared are
+    /// applied before the proxy resumes.
     #[must_use]
     pub fn with_suspension(self, suspended: watch::Receiver<bool>) -> Self {
         Self { suspension: Suspension(suspended), ..self }
     }
 
-    /// Returns a handle to the proxy's counters.
+    /// Returns a handle to the proxy's statistics and status.
     pub fn counters(&self) -> Arc<Counters> {
         Arc::clone(&self.counters)
     }
@@ -52,39 +56,46 @@ impl<A: Authority> Proxy<A> {
     /// Runs until `stop` is cancelled, then stops accepting and gives open connections
     /// [`Limits::drain_timeout`] to finish. All sockets are closed on return.
     pub async fn run(self, stop: CancellationToken) {
-        let Self { mut settings, authority, limits, counters, mut suspension } = self;
+        let Self { mut updates, authority, limits, counters, suspension: mut requested } = self;
         let (tasks, force_close) = (TaskTracker::new(), CancellationToken::new());
         // The guard terminates all connections if this future is dropped before it completes.
         let _force_close_guard = force_close.clone().drop_guard();
+        let draining = force_close.child_token();
+        let suspended = watch::Sender::new(false);
         let connections = ConnectionContext {
-            counters,
+            counters: Arc::clone(&counters),
             limits,
             tasks: tasks.clone(),
+            draining: draining.clone(),
             force_close: force_close.clone(),
-            suspension: suspension.clone(),
+            suspension: Suspension(suspended.subscribe()),
+            denials: Arc::default(),
+            failures: Arc::default(),
         };
-        let mut inbound = InboundProxy::new(authority, connections.clone());
-        let mut upstreams = Upstreams::new(connections);
+        let mut configuration = Configuration::new(Server::new(authority, connections));
         loop {
-            let is_suspended = suspension.is_active();
-            let current = settings.borrow_and_update().clone();
-            if is_suspended {
-                inbound.close().await;
-                upstreams.close().await;
-            } else {
-                inbound.apply(&current).await;
-                upstreams.apply(&current).await;
-            }
+            let is_suspended = *suspended.borrow();
             tokio::select! {
+                biased;
                 () = stop.cancelled() => break,
-                () = suspension.wait_for_state(!is_suspended) => {}
-                // If the sender is dropped, this branch is disabled and the last settings stay in
-                // effect.
-                Ok(()) = settings.changed() => {}
+                () = requested.wait_for_state(!is_suspended) => {
+                    if is_suspended {
+                        for _ in 0..updates.len() {
+                            let Ok(update) = updates.try_recv() else { break };
+                            configuration.apply(update).await;
+                        }
+                    }
+                    suspended.send_replace(!is_suspended);
+                    counters.is_suspended.store(!is_suspended, Relaxed);
+                    configuration.set_accepting(is_suspended).await;
+                }
+                // If the sender is dropped, this branch is disabled and the last configuration
+                // stays in effect.
+                Some(update) = updates.recv() => configuration.apply(update).await,
             }
         }
-        inbound.close().await;
-        upstreams.close().await;
+        configuration.set_accepting(false).await;
+        draining.cancel();
         tasks.close();
         if timeout(limits.drain_timeout, tasks.wait()).await.is_err() {
             force_close.cancel();

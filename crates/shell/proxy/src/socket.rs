@@ -1,17 +1,20 @@
-//! Socket options, and TCP or Unix connections to the local application.
+//! TCP and Unix sockets, and their options.
 
 use std::{
-    io,
+    io::{self, IoSlice},
+    net::{IpAddr, SocketAddr},
     pin::Pin,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
-use mesh::ApplicationAddress;
+use mesh::{ApplicationAddress, HostPort};
+use rand::seq::SliceRandom;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpStream, UnixStream},
+    net::{TcpStream, UnixStream, lookup_host},
+    time::timeout,
 };
 
 /// TCP keepalive settings, which detect a dead remote host on an idle connection after two minutes.
@@ -43,24 +46,46 @@ pub(crate) trait PollTransmitted {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()>;
 }
 
-/// A connection to the local application.
 #[derive(Debug)]
-pub(crate) enum LocalStream {
+pub(crate) enum Socket {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
 
-impl LocalStream {
-    pub(crate) async fn connect(application: &ApplicationAddress) -> io::Result<Self> {
-        match application {
-            ApplicationAddress::Tcp(addr) => {
-                let stream = TcpStream::connect((&*addr.address, addr.port)).await?;
+impl Socket {
+    /// Connects to `address`. The caller enforces `limit`, which the addresses of a host name share.
+    pub(crate) async fn connect(address: &ApplicationAddress, limit: Duration) -> io::Result<Self> {
+        match address {
+            ApplicationAddress::Tcp(address) => {
+                let stream = connect_tcp(address, limit).await?;
                 configure_tcp(&stream);
                 Ok(Self::Tcp(stream))
             }
             ApplicationAddress::Unix(path) => UnixStream::connect(&**path).await.map(Self::Unix),
         }
     }
+}
+
+/// Resolves a host name for each connection, so that a replaced load balancer is found at once, and
+/// tries its addresses in random order.
+async fn connect_tcp(address: &HostPort, limit: Duration) -> io::Result<TcpStream> {
+    if let Ok(ip) = address.address.parse::<IpAddr>() {
+        return TcpStream::connect((ip, address.port)).await;
+    }
+    let mut addresses: Vec<SocketAddr> =
+        lookup_host((&*address.address, address.port)).await?.collect();
+    addresses.shuffle(&mut rand::rng());
+    // An address that drops packets must leave time for the others.
+    let share = if addresses.len() > 1 { limit / 3 } else { limit };
+    let mut error = io::Error::other("the host name resolved to no addresses");
+    for address in addresses {
+        error = match timeout(share, TcpStream::connect(address)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => error,
+            Err(elapsed) => elapsed.into(),
+        };
+    }
+    Err(error)
 }
 
 /// Enables `TCP_NODELAY` and keepalive. Errors are ignored, because they occur only if the
@@ -105,7 +130,7 @@ impl PollTransmitted for TcpStream {
     }
 }
 
-impl PollTransmitted for LocalStream {
+impl PollTransmitted for Socket {
     fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
             Self::Tcp(stream) => stream.poll_transmitted(cx),
@@ -126,7 +151,7 @@ impl ResetOnDrop for TcpStream {
     }
 }
 
-impl ResetOnDrop for LocalStream {
+impl ResetOnDrop for Socket {
     fn enable_reset_on_drop(&self) {
         if let Self::Tcp(stream) = self {
             stream.enable_reset_on_drop();
@@ -155,7 +180,7 @@ macro_rules! either {
     };
 }
 
-impl AsyncRead for LocalStream {
+impl AsyncRead for Socket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -165,13 +190,25 @@ impl AsyncRead for LocalStream {
     }
 }
 
-impl AsyncWrite for LocalStream {
+impl AsyncWrite for Socket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         either!(self, stream => stream.poll_write(cx, bytes))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        either!(self, stream => stream.poll_write_vectored(cx, slices))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -87,6 +87,23 @@ impl LineStream {
         Self { body: response.into_body(), buffer: Vec::new(), _sender: sender }
     }
 
+    /// Returns the next line with its newline, or `None` if the stream ends before the line does.
+    pub(crate) async fn next_whole(&mut self, max: usize) -> Result<Option<Vec<u8>>, ClientError> {
+        let mut searched = 0;
+        loop {
+            if let Some(end) = self.buffer.iter().skip(searched).position(|byte| *byte == b'\n') {
+                let rest = self.buffer.split_off(searched + end + 1);
+                return Ok(Some(std::mem::replace(&mut self.buffer, rest)));
+            }
+            searched = self.buffer.len();
+            if searched > max {
+                return Err(ClientError::Decode(format!("a line is longer than {max} bytes")));
+            }
+            let Some(Ok(frame)) = self.body.frame().await else { return Ok(None) };
+            self.buffer.extend_from_slice(frame.data_ref().map_or(&[][..], |data| data));
+        }
+    }
+
     /// Returns the next line without its newline, or `None` once the stream has ended.
     pub(crate) async fn next(&mut self) -> Option<String> {
         loop {

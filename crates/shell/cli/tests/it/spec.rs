@@ -88,7 +88,9 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "connect proxy",
         "CSM",
-        "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for upstream",
+        "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for upstream \
+         prometheus-addr concurrency gateway mesh-gateway address wan-address bind-address expose-servers \
+         deregister-after-critical",
     ),
     // Proconsul omits Consul's `-since` flag, which runs an external program.
     ("debug", "C", "archive capture duration interval output"),

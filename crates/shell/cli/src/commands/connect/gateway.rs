@@ -129,7 +129,7 @@ impl GatewayFlags {
             &mut self.gateway,
             "gateway",
             "Run a gateway of this kind instead of a sidecar: mesh, terminating or ingress. \
-             Terminating and ingress gateways require Envoy.",
+             An ingress gateway requires Envoy.",
         );
         set.switch(&mut self.mesh_gateway, "mesh-gateway", "Deprecated form of -gateway=mesh.");
         set.string(

@@ -1,9 +1,9 @@
-//! `consul connect proxy`: the built-in sidecar proxy.
+//! `consul connect proxy`: the built-in proxy, as a sidecar or a gateway.
 //!
-//! The proxy watches the agent for its leaf certificate and its plan, the resolved configuration of
-//! listeners, upstreams and intentions. It asks the agent to authorize each inbound connection. If
-//! the agent is unreachable, connections are authorized against the cached plan. If the agent
-//! rejects the proxy's token, the proxy is suspended until the token is accepted again.
+//! The proxy follows the agent's stream of its plan, endpoints and leaf certificates. It asks the
+//! agent to authorize each inbound TCP connection. If the agent is unreachable, connections are
+//! authorized against the cached plan. If the agent rejects the proxy's token, the proxy is
+//! suspended until the token is accepted again.
 
 mod access;
 mod agent_client;
@@ -11,17 +11,26 @@ mod authorizer;
 mod errors;
 mod from_flags;
 mod log;
+mod metrics;
 mod pprof;
 mod registration;
 mod session;
 mod watch;
+mod web_server;
+
+use std::num::NonZeroUsize;
+use std::thread::available_parallelism;
+
+use mesh::builtin::INGRESS_GATEWAY;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::access::TokenStatus;
 use self::agent_client::AgentClient;
 use self::from_flags::{FlagConfig, parse_upstream};
 use self::registration::Registration;
-use self::session::ProxySource;
+use self::session::{ProxySource, Session};
 
+use super::gateway::{GatewayFlags, GatewayKind, GatewayName};
 use super::lookup;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::client::tenancy;
@@ -31,11 +40,16 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 use crate::system::interrupt::Interrupt;
 
+const MAX_THREADS: usize = 1_024;
+
 pub(crate) struct Proxy {
     http: ClientFlags,
     log_level: String,
     log_json: bool,
     pprof_address: String,
+    prometheus_address: String,
+    concurrency: String,
+    gateway: GatewayFlags,
     proxy_id: String,
     sidecar_for: String,
     service: String,
@@ -53,6 +67,9 @@ impl Default for Proxy {
             log_level: "INFO".to_owned(),
             log_json: false,
             pprof_address: String::new(),
+            prometheus_address: String::new(),
+            concurrency: String::new(),
+            gateway: GatewayFlags::default(),
             proxy_id: String::new(),
             sidecar_for: String::new(),
             service: String::new(),
@@ -68,7 +85,7 @@ impl Default for Proxy {
 impl Subcommand for Proxy {
     const PAGE: HelpPage = HelpPage {
         path: "connect proxy",
-        synopsis: "Run the built-in sidecar proxy",
+        synopsis: "Run the built-in proxy as a sidecar or a gateway",
         usage: &["[options]"],
         about: &[
             "Run the built-in sidecar proxy for a service. The proxy accepts inbound mutual TLS \
@@ -79,6 +96,8 @@ impl Subcommand for Proxy {
             "$ consul connect proxy -sidecar-for web",
             "To configure the proxy with flags instead of a service registration:",
             "$ consul connect proxy -service web -upstream db:9191 -upstream peer:east/api:9192",
+            "To register and run a mesh gateway:",
+            "$ consul connect proxy -gateway=mesh -register -address 10.0.0.5:8443",
         ],
     };
 
@@ -96,7 +115,11 @@ impl Subcommand for Proxy {
             "Service ID under which the proxy is registered with the local agent. Environment: \
              CONNECT_PROXY_ID.",
         );
-        set.string(&mut self.service, "service", "Name of the service that the proxy represents.");
+        set.string(
+            &mut self.service,
+            "service",
+            "Name of the service that the proxy represents, or of the gateway.",
+        );
         set.string(
             &mut self.service_address,
             "service-addr",
@@ -119,7 +142,8 @@ impl Subcommand for Proxy {
             &mut self.register,
             "register",
             "Register the proxy with the local agent on startup, and deregister it on exit. \
-             Requires -service and -listen.",
+             Requires -service and -listen. With -gateway, it requires neither, and the \
+             registration outlives the process.",
         );
         set.string(
             &mut self.register_id,
@@ -132,6 +156,20 @@ impl Subcommand for Proxy {
             "Address on which to serve profiling data under /debug/pprof/, in the form \
              host:port. The endpoint does not require authentication.",
         );
+        set.string(
+            &mut self.prometheus_address,
+            "prometheus-addr",
+            "Address on which to serve /metrics and /status, in the form host:port. The endpoint \
+             does not require authentication. Default: envoy_prometheus_bind_addr in the proxy's \
+             configuration.",
+        );
+        set.string(
+            &mut self.concurrency,
+            "concurrency",
+            "Number of threads that handle connections. Default: the number of CPUs with \
+             -gateway, and otherwise 1.",
+        );
+        self.gateway.bind(set);
         set.string(
             &mut self.log_level,
             "log-level",
@@ -147,19 +185,29 @@ impl Subcommand for Proxy {
         };
         let proxy_id = flag_or_env(&self.proxy_id, "CONNECT_PROXY_ID");
         let sidecar_for = flag_or_env(&self.sidecar_for, "CONNECT_SIDECAR_FOR");
-        let registration = self.registration()?;
+        let name =
+            GatewayName { service: &self.service, proxy_id: &proxy_id, register: self.register };
+        let gateway = self.gateway.resolve(name, call)?;
+        let registration = if gateway.is_some() { None } else { self.registration()? };
+        let threads = self.threads(gateway.is_some())?;
+        let prometheus = from_flags::parse_optional_address(&self.prometheus_address, "0.0.0.0")
+            .context("Invalid -prometheus-addr")?;
         let pprof = from_flags::parse_optional_address(&self.pprof_address, "0.0.0.0")
             .context("Invalid -pprof-addr")?;
-        let source = match (&*self.service, &*proxy_id, &*sidecar_for) {
-            ("", "", "") => {
+        let source = match (&gateway, &*self.service, &*proxy_id, &*sidecar_for) {
+            (Some(gateway), ..) => {
+                self.check_gateway_flags(gateway.kind)?;
+                ProxySource::Registered(gateway.register_or_find(&call.client(&self.http)?).await?)
+            }
+            (_, "", "", "") => {
                 let text = "One of -sidecar-for, -proxy-id or -service is required";
                 return Err(Failure::new(text));
             }
-            ("", "", instance) => ProxySource::Registered(
+            (_, "", "", instance) => ProxySource::Registered(
                 lookup::find_sidecar(&call.client(&self.http)?, instance).await?,
             ),
-            ("", id, "") => ProxySource::Registered(id.to_owned()),
-            (_, "", "") => ProxySource::Flags(self.flag_config(call)?.into_sidecar()),
+            (_, "", id, "") => ProxySource::Registered(id.to_owned()),
+            (_, _, "", "") => ProxySource::Flags(self.flag_config(call)?.into_sidecar()),
             _ => {
                 let text = "Only one of -sidecar-for, -proxy-id and -service can be given";
                 return Err(Failure::new(text));
@@ -169,9 +217,14 @@ impl Subcommand for Proxy {
         let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = || call.client(&self.http);
         let token_status = TokenStatus::default();
+        raise_open_file_limit();
+        let session = Session::new(&token_status);
+        let counters = session.counters();
+        let metrics = metrics::serve(prometheus.as_ref(), &source, &client, session.counters());
         let session = Box::pin(async {
             tokio::select! {
-                result = session::run(&client, &source, &token_status, &mut interrupt) => result,
+                result = session.run(&client, &source, threads, &mut interrupt) => result,
+                result = metrics => result,
                 result = pprof::serve(pprof.as_ref()) => result,
             }
         });
@@ -181,7 +234,7 @@ impl Subcommand for Proxy {
                 let agent = AgentClient::new(&client)?;
                 tokio::select! {
                     result = session => result?,
-                    () = registration.maintain(agent, token_status.subscribe()) => {}
+                    () = registration.maintain(agent, token_status.subscribe(), &counters) => {}
                 }
                 // Deregister over a new connection, because the registration's connection may still
                 // have a request in flight.
@@ -192,7 +245,47 @@ impl Subcommand for Proxy {
     }
 }
 
+/// Raises the soft limit to the hard limit, because each connection takes two file descriptors.
+fn raise_open_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
+        tracing::debug!("cannot raise the limit on open files: {error}");
+    }
+}
+
 impl Proxy {
+    fn threads(&self, is_gateway: bool) -> Result<NonZeroUsize, Failure> {
+        match &*self.concurrency {
+            "" if is_gateway => Ok(available_parallelism().unwrap_or(NonZeroUsize::MIN)),
+            "" => Ok(NonZeroUsize::MIN),
+            text => {
+                let threads = text.parse::<NonZeroUsize>().ok();
+                threads.filter(|threads| threads.get() <= MAX_THREADS).ok_or_else(|| {
+                    Failure::new(format!("-concurrency must be between 1 and {MAX_THREADS}"))
+                })
+            }
+        }
+    }
+
+    fn check_gateway_flags(&self, kind: GatewayKind) -> Result<(), Failure> {
+        if kind == GatewayKind::Ingress {
+            return Err(Failure::new(format!("Invalid -gateway: {INGRESS_GATEWAY}")));
+        }
+        let sidecar_flags = [
+            ("sidecar-for", self.sidecar_for.is_empty()),
+            ("listen", self.listen.is_empty()),
+            ("service-addr", self.service_address.is_empty()),
+            ("upstream", self.upstreams.is_empty()),
+            ("register-id", self.register_id.is_empty()),
+        ];
+        match sidecar_flags.iter().find(|(_, is_unset)| !is_unset) {
+            Some((flag, _)) => Err(Failure::new(format!(
+                "-{flag} applies only to a sidecar; with -gateway, use -address and -proxy-id"
+            ))),
+            None => Ok(()),
+        }
+    }
+
     fn flag_config(&self, call: &Invocation<'_>) -> Result<FlagConfig, Failure> {
         if !self.listen.is_empty() && self.service_address.is_empty() {
             return Err(Failure::new("-service-addr must be given with -listen"));

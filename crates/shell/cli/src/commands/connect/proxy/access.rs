@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 pub(super) struct TokenStatus {
     suspended: watch::Sender<bool>,
     /// Signals that the proxy's configuration should be fetched immediately, without waiting for
-    /// the current blocking query.
+    /// the next update.
     pub(super) recheck: Notify,
 }
 

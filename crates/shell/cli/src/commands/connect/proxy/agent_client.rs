@@ -16,19 +16,26 @@ impl<'c> AgentClient<'c> {
         Ok(Self { connect, client: connect()? })
     }
 
-    /// Sends a request. If the token is rejected, reloads it and retries once, so that rotating the
-    /// token file does not interrupt the proxy.
     pub(super) async fn send(
         &mut self,
         request: impl Fn(&Client) -> Request<'_>,
     ) -> Result<Response, ClientError> {
-        let first = request(&self.client).send_ok().await;
+        self.with_current_token(async |client| request(client).send_ok().await).await
+    }
+
+    /// Runs `send`. If the token is rejected, reloads it and retries once, so that rotating the
+    /// token file does not interrupt the proxy.
+    pub(super) async fn with_current_token<T>(
+        &mut self,
+        send: impl AsyncFn(&Client) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let first = send(&self.client).await;
         if !first.as_ref().is_err_and(is_auth_error) {
             return first;
         }
         let Ok(client) = (self.connect)() else { return first };
         self.client = client;
-        match request(&self.client).send_ok().await {
+        match send(&self.client).await {
             // If the retry fails for a reason other than authentication, return the original
             // authentication error.
             Err(error) if !is_auth_error(&error) => first,

@@ -1,6 +1,7 @@
 //! Authorizes inbound connections through the agent's API.
 
-use mesh::{Decision, Plan};
+use mesh::Decision;
+use model::intention::Service;
 use proxy::Authority;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -16,6 +17,7 @@ const QUEUE_CAPACITY: usize = 64;
 /// A request to authorize an inbound connection by the downstream's SPIFFE ID.
 #[derive(Debug)]
 pub(super) struct AuthorizeRequest {
+    destination: Service,
     uri: String,
     reply: oneshot::Sender<Option<Decision>>,
 }
@@ -40,9 +42,10 @@ impl AgentAuthority {
 }
 
 impl Authority for AgentAuthority {
-    async fn authorize(&self, uri: &str) -> Option<Decision> {
+    async fn authorize(&self, destination: &Service, uri: &str) -> Option<Decision> {
         let (reply, decision) = oneshot::channel();
-        self.0.send(AuthorizeRequest { uri: uri.to_owned(), reply }).await.ok()?;
+        let (destination, uri) = (destination.clone(), uri.to_owned());
+        self.0.send(AuthorizeRequest { destination, uri, reply }).await.ok()?;
         decision.await.ok()?
     }
 }
@@ -52,13 +55,13 @@ impl Authority for AgentAuthority {
 pub(super) async fn serve_requests(
     mut client: AgentClient<'_>,
     requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
-    plan: &Plan,
     token_status: &TokenStatus,
 ) {
-    while let Some(AuthorizeRequest { uri, reply }) = next_request(requests).await {
+    while let Some(AuthorizeRequest { destination, uri, reply }) = next_request(requests).await {
         let body = json!({
-            "Target": plan.service, "ClientCertURI": uri, "ClientCertSerial": "",
-            "Namespace": plan.tenancy.namespace, "Partition": plan.tenancy.partition,
+            "Target": destination.name, "ClientCertURI": uri, "ClientCertSerial": "",
+            "Namespace": destination.tenancy.namespace,
+            "Partition": destination.tenancy.partition,
         });
         let decision = match request_authorization(&mut client, &body).await {
             Ok(AuthorizeResponse { authorized, reason }) => {

@@ -11,8 +11,7 @@ impl LastError {
     /// Records an error and returns the line to log, or `None` if it is the same as the previous
     /// one.
     pub(super) fn record(&mut self, error: &ClientError) -> Option<String> {
-        // Compare transport errors without the URL, because the URL contains the changing blocking
-        // query index.
+        // Compare transport errors without the URL, which differs between requests.
         let cause = match error {
             ClientError::Transport { reason, .. } => reason.clone(),
             other => other.to_string(),
@@ -39,7 +38,7 @@ fn suggested_fix(error: &ClientError) -> &'static str {
              -service-identity SERVICE` and put it in the -token-file, or restart the proxy with it"
         }
         ClientError::Status { code: 404, .. } => {
-            "check that the sidecar is registered with this agent and that its CA is initialized"
+            "check that the proxy is registered with this agent, and that both run the same release"
         }
         ClientError::Status { .. } => "see the agent's log",
         _ => "check that the agent is running at -http-addr",

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mesh::HostPort;
+use proxy::Counters;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -13,6 +14,8 @@ use crate::client::{Client, ClientError};
 
 /// Interval between TTL check updates. The TTL is three intervals.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
+/// The check's output is sent in a URL, whose length the agent limits.
+const MAX_NOTE_CHARS: usize = 1_024;
 
 /// The proxy's service registration.
 #[derive(Debug)]
@@ -38,19 +41,27 @@ impl Registration {
     }
 
     /// Keeps the proxy registered with the agent and updates its TTL check. The check is critical
-    /// while `suspended` is `true`. After any failure, the proxy is registered again. Never
-    /// returns.
+    /// while `suspended` is `true` or the public listener is closed, and its output lists the
+    /// proxy's warnings. After any failure, the proxy is registered again. Never returns.
     pub(super) async fn maintain(
         &self,
         mut client: AgentClient<'_>,
         mut suspended: watch::Receiver<bool>,
+        counters: &Counters,
     ) {
         let (mut is_registered, mut last_error) = (false, LastError::default());
         loop {
-            let is_suspended = *suspended.borrow_and_update();
+            let status = counters.status();
+            let (is_critical, note): (bool, String) = match *suspended.borrow_and_update() {
+                true => (true, "The agent rejects the proxy's token; see the proxy's log".into()),
+                false => {
+                    let note = status.warnings.join("\n").chars().take(MAX_NOTE_CHARS).collect();
+                    (status.closed_listeners.iter().any(|name| name.starts_with("public_")), note)
+                }
+            };
             let result = match is_registered {
-                true => self.heartbeat(&mut client, is_suspended).await,
-                false => self.register(&mut client, is_suspended).await,
+                true => self.heartbeat(&mut client, is_critical, &note).await,
+                false => self.register(&mut client, is_critical).await,
             };
             match &result {
                 Ok(()) => last_error = LastError::default(),
@@ -78,22 +89,20 @@ impl Registration {
     async fn register(
         &self,
         client: &mut AgentClient<'_>,
-        is_suspended: bool,
+        is_critical: bool,
     ) -> Result<(), ClientError> {
         let mut body = self.body.clone();
-        body["Check"]["Status"] = json!(if is_suspended { "critical" } else { "passing" });
+        body["Check"]["Status"] = json!(if is_critical { "critical" } else { "passing" });
         client.send(|client| client.put("/v1/agent/service/register").json(&body)).await.map(drop)
     }
 
     async fn heartbeat(
         &self,
         client: &mut AgentClient<'_>,
-        is_suspended: bool,
+        is_critical: bool,
+        note: &str,
     ) -> Result<(), ClientError> {
-        let (action, note) = match is_suspended {
-            true => ("fail", "The agent rejects the proxy's token; see the proxy's log"),
-            false => ("pass", ""),
-        };
+        let action = if is_critical { "fail" } else { "pass" };
         let path = format!("/v1/agent/check/{action}/{}", check_id(&self.id));
         client.send(|client| client.put(&path).query_if_set("note", note)).await.map(drop)
     }

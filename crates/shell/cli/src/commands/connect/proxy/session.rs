@@ -1,22 +1,23 @@
-//! The proxy's main loop, which applies configuration and certificate updates from the agent and
-//! drains connections on shutdown.
+//! The proxy's main loop, which passes on the agent's updates and drains connections on shutdown.
 
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use mesh::{Plan, Sidecar};
-use model::Secret;
-use pki::ServiceIdentity;
-use proxy::Settings;
-use serde::Deserialize;
-use tokio::sync::watch;
+use mesh::Sidecar;
+use mesh::plan::{FilterChain, Forwarding, Plan, Update};
+use proxy::{Counters, Proxy};
+use tokio::runtime::Runtime;
+use tokio::sync::{Mutex, mpsc};
 use tokio_util::sync::CancellationToken;
 
 use super::access::TokenStatus;
 use super::agent_client::{AgentClient, ClientFactory};
-use super::authorizer::{AgentAuthority, serve_requests};
-use super::watch::{AgentWatch, TokenRejected};
-use crate::report::Failure;
+use super::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
+use super::watch::{ConfigWatch, Event};
+use crate::report::{Failure, ResultExt};
 use crate::system::interrupt::Interrupt;
+
+const CONFIG_PATH: &str = "/v1/agent/connect/proxy-config";
 
 /// Source of the proxy's configuration.
 #[derive(Debug)]
@@ -27,157 +28,138 @@ pub(super) enum ProxySource {
     Flags(Sidecar),
 }
 
-#[derive(Deserialize)]
-struct Leaf {
-    #[serde(rename = "CertPEM")]
-    chain: String,
-    #[serde(rename = "PrivateKeyPEM")]
-    key: Secret<String>,
+pub(super) struct Session<'s> {
+    proxy: Proxy<AgentAuthority>,
+    updates: mpsc::Sender<Update>,
+    requests: Mutex<mpsc::Receiver<AuthorizeRequest>>,
+    token_status: &'s TokenStatus,
 }
 
-/// Runs until interrupted, then drains open connections. `connect` creates agent clients.
-pub(super) async fn run(
-    connect: ClientFactory<'_>,
-    source: &ProxySource,
-    token_status: &TokenStatus,
-    interrupt: &mut Interrupt,
-) -> Result<(), Failure> {
-    let client = || AgentClient::new(connect);
-    let mut plan_watch = plan_watch(client()?, source);
-    let mut plan: Plan = tokio::select! {
-        plan = next_plan(&mut plan_watch, token_status) => plan,
-        () = interrupt.wait() => return Ok(()),
-    };
-    // Each iteration runs the proxy until its registration changes to a different destination
-    // service.
-    loop {
-        let service = (plan.service.clone(), plan.tenancy.clone());
-        tracing::info!("running as the proxy for {}", plan.service);
-        log_warnings(&plan, &[]);
-        token_status.resume();
-        let mut leaf_watch = leaf_watch(client()?, &plan);
-        let identity = tokio::select! {
-            identity = next_identity(&mut leaf_watch) => identity,
-            () = interrupt.wait() => return Ok(()),
-        };
-        let (settings, receiver) =
-            watch::channel(Settings { plan: Arc::new(plan.clone()), identity });
+/// Threads that run the connections. Dropping them does not wait for a host name lookup.
+struct Workers(Option<Runtime>);
+
+impl Drop for Workers {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+impl<'s> Session<'s> {
+    pub(super) fn new(token_status: &'s TokenStatus) -> Self {
+        let (updates, receiver) = mpsc::channel(1);
         let (agent, requests) = AgentAuthority::new();
-        let worker_clients = [client()?, client()?, client()?, client()?];
-        let [a, b, c, d] = worker_clients
-            .map(|worker_client| serve_requests(worker_client, &requests, &plan, token_status));
-        let stop = CancellationToken::new();
-        let proxy = proxy::Proxy::new(receiver, agent).with_suspension(token_status.subscribe());
-        let mut running = Box::pin(proxy.run(stop.clone()));
-        let next = tokio::select! {
-            () = &mut running => None,
-            () = interrupt.wait() => None,
-            next = follow_plan(&mut plan_watch, &settings, &service, token_status) => Some(next),
-            () = follow_leaf(&mut leaf_watch, &settings) => None,
-            _ = async { tokio::join!(a, b, c, d) } => None,
+        let proxy = Proxy::new(receiver, agent).with_suspension(token_status.subscribe());
+        Self { proxy, updates, requests, token_status }
+    }
+
+    pub(super) fn counters(&self) -> Arc<Counters> {
+        self.proxy.counters()
+    }
+
+    /// Runs until interrupted, then drains open connections. `connect` creates agent clients. With
+    /// one thread, the connections share the caller's.
+    pub(super) async fn run(
+        self,
+        connect: ClientFactory<'_>,
+        source: &ProxySource,
+        threads: NonZeroUsize,
+        interrupt: &mut Interrupt,
+    ) -> Result<(), Failure> {
+        let Self { proxy, updates, requests, token_status } = self;
+        let client = || AgentClient::new(connect);
+        let (path, body) = match source {
+            ProxySource::Registered(id) => (format!("{CONFIG_PATH}/{id}"), None),
+            ProxySource::Flags(sidecar) => (CONFIG_PATH.into(), serde_json::to_value(sidecar).ok()),
         };
+        let watch = ConfigWatch::new(client()?, path, body);
+        let [a, b, c, d] = [client()?, client()?, client()?, client()?]
+            .map(|client| serve_requests(client, &requests, token_status));
+        let workers = (threads.get() > 1).then(|| {
+            let mut builder = tokio::runtime::Builder::new_multi_thread();
+            builder.worker_threads(threads.get()).enable_all().build()
+        });
+        let workers = Workers(workers.transpose().context("Error starting the worker threads")?);
+        let stop = CancellationToken::new();
+        let mut running = Box::pin(async {
+            let running = proxy.run(stop.clone());
+            match &workers.0 {
+                Some(runtime) => runtime.spawn(running).await.context("The proxy failed"),
+                None => {
+                    running.await;
+                    Ok(())
+                }
+            }
+        });
+        // Updates and authorization continue while connections drain.
+        let mut following = Box::pin(async {
+            tokio::join!(follow(watch, &updates, token_status), a, b, c, d);
+        });
+        tokio::select! {
+            result = &mut running => return result,
+            () = &mut following => return Ok(()),
+            () = interrupt.wait() => {}
+        }
         tracing::info!("stopped accepting connections; draining the open ones");
         stop.cancel();
         tokio::select! {
-            () = running => {}
+            result = running => result,
+            () = following => Ok(()),
             // A second interrupt exits without draining connections.
-            () = interrupt.wait() => return Ok(()),
-        }
-        match next {
-            Some(next) => plan = next,
-            None => return Ok(()),
+            () = interrupt.wait() => Ok(()),
         }
     }
 }
 
-fn plan_watch<'c>(client: AgentClient<'c>, source: &ProxySource) -> AgentWatch<'c> {
-    let (path, body) = match source {
-        ProxySource::Registered(id) => (format!("/v1/agent/connect/plan/{id}"), None),
-        ProxySource::Flags(sidecar) => {
-            ("/v1/agent/connect/plan".to_owned(), serde_json::to_value(sidecar).ok())
-        }
-    };
-    AgentWatch::new(client, "the proxy's plan", path, body)
-}
-
-fn leaf_watch<'c>(client: AgentClient<'c>, plan: &Plan) -> AgentWatch<'c> {
-    let path = format!("/v1/agent/connect/ca/leaf/{}", plan.service);
-    AgentWatch::new(client, "the service's certificate", path, None)
-        .in_namespace(&plan.tenancy.namespace)
-}
-
-async fn next_identity(leaf_watch: &mut AgentWatch<'_>) -> ServiceIdentity {
+/// Passes each update to the proxy, and suspends the proxy while the agent rejects its token.
+async fn follow(mut watch: ConfigWatch<'_>, updates: &mpsc::Sender<Update>, token: &TokenStatus) {
+    let mut plan: Option<Arc<Plan>> = None;
     loop {
-        // Ignore token rejections here. The configuration watch needs the same permission and
-        // suspends the proxy.
-        let Ok(Leaf { chain, key }) = leaf_watch.next().await else { continue };
-        match ServiceIdentity::new(&chain, &key) {
-            Ok(identity) => return identity,
-            Err(error) => tracing::error!("invalid leaf certificate: {error}"),
-        }
-    }
-}
-
-/// Publishes each new leaf certificate. Never returns.
-async fn follow_leaf(leaf_watch: &mut AgentWatch<'_>, settings: &watch::Sender<Settings>) {
-    loop {
-        let identity = next_identity(leaf_watch).await;
-        if settings.borrow().identity != identity {
-            settings.send_modify(|settings| settings.identity = identity);
-            tracing::info!("loaded a new leaf certificate");
-        }
-    }
-}
-
-/// Publishes each configuration update (`Plan`) to the running proxy. Returns the first plan that
-/// belongs to a service other than `service`.
-async fn follow_plan(
-    plan_watch: &mut AgentWatch<'_>,
-    settings: &watch::Sender<Settings>,
-    service: &(model::Str, model::Tenancy),
-    token_status: &TokenStatus,
-) -> Plan {
-    loop {
-        let plan = next_plan(plan_watch, token_status).await;
-        if (&plan.service, &plan.tenancy) != (&service.0, &service.1) {
-            return plan;
-        }
-        // A blocking query can return an unchanged plan, so notify the proxy only if the plan
-        // differs.
-        settings.send_if_modified(|settings| {
-            let is_new = *settings.plan != plan;
-            if is_new {
-                log_warnings(&plan, &settings.plan.warnings);
-                settings.plan = Arc::new(plan);
-            }
-            is_new
-        });
-        // Resume only after publishing the new configuration, so that no connection is checked
-        // against stale intentions.
-        token_status.resume();
-    }
-}
-
-/// Waits for the next configuration update. Suspends the proxy if the agent rejects its token in
-/// the meantime.
-async fn next_plan(plan_watch: &mut AgentWatch<'_>, token_status: &TokenStatus) -> Plan {
-    loop {
-        tokio::select! {
-            // Poll `recheck` first, so that a stale response, requested before the token was
-            // rejected, cannot resume the proxy.
+        let event = tokio::select! {
+            // Poll `recheck` first, so that an update from before the token was rejected cannot
+            // resume the proxy.
             biased;
-            () = token_status.recheck.notified() => plan_watch.reset_index(),
-            plan = plan_watch.next() => match plan {
-                Ok(plan) => return plan,
-                Err(TokenRejected) => token_status.suspend(),
-            },
+            () = token.recheck.notified() => {
+                watch.restart();
+                continue;
+            }
+            event = watch.next() => event,
+        };
+        // Sending fails only if the proxy has stopped, which ends the session.
+        match event {
+            Event::Update(update) => {
+                if let Some(next) = &update.plan {
+                    if plan.as_ref().is_none_or(|plan| plan.service != next.service) {
+                        tracing::info!("running as the proxy for {}", next.service);
+                    }
+                    plan = Some(Arc::clone(next));
+                }
+                let _ = updates.send(update).await;
+                // Resume only now, so that no connection is checked against stale intentions.
+                token.resume();
+            }
+            Event::TokenRejected => token.suspend(),
+            Event::NotRegistered => {
+                let Some(plan) = plan.take() else { continue };
+                let plan = Some(Arc::new(without_http_intentions(Arc::unwrap_or_clone(plan))));
+                let _ = updates.send(Update { plan, ..Update::default() }).await;
+            }
         }
     }
 }
 
-/// Logs the plan's warnings that are not in `already_logged`.
-fn log_warnings(plan: &Plan, already_logged: &[String]) {
-    for warning in plan.warnings.iter().filter(|warning| !already_logged.contains(warning)) {
-        tracing::warn!("{warning}");
+/// Closes the filter chains that would go on deciding by intentions that are no longer updated.
+///
+/// Everything else keeps working, because a scheduler deregisters an application before it stops
+/// it, and the agent still authorizes each TCP connection.
+fn without_http_intentions(mut plan: Plan) -> Plan {
+    let chains = plan.listeners.iter_mut().flat_map(|listener| &mut listener.filter_chains);
+    for FilterChain { authorization, forwarding, .. } in chains {
+        if authorization.is_some() && matches!(forwarding, Forwarding::Http(_)) {
+            let reason = "the proxy is no longer registered with the agent".to_owned();
+            *forwarding = Forwarding::Closed { reason };
+        }
     }
+    plan
 }

@@ -1,128 +1,144 @@
-//! Watches an agent endpoint with blocking queries, retrying for as long as the agent is
+//! Follows the agent's stream of proxy configuration, reconnecting for as long as the agent is
 //! unreachable.
 
-use std::cell::Cell;
 use std::time::Duration;
 
-use model::Str;
-use serde::de::DeserializeOwned;
+use mesh::plan::{Message, StreamError, Update};
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
 use super::agent_client::{AgentClient, is_auth_error};
 use super::errors::LastError;
-use crate::client::{ClientError, Response};
+use crate::client::{ClientError, LineStream};
 
-/// The `wait` time of each blocking query.
-const BLOCKING_WAIT: Duration = Duration::from_secs(60);
-/// Time after which an unresponsive agent is considered unreachable.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+/// Time after which a silent agent is considered unreachable.
+const SILENCE_TIMEOUT: Duration = Message::HEARTBEAT_INTERVAL.saturating_mul(6);
 /// Retry delay after the first failure. The delay doubles with each consecutive failure.
-const INITIAL_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+/// Maximum delay while the agent is down. A refused connection costs the agent nothing.
+const MAX_RECONNECT_BACKOFF: Duration = Duration::from_millis(500);
+/// Maximum delay while the agent responds with errors.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Error returned when the agent rejects the proxy's token.
+/// A response of the agent that the proxy must react to.
 #[derive(Debug)]
-pub(super) struct TokenRejected;
+pub(super) enum Event {
+    Update(Update),
+    TokenRejected,
+    NotRegistered,
+}
 
-/// State of a blocking-query watch on one agent endpoint.
-pub(super) struct AgentWatch<'c> {
+pub(super) struct ConfigWatch<'c> {
     client: AgentClient<'c>,
-    resource: &'static str,
     path: String,
-    /// Request body. If set, the endpoint is read with `POST` instead of `GET`.
+    /// Request body. If set, the stream is opened with `POST` instead of `GET`.
     body: Option<Value>,
-    /// Namespace of the service; empty to use the client's default.
-    namespace: Str,
-    /// Index of the last response.
-    index: u64,
-    /// Number of consecutive failures.
-    failures: u32,
+    stream: Option<LineStream>,
+    /// `true` if the token was accepted until the last stream ended.
+    has_update: bool,
+    /// Delay before the next attempt.
+    backoff: Duration,
     last_error: LastError,
 }
 
-impl<'c> AgentWatch<'c> {
-    /// Creates a watch. `resource` names the resource in log lines.
-    pub(super) fn new(
-        client: AgentClient<'c>,
-        resource: &'static str,
-        path: String,
-        body: Option<Value>,
-    ) -> Self {
-        let (namespace, last_error) = Default::default();
-        Self { client, resource, path, body, namespace, index: 0, failures: 0, last_error }
+impl<'c> ConfigWatch<'c> {
+    pub(super) fn new(client: AgentClient<'c>, path: String, body: Option<Value>) -> Self {
+        let (backoff, last_error) = Default::default();
+        Self { client, path, body, stream: None, has_update: false, backoff, last_error }
     }
 
-    /// Sets the namespace to query.
-    pub(super) fn in_namespace(self, namespace: &Str) -> Self {
-        Self { namespace: namespace.clone(), ..self }
+    /// Closes the stream, so that the next update is complete and proves that the token is valid.
+    pub(super) fn restart(&mut self) {
+        self.stream = None;
     }
 
-    /// Makes the next read return without waiting for a change.
-    pub(super) const fn reset_index(&mut self) {
-        self.index = 0;
-    }
-
-    /// Returns the current value on the first call; later calls block until the value changes or
-    /// the wait time elapses. Retries on any error except a token rejection, which the caller must
-    /// handle before calling again.
-    pub(super) async fn next<T: DeserializeOwned>(&mut self) -> Result<T, TokenRejected> {
+    /// Waits for the next event. Retries on all errors.
+    pub(super) async fn next(&mut self) -> Event {
         loop {
-            self.back_off().await;
-            let response = self.read().await;
-            let error = match response.and_then(|response| Ok((response.index(), response.json()?)))
-            {
-                Ok((index, value)) => {
-                    (self.index, self.failures) = (index.unwrap_or_default(), 0);
+            let error = match self.read().await {
+                Ok(Message::Heartbeat) => continue,
+                Ok(Message::Update(update)) => {
+                    (self.has_update, self.backoff) = (true, Duration::ZERO);
                     if self.last_error.clear() {
-                        tracing::info!(
-                            "reconnected to the agent; watching {} again",
-                            self.resource
-                        );
+                        tracing::info!("reconnected to the agent; following its configuration");
                     }
-                    return Ok(value);
+                    return Event::Update(update);
+                }
+                // The token may have been rotated, so the next request decides.
+                Ok(Message::Error(StreamError::Denied(_) | StreamError::UnknownToken(_)))
+                    if self.has_update =>
+                {
+                    (self.stream, self.has_update) = (None, false);
+                    match self.open().await {
+                        Ok(()) => continue,
+                        Err(error) => {
+                            self.record(&error);
+                            return Event::TokenRejected;
+                        }
+                    }
+                }
+                Ok(Message::Error(StreamError::Denied(body) | StreamError::UnknownToken(body))) => {
+                    ClientError::Status { code: 403, body }
+                }
+                Ok(Message::Error(StreamError::NotRegistered(body))) => {
+                    ClientError::Status { code: 404, body }
                 }
                 Err(error) => error,
             };
-            if let Some(line) = self.last_error.record(&error) {
-                tracing::warn!("failed to read {}; retrying: {line}", self.resource);
-            }
-            // Restart from index 0, because the agent may have restarted with lower indexes.
-            self.reset_index();
-            self.failures = self.failures.saturating_add(1);
-            if is_auth_error(&error) {
-                return Err(TokenRejected);
+            self.record(&error);
+            match error {
+                _ if is_auth_error(&error) => return Event::TokenRejected,
+                ClientError::Status { code: 404, .. } => return Event::NotRegistered,
+                _ => {}
             }
         }
     }
 
-    async fn read(&mut self) -> Result<Response, ClientError> {
-        let Self { client, path, body, namespace, index, .. } = self;
-        // Only the first attempt is a blocking query. A retry with a reloaded token must return
-        // immediately.
-        let index = Cell::new(*index);
-        let response = client.send(|client| {
+    fn record(&mut self, error: &ClientError) {
+        if let Some(line) = self.last_error.record(error) {
+            tracing::warn!("failed to read the proxy's configuration; retrying: {line}");
+        }
+        let max = match error {
+            ClientError::Transport { .. } | ClientError::Status { code: 503, .. } => {
+                MAX_RECONNECT_BACKOFF
+            }
+            _ => MAX_BACKOFF,
+        };
+        (self.stream, self.has_update) = (None, false);
+        self.backoff = (self.backoff * 2).clamp(INITIAL_BACKOFF, max);
+    }
+
+    async fn read(&mut self) -> Result<Message, ClientError> {
+        if self.stream.is_none() {
+            // Add jitter so that the proxies on one host do not retry in lockstep.
+            sleep(self.backoff.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+            self.open().await?;
+        }
+        let line = match &mut self.stream {
+            Some(stream) => timeout(SILENCE_TIMEOUT, stream.next_whole(Message::MAX_BYTES)).await,
+            None => Ok(Ok(None)),
+        };
+        let line = line.map_err(|_| self.interrupted("timed out"))??;
+        let line = line.ok_or_else(|| self.interrupted("the agent closed the stream"))?;
+        Message::decode(&line).map_err(|error| ClientError::Decode(error.to_string()))
+    }
+
+    async fn open(&mut self) -> Result<(), ClientError> {
+        let Self { client, path, body, .. } = self;
+        let opening = client.with_current_token(async |client| {
             let request = match &*body {
                 None => client.get(path),
                 Some(body) => client.post(path).json(body),
             };
-            let request = request.override_query("ns", namespace);
-            match index.take() {
-                0 => request,
-                index => request
-                    .query("index", index.to_string())
-                    .query("wait", format!("{}s", BLOCKING_WAIT.as_secs())),
-            }
+            request.send_lines().await
         });
-        let timed_out =
-            |_| ClientError::Decode(format!("request timed out after {REQUEST_TIMEOUT:?}"));
-        timeout(REQUEST_TIMEOUT, response).await.map_err(timed_out)?
+        let stream = timeout(SILENCE_TIMEOUT, opening).await;
+        self.stream = Some(stream.map_err(|_| self.interrupted("timed out"))??);
+        Ok(())
     }
 
-    async fn back_off(&self) {
-        let Some(doublings) = self.failures.checked_sub(1) else { return };
-        let delay = INITIAL_BACKOFF.saturating_mul(1 << doublings.min(10)).min(MAX_BACKOFF);
-        // Add jitter so that the proxies on one host do not retry in lockstep.
-        sleep(delay.mul_f64(0.5 + rand::random::<f64>() / 2.0)).await;
+    fn interrupted(&self, reason: &str) -> ClientError {
+        let method = if self.body.is_some() { "Post" } else { "Get" }.to_owned();
+        ClientError::Transport { method, url: self.path.clone(), reason: reason.to_owned() }
     }
 }

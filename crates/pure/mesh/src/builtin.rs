@@ -1,0 +1,160 @@
+//! The parts of a plan that the built-in proxy does not support.
+//!
+//! The proxy follows these functions, so its behaviour and its warnings cannot disagree. A setting
+//! that protects traffic closes what it protects; any other setting is ignored.
+
+use std::{collections::BTreeSet, fmt};
+
+use model::config_entry::{HeaderModifiers, MeshDirectionalTls, PassiveHealthCheck};
+
+use crate::plan::{
+    ChainMatch, Cluster, Discovery, DownstreamTls, FilterChain, Forwarding, Http, Listener, Plan,
+    ProxyKind, UpstreamTls,
+};
+
+pub const TRANSPARENT_PROXY: &str = "the built-in proxy cannot handle redirected connections \
+    (transparent mode); list the upstreams, or use `consul connect envoy`";
+pub const TLS_FROM_FILES: &str =
+    "the built-in proxy cannot originate TLS from a CAFile; use `consul connect envoy`";
+pub const INGRESS_GATEWAY: &str =
+    "the built-in proxy cannot run an ingress gateway; use `consul connect envoy -gateway=ingress`";
+
+/// An unsupported setting. Its `Display` is one line with the effect and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Unsupported {
+    /// A listener or cluster carries no traffic, or not all of it.
+    Closed { subject: String, reason: String },
+    /// Traffic flows as if the setting were absent.
+    Ignored { setting: String },
+}
+
+impl fmt::Display for Unsupported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Closed { subject, reason } => write!(f, "{subject} refuses calls: {reason}"),
+            Self::Ignored { setting } => {
+                write!(f, "the built-in proxy ignores {setting}; use `consul connect envoy` for it")
+            }
+        }
+    }
+}
+
+/// Lists everything in `plan` that the built-in proxy cannot honour, without repetitions.
+pub fn unsupported(plan: &Plan) -> BTreeSet<Unsupported> {
+    let mut found = BTreeSet::new();
+    let mut ignored = Vec::new();
+    for listener in &plan.listeners {
+        for chain in &listener.filter_chains {
+            if let Some(reason) = closed_reason(plan, chain) {
+                let subject = match &chain.matching {
+                    ChainMatch::ServerNames(names) => format!("server name {}", names.join(", ")),
+                    ChainMatch::Any | ChainMatch::Source(_) => {
+                        format!("listener {}", listener.name)
+                    }
+                    _ => format!("the transparent part of listener {}", listener.name),
+                };
+                found.insert(Unsupported::Closed { subject, reason });
+            }
+            if let Forwarding::Http(http) = &chain.forwarding {
+                ignored.extend(ignored_http_settings(http).map(str::to_owned));
+            }
+        }
+        ignored.extend(listener.balances_connections.then(|| "exact_balance".to_owned()));
+    }
+    for cluster in plan.clusters.values() {
+        if let Some(reason) = cluster.tls.as_ref().and_then(|tls| upstream_tls_problem(plan, tls)) {
+            let subject = format!("upstream {}", cluster.description);
+            found.insert(Unsupported::Closed { subject, reason });
+        }
+        ignored.extend(ignored_cluster_settings(cluster));
+    }
+    ignored.extend(plan.access_logs.enabled.then(|| "AccessLogs".to_owned()));
+    found.extend(ignored.into_iter().map(|setting| Unsupported::Ignored { setting }));
+    found
+}
+
+/// Returns the reason that the built-in proxy closes every connection of `chain`.
+pub fn closed_reason(plan: &Plan, chain: &FilterChain) -> Option<String> {
+    if plan.kind == ProxyKind::IngressGateway {
+        return Some(INGRESS_GATEWAY.to_owned());
+    }
+    let is_passthrough = match &chain.forwarding {
+        Forwarding::Closed { reason } => return Some(reason.clone()),
+        Forwarding::Tcp { cluster, .. } => plan
+            .clusters
+            .get(cluster)
+            .is_some_and(|cluster| cluster.discovery == Discovery::OriginalDestination),
+        Forwarding::Http(_) => false,
+    };
+    let is_redirected = !matches!(
+        chain.matching,
+        ChainMatch::Any | ChainMatch::ServerNames(_) | ChainMatch::Source(_)
+    );
+    if is_passthrough || is_redirected {
+        return Some(TRANSPARENT_PROXY.to_owned());
+    }
+    match chain.tls.as_ref()? {
+        DownstreamTls::Mutual { .. } => tls_problem(plan.tls.incoming.as_ref()?, "Incoming"),
+        DownstreamTls::Server { .. } | DownstreamTls::Sds { .. } => Some(INGRESS_GATEWAY.into()),
+    }
+}
+
+/// Returns `false` if all of the listener's filter chains are closed. A gateway without chains is
+/// usable, because it is healthy before its first export.
+pub fn is_usable(plan: &Plan, listener: &Listener) -> bool {
+    let chains = &listener.filter_chains;
+    chains.is_empty() || chains.iter().any(|chain| closed_reason(plan, chain).is_none())
+}
+
+/// Returns the reason that the built-in proxy cannot connect with `tls`.
+pub fn upstream_tls_problem(plan: &Plan, tls: &UpstreamTls) -> Option<String> {
+    match tls {
+        UpstreamTls::Mutual { .. } => tls_problem(plan.tls.outgoing.as_ref()?, "Outgoing"),
+        UpstreamTls::Files { .. } => Some(TLS_FROM_FILES.to_owned()),
+    }
+}
+
+fn tls_problem(parameters: &MeshDirectionalTls, direction: &str) -> Option<String> {
+    let suites = &parameters.cipher_suites;
+    let is_supported = |suite: &str| suite.starts_with("TLS_ECDHE_") && !suite.contains("_CBC_");
+    let has_suite = suites.is_empty() || suites.iter().any(|suite| is_supported(suite));
+    let cause = match &*parameters.tls_max_version {
+        "TLSv1_0" | "TLSv1_1" => "TLS versions before 1.2; raise TLSMaxVersion",
+        "TLSv1_2" if !has_suite => "cipher suites without ECDHE and GCM or ChaCha20; add one",
+        _ => return None,
+    };
+    Some(format!("the built-in proxy does not support {cause} in the mesh entry's TLS.{direction}"))
+}
+
+fn ignored_http_settings(http: &Http) -> impl Iterator<Item = &'static str> {
+    let has_variable = |headers: [&HeaderModifiers; 2]| {
+        let mut values =
+            headers.into_iter().flat_map(|all| all.add.values().chain(all.set.values()));
+        values.any(|value| value.contains('%'))
+    };
+    let has_variables = http.virtual_hosts.iter().any(|host| {
+        has_variable([&host.request_headers, &host.response_headers])
+            || host.routes.iter().any(|route| {
+                let mut splits = route.clusters.iter();
+                has_variable([&route.request_headers, &route.response_headers])
+                    || splits.any(|to| has_variable([&to.request_headers, &to.response_headers]))
+            })
+    });
+    let tracing = http.tracing_json.is_some().then_some("envoy_listener_tracing_json");
+    let variables =
+        has_variables.then_some("%VARIABLES% in header values, and sends them as written");
+    tracing.into_iter().chain(variables)
+}
+
+fn ignored_cluster_settings(cluster: &Cluster) -> impl Iterator<Item = String> {
+    let policy = cluster.load_balancer.as_ref().map(|balancer| &*balancer.policy);
+    let policy = policy.filter(|policy| matches!(*policy, "round_robin" | "least_request"));
+    let policy = policy.map(|policy| format!("the load balancer policy {policy}"));
+    // The maximum share of ejected endpoints alone is Consul's default for imported services.
+    let has_check = cluster.passive_health_check.as_ref().is_some_and(|check| {
+        let mut rest = check.clone();
+        rest.max_ejection_percent = rest.max_ejection_percent.filter(|percent| *percent != 100);
+        rest != PassiveHealthCheck::default()
+    });
+    policy.into_iter().chain(has_check.then(|| "PassiveHealthCheck".to_owned()))
+}

@@ -1,0 +1,241 @@
+//! The filter chains of a listener, and the handle through which a connection follows its chain.
+
+use std::{collections::HashMap, future::pending, net::IpAddr, sync::Arc, time::Duration};
+
+use mesh::{
+    Trust,
+    plan::{ChainMatch, DownstreamTls, FilterChain, Listener, Plan},
+};
+use model::Str;
+use tokio::{sync::watch, time::timeout};
+
+use crate::{
+    http_rules::HttpRules,
+    stats::{Gauge, ListenerStats},
+    suspension::Suspension,
+    tls::{Leaves, ServerTls},
+};
+
+/// A filter chain with everything that its connections need from the plan. An update replaces it
+/// only if one of these parts changed.
+#[derive(Debug)]
+pub(crate) struct Chain {
+    pub(crate) config: FilterChain,
+    /// The local roots, and those of the peers whose callers the chain accepts.
+    pub(crate) trust: Trust,
+    pub(crate) datacenter: Str,
+    pub(crate) partition: Str,
+    pub(crate) stats: Arc<ListenerStats>,
+    pub(crate) tls: Option<ServerTls>,
+    pub(crate) http: Option<HttpRules>,
+    /// The reason that the chain carries no traffic.
+    pub(crate) closed: Option<String>,
+    /// Connections that count towards `max_connections`, including those of earlier versions.
+    pub(crate) open: Gauge,
+}
+
+impl Chain {
+    fn new(
+        plan: &Plan,
+        config: &FilterChain,
+        leaves: &Leaves,
+        stats: &Arc<ListenerStats>,
+        previous: Option<&Arc<Self>>,
+    ) -> Arc<Self> {
+        let trust = match &config.tls {
+            Some(DownstreamTls::Mutual { peers, .. }) => plan.trust_for(peers),
+            _ => Trust { local: Arc::clone(&plan.trust.local), ..Trust::default() },
+        };
+        let tls = ServerTls::new(plan, config, leaves);
+        let closed = mesh::builtin::closed_reason(plan, config);
+        let is_same = |previous: &&Arc<Self>| {
+            (&previous.config, &previous.trust, &previous.tls, &previous.closed)
+                == (config, &trust, &tls, &closed)
+                && previous.datacenter == plan.datacenter
+                && previous.partition == plan.tenancy.partition
+        };
+        if let Some(previous) = previous.filter(is_same) {
+            return Arc::clone(previous);
+        }
+        Arc::new(Self {
+            config: config.clone(),
+            http: HttpRules::new(config, &trust),
+            trust,
+            datacenter: plan.datacenter.clone(),
+            partition: plan.tenancy.partition.clone(),
+            stats: Arc::clone(stats),
+            tls,
+            closed,
+            open: previous.map(|previous| previous.open.clone()).unwrap_or_default(),
+        })
+    }
+
+    /// Returns `true` if a connection that `other` accepted was set up as this chain requires.
+    fn has_handshake_of(&self, other: &Self) -> bool {
+        let kind = |chain: &Self| chain.config.tls.as_ref().map(std::mem::discriminant);
+        kind(self) == kind(other)
+    }
+}
+
+/// The properties of a connection that choose its filter chain.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ChainKey {
+    /// In lowercase.
+    pub(crate) server_name: Option<String>,
+    pub(crate) source: Option<IpAddr>,
+}
+
+/// The filter chains of one listener, indexed by their matches.
+#[derive(Debug, Default)]
+pub(crate) struct ChainTable {
+    by_server_name: HashMap<Str, Arc<Chain>>,
+    by_source: Vec<(IpAddr, u8, Arc<Chain>)>,
+    fallback: Option<Arc<Chain>>,
+    pub(crate) handshake_timeout: Duration,
+}
+
+impl ChainTable {
+    /// Builds the table that follows `self`.
+    pub(crate) fn next(
+        &self,
+        plan: &Plan,
+        listener: &Listener,
+        leaves: &Leaves,
+        stats: &Arc<ListenerStats>,
+    ) -> Self {
+        let mut next = Self { handshake_timeout: listener.handshake_timeout, ..Self::default() };
+        for config in &listener.filter_chains {
+            let build = |previous| Chain::new(plan, config, leaves, stats, previous);
+            match &config.matching {
+                ChainMatch::Any => next.fallback = Some(build(self.fallback.as_ref())),
+                ChainMatch::ServerNames(names) => {
+                    let chain = build(names.first().and_then(|name| self.by_server_name.get(name)));
+                    let entries = names.iter().map(|name| (name.clone(), Arc::clone(&chain)));
+                    next.by_server_name.extend(entries);
+                }
+                ChainMatch::Source(networks) => {
+                    let mut chains = self.by_source.iter().map(|(.., chain)| chain);
+                    let chain = build(chains.find(|old| old.config.matching == config.matching));
+                    let entries =
+                        networks.iter().map(|(ip, bits)| (*ip, *bits, Arc::clone(&chain)));
+                    next.by_source.extend(entries);
+                }
+                // `mesh::builtin::unsupported` reports the matches of redirected connections.
+                _ => {}
+            }
+        }
+        next
+    }
+
+    /// Returns `true` if the ClientHello must be read first. A gateway without exports has no chain
+    /// and reads it all the same, which distinguishes a misdirected call from a health check.
+    pub(crate) fn needs_server_name(&self) -> bool {
+        !self.by_server_name.is_empty() || (self.by_source.is_empty() && self.fallback.is_none())
+    }
+
+    pub(crate) fn find(&self, key: &ChainKey) -> Option<&Arc<Chain>> {
+        let by_name = || self.by_server_name.get(key.server_name.as_deref()?);
+        let by_source = || {
+            let source = key.source?.to_canonical();
+            let networks = self.by_source.iter();
+            let matching = networks.filter(|(network, bits, _)| contains(*network, *bits, source));
+            matching.max_by_key(|(_, bits, _)| *bits).map(|(.., chain)| chain)
+        };
+        by_name().or_else(by_source).or(self.fallback.as_ref())
+    }
+}
+
+fn contains(network: IpAddr, prefix_length: u8, address: IpAddr) -> bool {
+    let common_bits = match (network, address) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        _ => return false,
+    };
+    common_bits >= prefix_length.into()
+}
+
+/// A connection's view of its filter chain, which follows the updates of the plan.
+#[derive(Clone, Debug)]
+pub(crate) struct ChainHandle {
+    table: watch::Receiver<Arc<ChainTable>>,
+    key: ChainKey,
+    accepted_by: Arc<Chain>,
+    suspension: Suspension,
+}
+
+impl ChainHandle {
+    pub(crate) const fn new(
+        table: watch::Receiver<Arc<ChainTable>>,
+        key: ChainKey,
+        accepted_by: Arc<Chain>,
+        suspension: Suspension,
+    ) -> Self {
+        Self { table, key, accepted_by, suspension }
+    }
+
+    /// Returns the chain that decides a new request. `None` means that it must be refused.
+    pub(crate) fn current(&self) -> Option<Arc<Chain>> {
+        self.configured().filter(|_| !self.suspension.is_active())
+    }
+
+    pub(crate) const fn client_ip(&self) -> Option<IpAddr> {
+        self.key.source
+    }
+
+    /// Like [`Self::current`], but ignores a suspension.
+    pub(crate) fn configured(&self) -> Option<Arc<Chain>> {
+        let table = self.table.borrow();
+        let chain = table.find(&self.key)?;
+        (chain.closed.is_none() && chain.has_handshake_of(&self.accepted_by))
+            .then(|| Arc::clone(chain))
+    }
+
+    /// Waits until [`Self::current`] may have changed.
+    pub(crate) async fn changed(&mut self) {
+        tokio::select! {
+            Ok(()) = self.table.changed() => {}
+            Ok(()) = self.suspension.0.changed() => {}
+            else => pending().await,
+        }
+    }
+
+    /// Waits until the plan has had no chain that satisfies `is_usable` for the duration `grace`.
+    pub(crate) async fn wait_until_gone_for(
+        mut self,
+        grace: Duration,
+        is_usable: fn(&Chain) -> bool,
+    ) {
+        loop {
+            self.wait_for(false, is_usable).await;
+            if timeout(grace, self.wait_for(true, is_usable)).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn wait_for(&mut self, is_present: bool, is_usable: fn(&Chain) -> bool) {
+        while self.configured().is_some_and(|chain| is_usable(&chain)) != is_present {
+            self.changed().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn network_contains_only_addresses_with_its_prefix() {
+        for (network, bits, address, expected) in [
+            ("127.0.0.1", 8, "127.9.9.9", true),
+            ("127.0.0.1", 8, "126.0.0.1", false),
+            ("10.0.0.1", 32, "10.0.0.1", true),
+            ("10.0.0.1", 32, "10.0.0.0", false),
+            ("::1", 128, "::1", true),
+            ("0.0.0.0", 0, "::1", false),
+        ] {
+            let found = contains(network.parse().unwrap(), bits, address.parse().unwrap());
+            assert_eq!(found, expected, "{network}/{bits} and {address}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Reads the server name of a TLS ClientHello without answering it.
+
+use std::io;
+
+use rustls::server::Acceptor;
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+/// Maximum number of bytes that are read in search of a server name.
+pub(crate) const MAX_CLIENT_HELLO: usize = 32 * 1024;
+/// Fits a ClientHello with a post-quantum key share.
+const READ_SIZE: usize = 2048;
+
+#[derive(Debug, Default)]
+pub(crate) struct ClientHello {
+    /// Everything that was read, which the next reader of the connection must see first.
+    pub(crate) bytes: Vec<u8>,
+    /// In lowercase. `None` if the client sent no name, or no valid ClientHello within the limit.
+    pub(crate) server_name: Option<String>,
+}
+
+impl ClientHello {
+    /// # Errors
+    /// Fails with `UnexpectedEof` if the client closes the connection first.
+    pub(crate) async fn read(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
+        let (mut acceptor, mut bytes) = (Acceptor::default(), Vec::new());
+        while bytes.len() < MAX_CLIENT_HELLO {
+            let start = bytes.len();
+            bytes.reserve(READ_SIZE);
+            let mut limited = (&mut *socket).take((MAX_CLIENT_HELLO - start) as u64);
+            if limited.read_buf(&mut bytes).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            let mut rest = bytes.get(start..).unwrap_or_default();
+            while !rest.is_empty() {
+                let is_read = acceptor.read_tls(&mut rest).is_ok_and(|length| length > 0);
+                let server_name = match acceptor.accept() {
+                    Ok(None) if is_read => continue,
+                    Ok(Some(accepted)) => {
+                        accepted.client_hello().server_name().map(str::to_ascii_lowercase)
+                    }
+                    Ok(None) | Err(_) => None,
+                };
+                return Ok(Self { bytes, server_name });
+            }
+        }
+        Ok(Self { bytes, server_name: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use proptest::{collection::vec, prelude::*};
+    use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs};
+    use tokio::io::AsyncWriteExt;
+
+    use super::*;
+
+    fn hello_for(name: &'static str) -> Vec<u8> {
+        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
+        let mut client = ClientConnection::new(Arc::new(config), name.try_into().unwrap()).unwrap();
+        let mut bytes = Vec::new();
+        client.write_tls(&mut bytes).unwrap();
+        bytes
+    }
+
+    /// Reads `input` in pieces of at most `chunk_size` bytes.
+    fn read(input: &[u8], chunk_size: usize) -> io::Result<ClientHello> {
+        let (mut client, mut server) = tokio::io::duplex(chunk_size);
+        let write = async move { drop(client.write_all(input).await) };
+        let read = async move { ClientHello::read(&mut server).await };
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        runtime.block_on(async { tokio::join!(write, read).1 })
+    }
+
+    #[test]
+    fn stops_reading_an_endless_hello() {
+        // A handshake message that announces 65,000 bytes, in records of 16,000 bytes.
+        let mut message = vec![1, 0, 0xfd, 0xe8];
+        message.resize(64_000, 0);
+        let records = message.chunks(16_000).map(|part| [&[22, 3, 1, 0x3e, 0x80], part].concat());
+        let hello = read(&records.collect::<Vec<_>>().concat(), 5_000).unwrap();
+        assert_eq!((hello.bytes.len(), hello.server_name), (MAX_CLIENT_HELLO, None));
+    }
+
+    proptest! {
+        #[test]
+        fn finds_name_for_any_chunking(chunk_size in 1..3_000_usize) {
+            let input = hello_for("DB.east.Consul");
+            let hello = read(&input, chunk_size).unwrap();
+            prop_assert_eq!(hello.server_name.as_deref(), Some("db.east.consul"));
+            prop_assert_eq!(hello.bytes, input);
+        }
+
+        #[test]
+        fn keeps_the_bytes_of_a_damaged_hello(
+            damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..8),
+            chunk_size in 1..3_000_usize,
+        ) {
+            let mut input = hello_for("db.east.consul");
+            for (index, byte) in damage {
+                *index.get_mut(&mut input) = byte;
+            }
+            match read(&input, chunk_size) {
+                Ok(hello) => prop_assert!(!hello.bytes.is_empty() && input.starts_with(&hello.bytes)),
+                Err(error) => prop_assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof),
+            }
+        }
+    }
+}

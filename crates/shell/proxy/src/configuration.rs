@@ -1,0 +1,242 @@
+//! Applies updates: keeps the endpoints, leaf certificates, clusters and listeners current.
+//!
+//! An update of endpoints writes only their slots. A new plan or leaf certificate is compared with
+//! every filter chain and cluster, and replaces those that it changes. No update touches an open
+//! connection, which follows its chain through a [`ChainHandle`](crate::chain::ChainHandle).
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    sync::Arc,
+};
+
+use mesh::{
+    BindAddress, builtin,
+    plan::{self, Direction, Identity, Leaf, Plan, Update},
+};
+use model::Str;
+use pki::ServiceIdentity;
+use tokio::sync::watch;
+
+use crate::{
+    authorizer::Authority,
+    chain::ChainTable,
+    cluster::{self, Slots},
+    listener::Listener,
+    serve::{Incoming, Server},
+    stats::{ListenerEntry, ListenerStats, Registry},
+    tls::{Leaves, NO_LEAF},
+};
+
+#[derive(Debug)]
+pub(crate) struct Configuration<A> {
+    server: Arc<Server<A>>,
+    plan: Option<Arc<Plan>>,
+    slots: Slots,
+    leaves: Leaves,
+    listeners: BTreeMap<BindAddress, ListenerState>,
+    is_accepting: bool,
+}
+
+#[derive(Debug)]
+struct ListenerState {
+    name: Str,
+    direction: Direction,
+    table: watch::Sender<Arc<ChainTable>>,
+    stats: Arc<ListenerStats>,
+    /// `false` if the listener can carry no traffic. Its port then stays closed, so that the
+    /// proxy's health check fails.
+    is_usable: bool,
+    accept_loop: Option<Listener>,
+}
+
+impl<A: Authority> Configuration<A> {
+    pub(crate) fn new(server: Arc<Server<A>>) -> Self {
+        let (slots, leaves, listeners) = Default::default();
+        Self { server, plan: None, slots, leaves, listeners, is_accepting: true }
+    }
+
+    pub(crate) async fn apply(&mut self, update: Update) {
+        let Update { plan, endpoints, leaves } = update;
+        // The first update after a reconnection repeats the plan.
+        let plan = plan.filter(|plan| self.plan.as_ref() != Some(plan));
+        let mut needs_rebuild = plan.is_some();
+        if let Some(plan) = plan {
+            let mut previous = std::mem::take(&mut self.slots);
+            for query in plan.endpoints_queries() {
+                self.slots.insert(query.clone(), previous.remove(query).unwrap_or_default());
+            }
+            let identities = plan.identities();
+            self.leaves.retain(|identity, _| identities.contains(identity));
+            self.plan = Some(plan);
+        }
+        for (query, endpoints) in endpoints {
+            if let Some(slot) = self.slots.get(&query) {
+                slot.set(endpoints);
+            }
+        }
+        for (identity, leaf) in leaves {
+            needs_rebuild |= self.set_leaf(identity, leaf.as_deref());
+        }
+        if let Some(plan) = self.plan.clone().filter(|_| needs_rebuild) {
+            self.rebuild(&plan).await;
+        }
+    }
+
+    /// Opens or closes all ports. Established connections stay open.
+    pub(crate) async fn set_accepting(&mut self, is_accepting: bool) {
+        self.is_accepting = is_accepting;
+        for (address, state) in &mut self.listeners {
+            if !(is_accepting && state.is_usable) {
+                state.close().await;
+            } else if state.accept_loop.is_none() {
+                state.listen(address, &self.server);
+            }
+        }
+    }
+
+    /// Returns `true` if the leaf certificate changed.
+    fn set_leaf(&mut self, identity: Identity, leaf: Option<&Leaf>) -> bool {
+        let Some(leaf) = leaf else { return self.leaves.remove(&identity).is_some() };
+        match ServiceIdentity::new(&leaf.chain_pem, &leaf.key_pem) {
+            Ok(leaf) if self.leaves.get(&identity) == Some(&leaf) => false,
+            Ok(leaf) => {
+                if self.leaves.insert(identity, leaf).is_some() {
+                    tracing::info!("loaded a new leaf certificate");
+                }
+                true
+            }
+            Err(error) => {
+                tracing::error!("invalid leaf certificate; keeping the previous one: {error}");
+                false
+            }
+        }
+    }
+
+    async fn rebuild(&mut self, plan: &Plan) {
+        let dialer = Arc::clone(&self.server.dialer);
+        let previous = dialer.clusters();
+        let clusters = Arc::new(cluster::build(plan, &self.leaves, &self.slots, &previous));
+        // Until the listeners are updated, both the old and the new chains must find their clusters.
+        let mut both = cluster::Clusters::clone(&previous);
+        both.extend(clusters.iter().map(|(name, cluster)| (name.clone(), Arc::clone(cluster))));
+        dialer.set_clusters(Arc::new(both));
+        let mut warnings = plan.warnings.clone();
+        warnings.extend(builtin::unsupported(plan).iter().map(ToString::to_string));
+        self.update_listeners(plan, &mut warnings).await;
+        dialer.set_clusters(Arc::clone(&clusters));
+
+        let counters = &self.server.connections.counters;
+        let logged = counters.registry();
+        let logged: HashSet<&String> = logged.warnings.iter().collect();
+        for warning in warnings.iter().filter(|warning| !logged.contains(warning)) {
+            tracing::warn!("{warning}");
+        }
+        let listeners = self.listeners.iter().map(|(address, state)| ListenerEntry {
+            name: state.name.clone(),
+            address: address.to_string(),
+            direction: state.direction,
+            is_usable: state.is_usable,
+            stats: Arc::clone(&state.stats),
+        });
+        let clusters = plan.clusters.keys().filter_map(|name| Some(clusters.get(name)?.entry()));
+        counters.replace(Registry {
+            service: plan.service.clone(),
+            listeners: listeners.collect(),
+            clusters: clusters.collect(),
+            warnings,
+        });
+        self.set_accepting(self.is_accepting).await;
+    }
+
+    async fn update_listeners(&mut self, plan: &Plan, warnings: &mut Vec<String>) {
+        let mut desired = BTreeMap::new();
+        for listener in &plan.listeners {
+            let address = &listener.address;
+            if desired.insert(address, listener).is_some() {
+                warnings.push(format!("multiple listeners use {address}; using the last one"));
+            }
+        }
+        let removed = self.listeners.extract_if(.., |address, _| !desired.contains_key(address));
+        let mut removed: Vec<ListenerState> = removed.map(|(_, state)| state).collect();
+        for state in &mut removed {
+            state.close().await;
+        }
+        for (address, listener) in desired {
+            let state = self.listeners.entry(address.clone()).or_insert_with(|| {
+                match removed.iter().position(|state| state.is_continued_by(listener)) {
+                    Some(index) => removed.swap_remove(index),
+                    None => ListenerState::new(listener),
+                }
+            });
+            (state.name, state.direction) = (listener.name.clone(), listener.direction);
+            let has_leaf = |chain: &plan::FilterChain| match &chain.tls {
+                Some(plan::DownstreamTls::Mutual { identity, .. }) => {
+                    self.leaves.contains_key(identity)
+                }
+                _ => true,
+            };
+            let chains = &listener.filter_chains;
+            let lacks_leaves = !chains.is_empty() && !chains.iter().any(has_leaf);
+            if !chains.iter().all(has_leaf) {
+                warnings.push(format!("listener {} refuses calls: {NO_LEAF}", state.name));
+            }
+            state.is_usable = builtin::is_usable(plan, listener) && !lacks_leaves;
+            let table = state.table.borrow().next(plan, listener, &self.leaves, &state.stats);
+            state.table.send_replace(Arc::new(table));
+        }
+        for state in removed {
+            state.table.send_replace(Arc::default());
+        }
+    }
+}
+
+impl ListenerState {
+    fn new(listener: &plan::Listener) -> Self {
+        Self {
+            name: listener.name.clone(),
+            direction: listener.direction,
+            table: watch::Sender::default(),
+            stats: Arc::default(),
+            is_usable: false,
+            accept_loop: None,
+        }
+    }
+
+    /// Returns `true` if `listener` is this inbound listener at another address. The open
+    /// connections then follow its intentions.
+    fn is_continued_by(&self, listener: &plan::Listener) -> bool {
+        (self.direction, listener.direction) == (Direction::Inbound, Direction::Inbound)
+            && role(&self.name) == role(&listener.name)
+    }
+
+    fn listen(&mut self, address: &BindAddress, server: &Arc<Server<impl Authority>>) {
+        let description = match (self.direction, role(&self.name)) {
+            (Direction::Inbound, "public_listener") => "inbound connections".to_owned(),
+            (Direction::Outbound, upstream) => format!("connections to upstream {upstream}"),
+            (_, role) => format!("connections to listener {role}"),
+        };
+        let (shared, table) = (Arc::clone(server), self.table.subscribe());
+        let stats = Arc::clone(&self.stats);
+        let on_accept = move |socket, from| {
+            shared.accept(Incoming {
+                socket,
+                from,
+                table: table.clone(),
+                stats: Arc::clone(&stats),
+            });
+        };
+        self.accept_loop =
+            Some(Listener::start(&server.connections, address.clone(), description, on_accept));
+    }
+
+    async fn close(&mut self) {
+        if let Some(accept_loop) = self.accept_loop.take() {
+            accept_loop.close().await;
+        }
+    }
+}
+
+/// Returns a listener's name without its address.
+fn role(name: &str) -> &str {
+    name.split_once(':').map_or(name, |(role, _)| role)
+}

@@ -1,0 +1,203 @@
+//! Connection establishment to the endpoints of a cluster. Endpoints that were recently unreachable
+//! are tried last.
+
+use std::{fmt, io, sync::Arc, time::Instant};
+
+use mesh::plan::Discovery;
+use parking_lot::RwLock;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+
+pub(crate) use crate::cluster::Target;
+use crate::{
+    cluster::{Cluster, Clusters},
+    connection::ConnectionContext,
+    log_throttle::ThrottledLog,
+    read_ahead::ReadAhead,
+    socket::Socket,
+    stats::GaugeGuard,
+    stream::Stream,
+};
+
+/// A place among the connections that a cluster's limit allows, released on drop.
+pub(crate) type ClusterPermit = GaugeGuard;
+
+/// An established connection to an endpoint.
+#[derive(Debug)]
+pub(crate) struct Upstream {
+    pub(crate) stream: Stream,
+    pub(crate) target: Target,
+    pub(crate) permit: ClusterPermit,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum DialError {
+    /// There is no endpoint to try.
+    Unavailable(String),
+    /// The cluster is at its connection limit.
+    Overflow,
+    /// The endpoint is unreachable; another one may work.
+    Failed(String),
+    ShuttingDown,
+}
+
+impl fmt::Display for DialError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Unavailable(reason) | Self::Failed(reason) => reason,
+            Self::Overflow => "too many connections are open: raise the upstream's MaxConnections",
+            Self::ShuttingDown => "the proxy is shutting down",
+        })
+    }
+}
+
+impl std::error::Error for DialError {}
+
+#[derive(Debug)]
+pub(crate) struct Dialer {
+    connections: ConnectionContext,
+    clusters: RwLock<Arc<Clusters>>,
+    failures: ThrottledLog,
+}
+
+impl Dialer {
+    pub(crate) fn new(connections: ConnectionContext) -> Self {
+        Self { connections, clusters: RwLock::default(), failures: ThrottledLog::default() }
+    }
+
+    pub(crate) fn clusters(&self) -> Arc<Clusters> {
+        Arc::clone(&self.clusters.read())
+    }
+
+    pub(crate) fn set_clusters(&self, clusters: Arc<Clusters>) {
+        *self.clusters.write() = clusters;
+    }
+
+    /// Connects to an endpoint of the cluster `name`, trying others if the first is unreachable.
+    pub(crate) async fn connect(&self, name: &str) -> Result<Upstream, DialError> {
+        let (mut target, mut tried) = (self.select(name, &[])?, Vec::new());
+        loop {
+            let error = match self.connect_to(&target).await {
+                Err(error @ DialError::Failed(_)) => error,
+                result => return result,
+            };
+            tried.push(target);
+            match self.select(name, &tried) {
+                Ok(next) if tried.len() < self.connections.limits.max_dial_attempts => {
+                    target = next
+                }
+                _ => return Err(error),
+            }
+        }
+    }
+
+    /// Chooses an endpoint that is not in `tried`. Of a failover cluster's members, the first with
+    /// such an endpoint is used.
+    pub(crate) fn select(&self, name: &str, tried: &[Target]) -> Result<Target, DialError> {
+        self.pick(name, None, tried)
+    }
+
+    /// Like [`Self::select`], but equal hashes choose the same endpoint of a cluster whose policy
+    /// is `ring_hash` or `maglev`.
+    pub(crate) fn select_by_hash(
+        &self,
+        name: &str,
+        hash: u64,
+        tried: &[Target],
+    ) -> Result<Target, DialError> {
+        self.pick(name, Some(hash), tried)
+    }
+
+    fn pick(&self, name: &str, hash: Option<u64>, tried: &[Target]) -> Result<Target, DialError> {
+        let clusters = self.clusters();
+        let Some(cluster) = clusters.get(name) else {
+            return Err(DialError::Unavailable(format!("{name} is no longer configured")));
+        };
+        let names = match &cluster.config.discovery {
+            Discovery::Failover(names) => &names[..],
+            _ => &[],
+        };
+        let members = || {
+            let own = names.is_empty().then_some(cluster);
+            own.into_iter().chain(names.iter().filter_map(|name| clusters.get(name)))
+        };
+        let pick =
+            |is_last_resort| members().find_map(|member| member.pick(hash, tried, is_last_resort));
+        pick(false).or_else(|| pick(true)).ok_or_else(|| {
+            let reason = unavailable_reason(cluster, members());
+            // Each failed attempt has already been logged.
+            if tried.is_empty() {
+                cluster.stats.unavailable.increment();
+                let description = &cluster.config.description;
+                self.failures.warn(format_args!("cannot reach {description}: {reason}"));
+            }
+            DialError::Unavailable(reason)
+        })
+    }
+
+    /// Makes one attempt to connect, and ejects the endpoint if it fails.
+    pub(crate) async fn connect_to(&self, target: &Target) -> Result<Upstream, DialError> {
+        let (config, stats) = (target.config(), target.stats());
+        let max = config.limits.as_ref().and_then(|limits| limits.max_connections);
+        let max = max.and_then(|max| u64::try_from(max).ok()).filter(|max| *max > 0);
+        let Some(permit) = stats.open.acquire(max) else {
+            stats.overflows.increment();
+            self.failures.warn(format_args!("cannot reach {target}: {}", DialError::Overflow));
+            return Err(DialError::Overflow);
+        };
+        let limit = config.connect_timeout;
+        let reason = tokio::select! {
+            // The box keeps the handshake's state out of the task of an established connection.
+            result = timeout(limit, Box::pin(open(target))) => match result {
+                Ok(Ok(stream)) => {
+                    stats.connections.increment();
+                    target.set_ejection(None);
+                    return Ok(Upstream { stream, target: target.clone(), permit });
+                }
+                Ok(Err(error)) => pki::describe_handshake_error(&error),
+                Err(_) => format!("timed out after {limit:?}"),
+            },
+            () = self.connections.force_close.cancelled() => return Err(DialError::ShuttingDown),
+        };
+        stats.failed_dials.increment();
+        target.set_ejection(Some(Instant::now() + self.connections.limits.ejection_time));
+        match config.discovery {
+            Discovery::Application(_) => self.failures.warn(format_args!(
+                "cannot connect to the application at {}: {reason}",
+                target.address
+            )),
+            _ => self.failures.warn(format_args!("cannot reach {target}: {reason}")),
+        }
+        Err(DialError::Failed(reason))
+    }
+
+    /// Returns `true` if a connection to `target` may carry further requests: its endpoint is still
+    /// healthy, and the cluster's settings, leaf certificate and roots are unchanged.
+    pub(crate) fn is_current(&self, target: &Target) -> bool {
+        let clusters = self.clusters.read();
+        clusters.get(target.name()).is_some_and(|cluster| Arc::ptr_eq(cluster, &target.cluster))
+            && target.is_healthy()
+    }
+}
+
+fn unavailable_reason<'c>(
+    cluster: &Arc<Cluster>,
+    members: impl Iterator<Item = &'c Arc<Cluster>>,
+) -> String {
+    let reasons = members.map(|member| match Arc::ptr_eq(member, cluster) {
+        true => member.unavailable_reason(),
+        false => format!("{}: {}", member.config.description, member.unavailable_reason()),
+    });
+    reasons.collect::<Vec<_>>().join("; ")
+}
+
+async fn open(target: &Target) -> io::Result<Stream> {
+    let socket = Socket::connect(&target.address, target.config().connect_timeout).await?;
+    let traffic = &target.stats().traffic;
+    let Some(tls) = &target.cluster.tls else {
+        return Ok(Stream::plain(socket, Vec::new(), traffic));
+    };
+    let connector = TlsConnector::from(tls.config().map_err(io::Error::other)?);
+    let stream = connector.connect(tls.server_name(), ReadAhead::new(socket, &[])).await?;
+    Ok(Stream::tls(stream.into(), traffic))
+}

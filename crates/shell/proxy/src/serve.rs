@@ -1,0 +1,397 @@
+//! The path of an accepted connection: filter chain, TLS, authorization and forwarding.
+
+use std::{
+    future::{Future, pending},
+    io,
+    net::SocketAddr,
+    sync::Arc,
+    time::Duration,
+};
+
+use mesh::{
+    Decision,
+    plan::{ChainMatch, Forwarding},
+};
+use model::intention::Service;
+use rustls::pki_types::CertificateDer;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout, timeout_at},
+};
+use tokio_rustls::TlsAcceptor;
+
+use crate::{
+    authorizer::Authority,
+    chain::{Chain, ChainHandle, ChainKey, ChainTable},
+    client_hello::ClientHello,
+    clients::{ClientLimiter, HandshakePermit},
+    connection::{CloseReason, ConnectionContext},
+    dialer::{Dialer, Upstream},
+    http::{self, HttpContext, Pool},
+    log_throttle::ThrottledLog,
+    read_ahead::ReadAhead,
+    relay::RelayError,
+    socket::{ResetOnDrop, Socket},
+    stats::ListenerStats,
+    stream::Stream,
+};
+
+/// Maximum delay before an intention change that the [`Authority`] already enforces appears in the
+/// proxy's plan.
+const MAX_PLAN_LAG: Duration = Duration::from_secs(90);
+
+/// The state that the connections of all listeners share.
+#[derive(Debug)]
+pub(crate) struct Server<A> {
+    authority: A,
+    pub(crate) connections: ConnectionContext,
+    pub(crate) dialer: Arc<Dialer>,
+    pool: Arc<Pool>,
+    clients: Arc<ClientLimiter>,
+    early_closes: ThrottledLog,
+}
+
+/// A connection that has just been accepted.
+#[derive(Debug)]
+pub(crate) struct Incoming {
+    pub(crate) socket: Socket,
+    /// `None` on a Unix socket.
+    pub(crate) from: Option<SocketAddr>,
+    pub(crate) table: watch::Receiver<Arc<ChainTable>>,
+    pub(crate) stats: Arc<ListenerStats>,
+}
+
+/// A connection whose filter chain is known, and whose handshake is complete.
+struct Downstream {
+    stream: Stream,
+    chain: ChainHandle,
+    certificates: Vec<CertificateDer<'static>>,
+    uri: Option<String>,
+    local_uri: Option<String>,
+}
+
+/// The reason that a connection ended before it could be authorized.
+enum SetupFailure {
+    /// The client disconnected before the handshake completed, as TCP health checks do.
+    Disconnected,
+    Handshake(String),
+    Unmatched(String),
+}
+
+impl From<io::Error> for SetupFailure {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => Self::Disconnected,
+            _ => Self::Handshake(pki::describe_handshake_error(&error)),
+        }
+    }
+}
+
+impl<A: Authority> Server<A> {
+    pub(crate) fn new(authority: A, connections: ConnectionContext) -> Arc<Self> {
+        Arc::new(Self {
+            authority,
+            dialer: Arc::new(Dialer::new(connections.clone())),
+            pool: Pool::new(connections.clone()),
+            clients: ClientLimiter::new(&connections.limits),
+            connections,
+            early_closes: ThrottledLog::default(),
+        })
+    }
+
+    /// Spawns a task for an accepted connection, unless the client is over its limit.
+    pub(crate) fn accept(self: &Arc<Self>, incoming: Incoming) {
+        incoming.stats.accepted.increment();
+        let key = ChainKey { server_name: None, source: incoming.from.map(|from| from.ip()) };
+        // The application's own connections have no handshake, and no limit per address.
+        let has_handshake = {
+            let table = incoming.table.borrow();
+            table.needs_server_name() || table.find(&key).is_some_and(|chain| chain.tls.is_some())
+        };
+        let permit = match incoming.from.filter(|_| has_handshake) {
+            None => None,
+            Some(from) => {
+                let Some(permit) = self.clients.begin_handshake(from.ip()) else {
+                    incoming.stats.failed_handshakes.increment();
+                    self.connections.failures.warn(format_args!("{from} has too many connections"));
+                    return;
+                };
+                Some(permit)
+            }
+        };
+        let server = Arc::clone(self);
+        self.connections.tasks.spawn(async move { server.serve(incoming, key, permit).await });
+    }
+
+    async fn serve(&self, incoming: Incoming, key: ChainKey, permit: Option<HandshakePermit>) {
+        let (from, stats) = (incoming.from, Arc::clone(&incoming.stats));
+        let limit = incoming.table.borrow().handshake_timeout;
+        // The box keeps the handshake's state out of the task of an established connection.
+        let setup = Box::pin(self.bounded(self.set_up(incoming, key), limit, permit.as_ref()));
+        let mut downstream = match setup.await {
+            Ok(downstream) => downstream,
+            Err(failure) => return self.report(failure, from, &stats),
+        };
+        let chain = match self.admit(&downstream).await {
+            Ok(chain) => chain,
+            Err(reason) => {
+                stats.count_denial();
+                downstream.stream.enable_reset_on_drop();
+                let uri = downstream.uri.unwrap_or_default();
+                let denials = &self.connections.denials;
+                return denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
+            }
+        };
+        let _permit = permit.map(HandshakePermit::into_connection_permit);
+        let max = chain.config.max_connections.filter(|max| *max > 0).map(u64::from);
+        let Some(_open) = chain.open.acquire(max) else {
+            stats.overflows.increment();
+            downstream.stream.enable_reset_on_drop();
+            return self.connections.failures.warn(format_args!(
+                "refused a connection because too many are open: raise MaxInboundConnections"
+            ));
+        };
+        match &chain.config.forwarding {
+            Forwarding::Tcp { cluster, idle_timeout } => {
+                self.forward_tcp(&mut downstream, &chain, cluster, *idle_timeout).await;
+            }
+            Forwarding::Http(_) => Box::pin(self.forward_http(downstream, &stats)).await,
+            Forwarding::Closed { .. } => downstream.stream.enable_reset_on_drop(),
+        }
+    }
+
+    /// Ends `setup` at its timeout, or when newer handshakes need its place.
+    async fn bounded(
+        &self,
+        setup: impl Future<Output = Result<Downstream, SetupFailure>>,
+        limit: Duration,
+        permit: Option<&HandshakePermit>,
+    ) -> Result<Downstream, SetupFailure> {
+        let evicted = async {
+            match permit {
+                Some(permit) => permit.evicted.cancelled().await,
+                None => pending().await,
+            }
+        };
+        let reason = tokio::select! {
+            biased;
+            result = timeout(limit, setup) => match result {
+                Ok(result) => return result,
+                Err(_) => format!("timed out after {limit:?}"),
+            },
+            () = evicted => "too many pending handshakes".to_owned(),
+            () = self.connections.force_close.cancelled() => "the proxy is shutting down".into(),
+        };
+        Err(SetupFailure::Handshake(reason))
+    }
+
+    /// Chooses the filter chain, and completes the TLS handshake if the chain has one.
+    async fn set_up(&self, incoming: Incoming, key: ChainKey) -> Result<Downstream, SetupFailure> {
+        let Incoming { mut socket, table, stats, .. } = incoming;
+        let needs_hello = table.borrow().needs_server_name();
+        let hello = match needs_hello {
+            true => ClientHello::read(&mut socket).await?,
+            false => ClientHello::default(),
+        };
+        let key = ChainKey { server_name: hello.server_name, ..key };
+        let found = table.borrow().find(&key).cloned();
+        let chain = match found {
+            Some(chain) if chain.closed.is_none() => chain,
+            found => {
+                socket.enable_reset_on_drop();
+                let closed = found.and_then(|chain| chain.closed.clone());
+                let reason = closed.unwrap_or_else(|| unmatched_reason(&key, needs_hello));
+                return Err(SetupFailure::Unmatched(reason));
+            }
+        };
+        let (stream, certificates) = match &chain.tls {
+            None => (Stream::plain(socket, hello.bytes, &stats.traffic), Vec::new()),
+            Some(tls) => {
+                let acceptor = TlsAcceptor::from(tls.config().map_err(SetupFailure::Handshake)?);
+                let stream = acceptor.accept(ReadAhead::new(socket, &hello.bytes)).await?;
+                let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+                let certificates = certificates.to_vec();
+                (Stream::tls(stream.into(), &stats.traffic), certificates)
+            }
+        };
+        Ok(Downstream {
+            stream,
+            uri: pki::leaf_uri(&certificates),
+            certificates,
+            local_uri: chain.tls.as_ref().and_then(|tls| tls.local_uri()).map(str::to_owned),
+            chain: ChainHandle::new(table, key, chain, self.connections.suspension.clone()),
+        })
+    }
+
+    fn report(&self, failure: SetupFailure, from: Option<SocketAddr>, stats: &ListenerStats) {
+        let from = from.map_or_else(|| "a local client".to_owned(), |from| from.to_string());
+        let failures = &self.connections.failures;
+        match failure {
+            SetupFailure::Disconnected => {
+                tracing::debug!("{from} disconnected before completing the TLS handshake");
+            }
+            SetupFailure::Handshake(reason) => {
+                stats.failed_handshakes.increment();
+                failures.warn(format_args!("TLS handshake with {from} failed: {reason}"));
+            }
+            SetupFailure::Unmatched(reason) => {
+                stats.unmatched.increment();
+                failures.warn(format_args!("closed connection from {from}: {reason}"));
+            }
+        }
+    }
+
+    /// Returns the chain that forwards the connection, or the reason for denying it.
+    ///
+    /// A TCP connection is authorized through the [`Authority`]. If the authority times out or
+    /// makes no decision, the intentions in the plan decide. HTTP is authorized per request.
+    async fn admit(&self, downstream: &Downstream) -> Result<Arc<Chain>, String> {
+        let uri = downstream.uri.as_deref().unwrap_or_default();
+        let destination = downstream.chain.configured().and_then(|chain| tcp_destination(&chain));
+        let mut decision = None;
+        if let Some(destination) = &destination {
+            let request = Box::pin(self.authority.authorize(destination, uri));
+            let limit = self.connections.limits.authorize_timeout;
+            decision = timeout(limit, request).await.ok().flatten();
+        }
+        // The handshake may have begun before a suspension or an update closed the listener.
+        let Some(chain) = downstream.chain.current() else {
+            return Err("The proxy is suspended, or its listener is closed".to_owned());
+        };
+        let Some(current) = tcp_destination(&chain) else { return Ok(chain) };
+        let decision = decision.filter(|_| destination == Some(current));
+        match decision.or_else(|| authorize_by_plan(&chain, uri)) {
+            Some(Decision { allowed: false, reason, .. }) => Err(reason),
+            _ => Ok(chain),
+        }
+    }
+
+    async fn forward_tcp(
+        &self,
+        downstream: &mut Downstream,
+        chain: &Chain,
+        cluster: &str,
+        idle_timeout: Option<Duration>,
+    ) {
+        let stats = &chain.stats;
+        downstream.certificates = Vec::new();
+        let Ok(Upstream { stream: mut upstream, target, permit: _permit }) =
+            Box::pin(self.dialer.connect(cluster)).await
+        else {
+            stats.failed_connects.increment();
+            // Reset the connection, so that the client does not mistake the close for an empty
+            // response.
+            return downstream.stream.enable_reset_on_drop();
+        };
+        stats.forwarded.increment();
+        let _open = stats.open.acquire(None);
+        let (handle, uri) =
+            (downstream.chain.clone(), downstream.uri.as_deref().unwrap_or_default());
+        let revoked = async {
+            if chain.config.authorization.is_some() {
+                wait_for_revocation(uri, handle).await;
+            } else if matches!(chain.config.matching, ChainMatch::ServerNames(_)) {
+                // A gateway cannot see the caller, but it stops carrying a withdrawn export.
+                handle.wait_until_gone_for(self.connections.limits.drain_timeout, |_| true).await;
+            } else {
+                pending::<()>().await;
+            }
+        };
+        let (connections, client) = (&self.connections, &mut downstream.stream);
+        match connections.proxy_connection(client, &mut upstream, idle_timeout, revoked).await {
+            CloseReason::Revoked => {
+                stats.revoked.increment();
+                match uri {
+                    "" => connections.denials.warn(format_args!(
+                        "closed connection to {target}: it is no longer forwarded"
+                    )),
+                    _ => connections
+                        .denials
+                        .warn(format_args!("closed connection from {uri:?}: no longer authorized")),
+                }
+            }
+            // The upstream verifies and authorizes this proxy only after the client side of the TLS
+            // handshake has completed. A denial therefore appears as an early close, and the
+            // application cannot see its cause.
+            CloseReason::Failed(RelayError { error, received_data: false })
+                if target.cluster.tls.is_some() =>
+            {
+                self.early_closes.warn(format_args!(
+                    "{} closed the connection without responding ({}): see `consul intention check`",
+                    target.config().description,
+                    pki::describe_handshake_error(&error)
+                ));
+            }
+            _ => {}
+        }
+    }
+
+    async fn forward_http(&self, downstream: Downstream, stats: &ListenerStats) {
+        let Downstream { stream, chain, certificates, uri, local_uri } = downstream;
+        stats.forwarded.increment();
+        let _open = stats.open.acquire(None);
+        let is_http = |chain: &Chain| matches!(chain.config.forwarding, Forwarding::Http(_));
+        // Requests in flight may finish; the handle already refuses new ones.
+        let gone =
+            chain.clone().wait_until_gone_for(self.connections.limits.drain_timeout, is_http);
+        let context = HttpContext {
+            client_certificates: certificates,
+            client_uri: uri,
+            client_ip: chain.client_ip(),
+            local_uri,
+            chain,
+            dialer: Arc::clone(&self.dialer),
+            pool: Arc::clone(&self.pool),
+            connections: self.connections.clone(),
+        };
+        tokio::select! {
+            () = http::serve(stream, context) => {}
+            () = gone => stats.revoked.increment(),
+            () = self.connections.drain_expired() => {}
+        }
+    }
+}
+
+fn unmatched_reason(key: &ChainKey, has_read_hello: bool) -> String {
+    match &key.server_name {
+        Some(name) => format!(
+            "the server name {name:?} is not forwarded: check that the service is exported to the \
+             caller's cluster"
+        ),
+        None if has_read_hello => "the client sent no TLS server name (SNI)".to_owned(),
+        None => "the listener does not accept connections from this address".to_owned(),
+    }
+}
+
+/// Returns the service whose intentions decide the chain's connections as a whole.
+fn tcp_destination(chain: &Chain) -> Option<Service> {
+    let authorization = chain.config.authorization.as_ref()?;
+    let is_tcp = matches!(chain.config.forwarding, Forwarding::Tcp { .. });
+    is_tcp.then(|| authorization.destination.clone())
+}
+
+/// Returns `None` if the chain has no authorization.
+fn authorize_by_plan(chain: &Chain, uri: &str) -> Option<Decision> {
+    let authorization = chain.config.authorization.as_ref()?;
+    Some(mesh::authorize(&authorization.rules, uri, &chain.trust, authorization.default))
+}
+
+/// Waits until the intentions in the plan no longer allow the client `uri`.
+///
+/// The [`Authority`] may have allowed the client because of an intention that has not reached the
+/// plan yet. An initial denial by the plan therefore counts as a revocation only if it persists for
+/// [`MAX_PLAN_LAG`].
+async fn wait_for_revocation(uri: &str, mut handle: ChainHandle) {
+    let deadline = Instant::now() + MAX_PLAN_LAG;
+    let mut was_allowed = false;
+    while let Some(chain) = handle.configured() {
+        let is_allowed = authorize_by_plan(&chain, uri).is_none_or(|decision| decision.allowed);
+        drop(chain);
+        if is_allowed {
+            handle.changed().await;
+        } else if was_allowed || timeout_at(deadline, handle.changed()).await.is_err() {
+            return;
+        }
+        was_allowed = is_allowed;
+    }
+}

@@ -1,0 +1,272 @@
+//! Statistics of listeners and clusters, and the proxy's status.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use mesh::plan::Direction;
+use model::Str;
+use parking_lot::Mutex;
+use tokio::time::sleep;
+
+use crate::endpoints::EndpointsSlot;
+
+#[derive(Debug, Default)]
+pub(crate) struct Counter(AtomicU64);
+
+impl Counter {
+    pub(crate) fn increment(&self) {
+        self.add(1);
+    }
+
+    pub(crate) fn add(&self, amount: usize) {
+        self.0.fetch_add(amount as u64, Relaxed);
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+
+    /// Waits until the counter has not changed for `period`. Returns up to a quarter of it late.
+    pub(crate) async fn wait_until_idle_for(&self, period: Duration) {
+        const SAMPLES: u32 = 4;
+        let (mut last, mut unchanged) = (self.get(), 0);
+        while unchanged < SAMPLES {
+            sleep(period / SAMPLES).await;
+            let current = self.get();
+            unchanged = if current == last { unchanged + 1 } else { 0 };
+            last = current;
+        }
+    }
+}
+
+/// A number of open connections.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Gauge(Arc<AtomicU64>);
+
+/// Counts a connection as open until dropped.
+#[derive(Debug)]
+pub(crate) struct GaugeGuard(Gauge);
+
+impl Gauge {
+    /// Counts one more connection, unless `max` are open.
+    pub(crate) fn acquire(&self, max: Option<u64>) -> Option<GaugeGuard> {
+        let others = self.0.fetch_add(1, Relaxed);
+        let guard = GaugeGuard(self.clone());
+        max.is_none_or(|max| others < max).then_some(guard)
+    }
+
+    pub(crate) fn get(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+}
+
+impl Drop for GaugeGuard {
+    fn drop(&mut self) {
+        self.0.0.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Bytes that the proxy read and wrote. The overhead of its own TLS is not included.
+#[derive(Debug, Default)]
+pub(crate) struct Traffic {
+    pub(crate) received: Counter,
+    pub(crate) sent: Counter,
+}
+
+/// HTTP responses by the first digit of their status.
+#[derive(Debug, Default)]
+pub(crate) struct Responses(pub(crate) [Counter; 5]);
+
+impl Responses {
+    fn count(&self, status: u16) {
+        let class = usize::from(status / 100).checked_sub(1);
+        if let Some(counter) = class.and_then(|class| self.0.get(class)) {
+            counter.increment();
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ListenerStats {
+    pub(crate) accepted: Counter,
+    /// Connections that reached an endpoint or the HTTP server.
+    pub(crate) forwarded: Counter,
+    /// Forwarded connections that are still open.
+    pub(crate) open: Gauge,
+    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) responses: Responses,
+    pub(crate) denials: Counter,
+    pub(crate) revoked: Counter,
+    pub(crate) failed_handshakes: Counter,
+    pub(crate) unmatched: Counter,
+    pub(crate) overflows: Counter,
+    pub(crate) failed_connects: Counter,
+}
+
+impl ListenerStats {
+    pub(crate) fn count_response(&self, status: u16) {
+        self.responses.count(status);
+    }
+
+    pub(crate) fn count_denial(&self) {
+        self.denials.increment();
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct ClusterStats {
+    pub(crate) connections: Counter,
+    /// Includes the connections that are being established.
+    pub(crate) open: Gauge,
+    pub(crate) traffic: Arc<Traffic>,
+    pub(crate) responses: Responses,
+    pub(crate) failed_dials: Counter,
+    pub(crate) overflows: Counter,
+    pub(crate) unavailable: Counter,
+}
+
+impl ClusterStats {
+    pub(crate) fn count_response(&self, status: u16) {
+        self.responses.count(status);
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct ListenerEntry {
+    pub(crate) name: Str,
+    pub(crate) address: String,
+    pub(crate) direction: Direction,
+    pub(crate) is_usable: bool,
+    pub(crate) stats: Arc<ListenerStats>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ClusterEntry {
+    pub(crate) name: Str,
+    pub(crate) description: Str,
+    pub(crate) endpoints: Option<Arc<EndpointsSlot>>,
+    pub(crate) stats: Arc<ClusterStats>,
+}
+
+/// The listeners and clusters of the current plan.
+#[derive(Debug, Default)]
+pub(crate) struct Registry {
+    pub(crate) service: Str,
+    pub(crate) listeners: Vec<ListenerEntry>,
+    pub(crate) clusters: Vec<ClusterEntry>,
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Live statistics. A listener's or cluster's counts last for as long as the plan has it.
+#[derive(Debug, Default)]
+pub struct Counters {
+    registry: Mutex<Arc<Registry>>,
+    pub(crate) is_suspended: AtomicBool,
+}
+
+/// Totals over all listeners and clusters. A gateway's listeners count as inbound.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct CounterSnapshot {
+    /// Inbound connections that were forwarded.
+    pub inbound_connections: u64,
+    /// Bytes received from downstream clients.
+    pub inbound_bytes_received: u64,
+    /// Bytes sent to downstream clients.
+    pub inbound_bytes_sent: u64,
+    /// Connections and requests that were denied authorization.
+    pub denials: u64,
+    /// Connections closed because their authorization or their filter chain was removed.
+    pub revoked_connections: u64,
+    /// Failed handshakes, and connections rejected by the per-client limit.
+    pub failed_handshakes: u64,
+    /// Connections that matched no filter chain, or a closed one.
+    pub unmatched_connections: u64,
+    /// Connections rejected by the limit of a filter chain or a cluster.
+    pub overflows: u64,
+    /// Inbound connections for which no endpoint was reachable.
+    pub failed_local_connects: u64,
+    /// Outbound connections that were forwarded.
+    pub outbound_connections: u64,
+    /// Bytes received from the application for upstreams.
+    pub outbound_bytes_sent: u64,
+    /// Bytes sent to the application from upstreams.
+    pub outbound_bytes_received: u64,
+    /// Failed attempts to connect to an endpoint.
+    pub failed_dials: u64,
+    /// Outbound connections for which no endpoint was reachable.
+    pub failed_upstream_connects: u64,
+    /// Forwarded connections that are still open.
+    pub open: u64,
+}
+
+/// The problems of a running proxy, one line each.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    pub is_suspended: bool,
+    /// Names of the listeners whose port is closed. The warnings give the reasons.
+    pub closed_listeners: Vec<Str>,
+    /// Settings that have no effect, or that close a listener.
+    pub warnings: Vec<String>,
+    /// Clusters without a healthy endpoint, with the reason.
+    pub unavailable: Vec<String>,
+}
+
+impl Counters {
+    pub(crate) fn registry(&self) -> Arc<Registry> {
+        Arc::clone(&self.registry.lock())
+    }
+
+    pub(crate) fn replace(&self, registry: Registry) {
+        *self.registry.lock() = Arc::new(registry);
+    }
+
+    /// Returns the current totals.
+    pub fn read(&self) -> CounterSnapshot {
+        let (registry, mut total) = (self.registry(), CounterSnapshot::default());
+        for ListenerEntry { direction, stats, .. } in &registry.listeners {
+            let Traffic { received, sent } = &*stats.traffic;
+            if *direction == Direction::Outbound {
+                total.outbound_connections += stats.forwarded.get();
+                total.outbound_bytes_sent += received.get();
+                total.outbound_bytes_received += sent.get();
+                total.failed_upstream_connects += stats.failed_connects.get();
+            } else {
+                total.inbound_connections += stats.forwarded.get();
+                total.inbound_bytes_received += received.get();
+                total.inbound_bytes_sent += sent.get();
+                total.failed_local_connects += stats.failed_connects.get();
+            }
+            total.denials += stats.denials.get();
+            total.revoked_connections += stats.revoked.get();
+            total.failed_handshakes += stats.failed_handshakes.get();
+            total.unmatched_connections += stats.unmatched.get();
+            total.overflows += stats.overflows.get();
+            total.open += stats.open.get();
+        }
+        for ClusterEntry { stats, .. } in &registry.clusters {
+            total.failed_dials += stats.failed_dials.get();
+            total.overflows += stats.overflows.get();
+        }
+        total
+    }
+
+    pub fn status(&self) -> Status {
+        let registry = self.registry();
+        let unavailable = registry.clusters.iter().filter_map(|cluster| {
+            let error = cluster.endpoints.as_ref()?.get().error?;
+            Some(format!("cannot reach {}: {error}", cluster.description))
+        });
+        let closed = registry.listeners.iter().filter(|listener| !listener.is_usable);
+        Status {
+            is_suspended: self.is_suspended.load(Relaxed),
+            closed_listeners: closed.map(|listener| listener.name.clone()).collect(),
+            warnings: registry.warnings.clone(),
+            unavailable: unavailable.collect(),
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! A connection in either direction, with or without TLS.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_rustls::TlsStream;
+
+use crate::{
+    read_ahead::ReadAhead,
+    socket::{PollTransmitted, ResetOnDrop, Socket},
+    stats::Traffic,
+};
+
+/// A connection that counts its bytes.
+#[derive(Debug)]
+pub(crate) struct Stream {
+    transport: Transport,
+    /// Bytes that were read from the socket to choose a filter chain, and are yet to be returned.
+    unread: Vec<u8>,
+    traffic: Arc<Traffic>,
+}
+
+#[derive(Debug)]
+enum Transport {
+    Plain(Socket),
+    Tls(Box<TlsStream<ReadAhead>>),
+}
+
+impl Stream {
+    pub(crate) fn plain(socket: Socket, unread: Vec<u8>, traffic: &Arc<Traffic>) -> Self {
+        Self { transport: Transport::Plain(socket), unread, traffic: Arc::clone(traffic) }
+    }
+
+    pub(crate) fn tls(stream: TlsStream<ReadAhead>, traffic: &Arc<Traffic>) -> Self {
+        let transport = Transport::Tls(Box::new(stream));
+        Self { transport, unread: Vec::new(), traffic: Arc::clone(traffic) }
+    }
+
+    fn socket(&self) -> &Socket {
+        match &self.transport {
+            Transport::Plain(socket) => socket,
+            Transport::Tls(stream) => stream.get_ref().0.get_ref(),
+        }
+    }
+}
+
+macro_rules! either {
+    ($self:ident, $stream:ident => $call:expr) => {
+        match &mut $self.transport {
+            Transport::Plain(stream) => {
+                let $stream = Pin::new(stream);
+                $call
+            }
+            Transport::Tls(stream) => {
+                let $stream = Pin::new(&mut **stream);
+                $call
+            }
+        }
+    };
+}
+
+impl AsyncRead for Stream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        if self.unread.is_empty() {
+            ready!(either!(self, stream => stream.poll_read(cx, buffer)))?;
+        } else {
+            let length = self.unread.len().min(buffer.remaining());
+            let rest = self.unread.split_off(length);
+            buffer.put_slice(&std::mem::replace(&mut self.unread, rest));
+        }
+        self.traffic.received.add(buffer.filled().len() - before);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for Stream {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(either!(self, stream => stream.poll_write(cx, bytes)))?;
+        self.traffic.sent.add(written);
+        Poll::Ready(Ok(written))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(either!(self, stream => stream.poll_write_vectored(cx, slices)))?;
+        self.traffic.sent.add(written);
+        Poll::Ready(Ok(written))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        either!(self, stream => stream.poll_flush(cx))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        either!(self, stream => stream.poll_shutdown(cx))
+    }
+}
+
+impl PollTransmitted for Stream {
+    fn poll_transmitted(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.socket().poll_transmitted(cx)
+    }
+}
+
+impl ResetOnDrop for Stream {
+    fn enable_reset_on_drop(&self) {
+        self.socket().enable_reset_on_drop();
+    }
+
+    fn disable_reset_on_drop(&self) {
+        self.socket().disable_reset_on_drop();
+    }
+}
