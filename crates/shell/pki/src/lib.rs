@@ -27,6 +27,7 @@ mod validity;
 
 // Certificate inspection.
 mod cert_info;
+mod client_chain;
 mod name_constraints;
 
 // Certificate issuance.
@@ -65,6 +66,7 @@ pub use agent_tls::{
 };
 pub use cert_info::{CertificateError, CertificateInfo, describe_certificate};
 pub use check::{CaError, check_ca_pems};
+pub use client_chain::{ClientChain, describe_client_chain};
 pub use cross_sign::attach_cross_signed;
 pub use gateway_leaf::{IngressCsr, MeshGatewayCsr};
 pub use https_client::https_client_config;

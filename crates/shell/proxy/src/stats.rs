@@ -123,6 +123,10 @@ pub(crate) struct ClusterStats {
     pub(crate) connections: Counter,
     /// Includes the connections that are being established.
     pub(crate) open: Gauge,
+    /// HTTP requests in progress. Counted only if the cluster limits them.
+    pub(crate) requests: Gauge,
+    /// HTTP requests that wait for a connection.
+    pub(crate) pending: Gauge,
     pub(crate) traffic: Arc<Traffic>,
     pub(crate) responses: Responses,
     pub(crate) failed_dials: Counter,

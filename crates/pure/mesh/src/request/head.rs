@@ -80,12 +80,15 @@ impl RequestSpec {
 /// already seen.
 ///
 /// # Errors
-/// Fails if the request has no path, or no unambiguous host.
+/// Fails if the request has no path, no unambiguous host, or an unknown transfer coding.
 pub fn sanitize(head: &mut Parts, is_tls: bool) -> Result<(), Rejection> {
     if head.method == Method::CONNECT || !head.uri.path().starts_with('/') {
         return Err(Rejection::NoPath);
     }
     let headers = &mut head.headers;
+    if tokens(headers, &TRANSFER_ENCODING).any(|token| !token.eq_ignore_ascii_case("chunked")) {
+        return Err(Rejection::BadRequest("the only supported transfer coding is chunked"));
+    }
     let upgrade = upgrade_protocol(head.version, headers);
     let accepts_trailers = tokens(headers, &TE).any(|token| token.eq_ignore_ascii_case("trailers"));
     remove_hop_by_hop(headers);

@@ -1,0 +1,145 @@
+//! HTTP/1.1, HTTP/2 and gRPC forwarding, for filter chains of any direction.
+//!
+//! ```text
+//! serve ─► exchange: sanitize, normalize, authorize, route ─► upstream: select, send, retry ─► pool
+//! ```
+//!
+//! Every request reads the current filter chain, so a new intention or route applies to the next
+//! request of an open connection. The decisions themselves are made by [`mesh::request`].
+//!
+//! The proxy follows Envoy, except where that would break calls that work over TCP: a request has
+//! no timeout unless its route sets one, and upgrades are not limited to WebSocket.
+
+mod client;
+mod deadline;
+mod executor;
+mod reply;
+mod request_body;
+
+mod pool;
+
+mod response_body;
+mod tunnel;
+mod upstream;
+
+mod exchange;
+
+use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration};
+
+use hyper::service::service_fn;
+use hyper_util::{rt::TokioIo, server::conn::auto};
+use mesh::request::MAX_HEAD_BYTES;
+use rustls::pki_types::CertificateDer;
+use tokio::time::sleep;
+
+pub(crate) use self::pool::Pool;
+use self::{client::Client, exchange::Session, executor::Executor, pool::STREAM_WINDOW};
+use crate::{chain::ChainHandle, connection::ConnectionContext, dialer::Dialer, stream::Stream};
+
+/// Time after which a client's connection without requests is closed. Equal to Envoy's default.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
+/// Time in which a newly denied client's requests may finish before its connection is closed.
+const REVOCATION_GRACE: Duration = Duration::from_secs(1);
+/// Maximum number of concurrent requests on a client's HTTP/2 connection.
+const MAX_STREAMS: u32 = 1_024;
+/// Maximum size of the unforwarded request bodies of a client's HTTP/2 connection, in bytes.
+const CONNECTION_WINDOW: u32 = 64 * STREAM_WINDOW;
+
+/// An accepted connection's identity, and its access to the proxy.
+#[derive(Debug)]
+pub(crate) struct HttpContext {
+    /// Empty without mutual TLS.
+    pub(crate) client_certificates: Vec<CertificateDer<'static>>,
+    pub(crate) client_uri: Option<String>,
+    pub(crate) client_ip: Option<IpAddr>,
+    /// The URI in the certificate that the proxy presented.
+    pub(crate) local_uri: Option<String>,
+    pub(crate) chain: ChainHandle,
+    pub(crate) dialer: Arc<Dialer>,
+    pub(crate) pool: Arc<Pool>,
+    pub(crate) connections: ConnectionContext,
+}
+
+impl HttpContext {
+    fn into_session(self) -> Arc<Session> {
+        let Self { client_certificates, client_uri, client_ip, local_uri, .. } = self;
+        let client = Client::new(client_certificates, client_uri, client_ip, local_uri);
+        Arc::new(Session::new(client, self.chain, self.dialer, self.pool, self.connections))
+    }
+}
+
+/// Serves the requests of one connection, and then the protocol that it was upgraded to.
+pub(crate) async fn serve(stream: Stream, context: HttpContext) {
+    let session = context.into_session();
+    Box::pin(serve_requests(stream, &session)).await;
+    if let Some(tunnel) = session.take_tunnel() {
+        Box::pin(tunnel.run(&session.client, session.chain.clone(), &session.connections)).await;
+    }
+}
+
+async fn serve_requests(stream: Stream, session: &Arc<Session>) {
+    let connections = &session.connections;
+    let mut builder = auto::Builder::new(Executor::new(connections));
+    builder.http1().max_buf_size(MAX_HEAD_BYTES);
+    builder
+        .http2()
+        .max_header_list_size(MAX_HEAD_BYTES as u32)
+        .max_concurrent_streams(MAX_STREAMS)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW);
+    let handler = Arc::clone(session);
+    let service = service_fn(move |request| {
+        let session = Arc::clone(&handler);
+        async move { Ok::<_, Infallible>(session.respond(request).await) }
+    });
+    let mut connection =
+        pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+    let mut revoked = pin!(wait_for_revocation(session));
+    // Polling a token takes its lock, which a child token does not share with other connections.
+    let draining = connections.draining.child_token();
+    tokio::select! {
+        biased;
+        result = connection.as_mut() => return log_end(result),
+        () = revoked.as_mut() => return,
+        () = draining.cancelled() => {}
+        () = session.closing.notified() => {}
+        () = session.activity.wait_until_idle_for(IDLE_TIMEOUT) => {}
+    }
+    connection.as_mut().graceful_shutdown();
+    // A client that stalls in a request's head, or ignores GOAWAY, would keep the connection open.
+    tokio::select! {
+        biased;
+        result = connection => log_end(result),
+        () = revoked => {}
+        () = session.activity.wait_until_idle_for(connections.limits.drain_timeout) => {}
+    }
+}
+
+fn log_end(result: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
+    if let Err(error) = result {
+        tracing::debug!("an HTTP connection ended with an error: {error}");
+    }
+}
+
+/// Waits until the client may send no request at all, but still has requests in progress, which
+/// may be streams without an end. Asks the client to reconnect if the chain stops serving HTTP.
+async fn wait_for_revocation(session: &Session) {
+    let mut handle = session.chain.clone();
+    let revoking = |handle: &ChainHandle| {
+        let is_denied = |chain: &Arc<_>| session.client.is_denied_entirely(chain);
+        handle.configured().filter(|chain| session.activity.is_busy() && is_denied(chain))
+    };
+    loop {
+        handle.changed().await;
+        if handle.configured().is_none_or(|chain| chain.http.is_none()) {
+            session.closing.notify_one();
+        }
+        if revoking(&handle).is_none() {
+            continue;
+        }
+        sleep(REVOCATION_GRACE).await;
+        if let Some(chain) = revoking(&handle) {
+            return session.client.report_revocation(&chain, &session.connections);
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! One request and its response, from the checks on the request to the head of the response.
+
+use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll};
+
+use http::{
+    HeaderValue, Method, Request, Response, StatusCode, Version,
+    header::{CONTENT_LENGTH, EXPECT, SET_COOKIE, TRANSFER_ENCODING, UPGRADE},
+    request::Parts,
+};
+use http_body_util::{Either, Full};
+use hyper::{
+    body::{Body, Incoming},
+    upgrade::OnUpgrade,
+};
+use mesh::request::{is_grpc, remove_hop_by_hop, sanitize};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{
+    client::Client,
+    deadline::Deadline,
+    pool::Pool,
+    reply::LocalReply,
+    request_body::BodySource,
+    response_body::{Activity, ForwardedBody, ResponseBody},
+    tunnel::Tunnel,
+    upstream::Delivery,
+};
+use crate::{
+    chain::{Chain, ChainHandle},
+    connection::ConnectionContext,
+    dialer::Dialer,
+    http_rules::HttpRules,
+};
+
+/// Maximum size of a request body that a route's retry policy can send again, in bytes. Equal to
+/// Envoy's buffer limit.
+const MAX_RETRY_BYTES: usize = 1 << 20;
+/// The same limit without a retry policy, for requests that meet a closing connection.
+const MAX_RESEND_BYTES: usize = 64 << 10;
+
+/// The state that the requests of one client connection share.
+#[derive(Debug)]
+pub(super) struct Session {
+    pub(super) client: Client,
+    pub(super) chain: ChainHandle,
+    pub(super) connections: ConnectionContext,
+    pub(super) activity: Activity,
+    /// Signals that the connection should close once its requests have finished.
+    pub(super) closing: Notify,
+    dialer: Arc<Dialer>,
+    pool: Arc<Pool>,
+    tunnel: Mutex<Option<Box<Tunnel>>>,
+}
+
+impl Session {
+    pub(super) fn new(
+        client: Client,
+        chain: ChainHandle,
+        dialer: Arc<Dialer>,
+        pool: Arc<Pool>,
+        connections: ConnectionContext,
+    ) -> Self {
+        let (activity, closing, tunnel) = Default::default();
+        Self { client, chain, connections, activity, closing, dialer, pool, tunnel }
+    }
+
+    pub(super) fn take_tunnel(&self) -> Option<Box<Tunnel>> {
+        self.tunnel.lock().take()
+    }
+
+    pub(super) async fn respond(&self, request: Request<Incoming>) -> Response<ResponseBody> {
+        let (mut head, body) = request.into_parts();
+        let is_grpc = is_grpc(&head.headers);
+        let chain = self.chain.current();
+        let result = match chain.as_ref().and_then(|chain| Some((chain, chain.http.as_ref()?))) {
+            Some((chain, rules)) => match self.admit(chain, rules, &mut head) {
+                Ok(()) => self.forward(rules, &mut head, body).await,
+                Err(reply) => Err(reply),
+            },
+            None => {
+                self.closing.notify_one();
+                Err(LocalReply::Closed)
+            }
+        };
+        if let Some(chain) = chain {
+            let status =
+                result.as_ref().map_or_else(|reply| reply.status_and_text().0, Response::status);
+            chain.stats.count_response(status.as_u16());
+        }
+        result.unwrap_or_else(|reply| {
+            // Counts as activity, so that a client with only denied requests is not idle.
+            drop(self.activity.begin());
+            reply.to_response(is_grpc).map(|text| Either::Right(Full::new(text)))
+        })
+    }
+
+    /// Brings the request into the form in which it is forwarded, and authorizes that form.
+    fn admit(
+        &self,
+        chain: &Arc<Chain>,
+        rules: &HttpRules,
+        head: &mut Parts,
+    ) -> Result<(), LocalReply> {
+        sanitize(head, rules.is_tls)?;
+        if let Some(normalizer) = &rules.normalizer {
+            normalizer.apply(head)?;
+        }
+        self.client.authorize(chain, head).map_err(|denial| {
+            chain.stats.count_denial();
+            self.connections.denials.warn(format_args!("{denial}"));
+            LocalReply::Denied
+        })
+    }
+
+    async fn forward(
+        &self,
+        rules: &HttpRules,
+        head: &mut Parts,
+        body: Incoming,
+    ) -> Result<Response<ResponseBody>, LocalReply> {
+        let in_progress = self.activity.begin();
+        let upgrade = head.extensions.remove::<OnUpgrade>();
+        let upgrade = upgrade
+            .filter(|_| head.headers.contains_key(UPGRADE))
+            .map(|upgrade| (upgrade, Box::new(head.clone())));
+        self.client.forward_certificate(rules.client_cert_header, &mut head.headers);
+        let route = rules.router.route(head).ok_or(LocalReply::NoRoute)?;
+        let destination = route.destination(rand::random).ok_or(LocalReply::NoUpstream)?;
+        route.rewrite_path(head)?;
+        destination.request_headers.apply(&mut head.headers);
+        let affinity = route.affinity(head, self.client.ip, rand::random);
+        set_framing(head, &body);
+
+        let mut deadline = Deadline::new(route);
+        let progress = deadline.as_ref().map(|deadline| Arc::clone(&deadline.progress));
+        let capacity = if route.retry.max_retries > 0 { MAX_RETRY_BYTES } else { MAX_RESEND_BYTES };
+        let delivery = Delivery {
+            head,
+            body: BodySource::new(body, capacity, progress),
+            route,
+            cluster: &destination.cluster,
+            hash: affinity.hash,
+            dialer: &self.dialer,
+            pool: &self.pool,
+            connections: &self.connections,
+        };
+        let mut delivered = pin!(delivery.run());
+        let (mut response, lease) =
+            poll_fn(|cx| match (delivered.as_mut().poll(cx), &mut deadline) {
+                (Poll::Pending, Some(deadline)) => deadline.poll_expired(cx).map(Err),
+                (result, _) => result,
+            })
+            .await?;
+
+        *response.version_mut() = Version::HTTP_11;
+        let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        let headers = response.headers_mut();
+        if !is_upgraded {
+            if headers.contains_key(TRANSFER_ENCODING) {
+                headers.remove(CONTENT_LENGTH);
+            }
+            remove_hop_by_hop(headers);
+        }
+        destination.response_headers.apply(headers);
+        for cookie in affinity.cookies {
+            headers.append(SET_COOKIE, cookie);
+        }
+        if !is_upgraded {
+            let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress);
+            return Ok(response.map(|body| Either::Left(forward(body))));
+        }
+        let (downstream, head) = upgrade.ok_or(LocalReply::UnexpectedUpgrade)?;
+        let (upstream, idle_timeout) = (hyper::upgrade::on(&mut response), route.idle_timeout);
+        let tunnel = Tunnel { downstream, upstream, head: *head, idle_timeout, lease };
+        *self.tunnel.lock() = Some(Box::new(tunnel));
+        Ok(response.map(|_| Either::Right(Full::default())))
+    }
+}
+
+/// Derives `Content-Length` from the body as hyper delimits it, so that the upstream cannot see the
+/// end of the request elsewhere.
+fn set_framing(head: &mut Parts, body: &Incoming) {
+    // hyper sends `100 Continue` itself when the body is first read.
+    head.headers.remove(EXPECT);
+    let has_content = matches!(head.method, Method::POST | Method::PUT | Method::PATCH);
+    if !body.is_end_stream() {
+        match body.size_hint().exact() {
+            Some(length) => head.headers.insert(CONTENT_LENGTH, length.into()),
+            None => head.headers.remove(CONTENT_LENGTH),
+        };
+    } else if has_content || head.headers.contains_key(CONTENT_LENGTH) {
+        head.headers.insert(CONTENT_LENGTH, HeaderValue::from_static("0"));
+    }
+}

@@ -1,0 +1,114 @@
+//! Responses that the proxy generates. Clients match on Envoy's statuses and texts, so these are
+//! the same.
+
+use bytes::Bytes;
+use http::{
+    HeaderValue, Response, StatusCode,
+    header::{CONTENT_TYPE, LOCATION},
+};
+use mesh::request::Rejection;
+
+use crate::dialer::DialError;
+
+/// The reason that a request gets no response from an upstream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum LocalReply {
+    Rejected(Rejection),
+    Denied,
+    NoRoute,
+    /// The proxy is suspended, or the filter chain no longer serves HTTP.
+    Closed,
+    NoUpstream,
+    ConnectFailure,
+    Overflow,
+    Reset,
+    /// The upstream switched protocols without being asked to.
+    UnexpectedUpgrade,
+    Timeout,
+    /// The idle timeout expired while the client was sending the request.
+    RequestStalled,
+}
+
+impl From<Rejection> for LocalReply {
+    fn from(rejection: Rejection) -> Self {
+        Self::Rejected(rejection)
+    }
+}
+
+impl From<DialError> for LocalReply {
+    fn from(error: DialError) -> Self {
+        match error {
+            DialError::Unavailable(_) => Self::NoUpstream,
+            DialError::Overflow => Self::Overflow,
+            DialError::Failed(_) | DialError::ShuttingDown => Self::ConnectFailure,
+        }
+    }
+}
+
+macro_rules! reset {
+    ($reason:literal) => {
+        concat!(
+            "upstream connect error or disconnect/reset before headers. reset reason: ",
+            $reason
+        )
+    };
+}
+
+impl LocalReply {
+    pub(super) const fn status_and_text(&self) -> (StatusCode, &'static str) {
+        const UNAVAILABLE: StatusCode = StatusCode::SERVICE_UNAVAILABLE;
+        match self {
+            Self::Rejected(Rejection::BadRequest(text)) => (StatusCode::BAD_REQUEST, text),
+            Self::Rejected(Rejection::Redirect(_)) => (StatusCode::TEMPORARY_REDIRECT, ""),
+            Self::Rejected(Rejection::NoPath) | Self::NoRoute => (StatusCode::NOT_FOUND, ""),
+            Self::Denied => (StatusCode::FORBIDDEN, "RBAC: access denied"),
+            Self::Closed => (UNAVAILABLE, "the proxy is suspended, or its listener is closed"),
+            Self::NoUpstream => (UNAVAILABLE, "no healthy upstream"),
+            Self::ConnectFailure => (UNAVAILABLE, reset!("remote connection failure")),
+            Self::Overflow => (UNAVAILABLE, reset!("overflow")),
+            Self::Reset => (UNAVAILABLE, reset!("connection termination")),
+            Self::UnexpectedUpgrade => (StatusCode::BAD_GATEWAY, reset!("protocol error")),
+            Self::Timeout => (StatusCode::GATEWAY_TIMEOUT, "upstream request timeout"),
+            Self::RequestStalled => (StatusCode::REQUEST_TIMEOUT, "stream timeout"),
+        }
+    }
+
+    /// Builds the response. A gRPC client gets the status in headers, as its protocol requires.
+    pub(super) fn to_response(&self, is_grpc: bool) -> Response<Bytes> {
+        let (status, text) = self.status_and_text();
+        let mut response = Response::new(Bytes::new());
+        let headers = response.headers_mut();
+        if is_grpc {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+            headers.insert("grpc-status", grpc_status(status).into());
+            headers.insert("grpc-message", HeaderValue::from_static(text));
+            return response;
+        }
+        if let Self::Rejected(Rejection::Redirect(target)) = self
+            && let Ok(location) = HeaderValue::from_str(target.as_str())
+        {
+            headers.insert(LOCATION, location);
+        }
+        if !text.is_empty() {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
+        }
+        *response.status_mut() = status;
+        response.map(|_| Bytes::from_static(text.as_bytes()))
+    }
+}
+
+/// Maps a status as the gRPC specification does.
+const fn grpc_status(status: StatusCode) -> u16 {
+    const UNKNOWN: u16 = 2;
+    const PERMISSION_DENIED: u16 = 7;
+    const UNIMPLEMENTED: u16 = 12;
+    const INTERNAL: u16 = 13;
+    const UNAVAILABLE: u16 = 14;
+    match status.as_u16() {
+        400 => INTERNAL,
+        403 => PERMISSION_DENIED,
+        404 => UNIMPLEMENTED,
+        502..=504 => UNAVAILABLE,
+        _ => UNKNOWN,
+    }
+}

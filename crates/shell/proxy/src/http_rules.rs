@@ -1,0 +1,34 @@
+//! The compiled HTTP configuration of a filter chain.
+
+use mesh::{
+    Trust,
+    plan::{ClientCertHeader, DownstreamTls, FilterChain, Forwarding},
+    request::{Authorizer, Normalizer, Router},
+};
+
+#[derive(Debug)]
+pub(crate) struct HttpRules {
+    pub(crate) normalizer: Option<Normalizer>,
+    /// `None` if the chain does not identify its callers.
+    pub(crate) authorizer: Option<Authorizer>,
+    pub(crate) router: Router,
+    pub(crate) client_cert_header: ClientCertHeader,
+    pub(crate) is_tls: bool,
+}
+
+impl HttpRules {
+    /// Returns `None` unless the chain forwards HTTP.
+    pub(crate) fn new(config: &FilterChain, trust: &Trust) -> Option<Self> {
+        let Forwarding::Http(http) = &config.forwarding else { return None };
+        let identifies_callers = config.authorization.is_some()
+            || matches!(config.tls, Some(DownstreamTls::Mutual { .. }));
+        Some(Self {
+            normalizer: http.normalization.as_ref().map(Normalizer::new),
+            authorizer: identifies_callers
+                .then(|| Authorizer::new(config.authorization.clone(), trust.clone())),
+            router: Router::new(http),
+            client_cert_header: http.client_cert_header,
+            is_tls: config.tls.is_some(),
+        })
+    }
+}
