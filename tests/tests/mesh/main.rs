@@ -11,3 +11,4 @@ mod tls_client;
 // One module for each topic.
 mod edge;
 mod gateways;
+mod traffic;

@@ -2,12 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use model::{
-    ConfigEntry, Str, Tenancy,
-    intention::{Service, matches_name},
-    peering::TrustBundle,
-    tenancy::namespace_matches,
-};
+use model::{Str, intention::Service, mesh::discovery_chain::ServiceId, peering::TrustBundle};
 use state::{Reader, query};
 
 use crate::{
@@ -23,7 +18,8 @@ pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
 }
 
 /// Returns the CA roots trusted for callers of `service`: the local roots and the roots of each
-/// peer that the service is exported to. Returns `None` until the cluster has a CA.
+/// peer that the service, or a chain that leads to it, is exported to. Returns `None` until the
+/// cluster has a CA.
 pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
     let mut trust = local_trust(reader)?;
     let partition = &service.tenancy.partition;
@@ -49,31 +45,10 @@ pub(crate) fn local_trust(reader: &Reader<'_>) -> Option<Trust> {
     Some(Trust { local: Arc::new(local), ..Trust::default() })
 }
 
-fn read_config_entry(
-    reader: &Reader<'_>,
-    tenancy: Tenancy,
-    kind: &str,
-    name: &str,
-) -> Option<Arc<ConfigEntry>> {
-    let query = query::ConfigEntryGet { tenancy, kind: kind.into(), name: name.into() };
-    reader.query_unfiltered(&query)
-}
-
-/// Returns the peers that a service is exported to. Reads only the `exported-services` config
-/// entry, so the result does not depend on the catalog.
+/// Returns the peers of every export that can resolve to the service.
 pub(crate) fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
-    let Service { name, tenancy: Tenancy { partition, namespace } } = service;
-    let found =
-        read_config_entry(reader, Tenancy::of_partition(partition), "exported-services", partition);
-    let Some(ConfigEntry::ExportedServices(exports)) = found.as_deref() else {
-        return BTreeSet::new();
-    };
-    let covers_service = |export: &&model::config_entry::ExportedService| {
-        namespace_matches(&export.namespace, namespace) && matches_name(&export.name, name)
-    };
-    let consumers =
-        exports.services.iter().filter(covers_service).flat_map(|export| &export.consumers);
-    consumers.map(|consumer| consumer.peer.clone()).filter(|peer| !peer.is_empty()).collect()
+    let Service { name, tenancy } = service.clone();
+    reader.consumer_peers(&ServiceId { tenancy, name })
 }
 
 /// Returns the trust bundle of a peering that is not deleted or terminated.

@@ -165,7 +165,8 @@ impl Reader<'_> {
             connect: true,
             tags: Vec::new(),
         };
-        Ok(failover_targets(&query).into_iter().map(lookup).collect())
+        let targets = group_targets(self, &query).unwrap_or_else(|| failover_targets(&query));
+        Ok(targets.into_iter().map(lookup).collect())
     }
 
     /// Removes the instances that a prepared query rejects for their health, tags or metadata.

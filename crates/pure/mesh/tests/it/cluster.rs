@@ -1,6 +1,9 @@
 //! Test fixture: a state store with a CA, populated through commands.
 
-use mesh::{DefaultPolicy, PlanQuery, ProxyRef};
+use mesh::{
+    DefaultPolicy,
+    planner::{PlanQuery, ProxyRef},
+};
 use model::Tenancy;
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, Store};
@@ -91,5 +94,5 @@ impl Cluster {
 pub(crate) fn plan_query(id: &str) -> PlanQuery {
     let proxy =
         ProxyRef::Registered { tenancy: Tenancy::default(), node: "node-1".into(), id: id.into() };
-    PlanQuery { proxy, default: DefaultPolicy::Implied(true) }
+    PlanQuery { proxy, datacenter: "dc1".into(), default: DefaultPolicy::Implied(true) }
 }

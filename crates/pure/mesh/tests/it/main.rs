@@ -1,9 +1,13 @@
 //! Tests of plans and authorization against a real state store.
 
 mod calls;
+mod chains;
 mod cluster;
 mod edge_gateways;
 mod gateway_fixture;
 mod mesh_gateway;
 mod plans;
+mod sidecar;
+mod transparent;
 mod upstreams;
+mod warnings;

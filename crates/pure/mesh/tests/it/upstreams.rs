@@ -1,41 +1,24 @@
-//! Upstreams in a plan: ACL filtering, prepared queries, Unix sockets and warnings.
+//! Upstreams and their endpoints: health, peers, ACL filtering, prepared queries and sockets.
 
-use mesh::{BindAddress, Plan, PlanError, UpstreamError};
-use model::acl::{Authorizer, DefaultPolicy, Rules};
+use std::time::Duration;
+
+use mesh::{
+    BindAddress,
+    plan::{EndpointsQuery, Health, Protocol, UpstreamError},
+    planner::PlanError,
+};
 use serde_json::{Value, json};
 use state::Reader;
 
-use crate::cluster::{Cluster, plan_query};
+use crate::{cluster::Cluster, sidecar::*};
 
-const WEB_WRITE_RULE: &str = r#"service "web" { policy = "write" }"#;
-const SERVICES_READ_RULE: &str = r#"service_prefix "" { policy = "read" }"#;
+const WEB_WRITE: &str = r#"service "web" { policy = "write" }"#;
+const SERVICES_READ: &str = r#"service_prefix "" { policy = "read" }"#;
+const NODES_READ: &str = r#"node_prefix "" { policy = "read" }"#;
+const QUERY: &str = "prepared_query:best:";
 
-/// Builds a cluster with a sidecar for `web`, and sidecars for `db` on `node-2` (port 2) and
-/// `node-3` (port 3).
-fn cluster(mut proxy: Value) -> Cluster {
-    let mut cluster = Cluster::new();
-    proxy["DestinationServiceName"] = json!("web");
-    let web = json!({
-        "ID": "web-sidecar-proxy", "Service": "web-sidecar-proxy", "Kind": "connect-proxy",
-        "Port": 21000, "Proxy": proxy,
-    });
-    cluster.register("node-1", &web, "passing");
-    for (port, tag) in [(2, "primary"), (3, "replica")] {
-        cluster.register(&format!("node-{port}"), &db_sidecar(port, tag), "passing");
-    }
-    cluster
-}
-
-fn db_sidecar(port: u16, tag: &str) -> Value {
-    json!({
-        "ID": "db-sidecar-proxy", "Service": "db-sidecar-proxy", "Kind": "connect-proxy",
-        "Port": port, "Tags": [tag], "Proxy": {"DestinationServiceName": "db"},
-    })
-}
-
-fn cluster_with_upstream(kind: &str, name: &str) -> Cluster {
-    let upstream = json!({"DestinationType": kind, "DestinationName": name, "LocalBindPort": 1});
-    cluster(json!({"Upstreams": [upstream]}))
+fn with_query_upstream() -> Cluster {
+    with_upstream(json!({"DestinationType": "prepared_query", "DestinationName": "best"}))
 }
 
 fn put_query(cluster: &mut Cluster, service: &Value) {
@@ -44,148 +27,226 @@ fn put_query(cluster: &mut Cluster, service: &Value) {
     cluster.apply(&json!({"PreparedQueryPut": {"query": query, "create": true}}));
 }
 
-fn plan(cluster: &Cluster) -> Plan {
-    mesh::plan(&cluster.reader(), &plan_query("web-sidecar-proxy")).unwrap()
-}
-
-fn plan_with_rules(cluster: &Cluster, rules: &[&str]) -> Result<Plan, PlanError> {
-    let acl = Authorizer::new(Rules::parse(&rules.join("\n")).unwrap(), DefaultPolicy::Deny);
-    mesh::plan(&Reader::with_authorizer(&cluster.store, &acl), &plan_query("web-sidecar-proxy"))
-}
-
-fn ports(plan: &Plan) -> Result<Vec<u16>, UpstreamError> {
-    let upstream = &plan.upstreams[0];
-    let endpoints = upstream.endpoint_groups.iter().flat_map(|group| &group.endpoints);
-    upstream.error.map_or_else(|| Ok(endpoints.map(|endpoint| endpoint.port).collect()), Err)
+fn ports_with(cluster: &Cluster, rules: &[&str], prefix: &str) -> Result<Vec<u16>, UpstreamError> {
+    let acl = authorizer(rules);
+    let plan = plan_as(cluster, &acl).unwrap();
+    ports_as(&Reader::with_authorizer(&cluster.store, &acl), &plan, prefix)
 }
 
 #[test]
-fn instances_on_nodes_without_node_read_are_hidden() {
-    for (kind, name) in [("service", "db"), ("prepared_query", "best")] {
-        let mut cluster = cluster_with_upstream(kind, name);
+fn endpoints_have_the_health_and_weight_of_their_instances() {
+    let mut cluster = with_upstream(json!({"DestinationName": "db"}));
+    register_db(&mut cluster, 3, "warning");
+    register_db(&mut cluster, 4, "critical");
+    cluster.register("node-0", &sidecar("db", 2), "critical");
+    let found = endpoints(&cluster.reader(), &plan(&cluster), DB).endpoints;
+    let found: Vec<_> = found.iter().map(|it| (it.port, it.weight, it.health)).collect();
+    assert_eq!(
+        found,
+        [(2, 3, Health::Healthy), (3, 1, Health::Healthy), (4, 1, Health::Unhealthy)]
+    );
+    register_db(&mut cluster, 2, "critical");
+    register_db(&mut cluster, 3, "critical");
+    assert_eq!(ports(&cluster, "db:"), Err(UpstreamError::Unhealthy));
+}
+
+#[test]
+fn external_service_is_reached_through_terminating_gateway() {
+    let mut cluster = with_upstream(json!({"DestinationName": "mail"}));
+    let gateway =
+        json!({"ID": "out", "Service": "out", "Kind": "terminating-gateway", "Port": 8443});
+    cluster.register("node-2", &gateway, "passing");
+    assert_eq!(ports(&cluster, "mail:"), Err(UpstreamError::NoInstance));
+    cluster.register("node-3", &json!({"ID": "m", "Service": "mail", "Port": 25}), "passing");
+    for linked in ["mail", "*"] {
+        cluster.write_config_entry(
+            &json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": linked}]}),
+        );
+        assert_eq!(ports(&cluster, "mail:"), Ok(vec![8443]), "{linked}");
+    }
+    cluster.write_config_entry(&json!({
+        "Kind": "service-resolver", "Name": "mail", "DefaultSubset": "v1",
+        "Subsets": {"v1": {"Filter": "Service.Meta.version == v1"}},
+    }));
+    assert_eq!(ports(&cluster, "mail:"), Ok(vec![8443]), "the gateway applies the filter");
+    let name = "v1.mail.default.dc1.internal.home.consul";
+    let id = "spiffe://home.consul/ns/default/dc/dc1/svc/mail";
+    assert_eq!(tls(&plan(&cluster), name), ["", name, id]);
+}
+
+#[test]
+fn imported_upstream_uses_exporter_sni_address_protocol_and_timeout() {
+    let upstream = |peer: &str, port: u16| {
+        json!({
+            "DestinationName": "db", "DestinationPeer": peer, "LocalBindPort": port,
+            "Config": {"protocol": "tcp"}, "MeshGateway": {"Mode": "none"},
+        })
+    };
+    let mut cluster = with_proxy(json!({"Upstreams": [upstream("East", 1), upstream("liar", 2)]}));
+    assert_eq!(ports(&cluster, "db?peer=East:"), Err(UpstreamError::UnknownPeer));
+    let epoch = cluster.add_peer("east", "east.consul");
+    cluster.add_peer("liar", "home.consul");
+    assert_eq!(ports(&cluster, "db?peer=East:"), Err(UpstreamError::NoInstance));
+    assert_eq!(ports(&cluster, "db?peer=liar:"), Err(UpstreamError::TrustDomainConflict));
+
+    let unverifiable = |id: &str, meta: Value| {
+        let mut instance = imported_db("grpc", "passing");
+        instance["Service"]["ID"] = json!(id);
+        instance["Service"]["TaggedAddresses"] = json!({});
+        instance["Service"]["Connect"]["PeerMeta"] = meta;
+        instance["Checks"] = json!([]);
+        instance
+    };
+    let instances = [
+        unverifiable("a", json!({"SNI": ["db"]})),
+        unverifiable(
+            "b",
+            json!({"SNI": ["x".repeat(256)], "SpiffeID": ["spiffe://east.consul/a"]}),
+        ),
+        imported_db("grpc", "passing"),
+    ];
+    import(&mut cluster, epoch, &instances);
+    let plan = plan(&cluster);
+    let east = chain(&plan, "db?peer=East:127.0.0.1:1");
+    assert_eq!(&*east.stat_prefix, "upstream_peered.db.default.East");
+    assert_eq!(tls(&plan, EAST_DB), ["east", "db.sni", "spiffe://east.consul/db"]);
+    assert_eq!(
+        (http(east).protocol, plan.clusters[EAST_DB].protocol),
+        (Protocol::Grpc, Protocol::Grpc)
+    );
+    assert_eq!(routes(east)[0].timeout, Some(Duration::ZERO));
+    let found = endpoints(&cluster.reader(), &plan, EAST_DB).endpoints;
+    assert_eq!(Vec::from_iter(found.iter().map(|it| (&*it.address, it.port))), [("192.0.2.1", 9)]);
+    assert_eq!(plan.trust.upstream_bundle("east").unwrap().root_pems, ["east root"]);
+    assert_eq!(plan.trust.inbound_bundles().len(), 1, "an upstream peer may not call");
+}
+
+#[test]
+fn local_mode_uses_local_gateways_while_the_import_is_healthy() {
+    let mut cluster = with_upstream(json!({"DestinationName": "db", "DestinationPeer": "east"}));
+    cluster.write_config_entry(
+        &json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "local"}}),
+    );
+    let epoch = cluster.add_peer("east", "east.consul");
+    import(&mut cluster, epoch, &[imported_db("tcp", "passing")]);
+    assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::NoLocalGateway));
+    let gateway = json!({
+        "ID": "g", "Service": "g", "Kind": "mesh-gateway", "Port": 8443,
+        "TaggedAddresses": {"wan": {"Address": "192.0.2.7", "Port": 443}},
+    });
+    cluster.register("node-2", &gateway, "passing");
+    assert_eq!(ports(&cluster, "db?"), Ok(vec![8443]));
+    assert_eq!(tls(&plan(&cluster), EAST_DB)[..2], ["east", "db.sni"]);
+    import(&mut cluster, epoch, &[imported_db("tcp", "critical")]);
+    assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::Unhealthy));
+    import(&mut cluster, epoch, &[]);
+    assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::NoInstance), "no unverified server");
+}
+
+#[test]
+fn upstream_that_the_token_may_not_read_is_empty() {
+    let service = with_upstream(json!({"DestinationName": "db"}));
+    for (mut cluster, prefix) in [(service, "db:"), (with_query_upstream(), QUERY)] {
         put_query(&mut cluster, &json!({"Service": "db"}));
         cluster.write_config_entry(&json!({
             "Kind": "service-intentions", "Name": "*", "Sources": [{"Name": "x", "Action": "deny"}],
         }));
-        let plan_for = |nodes| {
-            plan_with_rules(&cluster, &[WEB_WRITE_RULE, SERVICES_READ_RULE, nodes]).unwrap()
-        };
-        assert_eq!(ports(&plan_for("")), Err(UpstreamError::FilteredByAcls), "{kind}");
-        assert_eq!(ports(&plan_for(r#"node "node-3" { policy = "read" }"#)), Ok(vec![3]), "{kind}");
-        assert_eq!(plan_for(r#"node_prefix "" { policy = "read" }"#), plan(&cluster), "{kind}");
-        assert_eq!(plan_for("").inbound, plan(&cluster).inbound, "intentions are never hidden");
-        let denial = plan_with_rules(&cluster, &[SERVICES_READ_RULE]).unwrap_err();
-        assert!(matches!(denial, PlanError::Denied(_)), "{kind}");
-        assert!(!format!("{denial:?}").contains(name), "the error names no upstream: {denial:?}");
+        let hidden = Err(UpstreamError::FilteredByAcls);
+        let one_node = r#"node "node-3" { policy = "read" }"#;
+        assert_eq!(ports_with(&cluster, &[WEB_WRITE, NODES_READ], prefix), hidden);
+        assert_eq!(ports_with(&cluster, &[WEB_WRITE, SERVICES_READ], prefix), hidden);
+        assert_eq!(
+            ports_with(&cluster, &[WEB_WRITE, SERVICES_READ, one_node], prefix),
+            Ok(vec![3])
+        );
+        let plan_for = |rules: &[&str]| plan_as(&cluster, &authorizer(rules));
+        assert_eq!(plan_for(&[WEB_WRITE, SERVICES_READ]), Ok(plan(&cluster)));
+        let public = plan_for(&[WEB_WRITE]).unwrap().listeners.remove(0);
+        assert_eq!(public, plan(&cluster).listeners[0], "intentions are never hidden");
+        let denial = plan_for(&[SERVICES_READ]).unwrap_err();
+        assert!(matches!(denial, PlanError::Denied(_)));
+        assert!(!format!("{denial:?}").contains("db"), "the error names no upstream: {denial:?}");
     }
+}
+
+#[test]
+fn plan_does_not_reveal_the_chain_of_an_unreadable_upstream() {
+    let mut cluster = with_upstream(json!({"DestinationName": "db"}));
+    cluster.write_config_entry(
+        &json!({"Kind": "service-resolver", "Name": "db", "Redirect": {"Service": "vault"}}),
+    );
+    assert!(json!(plan(&cluster)).to_string().contains("vault"));
+    let plan = plan_as(&cluster, &authorizer(&[WEB_WRITE])).unwrap();
+    assert!(!json!(plan).to_string().contains("vault"));
 }
 
 #[test]
 fn a_prepared_query_selects_by_tag_and_health() {
-    let mut cluster = cluster_with_upstream("prepared_query", "best");
-    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::UnknownQuery));
+    let mut cluster = with_query_upstream();
+    assert_eq!(ports(&cluster, QUERY), Err(UpstreamError::UnknownQuery));
     put_query(&mut cluster, &json!({"Service": "db", "Tags": ["replica"], "OnlyPassing": true}));
-    let found = plan(&cluster);
-    assert_eq!(ports(&found), Ok(vec![3]));
-    let id = &found.upstreams[0].endpoint_groups[0].spiffe_ids[0];
-    assert_eq!(&**id, "spiffe://home.consul/ns/default/dc/dc1/svc/db");
-    cluster.register("node-3", &db_sidecar(3, "replica"), "warning");
-    assert_eq!(ports(&plan(&cluster)), Err(UpstreamError::EmptyQueryResult));
+    assert_eq!(ports(&cluster, QUERY), Ok(vec![3]));
+    assert_eq!(
+        tls(&plan(&cluster), "best.default.dc1.query.home.consul"),
+        ["", DB, "spiffe://home.consul/ns/default/dc/dc1/svc/db"]
+    );
+    register_db(&mut cluster, 3, "warning");
+    assert_eq!(ports(&cluster, QUERY), Err(UpstreamError::EmptyQueryResult));
 }
 
 #[test]
 fn a_prepared_query_fails_over_to_a_peer() {
-    let mut cluster = cluster_with_upstream("prepared_query", "best");
+    let mut cluster = with_query_upstream();
     put_query(&mut cluster, &json!({"Service": "db", "Failover": {"Targets": [{"Peer": "east"}]}}));
     let epoch = cluster.add_peer("east", "east.consul");
-    let mut imported = db_sidecar(9, "far");
-    imported["Connect"] =
-        json!({"PeerMeta": {"SNI": ["db.sni"], "SpiffeID": ["spiffe://east.consul/db"]}});
-    let node = json!({"Node": "far", "Address": "192.0.2.1", "Datacenter": "dc2"});
-    cluster.apply(&json!({"ReplaceImported": {"id": "east", "epoch": epoch, "services": [{
-        "name": "db-sidecar-proxy", "instances": [{"Node": node, "Service": imported, "Checks": []}],
-    }]}}));
-    assert_eq!(ports(&plan(&cluster)), Ok(vec![2, 3]));
-    for port in [2, 3] {
-        cluster.register(&format!("node-{port}"), &db_sidecar(port, "down"), "critical");
-    }
-    let plan = plan_with_rules(&cluster, &[WEB_WRITE_RULE]).unwrap();
-    assert_eq!(ports(&plan), Ok(vec![9]));
-    let roots = plan.trust.upstream_bundle(&plan.upstreams[0].spec.peer).unwrap();
-    assert_eq!(roots.root_pems, ["east root"]);
-    assert_eq!(
-        plan.trust.inbound_bundles().len(),
-        1,
-        "an upstream peer is not trusted for inbound connections"
-    );
+    import(&mut cluster, epoch, &[imported_db("tcp", "passing")]);
+    assert_eq!(ports(&cluster, QUERY), Ok(vec![2, 3]));
+    assert_eq!(ports_with(&cluster, &[WEB_WRITE], QUERY), Ok(vec![9]));
+    let before = plan(&cluster);
+    register_db(&mut cluster, 2, "critical");
+    register_db(&mut cluster, 3, "critical");
+    assert_eq!(ports(&cluster, QUERY), Ok(vec![9]));
+    assert_eq!(plan(&cluster), before);
+    assert_eq!(tls(&before, "failover-target~1~best.default.dc1.query.home.consul")[0], "east");
+    assert_eq!(before.trust.inbound_bundles().len(), 1, "an upstream peer may not call");
 }
 
 #[test]
 fn binds_unix_socket_and_warns_of_unsupported_settings() {
-    let plan = plan(&cluster(json!({
-        "Mode": "transparent", "MeshGateway": {"Mode": "none"},
+    let config = json!({"envoy_cluster_json": "{}", "limits": {"max_connections": -1}});
+    let cluster = with_proxy(json!({
+        "EnvoyExtensions": [{"Name": "builtin/lua"}],
         "Upstreams": [
             {"DestinationName": "db", "LocalBindSocketPath": "/run/db", "LocalBindSocketMode": "0600"},
-            {"DestinationName": "db", "Datacenter": "dc2", "LocalBindPort": 1, "MeshGateway": {"Mode": "local"}},
+            {"DestinationName": "db", "Datacenter": "dc2", "LocalBindPort": 1, "Config": config},
             {"DestinationName": "ledger"},
         ],
-    })));
-    assert_eq!(
-        plan.upstreams[0].spec.listen,
-        BindAddress::Unix { path: "/run/db".into(), mode: "0600".into() }
-    );
-    assert_eq!(ports(&plan), Ok(vec![2, 3]));
-    assert_eq!(plan.upstreams[1].error, Some(UpstreamError::OtherDatacenter));
+    }));
+    let plan = plan(&cluster);
+    let socket = BindAddress::Unix { path: "/run/db".into(), mode: "0600".into() };
+    assert_eq!(plan.listeners[1].address, socket);
+    assert_eq!(ports(&cluster, "db:/run/db"), Ok(vec![2, 3]));
+    assert_eq!(ports(&cluster, "db?dc=dc2:"), Err(UpstreamError::OtherDatacenter));
     let warnings = [
-        "the built-in proxy does not support Mode",
-        "the built-in proxy does not support Upstreams.MeshGateway.Mode",
+        "Envoy extension \"builtin/lua\" has no effect in a registration, as in Consul",
+        "envoy_cluster_json of upstream \"db?dc=dc2\" has no effect: it is not supported",
+        "limits of upstream \"db?dc=dc2\" has no effect: max connections cannot be negative",
         "upstream \"ledger\" is ignored: set local_bind_port or local_bind_socket_path",
     ];
     assert_eq!(plan.warnings, warnings);
-    assert_eq!(serde_json::from_value::<Plan>(json!(plan)).unwrap(), plan);
 }
 
 #[test]
-fn config_entry_warns_of_ignored_settings() {
-    let warning = |raw: Value| {
-        let mut entry = model::ConfigEntry::decode(&raw).unwrap();
-        entry.set_tenancy(&model::Tenancy::default());
-        entry.normalize().unwrap();
-        entry.no_effect_warning()
-    };
-    let limits = json!({"Overrides": [{"Name": "x", "Limits": {"MaxConnections": 3}}]});
-    for (kind, field, value, expected_field) in [
-        (
-            "service-resolver",
-            "Failover",
-            json!({"*": {"Targets": [{"Peer": "e"}]}}),
-            Some("Failover"),
-        ),
-        ("service-resolver", "Redirect", json!({"Service": "x", "Peer": "e"}), Some("Redirect")),
-        ("service-resolver", "Meta", json!({"a": "b"}), None),
-        (
-            "mesh",
-            "Peering",
-            json!({"PeerThroughMeshGateways": true}),
-            Some("Peering.PeerThroughMeshGateways"),
-        ),
-        ("mesh", "Peering", json!({"PeerThroughMeshGateways": false}), None),
-        ("mesh", "TLS", json!({"Incoming": {"TLSMinVersion": "TLSv1_3"}}), Some("TLS")),
-        ("proxy-defaults", "MeshGateway", json!({"Mode": "local"}), Some("MeshGateway.Mode")),
-        ("proxy-defaults", "Mode", json!("direct"), None),
-        ("service-defaults", "MaxInboundConnections", json!(5), Some("MaxInboundConnections")),
-        ("service-defaults", "UpstreamConfig", limits, Some("UpstreamConfig.Overrides.Limits")),
-        ("service-defaults", "Protocol", json!("http"), None),
+fn servers_are_reached_at_their_grpc_tls_ports() {
+    let mut cluster = Cluster::new();
+    for (node, meta) in [
+        ("s1", json!({"grpc_tls_port": "8503"})),
+        ("s2", json!({"grpc_tls_port": "8504", "read_replica": "true"})),
+        ("s3", json!({})),
     ] {
-        let mut raw = json!({"Kind": kind, field: value});
-        if kind != "mesh" {
-            raw["Name"] = json!(if kind == "proxy-defaults" { "global" } else { "db" });
-        }
-        let warning = warning(raw);
-        let found = warning.as_deref().map(|text| {
-            let (_, rest) = text.split_once(" is stored, but ").unwrap();
-            rest.split_once(" has no effect: ").unwrap().0
-        });
-        assert_eq!(found, expected_field, "{kind} {field}");
+        let server = json!({"ID": "consul", "Service": "consul", "Port": 8300, "Meta": meta});
+        cluster.register(node, &server, "passing");
     }
+    let found = EndpointsQuery::Servers.read(&cluster.reader()).endpoints;
+    assert_eq!(Vec::from_iter(found.iter().map(|endpoint| endpoint.port)), [8503]);
 }

@@ -12,11 +12,13 @@ enum Effect {
     ClosesListener,
     /// The setting sends calls to a datacenter, which may not be the local one.
     NamesDatacenter,
+    /// The built-in proxy cannot apply the setting, and does not connect without it.
+    ClosesBuiltIn,
     Ignored,
     NeedsEnvoy,
 }
 
-use Effect::{ClosesListener, Ignored, NamesDatacenter, NeedsEnvoy};
+use Effect::{ClosesBuiltIn, ClosesListener, Ignored, NamesDatacenter, NeedsEnvoy};
 
 /// A setting by its dotted JSON path, and a test of its value. A path passes through lists, and `*`
 /// passes through the values of a map.
@@ -33,6 +35,7 @@ const PROXY_DEFAULTS: &[Setting] = &[
     ("Config.envoy_public_listener_json", is_set, ClosesListener),
     ("Config.envoy_local_cluster_json", is_set, Ignored),
     ("FailoverPolicy", orders_by_locality, Ignored),
+    ("Config.balance_inbound_connections", is_set, NeedsEnvoy),
     ("AccessLogs.Enabled", is_set, NeedsEnvoy),
     ("Config.envoy_listener_tracing_json", is_set, NeedsEnvoy),
 ];
@@ -43,6 +46,9 @@ const SERVICE_DEFAULTS: &[Setting] = &[
     ("UpstreamConfig.Overrides.EnvoyClusterJSON", is_set, Ignored),
     ("UpstreamConfig.Defaults.PassiveHealthCheck", is_set, NeedsEnvoy),
     ("UpstreamConfig.Overrides.PassiveHealthCheck", is_set, NeedsEnvoy),
+    ("UpstreamConfig.Defaults.BalanceOutboundConnections", is_set, NeedsEnvoy),
+    ("UpstreamConfig.Overrides.BalanceOutboundConnections", is_set, NeedsEnvoy),
+    ("BalanceInboundConnections", is_set, NeedsEnvoy),
     ("Destination", is_set, NeedsEnvoy),
 ];
 const INTENTIONS: &[Setting] =
@@ -62,10 +68,15 @@ const SPLITTER: &[Setting] = &[
     ("Splits.RequestHeaders", has_variable, NeedsEnvoy),
     ("Splits.ResponseHeaders", has_variable, NeedsEnvoy),
 ];
-const MESH: &[Setting] = &[("TransparentProxy.MeshDestinationsOnly", is_set, NeedsEnvoy)];
+const MESH: &[Setting] = &[
+    ("TLS.Incoming", is_outdated_tls, ClosesBuiltIn),
+    ("TLS.Outgoing", is_outdated_tls, ClosesBuiltIn),
+    ("TransparentProxy.MeshDestinationsOnly", is_set, NeedsEnvoy),
+];
+const TERMINATING_GATEWAY: &[Setting] = &[("Services.CAFile", is_set, ClosesBuiltIn)];
 
 impl Effect {
-    const ALL: [Self; 4] = [ClosesListener, NamesDatacenter, Ignored, NeedsEnvoy];
+    const ALL: [Self; 5] = [ClosesListener, NamesDatacenter, ClosesBuiltIn, Ignored, NeedsEnvoy];
 
     fn describe(self, list: &str) -> String {
         match self {
@@ -77,6 +88,9 @@ impl Effect {
                 "calls to another datacenter fail, so peer the clusters and use Peer instead of \
                  {list}"
             ),
+            ClosesBuiltIn => {
+                format!("only Envoy supports {list}, and the built-in proxy refuses such calls")
+            }
             Ignored => format!("no proxy applies {list}"),
             NeedsEnvoy => format!("only Envoy applies {list}, and the built-in proxy does not"),
         }
@@ -94,6 +108,7 @@ impl ConfigEntry {
             Self::ServiceRouter(_) => &[ROUTER],
             Self::ServiceSplitter(_) => &[SPLITTER],
             Self::Mesh(_) => &[MESH],
+            Self::TerminatingGateway(_) => &[TERMINATING_GATEWAY],
             _ => return None,
         };
         let json = serde_json::to_value(self).ok()?;
@@ -132,6 +147,17 @@ fn is_set(json: &Value) -> bool {
 
 fn is_protective(extension: &Value) -> bool {
     serde_json::from_value::<EnvoyExtension>(extension.clone()).is_ok_and(|it| it.is_protective())
+}
+
+fn is_outdated_tls(tls: &Value) -> bool {
+    let is_modern = |suite: &Value| {
+        suite.as_str().is_some_and(|it| it.starts_with("TLS_ECDHE_") && !it.contains("_CBC_"))
+    };
+    match tls["TLSMaxVersion"].as_str() {
+        Some("TLSv1_0" | "TLSv1_1") => true,
+        Some("TLSv1_2") => is_set(&tls["CipherSuites"]) && !any_at(tls, "CipherSuites", is_modern),
+        _ => false,
+    }
 }
 
 fn orders_by_locality(policy: &Value) -> bool {

@@ -230,7 +230,8 @@ fn warns_about_entries_without_effect() {
     for text in [REMOTE_JWT_PROVIDER, LOCAL_JWT_PROVIDER].into_iter().chain(super::gateways::ALL) {
         let entry = decode_hcl(text).unwrap();
         let has_effect = matches!(entry.kind(), "ingress-gateway" | "terminating-gateway");
-        assert_eq!(warning(text).is_none(), has_effect, "{}", entry.kind());
+        let is_ignored = warning(text).is_some_and(|text| text.contains("has no effect"));
+        assert_eq!(is_ignored, !has_effect, "{}", entry.kind());
     }
     let others = ["mesh", "proxy-defaults", "exported-services"];
     assert!(
