@@ -36,6 +36,8 @@ pub enum Case {
     Peering,
     /// Requests between services, through their sidecars.
     SidecarCalls,
+    /// Requests through a mesh gateway, and through a sidecar that checks HTTP intentions.
+    Gateways,
     /// Cost of single queries and writes with many instances.
     Growth,
     /// Cost of single queries and a restart with many keys.
@@ -55,7 +57,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -72,6 +74,7 @@ impl Case {
         Self::BlockingQueries,
         Self::Peering,
         Self::SidecarCalls,
+        Self::Gateways,
         Self::Growth,
         Self::Keys,
         Self::ConfigEntries,
@@ -106,6 +109,7 @@ impl Case {
             Self::BlockingQueries => "readers",
             Self::Peering => "peering",
             Self::SidecarCalls => "calls",
+            Self::Gateways => "gateways",
             Self::Growth => "growth",
             Self::Keys => "keys",
             Self::ConfigEntries => "entries",

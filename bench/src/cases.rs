@@ -10,6 +10,7 @@ mod entries;
 mod expiry;
 mod exports;
 mod failover;
+mod gateways;
 mod growth;
 mod health;
 mod hub;
@@ -60,6 +61,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::BlockingQueries => readers::run(harness, target).await,
             Case::Peering => peering::run(harness, target).await,
             Case::SidecarCalls => calls::run(harness, target).await,
+            Case::Gateways => gateways::run(harness, target).await,
             Case::Exports => exports::run(harness, target).await,
             Case::Growth => growth::run(harness, target).await,
             Case::Keys => keys::run(harness, target).await,
@@ -72,7 +74,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     });
     // Each wait within a case has a separate timeout. This overall timeout catches a case that
     // hangs for another reason.
-    let timeout = 2 * WAIT_TIMEOUT + 3 * harness.window;
+    let timeout = 2 * WAIT_TIMEOUT + 7 * harness.window;
     let outcome = tokio::time::timeout(timeout, work).await;
     outcome.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}")))
 }

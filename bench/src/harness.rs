@@ -38,7 +38,7 @@ pub enum Target {
     /// A `consul` binary, with its column name in the result table and its path.
     Consul(String, PathBuf),
     /// An Envoy binary, with its column name in the result table and its path. Envoy is measured
-    /// only as a sidecar.
+    /// only as a proxy.
     Envoy(String, PathBuf),
     /// The baseline server, which has no application logic and shows the best result achievable on
     /// this machine.
@@ -57,8 +57,8 @@ impl Target {
     pub fn supports(&self, case: Case) -> bool {
         match self {
             Self::Consul(..) => true,
-            Self::Envoy(..) => case == Case::SidecarCalls,
-            Self::Baseline => !case.needs_cluster(),
+            Self::Envoy(..) => matches!(case, Case::SidecarCalls | Case::Gateways),
+            Self::Baseline => !case.needs_cluster() && case != Case::Gateways,
         }
     }
 }
@@ -78,6 +78,8 @@ pub struct Harness {
     bench_binary: PathBuf,
     servers_started: Cell<u32>,
     profile_dir: RefCell<Option<PathBuf>>,
+    /// The `consul` binary whose agents configure Envoy in the `gateways` case.
+    pub(crate) control_plane: RefCell<Option<Target>>,
 }
 
 impl Harness {
@@ -105,6 +107,7 @@ impl Harness {
             bench_binary: bench_binary.to_path_buf(),
             servers_started: Cell::new(0),
             profile_dir: RefCell::new(None),
+            control_plane: RefCell::new(None),
         })
     }
 

@@ -24,6 +24,8 @@ pub fn run(
             _ => Target::Consul(name, binary),
         });
     }
+    let first_consul = targets.iter().find(|target| matches!(target, Target::Consul(..)));
+    harness.control_plane.replace(first_consul.cloned());
     targets.push(Target::Baseline);
     let mut results = Results::new(plan.subjects.iter().map(|subject| subject.name.clone()));
     let runtime = build_runtime()?;

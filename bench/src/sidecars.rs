@@ -82,28 +82,9 @@ impl Sidecars {
             _agent: agent,
             _service: service,
         };
-        sidecars.wait_for_first_call(start + WAIT_TIMEOUT).await?;
+        wait_for_first_call(port, &sidecars.proxies).await?;
         sidecars.time_to_first_call = start.elapsed();
         Ok(sidecars)
-    }
-
-    async fn wait_for_first_call(&self, deadline: Instant) -> Result<(), String> {
-        loop {
-            let Err(error) = self.send_request().await else { return Ok(()) };
-            if Instant::now() > deadline {
-                let logs: String = self.proxies.iter().map(Process::log).collect();
-                return Err(format!("no call succeeded: {error}\n{logs}"));
-            }
-            sleep(RETRY_INTERVAL).await;
-        }
-    }
-
-    async fn send_request(&self) -> Result<(), String> {
-        let mut connection = Connection::open(self.port).await?;
-        connection
-            .exchange_with_timeout(&baseline::fixed_request(baseline::KV_RESPONSE_BYTES))
-            .await?
-            .ensure_success()
     }
 
     /// Returns the combined CPU time of both sidecars.
@@ -117,6 +98,27 @@ impl Sidecars {
             self.proxies.iter().map(|proxy| usage::resident_bytes(proxy.id())).sum();
         Ok(bytes? as f64 / 1e6)
     }
+}
+
+/// Repeats a request to `port` until it succeeds. The error includes the logs of `proxies`.
+pub(crate) async fn wait_for_first_call(port: u16, proxies: &[Process]) -> Result<(), String> {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    loop {
+        let Err(error) = send_request(port).await else { return Ok(()) };
+        if Instant::now() > deadline {
+            let logs: String = proxies.iter().map(Process::log).collect();
+            return Err(format!("no call succeeded: {error}\n{logs}"));
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+}
+
+async fn send_request(port: u16) -> Result<(), String> {
+    let mut connection = Connection::open(port).await?;
+    connection
+        .exchange_with_timeout(&baseline::fixed_request(baseline::KV_RESPONSE_BYTES))
+        .await?
+        .ensure_success()
 }
 
 async fn register_services(server: &Server, sidecar_ports: SidecarPorts) -> Result<(), String> {

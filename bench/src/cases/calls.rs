@@ -7,8 +7,8 @@ use crate::harness::{Harness, Target};
 use crate::load::{HttpResponse, Job, run_load};
 use crate::sidecars::Sidecars;
 
-const CLIENTS: usize = 64;
-const LARGE_RESPONSE_BYTES: usize = 1 << 20;
+pub(super) const CLIENTS: usize = 64;
+pub(super) const LARGE_RESPONSE_BYTES: usize = 1 << 20;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
     let sidecars = Sidecars::start(harness, target).await?;
@@ -34,13 +34,13 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 }
 
 #[derive(Clone)]
-struct Client {
+pub(super) struct Client {
     request: Vec<u8>,
     response_len: usize,
 }
 
 impl Client {
-    fn new(response_len: usize) -> Self {
+    pub(super) fn new(response_len: usize) -> Self {
         Self { request: baseline::fixed_request(response_len), response_len }
     }
 }

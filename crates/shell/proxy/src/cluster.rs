@@ -84,11 +84,11 @@ impl Cluster {
         is_last_resort: bool,
     ) -> Option<Target> {
         let target = |address| Target { cluster: Arc::clone(self), address };
-        if let Discovery::Application(address) = &self.config.discovery {
-            return Some(target(address.clone())).filter(|target| !tried.contains(target));
-        }
         if self.tls.as_ref().is_some_and(|tls| tls.config().is_err()) {
             return None;
+        }
+        if let Discovery::Application(address) = &self.config.discovery {
+            return Some(target(address.clone())).filter(|target| !tried.contains(target));
         }
         let endpoints = self.endpoints.as_ref()?.get();
         let ejected = self.ejected.lock();

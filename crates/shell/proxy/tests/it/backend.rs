@@ -59,3 +59,9 @@ pub(crate) async fn round_trip(
     stream.read_to_string(&mut response).await?;
     Ok(response)
 }
+
+/// Asserts that one byte is echoed, and leaves the connection open.
+pub(crate) async fn assert_echo(stream: &mut (impl AsyncReadExt + AsyncWriteExt + Unpin)) {
+    stream.write_all(b"x").await.unwrap();
+    assert_eq!(stream.read_u8().await.unwrap(), b'x');
+}

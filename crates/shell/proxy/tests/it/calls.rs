@@ -5,7 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{Sidecar, allow_all_plan, connect, empty_plan, free_port, upstream},
+    sidecar::{Sidecar, add_upstream, allow_all_plan, connect, empty_plan, free_port, intentions},
     wait::{poll_until, with_timeout},
 };
 
@@ -13,10 +13,10 @@ use crate::{
 async fn bytes_pass_unchanged_in_both_directions() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local) = (free_port().await, free_port().await);
-    let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
-    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
+    let web = Sidecar::start(web_plan, home.leaf("web"));
 
     // The payload is larger than all buffers on the path, so both directions must flow
     // concurrently.
@@ -50,11 +50,10 @@ async fn bytes_pass_unchanged_in_both_directions() {
 async fn half_closed_client_receives_response() {
     let (home, backend) = (Cluster::new("home"), Backend::start(", and good bye").await);
     let (public, local) = (free_port().await, free_port().await);
-    let _db =
-        Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let _db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
-    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
+    let _web = Sidecar::start(web_plan, home.leaf("web"));
     assert_eq!(
         round_trip(&mut connect(local).await, "hello").await.unwrap(),
         "hello, and good bye"
@@ -67,18 +66,16 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
     let backend = Backend::start("").await;
     let (public, local, spoofed_local) = (free_port().await, free_port().await, free_port().await);
     let mut db_plan = allow_all_plan("db", &east, public, backend.port);
-    db_plan.inbound.as_mut().unwrap().default = mesh::DefaultPolicy::Explicit(true);
+    intentions(&mut db_plan).default = mesh::DefaultPolicy::Explicit(true);
     crate::sidecar::trust_peer(&mut db_plan, home.bundle("home-as-east-calls-it"));
-    let _db = Sidecar::start(db_plan, east.identity("db"));
+    let _db = Sidecar::start(db_plan, east.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
     web_plan.trust.peers.insert("east".into(), east.bundle("east"));
-    web_plan.upstreams = vec![
-        upstream("db", "east", local, &east.uri("db"), &[public]),
-        // In this upstream, the peer claims that its `db` service has the identity of the local
-        // `db` service.
-        upstream("db", "east", spoofed_local, &home.uri("db"), &[public]),
-    ];
-    let web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "east", local, &east.uri("db"), &[public]);
+    // In this upstream, the peer claims that its `db` service has the identity of the local `db`
+    // service.
+    add_upstream(&mut web_plan, "spoofed", "east", spoofed_local, &home.uri("db"), &[public]);
+    let web = Sidecar::start(web_plan, home.leaf("web"));
     assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
     assert!(round_trip(&mut connect(spoofed_local).await, "hello").await.is_err());
     assert_eq!((backend.accepted_count(), web.counters.read().failed_upstream_connects), (1, 1));
@@ -88,11 +85,10 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
 async fn fails_over_to_next_instance() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, unreachable, local) = (free_port().await, free_port().await, free_port().await);
-    let _db =
-        Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let _db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
-    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[unreachable, public])];
-    let web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[unreachable, public]);
+    let web = Sidecar::start(web_plan, home.leaf("web"));
     drop(connect(public).await);
     for _ in 0..20 {
         assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
@@ -109,10 +105,10 @@ async fn rejects_upstream_with_wrong_identity() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local) = (free_port().await, free_port().await);
     let _impostor =
-        Sidecar::start(allow_all_plan("spy", &home, public, backend.port), home.identity("spy"));
+        Sidecar::start(allow_all_plan("spy", &home, public, backend.port), home.leaf("spy"));
     let mut web_plan = empty_plan("web", &home);
-    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
+    let _web = Sidecar::start(web_plan, home.leaf("web"));
     drop(connect(public).await);
     assert!(round_trip(&mut connect(local).await, "hello").await.is_err());
     assert_eq!(backend.accepted_count(), 0);

@@ -1,4 +1,4 @@
-//! Tests of settings updates while connections are open.
+//! Tests of updates while connections are open.
 
 use std::sync::{
     Arc,
@@ -6,15 +6,16 @@ use std::sync::{
 };
 
 use mesh::{Decision, DefaultPolicy};
-use proxy::{Authority, Limits, Settings};
+use model::intention::Service;
+use proxy::{Authority, Limits};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
     sidecar::{
-        Sidecar, allow_all_plan, connect, connect_tls, empty_plan, free_port, send_hello,
-        trust_peer, upstream,
+        Sidecar, add_upstream, allow_all_plan, caller_peers, connect, connect_tls, empty_plan,
+        free_port, intentions, loopback, send_hello, trust_peer,
     },
     wait::{poll_until, with_timeout},
 };
@@ -28,7 +29,7 @@ struct FakeAuthority {
 }
 
 impl Authority for FakeAuthority {
-    async fn authorize(&self, _uri: &str) -> Option<Decision> {
+    async fn authorize(&self, _: &Service, _: &str) -> Option<Decision> {
         self.requests.fetch_add(1, SeqCst);
         if self.hangs.load(SeqCst) {
             std::future::pending::<()>().await;
@@ -44,7 +45,7 @@ async fn falls_back_to_plan_when_authority_times_out() {
     let limits =
         Limits { authorize_timeout: std::time::Duration::from_millis(100), ..Limits::default() };
     let plan = allow_all_plan("db", &home, port, backend.port);
-    let db = Sidecar::start_with(plan, home.identity("db"), authority.clone(), limits);
+    let db = Sidecar::start_with(plan, home.leaf("db"), authority.clone(), limits);
     assert!(send_hello(port, &web, &home).await.is_err());
     assert_eq!((backend.accepted_count(), authority.requests.load(SeqCst)), (0, 1));
     authority.allows.store(true, SeqCst);
@@ -52,26 +53,26 @@ async fn falls_back_to_plan_when_authority_times_out() {
     authority.hangs.store(true, SeqCst);
     authority.allows.store(false, SeqCst);
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
-    // The proxy must keep using its last plan even after the settings sender is dropped.
-    let Sidecar { settings, stop: _stop, .. } = db;
-    drop(settings);
+    // The proxy must keep using its last plan even after the sender of updates is dropped.
+    let Sidecar { updates, stop: _stop, .. } = db;
+    drop(updates);
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
 }
 
 #[tokio::test]
 async fn denial_applies_immediately_and_closes_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.leaf("db"));
     let web = home.identity("web");
     let mut open = connect_tls(port, &web, &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
 
-    db.update_plan(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(false));
+    db.update_plan(|plan| intentions(plan).default = DefaultPolicy::Explicit(false)).await;
     assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
     assert!(send_hello(port, &web, &home).await.is_err());
     assert_eq!(backend.accepted_count(), 1);
-    db.update_plan(|plan| plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(true));
+    db.update_plan(|plan| intentions(plan).default = DefaultPolicy::Explicit(true)).await;
     assert_eq!(
         poll_until("the client is allowed again", || async {
             send_hello(port, &web, &home).await.ok()
@@ -89,14 +90,14 @@ async fn unexporting_service_disconnects_peer() {
     let (home, east) = (Cluster::new("home"), Cluster::new("east"));
     let (backend, port) = (Backend::start("").await, free_port().await);
     let mut db_plan = allow_all_plan("db", &home, port, backend.port);
-    db_plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(true);
+    intentions(&mut db_plan).default = DefaultPolicy::Explicit(true);
     trust_peer(&mut db_plan, east.bundle("east"));
-    let db = Sidecar::start(db_plan, home.identity("db"));
+    let db = Sidecar::start(db_plan, home.leaf("db"));
     let web = east.identity("web");
     let mut open = connect_tls(port, &web, &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
-    db.update_plan(|plan| plan.trust.callers.clear());
+    db.update_plan(|plan| caller_peers(plan).clear()).await;
     assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
     assert!(send_hello(port, &web, &home).await.is_err());
     assert_eq!(backend.accepted_count(), 1);
@@ -106,20 +107,19 @@ async fn unexporting_service_disconnects_peer() {
 async fn new_certificates_and_listen_address_keep_connections() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let (public, local, next) = (free_port().await, free_port().await, free_port().await);
-    let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
-    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
+    let web = Sidecar::start(web_plan, home.leaf("web"));
     let mut open = connect(local).await;
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
 
     for (sidecar, name) in [(&db, "db"), (&web, "web")] {
-        sidecar.settings.send_modify(|settings| settings.identity = home.identity(name));
+        sidecar.set_leaf(home.leaf(name)).await;
     }
-    web.update_plan(|plan| {
-        plan.upstreams[0].spec.listen = mesh::BindAddress::Tcp(crate::sidecar::loopback(next))
-    });
+    web.update_plan(|plan| plan.listeners[0].address = mesh::BindAddress::Tcp(loopback(next)))
+        .await;
     assert_eq!(round_trip(&mut connect(next).await, "hello").await.unwrap(), "hello");
     let connect_error =
         || async { tokio::net::TcpStream::connect(("127.0.0.1", local)).await.err() };
@@ -132,13 +132,13 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
     let (mut home, mut east) = (Cluster::new("home"), Cluster::new("east"));
     let (backend, public, local) = (Backend::start("").await, free_port().await, free_port().await);
     let mut db_plan = allow_all_plan("db", &east, public, backend.port);
-    db_plan.inbound.as_mut().unwrap().default = DefaultPolicy::Explicit(true);
+    intentions(&mut db_plan).default = DefaultPolicy::Explicit(true);
     trust_peer(&mut db_plan, home.bundle("home"));
-    let db = Sidecar::start(db_plan, east.identity("db"));
+    let db = Sidecar::start(db_plan, east.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
     web_plan.trust.peers.insert("east".into(), east.bundle("east"));
-    web_plan.upstreams = vec![upstream("db", "east", local, &east.uri("db"), &[public])];
-    let web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "east", local, &east.uri("db"), &[public]);
+    let web = Sidecar::start(web_plan, home.leaf("web"));
     assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
 
     let (calls, is_done) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
@@ -159,28 +159,38 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
         })
         .await;
     };
-    let renew = |sidecar: &Sidecar, cluster: &Cluster, name: &str| {
-        let identity = cluster.identity(name);
-        sidecar.settings.send_modify(|settings| {
-            let plan = Arc::make_mut(&mut settings.plan);
-            plan.trust.local = cluster.bundle("");
-            *settings = Settings { plan: Arc::clone(&settings.plan), identity };
-        });
+    let renew = async |sidecar: &Sidecar, cluster: &Cluster, name: &str| {
+        sidecar.update_plan(|plan| plan.trust.local = cluster.bundle("")).await;
+        sidecar.set_leaf(cluster.leaf(name)).await;
     };
     await_more_calls().await;
     // Each cluster's sidecar gets a certificate from the new root before the other cluster learns
     // of that root.
     east.rotate_root();
-    renew(&db, &east, "db");
+    renew(&db, &east, "db").await;
     await_more_calls().await;
     home.rotate_root();
-    renew(&web, &home, "web");
+    renew(&web, &home, "web").await;
     await_more_calls().await;
-    web.update_plan(|plan| drop(plan.trust.peers.insert("east".into(), east.bundle("east"))));
+    web.update_plan(|plan| drop(plan.trust.peers.insert("east".into(), east.bundle("east")))).await;
     await_more_calls().await;
-    db.update_plan(|plan| drop(plan.trust.peers.insert("home".into(), home.bundle("home"))));
+    db.update_plan(|plan| drop(plan.trust.peers.insert("home".into(), home.bundle("home")))).await;
     await_more_calls().await;
     is_done.store(true, SeqCst);
     traffic.await.unwrap();
     assert_eq!(db.counters.read().failed_handshakes + web.counters.read().failed_dials, 0);
+}
+
+#[tokio::test]
+async fn connections_follow_the_intentions_of_a_moved_public_listener() {
+    let (home, backend) = (Cluster::new("home"), Backend::start("").await);
+    let (old, new, web) = (free_port().await, free_port().await, home.identity("web"));
+    let db = Sidecar::start(allow_all_plan("db", &home, old, backend.port), home.leaf("db"));
+    let mut open = connect_tls(old, &web, &home, "db").await.unwrap();
+    crate::backend::assert_echo(&mut open).await;
+    db.update_plan(|plan| *plan = allow_all_plan("db", &home, new, backend.port)).await;
+    assert_eq!(send_hello(new, &web, &home).await.unwrap(), "hello");
+    crate::backend::assert_echo(&mut open).await;
+    db.update_plan(|plan| intentions(plan).default = DefaultPolicy::Explicit(false)).await;
+    assert!(with_timeout("the connection is reset", open.read_u8()).await.is_err());
 }

@@ -6,9 +6,7 @@ use std::{
 };
 
 use model::{Secret, connect::CaSettings, peering::TrustBundle};
-use pki::{
-    NewRoot, ServiceCsr, ServiceIdentity, generate_service_csr, issue_service_leaf, new_root,
-};
+use pki::{LeafCsr, NewRoot, ServiceIdentity, generate_service_csr, new_root};
 
 const CERT_LIFETIME: Duration = Duration::from_secs(3_600);
 
@@ -59,23 +57,29 @@ impl Cluster {
     }
 
     pub(crate) fn identity(&self, service: &str) -> ServiceIdentity {
-        self.issue_leaf(&self.uri(service), now()).identity()
+        self.leaf(service).identity()
+    }
+
+    pub(crate) fn leaf(&self, service: &str) -> Leaf {
+        self.issue_leaf(&self.uri(service), now())
     }
 
     /// Issues a one-hour certificate at the given time, in Unix seconds.
     pub(crate) fn issue_leaf(&self, uri: &str, issued_at: u64) -> Leaf {
         let new = generate_service_csr(uri).unwrap();
-        let request = ServiceCsr::from_pem(&new.csr_pem).unwrap();
+        let request = LeafCsr::from_pem(&new.csr_pem).unwrap();
         let NewRoot { root, private_key } = self.roots.last().unwrap();
-        let datacenter = request.service().datacenter.to_string();
-        let leaf =
-            issue_service_leaf(root, private_key, &request, &datacenter, issued_at, CERT_LIFETIME)
-                .unwrap();
+        let datacenter = uri.split("/dc/").nth(1).and_then(|rest| rest.split('/').next()).unwrap();
+        let leaf = request.issue(root, private_key, datacenter, issued_at, CERT_LIFETIME).unwrap();
         Leaf { chain_pem: leaf.chain_pem, private_key: new.private_key }
     }
 }
 
 impl Leaf {
+    pub(crate) fn into_plan_leaf(self) -> Arc<mesh::plan::Leaf> {
+        Arc::new(mesh::plan::Leaf { chain_pem: self.chain_pem, key_pem: self.private_key })
+    }
+
     pub(crate) fn identity(&self) -> ServiceIdentity {
         ServiceIdentity::new(&self.chain_pem, &self.private_key).unwrap()
     }

@@ -10,7 +10,7 @@ use tokio_rustls::client::TlsStream;
 
 use crate::{
     cluster::Cluster,
-    sidecar::{Sidecar, allow_all_plan, connect, connect_tls, empty_plan, free_port, upstream},
+    sidecar::{Sidecar, add_upstream, allow_all_plan, connect, connect_tls, empty_plan, free_port},
     wait::{poll_until, with_timeout},
 };
 
@@ -41,7 +41,7 @@ async fn start_stalled_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
     application.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let application = application.listen(1).unwrap();
     let app_port = application.local_addr().unwrap().port();
-    let db = Sidecar::start(allow_all_plan("db", &home, port, app_port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, app_port), home.leaf("db"));
     let mut caller = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     let (mut stream, _) =
         with_timeout("the application accepts a connection", application.accept()).await.unwrap();
@@ -77,11 +77,11 @@ async fn response_before_reset_passes_both_proxies() {
     let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
     let application = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let app_port = application.local_addr().unwrap().port();
-    let db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.leaf("db"));
     drop(connect(public).await);
     let mut web_plan = empty_plan("web", &home);
-    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
+    let _web = Sidecar::start(web_plan, home.leaf("web"));
     let dial =
         || async { small_buffer_socket().connect(([127, 0, 0, 1], local).into()).await.ok() };
     let mut caller = poll_until("connecting", dial).await;

@@ -11,16 +11,14 @@ use tokio::{
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{
-        Sidecar, allow_all_plan, connect, connect_tls, empty_plan, free_port, loopback, upstream,
-    },
+    sidecar::{Sidecar, add_upstream, allow_all_plan, connect, connect_tls, empty_plan, free_port},
     wait::with_timeout,
 };
 
 #[tokio::test]
 async fn shutdown_drains_open_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.leaf("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
@@ -36,7 +34,7 @@ async fn shutdown_resets_connections_after_drain_timeout() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let plan = allow_all_plan("db", &home, port, backend.port);
     let limits = Limits { drain_timeout: Duration::from_millis(50), ..Limits::default() };
-    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnlyAuthority, limits);
+    let db = Sidecar::start_with(plan, home.leaf("db"), PlanOnlyAuthority, limits);
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
     assert_eq!(open.read_u8().await.unwrap(), b'x');
@@ -51,10 +49,10 @@ async fn truncated_response_resets_client() {
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let (public, local) = (free_port().await, free_port().await);
     let app_port = application.local_addr().unwrap().port();
-    let _db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.identity("db"));
+    let _db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
-    web_plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
-    let _web = Sidecar::start(web_plan, home.identity("web"));
+    add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
+    let _web = Sidecar::start(web_plan, home.leaf("web"));
     let mut caller = connect(local).await;
     let (mut stream, _) =
         with_timeout("the application accepts a connection", application.accept()).await.unwrap();
@@ -73,7 +71,7 @@ async fn truncated_response_resets_client() {
 #[tokio::test]
 async fn unreachable_application_resets_client() {
     let (home, port, closed_port) = (Cluster::new("home"), free_port().await, free_port().await);
-    let db = Sidecar::start(allow_all_plan("db", &home, port, closed_port), home.identity("db"));
+    let db = Sidecar::start(allow_all_plan("db", &home, port, closed_port), home.leaf("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     assert!(with_timeout("the connection is reset", round_trip(&mut open, "hello")).await.is_err());
     assert_eq!(db.counters.read().failed_local_connects, 1);
@@ -84,9 +82,8 @@ async fn retries_bind_until_address_is_free() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);
     let occupant = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = occupant.local_addr().unwrap().port();
-    let mut plan = allow_all_plan("db", &home, port, backend.port);
-    plan.inbound.as_mut().unwrap().listen = loopback(port);
-    let _db = Sidecar::start(plan, home.identity("db"));
+    let plan = allow_all_plan("db", &home, port, backend.port);
+    let _db = Sidecar::start(plan, home.leaf("db"));
     drop(occupant);
     let web = home.identity("web");
     let response = crate::wait::poll_until("a response", || async {

@@ -1,44 +1,62 @@
 //! An in-process proxy, with helpers to build its plan and connect to it.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use mesh::{
-    ApplicationAddress, DefaultPolicy, Endpoint, EndpointGroup, HostPort, Inbound, Plan, Trust,
-    Upstream, UpstreamSpec,
+    ApplicationAddress, BindAddress, DefaultPolicy, HostPort, Trust,
+    plan::{
+        self, Authorization, ChainMatch, Direction, Discovery, DownstreamTls, Endpoint, Endpoints,
+        FilterChain, Forwarding, Health, Identity, Listener, Plan, ProxyKind, Update, UpstreamTls,
+    },
 };
-use model::{Tenancy, peering::TrustBundle};
+use model::{Str, Tenancy, intention::Service, peering::TrustBundle};
+use parking_lot::Mutex;
 use pki::ServiceIdentity;
-use proxy::{Authority, Counters, Limits, PlanOnlyAuthority, Proxy, Settings};
+use proxy::{Authority, Counters, Limits, PlanOnlyAuthority, Proxy};
 use tokio::{
-    net::{TcpListener, TcpStream},
-    sync::watch,
+    net::{TcpSocket, TcpStream},
+    sync::{mpsc, watch},
     task::JoinHandle,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use crate::{backend::round_trip, cluster::Cluster, wait::poll_until};
+use crate::{
+    backend::round_trip,
+    cluster::{Cluster, Leaf},
+    wait::poll_until,
+};
+
+pub(crate) const LOCAL_APP: &str = "local_app";
 
 pub(crate) struct Sidecar {
-    pub(crate) settings: watch::Sender<Settings>,
+    pub(crate) updates: mpsc::Sender<Update>,
     pub(crate) suspended: watch::Sender<bool>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) stop: DropGuard,
     pub(crate) task: JoinHandle<()>,
+    /// The current plan, and the leaf certificate that serves all of its identities.
+    state: Mutex<(Plan, Arc<plan::Leaf>)>,
 }
 
 impl Sidecar {
-    pub(crate) fn start(plan: Plan, identity: ServiceIdentity) -> Self {
-        Self::start_with(plan, identity, PlanOnlyAuthority, Limits::default())
+    pub(crate) fn start(plan: Plan, leaf: Leaf) -> Self {
+        Self::start_with(plan, leaf, PlanOnlyAuthority, Limits::default())
     }
 
     pub(crate) fn start_with(
         plan: Plan,
-        identity: ServiceIdentity,
+        leaf: Leaf,
         authority: impl Authority,
         limits: Limits,
     ) -> Self {
-        let (settings, receiver) = watch::channel(Settings { plan: Arc::new(plan), identity });
+        let state = (plan, leaf.into_plan_leaf());
+        let (updates, receiver) = mpsc::channel(1);
+        updates.try_send(full_update(&state)).unwrap();
         let stop = CancellationToken::new();
         let suspended = watch::Sender::new(false);
         let proxy = Proxy::new(receiver, authority)
@@ -46,18 +64,55 @@ impl Sidecar {
             .with_suspension(suspended.subscribe());
         let counters = proxy.counters();
         let task = tokio::spawn(proxy.run(stop.clone()));
-        Self { settings, suspended, counters, stop: stop.drop_guard(), task }
+        let (stop, state) = (stop.drop_guard(), Mutex::new(state));
+        Self { updates, suspended, counters, stop, task, state }
     }
 
-    /// Modifies the plan of the running proxy.
-    pub(crate) fn update_plan(&self, change: impl FnOnce(&mut Plan)) {
-        self.settings.send_modify(|settings| change(Arc::make_mut(&mut settings.plan)));
+    /// Sends an update and waits until the proxy has applied it.
+    pub(crate) async fn apply(&self, update: Update) {
+        self.updates.send(update).await.unwrap();
+        // The proxy takes the empty update only after it has finished with the one before.
+        self.updates.send(Update::default()).await.unwrap();
+        drop(self.updates.reserve().await.unwrap());
+    }
+
+    pub(crate) async fn update_plan(&self, change: impl FnOnce(&mut Plan)) {
+        let update = {
+            let mut state = self.state.lock();
+            change(&mut state.0);
+            full_update(&state)
+        };
+        self.apply(update).await;
+    }
+
+    /// Replaces the leaf certificate in an update without a plan.
+    pub(crate) async fn set_leaf(&self, leaf: Leaf) {
+        let update = {
+            let mut state = self.state.lock();
+            state.1 = leaf.into_plan_leaf();
+            Update { plan: None, ..full_update(&state) }
+        };
+        self.apply(update).await;
     }
 }
 
-/// Returns an ephemeral port that is currently unused. The port is not reserved.
+fn full_update((plan, leaf): &(Plan, Arc<plan::Leaf>)) -> Update {
+    let identities = plan.identities().into_iter();
+    let leaves = identities.map(|identity| (identity.clone(), Some(Arc::clone(leaf)))).collect();
+    Update { plan: Some(Arc::new(plan.clone())), endpoints: Vec::new(), leaves }
+}
+
+/// Returns a port that refuses connections until a proxy listens on it. A socket that is bound but
+/// never listens keeps other tests from being given the same port.
 pub(crate) async fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let port = socket.local_addr().unwrap().port();
+    if cfg!(target_os = "linux") {
+        std::mem::forget(socket);
+    }
+    port
 }
 
 pub(crate) fn loopback(port: u16) -> HostPort {
@@ -67,13 +122,60 @@ pub(crate) fn loopback(port: u16) -> HostPort {
 /// Returns a plan with no listeners.
 pub(crate) fn empty_plan(service: &str, cluster: &Cluster) -> Plan {
     Plan {
+        kind: ProxyKind::Sidecar,
         service: service.into(),
         tenancy: Tenancy::default(),
-        inbound: None,
-        upstreams: Vec::new(),
+        datacenter: "dc1".into(),
         trust: Trust { local: cluster.bundle(""), ..Trust::default() },
+        tls: Default::default(),
+        listeners: Vec::new(),
+        clusters: BTreeMap::new(),
+        access_logs: Default::default(),
         warnings: Vec::new(),
     }
+}
+
+pub(crate) fn listener(role: &str, port: u16, direction: Direction) -> Listener {
+    Listener {
+        name: format!("{role}:127.0.0.1:{port}").into(),
+        address: BindAddress::Tcp(loopback(port)),
+        direction,
+        filter_chains: Vec::new(),
+        handshake_timeout: Duration::from_secs(60),
+        balances_connections: false,
+    }
+}
+
+/// Returns a chain that forwards every connection to `cluster` as it arrives.
+pub(crate) fn tcp_chain(cluster: &str) -> FilterChain {
+    FilterChain {
+        matching: ChainMatch::Any,
+        tls: None,
+        authorization: None,
+        stat_prefix: cluster.into(),
+        max_connections: None,
+        forwarding: Forwarding::Tcp { cluster: cluster.into(), idle_timeout: None },
+    }
+}
+
+pub(crate) fn endpoints(ports: &[u16]) -> Endpoints {
+    let endpoint = |port: &u16| Endpoint {
+        address: "127.0.0.1".into(),
+        port: *port,
+        weight: 1,
+        health: Health::Healthy,
+    };
+    Endpoints { endpoints: ports.iter().map(endpoint).collect(), error: None }
+}
+
+/// Returns a cluster without TLS.
+pub(crate) fn plain_cluster(description: &str, discovery: Discovery) -> plan::Cluster {
+    let connect_timeout = Duration::from_secs(60);
+    plan::Cluster { connect_timeout, ..plan::Cluster::new(description.into(), discovery) }
+}
+
+fn own_identity(plan: &Plan) -> Identity {
+    Identity::Service(Service::in_default_tenancy(&plan.service))
 }
 
 /// Returns a plan whose inbound listener on `port` allows all services of the local cluster and
@@ -84,35 +186,64 @@ pub(crate) fn allow_all_plan(
     port: u16,
     application: u16,
 ) -> Plan {
-    let inbound = Inbound {
-        listen: loopback(port),
-        application: ApplicationAddress::Tcp(loopback(application)),
-        application_timeout: Duration::from_secs(20),
-        handshake_timeout: Duration::from_secs(60),
-        rules: Vec::new(),
-        default: DefaultPolicy::Implied(true),
-    };
-    Plan { inbound: Some(inbound), ..empty_plan(service, cluster) }
+    let mut plan = empty_plan(service, cluster);
+    let mut public = listener("public_listener", port, Direction::Inbound);
+    public.filter_chains.push(FilterChain {
+        tls: Some(DownstreamTls::Mutual { identity: own_identity(&plan), peers: BTreeSet::new() }),
+        authorization: Some(Authorization {
+            destination: Service::in_default_tenancy(service),
+            rules: Vec::new(),
+            default: DefaultPolicy::Implied(true),
+        }),
+        ..tcp_chain(LOCAL_APP)
+    });
+    plan.listeners.push(public);
+    let application = Discovery::Application(ApplicationAddress::Tcp(loopback(application)));
+    plan.clusters.insert(LOCAL_APP.into(), plain_cluster("the application", application));
+    plan
 }
 
-/// Returns an upstream that listens on the port `local`, expects the SPIFFE URI `id`, and has one
-/// instance at each of `ports`.
-pub(crate) fn upstream(name: &str, peer: &str, local: u16, id: &str, ports: &[u16]) -> Upstream {
-    let endpoint = |port: &u16| Endpoint { address: "127.0.0.1".into(), port: *port, weight: 1 };
-    let group = EndpointGroup {
-        sni: format!("{name}.default.dc1.internal.x").into(),
+/// Returns the first filter chain of the first listener.
+pub(crate) fn public_chain(plan: &mut Plan) -> &mut FilterChain {
+    &mut plan.listeners[0].filter_chains[0]
+}
+
+pub(crate) fn intentions(plan: &mut Plan) -> &mut Authorization {
+    public_chain(plan).authorization.as_mut().unwrap()
+}
+
+pub(crate) fn caller_peers(plan: &mut Plan) -> &mut BTreeSet<Str> {
+    let Some(DownstreamTls::Mutual { peers, .. }) = &mut public_chain(plan).tls else { panic!() };
+    peers
+}
+
+/// Adds a listener on the port `local` for the cluster `name`, which expects the SPIFFE URI `id`
+/// and has one instance at each of `ports`. The server name is `name`. Returns the cluster.
+pub(crate) fn add_upstream<'p>(
+    plan: &'p mut Plan,
+    name: &str,
+    peer: &str,
+    local: u16,
+    id: &str,
+    ports: &[u16],
+) -> &'p mut plan::Cluster {
+    let mut upstream = listener(name, local, Direction::Outbound);
+    upstream.filter_chains.push(tcp_chain(name));
+    plan.listeners.push(upstream);
+    let tls = UpstreamTls::Mutual {
+        identity: own_identity(plan),
+        peer: peer.into(),
+        sni: name.into(),
         spiffe_ids: vec![id.into()],
-        endpoints: ports.iter().map(endpoint).collect(),
     };
-    let mut spec = UpstreamSpec::local(name, loopback(local));
-    spec.peer = peer.into();
-    Upstream { spec, endpoint_groups: vec![group], error: None }
+    let cluster = plain_cluster(name, Discovery::Static(endpoints(ports)));
+    plan.clusters.entry(name.into()).or_insert(plan::Cluster { tls: Some(tls), ..cluster })
 }
 
 /// Adds a peer's trust bundle to `plan`, and accepts that peer's certificates on inbound
 /// connections.
 pub(crate) fn trust_peer(plan: &mut Plan, bundle: Arc<TrustBundle>) {
-    plan.trust.callers.insert(bundle.peer_name.clone());
+    caller_peers(plan).insert(bundle.peer_name.clone());
     plan.trust.peers.insert(bundle.peer_name.clone(), bundle);
 }
 
@@ -122,7 +253,7 @@ pub(crate) async fn connect(port: u16) -> TcpStream {
 }
 
 /// Opens a mutual TLS connection to `port`, presenting `identity`. The server must identify as
-/// `service` in `server_cluster`.
+/// `service` in `server_cluster`, and `service` is also the server name.
 pub(crate) async fn connect_tls(
     port: u16,
     identity: &ServiceIdentity,
@@ -132,7 +263,7 @@ pub(crate) async fn connect_tls(
     let config = identity
         .client_config(&server_cluster.bundle(""), &[server_cluster.uri(service).into()])
         .unwrap();
-    TlsConnector::from(config).connect(pki::sni("db"), connect(port).await).await
+    TlsConnector::from(config).connect(pki::sni(service), connect(port).await).await
 }
 
 /// Sends "hello" to `db` over mutual TLS and returns the response.

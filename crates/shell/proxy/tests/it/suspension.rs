@@ -12,7 +12,7 @@ use tokio::{
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{Sidecar, allow_all_plan, connect, free_port, upstream},
+    sidecar::{Sidecar, add_upstream, allow_all_plan, connect, free_port},
     wait::{TEST_TIMEOUT, poll_until, with_timeout},
 };
 
@@ -24,9 +24,9 @@ async fn start_and_suspend(
 ) -> (Sidecar, u16, TcpStream) {
     let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
     let mut plan = allow_all_plan("db", &home, public, backend.port);
-    plan.upstreams = vec![upstream("db", "", local, &home.uri("db"), &[public])];
+    add_upstream(&mut plan, "db", "", local, &home.uri("db"), &[public]);
     let limits = Limits { drain_timeout, ..Limits::default() };
-    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnlyAuthority, limits);
+    let db = Sidecar::start_with(plan, home.leaf("db"), PlanOnlyAuthority, limits);
     drop(connect(public).await);
     let mut open = connect(local).await;
     open.write_all(b"x").await.unwrap();

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::{
     backend::Backend,
     cluster::{Cluster, now},
-    sidecar::{Sidecar, allow_all_plan, free_port, send_hello, trust_peer},
+    sidecar::{Sidecar, allow_all_plan, free_port, intentions, send_hello, trust_peer},
     wait::with_timeout,
 };
 
@@ -31,12 +31,12 @@ async fn authorization_matches_mesh_test_table() {
         trust_peer(&mut plan, east.bundle("east"));
         let entries: Vec<ConfigEntry> =
             group["entries"].as_array().unwrap().iter().map(decode_entry).collect();
-        let inbound = plan.inbound.as_mut().unwrap();
+        let inbound = intentions(&mut plan);
         inbound.rules = mesh::rules(&entries, &Service::in_default_tenancy("db"));
         if let Some(policy) = group["policy"].as_str() {
             inbound.default = DefaultPolicy::Explicit(policy == "allow");
         }
-        let _db = Sidecar::start(plan, home.identity("db"));
+        let _db = Sidecar::start(plan, home.leaf("db"));
         for case in group["calls"].as_array().unwrap() {
             let caller = case["caller"].as_str().unwrap();
             let is_from = |cluster: &&Cluster| caller.contains(&format!("{{{}}}", cluster.name));

@@ -8,7 +8,7 @@ use tokio::net::UnixStream;
 use crate::{
     backend::{Backend, round_trip},
     cluster::Cluster,
-    sidecar::{Sidecar, allow_all_plan, connect, empty_plan, free_port, upstream},
+    sidecar::{Sidecar, add_upstream, allow_all_plan, connect, empty_plan, free_port},
     wait::{poll_until, with_timeout},
 };
 
@@ -16,8 +16,7 @@ use crate::{
 async fn replaces_stale_socket_but_keeps_other_files() {
     let (home, backend, public) =
         (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let _db =
-        Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.identity("db"));
+    let _db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     drop(connect(public).await);
     let folder = tempfile::tempdir().unwrap();
     let [file, invalid, socket] =
@@ -26,12 +25,11 @@ async fn replaces_stale_socket_but_keeps_other_files() {
     drop(std::os::unix::net::UnixListener::bind(&socket).unwrap());
     let mut web_plan = empty_plan("web", &home);
     for (path, mode) in [(&file, ""), (&invalid, "rw"), (&socket, "0640")] {
-        let mut db_upstream = upstream("db", "", 0, &home.uri("db"), &[public]);
-        db_upstream.spec.listen =
+        add_upstream(&mut web_plan, "db", "", 0, &home.uri("db"), &[public]);
+        web_plan.listeners.last_mut().unwrap().address =
             BindAddress::Unix { path: path.to_str().unwrap().into(), mode: mode.into() };
-        web_plan.upstreams.push(db_upstream);
     }
-    let web = Sidecar::start(web_plan, home.identity("web"));
+    let web = Sidecar::start(web_plan, home.leaf("web"));
     let mut caller =
         poll_until("connecting", || async { UnixStream::connect(&socket).await.ok() }).await;
     assert_eq!(round_trip(&mut caller, "hello").await.unwrap(), "hello");

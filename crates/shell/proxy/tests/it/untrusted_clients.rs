@@ -33,7 +33,7 @@ impl Fixture {
         let (home, backend, port) =
             (Cluster::new("home"), Backend::start("").await, free_port().await);
         let plan = allow_all_plan("db", &home, port, backend.port);
-        let db = Sidecar::start(plan, home.identity("db"));
+        let db = Sidecar::start(plan, home.leaf("db"));
         Self { home, backend, port, db }
     }
 
@@ -95,7 +95,7 @@ async fn peer_ca_cannot_certify_local_identities() {
     let impostor = Cluster::new("home");
     let mut bundle = Arc::unwrap_or_clone(impostor.bundle("east"));
     bundle.trust_domain = "east.consul".into();
-    fixture.db.update_plan(|plan| trust_peer(plan, Arc::new(bundle)));
+    fixture.db.update_plan(|plan| trust_peer(plan, Arc::new(bundle))).await;
     fixture.assert_rejected(&impostor.identity("web")).await;
 }
 
@@ -132,8 +132,8 @@ async fn rejects_certificate_without_matching_key() {
 async fn stalled_handshake_times_out() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let mut plan = allow_all_plan("db", &home, port, backend.port);
-    plan.inbound.as_mut().unwrap().handshake_timeout = Duration::from_millis(200);
-    let db = Sidecar::start(plan, home.identity("db"));
+    plan.listeners[0].handshake_timeout = Duration::from_millis(200);
+    let db = Sidecar::start(plan, home.leaf("db"));
     let mut silent = connect(port).await;
     let ended = with_timeout("the idle client is disconnected", silent.read(&mut [0; 16])).await;
     assert!(matches!(ended, Ok(0) | Err(_)));
@@ -149,7 +149,7 @@ async fn stalled_handshakes_do_not_block_new_clients() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let plan = allow_all_plan("db", &home, port, backend.port);
     let limits = Limits { max_handshakes: 50, ..Limits::default() };
-    let db = Sidecar::start_with(plan, home.identity("db"), PlanOnlyAuthority, limits);
+    let db = Sidecar::start_with(plan, home.leaf("db"), PlanOnlyAuthority, limits);
     drop(connect(port).await);
     let mut silent = Vec::new();
     for _ in 0..400 {
