@@ -9,6 +9,7 @@ mod page;
 mod tls_client;
 
 // One module for each topic.
+mod builtin;
 mod edge;
 mod gateways;
 mod traffic;

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
@@ -46,6 +47,15 @@ pub(crate) struct ConnectionContext {
     pub(crate) suspension: Suspension,
     pub(crate) denials: Arc<ThrottledLog>,
     pub(crate) failures: Arc<ThrottledLog>,
+}
+
+/// Runs `future`, but polls it only when it was woken itself, and not for every wakeup of its task.
+/// Polling a watch channel or a cancellation token takes a lock that all connections share.
+pub(crate) async fn poll_when_woken<T>(future: impl Future<Output = T>) -> T {
+    match FuturesUnordered::from_iter([future]).next().await {
+        Some(output) => output,
+        None => pending().await,
+    }
 }
 
 impl ConnectionContext {
@@ -89,7 +99,7 @@ impl ConnectionContext {
             result = relay(downstream, upstream, &progress, self.limits.linger_timeout) => {
                 result.map_or_else(CloseReason::Failed, |()| CloseReason::Clean)
             }
-            reason = interrupted => reason,
+            reason = poll_when_woken(interrupted) => reason,
         };
         if matches!(close_reason, CloseReason::Clean) {
             downstream.disable_reset_on_drop();

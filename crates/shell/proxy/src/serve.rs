@@ -25,7 +25,7 @@ use crate::{
     chain::{Chain, ChainHandle, ChainKey, ChainTable},
     client_hello::ClientHello,
     clients::{ClientLimiter, HandshakePermit},
-    connection::{CloseReason, ConnectionContext},
+    connection::{CloseReason, ConnectionContext, poll_when_woken},
     dialer::{Dialer, Upstream},
     http::{self, HttpContext, Pool},
     log_throttle::ThrottledLog,
@@ -346,8 +346,8 @@ impl<A: Authority> Server<A> {
         };
         tokio::select! {
             () = http::serve(stream, context) => {}
-            () = gone => stats.revoked.increment(),
-            () = self.connections.drain_expired() => {}
+            () = poll_when_woken(gone) => stats.revoked.increment(),
+            () = poll_when_woken(self.connections.drain_expired()) => {}
         }
     }
 }
