@@ -120,8 +120,7 @@ impl Reader<'_> {
         is_healthy: &dyn Fn(&Scope) -> bool,
     ) -> Result<Executed, QueryLookupError> {
         let query = self.resolve_prepared_query(&execution.partition, &execution.query)?;
-        let mut failover_targets =
-            group_targets(self, &query).unwrap_or_else(|| failover_targets(&query));
+        let mut failover_targets = query_targets(self, &query);
         failover_targets
             .sort_by_key(|target| !target.scope.is_local() && !is_healthy(&target.scope));
         let mut failovers = 0;
@@ -165,8 +164,7 @@ impl Reader<'_> {
             connect: true,
             tags: Vec::new(),
         };
-        let targets = group_targets(self, &query).unwrap_or_else(|| failover_targets(&query));
-        Ok(targets.into_iter().map(lookup).collect())
+        Ok(query_targets(self, &query).into_iter().map(lookup).collect())
     }
 
     /// Removes the instances that a prepared query rejects for their health, tags or metadata.
@@ -235,6 +233,10 @@ fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> 
     let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
     let matches_address = |text: &str| text.parse() == Ok(address.to_canonical());
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
+}
+
+fn query_targets(reader: &Reader<'_>, query: &PreparedQuery) -> Vec<Target> {
+    group_targets(reader, query).unwrap_or_else(|| failover_targets(query))
 }
 
 /// Returns the members of the query's sameness group, or `None` if it has none or it is missing.

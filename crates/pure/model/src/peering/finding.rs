@@ -113,6 +113,9 @@ pub enum Finding {
     GatewayBypassed { reason: String },
     /// Exported services are registered, but the peer cannot call them through the mesh.
     ExportsUncallable { services: Vec<Str>, reason: String },
+    /// Exported services have a router, splitter or redirect, which the peer's calls bypass because
+    /// there is no mesh gateway. This may be intended.
+    ChainsBypassed { services: Vec<Str> },
     /// Imported services are healthy, but their mesh endpoints are not.
     ImportsUncallable { services: Vec<Str> },
     /// A kind of finding that this release does not recognize.

@@ -53,7 +53,7 @@ impl StoreQuery for AwaitedNodes {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.awaited_nodes(&self.partition)
+        read::awaited_nodes(reader, &self.partition)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -78,7 +78,7 @@ impl StoreQuery for ServiceList {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.service_names(&self.scope, &self.namespace)
+        read::service_names(reader, &self.scope, &self.namespace)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -241,7 +241,7 @@ impl StoreQuery for ImportedInstances {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.imported_instances(&self.partition, &self.namespace, &self.peer)
+        read::imported_instances(reader, &self.partition, &self.namespace, &self.peer)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -271,7 +271,7 @@ impl StoreQuery for NodeChecks {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.checks_of_node(&self.scope, &self.namespace, &self.node)
+        read::checks_of_node(reader, &self.scope, &self.namespace, &self.node)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -297,7 +297,7 @@ impl StoreQuery for ServiceChecks {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.checks_of_service(&self.scope, &self.namespace, &self.service)
+        read::checks_of_service(reader, &self.scope, &self.namespace, &self.service)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -324,7 +324,7 @@ impl StoreQuery for ChecksInState {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.checks_in_state(&self.scope, &self.namespace, &self.state)
+        read::checks_in_state(reader, &self.scope, &self.namespace, &self.state)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {

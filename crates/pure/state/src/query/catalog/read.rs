@@ -34,25 +34,6 @@ impl Reader<'_> {
         rows.into_iter().map(|(_, row)| row.clone()).collect()
     }
 
-    pub(in crate::query) fn awaited_nodes(&self, partition: &str) -> Vec<Arc<Node>> {
-        let rows = self.range(&self.store.awaited_nodes, &scope_prefix(&Scope::local(partition)));
-        rows.into_iter().filter_map(|(key, _)| self.get(&self.store.nodes, key).cloned()).collect()
-    }
-
-    pub(in crate::query) fn service_names(
-        &self,
-        scope: &Scope,
-        namespace: &str,
-    ) -> BTreeMap<Str, Vec<Str>> {
-        let mut names: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
-        for (_, service) in self.range(&self.store.services, &scope_prefix(scope)) {
-            if namespace_matches(namespace, &service.namespace) {
-                names.entry(service.service.clone()).or_default().extend(service.tags.clone());
-            }
-        }
-        names.into_iter().map(|(name, tags)| (name, tags.into_iter().collect())).collect()
-    }
-
     pub(in crate::query) fn node_with_services(
         &self,
         scope: &Scope,
@@ -180,74 +161,92 @@ impl Reader<'_> {
             .filter_map(|(key, _)| instance(self, scope, &service_key_from_kind_index(key)?))
             .collect()
     }
+}
 
-    pub(in crate::query) fn checks_of_node(
-        &self,
-        scope: &Scope,
-        namespace: &str,
-        node: &str,
-    ) -> Vec<Arc<HealthCheck>> {
-        let rows = self.range(&self.store.checks, &node_key(scope, node)).into_iter();
-        rows.map(|(_, row)| row)
-            .filter(|check| is_in_namespace(check, namespace))
-            .cloned()
-            .collect()
+pub(super) fn awaited_nodes(reader: &Reader<'_>, partition: &str) -> Vec<Arc<Node>> {
+    let rows = reader.range(&reader.store.awaited_nodes, &scope_prefix(&Scope::local(partition)));
+    rows.into_iter().filter_map(|(key, _)| reader.get(&reader.store.nodes, key).cloned()).collect()
+}
+
+pub(super) fn service_names(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+) -> BTreeMap<Str, Vec<Str>> {
+    let mut names: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
+    for (_, service) in reader.range(&reader.store.services, &scope_prefix(scope)) {
+        if namespace_matches(namespace, &service.namespace) {
+            names.entry(service.service.clone()).or_default().extend(service.tags.clone());
+        }
     }
+    names.into_iter().map(|(name, tags)| (name, tags.into_iter().collect())).collect()
+}
 
-    pub(in crate::query) fn checks_of_service(
-        &self,
-        scope: &Scope,
-        namespace: &str,
-        service: &str,
-    ) -> Vec<Arc<HealthCheck>> {
-        self.range(&self.store.services_by_name, &name_prefix(scope, namespace, service))
+pub(super) fn checks_of_node(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+    node: &str,
+) -> Vec<Arc<HealthCheck>> {
+    let rows = reader.range(&reader.store.checks, &node_key(scope, node)).into_iter();
+    rows.map(|(_, row)| row).filter(|check| is_in_namespace(check, namespace)).cloned().collect()
+}
+
+pub(super) fn checks_of_service(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+    service: &str,
+) -> Vec<Arc<HealthCheck>> {
+    reader
+        .range(&reader.store.services_by_name, &name_prefix(scope, namespace, service))
+        .into_iter()
+        .filter_map(|(key, _)| service_key_from_name_index(key))
+        .flat_map(|key| reader.range(&reader.store.checks_by_instance, &key))
+        .filter_map(|(key, _)| {
+            reader.get(&reader.store.checks, &check_key_from_instance_index(key)?).cloned()
+        })
+        .collect()
+}
+
+pub(super) fn checks_in_state(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+    state: &str,
+) -> Vec<Arc<HealthCheck>> {
+    let checks: Vec<&Arc<HealthCheck>> = match state {
+        "any" => {
+            let all = reader.range(&reader.store.checks, &scope_prefix(scope));
+            all.into_iter().map(|(_, check)| check).collect()
+        }
+        state => reader
+            .range(&reader.store.checks_by_status, &status_prefix(scope, state))
             .into_iter()
-            .filter_map(|(key, _)| service_key_from_name_index(key))
-            .flat_map(|key| self.range(&self.store.checks_by_instance, &key))
             .filter_map(|(key, _)| {
-                self.get(&self.store.checks, &check_key_from_instance_index(key)?).cloned()
+                reader.get(&reader.store.checks, &check_key_from_status_index(key)?)
             })
-            .collect()
-    }
+            .collect(),
+    };
+    checks.into_iter().filter(|check| is_in_namespace(check, namespace)).cloned().collect()
+}
 
-    pub(in crate::query) fn checks_in_state(
-        &self,
-        scope: &Scope,
-        namespace: &str,
-        state: &str,
-    ) -> Vec<Arc<HealthCheck>> {
-        let checks: Vec<&Arc<HealthCheck>> = match state {
-            "any" => {
-                let all = self.range(&self.store.checks, &scope_prefix(scope));
-                all.into_iter().map(|(_, check)| check).collect()
-            }
-            state => self
-                .range(&self.store.checks_by_status, &status_prefix(scope, state))
-                .into_iter()
-                .filter_map(|(key, _)| {
-                    self.get(&self.store.checks, &check_key_from_status_index(key)?)
-                })
-                .collect(),
-        };
-        checks.into_iter().filter(|check| is_in_namespace(check, namespace)).cloned().collect()
-    }
-
-    pub(in crate::query) fn imported_instances(
-        &self,
-        partition: &str,
-        namespace: &str,
-        peer: &str,
-    ) -> Option<Vec<CheckServiceNode>> {
-        self.peering(partition, peer)?;
-        let scope = Scope::peer(partition, peer);
-        let prefix = namespace_prefix(&scope, namespace);
-        Some(
-            self.range(&self.store.services_by_name, &prefix)
-                .into_iter()
-                .filter_map(|(key, _)| instance(self, &scope, &service_key_from_name_index(key)?))
-                .collect(),
-        )
-    }
+pub(super) fn imported_instances(
+    reader: &Reader<'_>,
+    partition: &str,
+    namespace: &str,
+    peer: &str,
+) -> Option<Vec<CheckServiceNode>> {
+    reader.peering(partition, peer)?;
+    let scope = Scope::peer(partition, peer);
+    let prefix = namespace_prefix(&scope, namespace);
+    Some(
+        reader
+            .range(&reader.store.services_by_name, &prefix)
+            .into_iter()
+            .filter_map(|(key, _)| instance(reader, &scope, &service_key_from_name_index(key)?))
+            .collect(),
+    )
 }
 
 fn instance(reader: &Reader<'_>, scope: &Scope, key: &Key) -> Option<CheckServiceNode> {
