@@ -1,9 +1,11 @@
 //! `cargo xtask demo`: starts two clusters and runs docs/start/walkthrough.md against them.
-//! With `--cluster`, it runs the failover scenario on clusters of several servers instead.
+//! `--gateways` and `--envoy` run docs/start/gateways.md instead, and `--cluster` runs the failover
+//! scenario on clusters of several servers.
 
 use std::path::PathBuf;
 
 use product_tests::binary::{self, Build};
+use product_tests::mesh::{Proxy, envoy};
 use product_tests::random::Random;
 use product_tests::walkthrough::{self, Settings};
 use product_tests::{curl, failover};
@@ -12,7 +14,8 @@ use product_tests::project::root;
 
 use crate::arguments;
 
-const USAGE: &str = "cargo xtask demo [--keep] [--seed=N] [--fail-at=export], or --cluster alone";
+const USAGE: &str = "cargo xtask demo [--gateways | --envoy] [--keep] [--seed=N] \
+                     [--fail-at=export], or --cluster alone";
 
 /// Environment variable that enables the failpoint that blocks peering exports.
 const BLOCK_EXPORT_ENV: (&str, &str) = ("FAILPOINTS", "peering-export=return");
@@ -22,6 +25,17 @@ struct Options {
     keep: bool,
     seed: Option<u64>,
     fail_at_export: bool,
+    /// The proxy with which to run the gateway walkthrough, instead of the basic one.
+    gateways: Option<Proxy>,
+}
+
+impl Options {
+    const fn page(&self) -> &'static str {
+        match self.gateways {
+            Some(_) => "docs/start/gateways.md",
+            None => "docs/start/walkthrough.md",
+        }
+    }
 }
 
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
@@ -29,10 +43,7 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         return run_failover();
     }
     let options = parse(args)?;
-    let build = if options.fail_at_export { Build::Failpoints } else { Build::Plain };
-    let mut settings = prepare(build, options.seed)?;
-    settings.keep_running = options.keep;
-    run_walkthrough(&settings)
+    run_walkthrough(options.page(), &prepare(&options)?)
 }
 
 fn run_failover() -> Result<(), String> {
@@ -42,19 +53,24 @@ fn run_failover() -> Result<(), String> {
     Ok(())
 }
 
-fn run_walkthrough(settings: &Settings) -> Result<(), String> {
-    println!("docs/start/walkthrough.md with seed {}", settings.seed);
+fn run_walkthrough(page: &str, settings: &Settings) -> Result<(), String> {
+    println!("{page} with seed {}", settings.seed);
     let outcome = walkthrough::run(settings, &mut std::io::stdout().lock());
     let outcome = outcome.map_err(|stop| format!("\nThe walkthrough {stop}"))?;
     println!("\nAll {} commands of the walkthrough behaved as documented.", outcome.commands);
     Ok(())
 }
 
-fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
+fn prepare(options: &Options) -> Result<Settings, String> {
     curl::require()?;
-    let page = root().join("docs/start/walkthrough.md");
+    let page = root().join(options.page());
     let page = std::fs::read_to_string(&page).map_err(|e| format!("{}: {e}", page.display()))?;
+    let (page, envoy) = match options.gateways {
+        Some(Proxy::Envoy) => (envoy::replace_built_in_proxy(&page), Some(envoy::prepare()?)),
+        _ => (page, None),
+    };
     println!("Building consul …");
+    let build = if options.fail_at_export { Build::Failpoints } else { Build::Plain };
     let consul = binary::path(build)?;
     let xtask = current_program()?;
     let env = match build {
@@ -65,10 +81,10 @@ fn prepare(build: Build, seed: Option<u64>) -> Result<Settings, String> {
         page,
         consul,
         serve_http: format!("'{}' serve-http", xtask.display()),
-        envoy: None,
-        seed: seed.unwrap_or_else(Random::fresh_seed),
+        envoy,
+        seed: options.seed.unwrap_or_else(Random::fresh_seed),
         env,
-        keep_running: false,
+        keep_running: options.keep,
     })
 }
 
@@ -86,10 +102,12 @@ pub(crate) fn current_program() -> Result<PathBuf, String> {
 
 fn parse(args: &[String]) -> Result<Options, String> {
     let mut options = Options::default();
-    for (name, value) in arguments::parse(args, &["--keep"], USAGE)? {
+    for (name, value) in arguments::parse(args, &["--keep", "--gateways", "--envoy"], USAGE)? {
         let unexpected = || arguments::unexpected_argument_error(name, USAGE);
         match (name, value) {
             ("--keep", None) => options.keep = true,
+            ("--gateways", None) => options.gateways = options.gateways.or(Some(Proxy::BuiltIn)),
+            ("--envoy", None) => options.gateways = Some(Proxy::Envoy),
             ("--fail-at", Some("export")) => options.fail_at_export = true,
             ("--seed", Some(value)) => {
                 options.seed = Some(value.parse().map_err(|_| unexpected())?);
@@ -107,9 +125,13 @@ mod tests {
     #[test]
     fn parses_arguments_and_rejects_unknown_ones() {
         let parse = |line| parse(&arguments::split_args(line));
-        let all = Options { keep: true, seed: Some(7), fail_at_export: true };
+        let all = Options { keep: true, seed: Some(7), fail_at_export: true, gateways: None };
         assert_eq!(parse("--keep --seed 7 --fail-at=export"), Ok(all));
         assert_eq!(parse("--seed=9").map(|options| options.seed), Ok(Some(9)));
+        for (line, proxy) in [("--gateways", Proxy::BuiltIn), ("--envoy --gateways", Proxy::Envoy)]
+        {
+            assert_eq!(parse(line).map(|options| options.gateways), Ok(Some(proxy)));
+        }
         for line in
             ["--loud", "--seed", "--seed x", "--fail-at=list", "--keep=1", "--cluster --keep"]
         {

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use product_tests::project::root;
-use product_tests::{browser, clients, curl, dig};
+use product_tests::{browser, clients, curl, dig, mesh, namespace};
 
 use crate::{arguments, step, tidy};
 use jobs::Selection;
@@ -64,7 +64,9 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
 fn prepare_tools() -> Result<Selection, String> {
     check_tool_available(dig::prepare())?;
     let browser = check_tool_available(browser::prepare())?;
-    Ok(Selection::Full { browser, clients: check_tool_available(clients::prepare())? })
+    check_tool_available(namespace::prepare())?;
+    let envoy = check_tool_available(mesh::envoy::prepare())?;
+    Ok(Selection::Full { browser, envoy, clients: check_tool_available(clients::prepare())? })
 }
 
 /// Returns `true` if a tool was prepared. A missing tool is an error in CI, and a printed notice

@@ -32,13 +32,19 @@ pub fn binary() -> PathBuf {
     prepare().unwrap_or_else(|error| panic!("{error}"))
 }
 
-/// Checks a bootstrap file with `envoy --mode validate`. The error is Envoy's output.
+/// Runs `envoy --mode validate` in the directory of a bootstrap file. The error is its output.
 pub fn validate(bootstrap: &Path) -> Result<(), String> {
     let mut command = Command::new(prepare()?);
+    command.current_dir(bootstrap.parent().ok_or("the bootstrap is not a file")?);
     command.args(["--mode", "validate", "--log-level", "error", "--config-path"]).arg(bootstrap);
     let output = command.output().map_err(|e| format!("cannot start Envoy: {e}"))?;
     let errors = || String::from_utf8_lossy(&output.stderr).into_owned();
     output.status.success().then_some(()).ok_or_else(errors)
+}
+
+/// Changes the commands of docs/start/gateways.md to run Envoy, as that page describes.
+pub fn replace_built_in_proxy(page: &str) -> String {
+    page.replace("\nconsul connect proxy ", "\nconsul connect envoy -admin-bind 127.0.0.1:0 ")
 }
 
 fn install() -> Result<PathBuf, String> {

@@ -9,7 +9,10 @@ mod page;
 mod tls_client;
 
 // One module for each topic.
+mod bootstrap;
 mod builtin;
 mod edge;
 mod gateways;
+mod sidecar;
 mod traffic;
+mod transparent;

@@ -14,16 +14,20 @@ use crate::{demo, step};
 pub(super) enum Selection {
     /// The test binaries that are not in [`SLOW_SUITES`].
     Quick,
-    /// All test binaries, plus the browser and client tests if the tools that they require are
+    /// All test binaries, and the browser and client tests, except those whose tools are not
     /// installed.
-    Full { browser: bool, clients: bool },
+    Full { browser: bool, envoy: bool, clients: bool },
 }
+
+/// The test binary that needs Envoy.
+const MESH_SUITE: &str = "tests mesh";
 
 /// Test binaries that `--quick` skips, slowest first. A full run starts these binaries first, so
 /// that only short jobs remain at the end.
 const SLOW_SUITES: &[&str] = &[
     "tests hostile",
     "tests it",
+    MESH_SUITE,
     "sim lib",
     "bench smoke",
     "fuzz replay",
@@ -51,9 +55,9 @@ pub(super) fn plan(
     artifacts: &Artifacts,
     selection: Selection,
 ) -> Result<(Vec<Job>, Vec<String>), String> {
-    let (full, browser, clients) = match selection {
-        Selection::Quick => (false, false, false),
-        Selection::Full { browser, clients } => (true, browser, clients),
+    let (full, browser, envoy, clients) = match selection {
+        Selection::Quick => (false, false, false, false),
+        Selection::Full { browser, envoy, clients } => (true, browser, envoy, clients),
     };
     let mut suites: Vec<Job> =
         artifacts.suites.iter().map(|suite| suite_job(root, suite)).collect();
@@ -68,7 +72,11 @@ pub(super) fn plan(
         Job { name: name.to_owned(), command }
     };
     let doc_tests = step::cargo_command(&["test", "--workspace", "--doc", "--quiet"]);
-    let candidates = suites.into_iter().map(|job| (job, full)).chain([
+    let select = |job: Job| {
+        let is_selected = if job.name == MESH_SUITE { envoy } else { full };
+        (job, is_selected)
+    };
+    let candidates = suites.into_iter().map(select).chain([
         (subcommand("clients"), clients),
         (subcommand("browser"), browser),
         (Job { name: "doc tests".to_owned(), command: doc_tests }, full),

@@ -97,6 +97,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "config",
             "state",
             "mesh",
+            "xds",
             "pki",
             "raft",
             "connector",

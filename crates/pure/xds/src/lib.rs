@@ -1,5 +1,6 @@
 //! Envoy configuration: resources rendered from a plan, and the delta xDS protocol, without I/O.
 
+pub mod bootstrap;
 pub mod proto;
 mod resource;
 

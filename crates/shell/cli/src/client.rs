@@ -23,12 +23,14 @@ mod write_first;
 
 pub(crate) use encode::query as encode_query;
 pub(crate) use error::{ApiErrorKind, ClientError};
-pub(crate) use options::{ClientOptions, flag_or_env, tenancy};
+pub(crate) use options::{ClientOptions, flag_or_env, tenancy, token};
 pub(crate) use request::Request;
 pub(crate) use response::{LineStream, Response};
+pub(crate) use tls::load_ca_pem;
 pub(crate) use upload::Upload;
 
 use std::cell::RefCell;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use hyper::client::conn::http1::SendRequest;
@@ -51,6 +53,15 @@ impl Client {
     pub(crate) fn new(options: ClientOptions) -> Result<Self, ClientError> {
         let tls = if options.address.tls { Some(tls::config(&options.tls)?) } else { None };
         Ok(Self { options, tls: tls.map(Arc::new), idle: RefCell::new(None) })
+    }
+
+    /// Returns the configured CA file and CA directory.
+    pub(crate) fn ca_locations(&self) -> [Option<PathBuf>; 2] {
+        [self.options.tls.ca_file.clone(), self.options.tls.ca_path.clone()]
+    }
+
+    pub(crate) const fn skips_verification(&self) -> bool {
+        self.options.tls.skip_verify
     }
 
     pub(crate) fn get(&self, path: &str) -> Request<'_> {

@@ -89,7 +89,10 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::group(connect::CA),
     CommandEntry::command::<CaGetConfig>(),
     CommandEntry::command::<CaSetConfig>(),
+    CommandEntry::command::<connect::Envoy>(),
+    CommandEntry::command::<connect::Expose>(),
     CommandEntry::command::<connect::Proxy>(),
+    CommandEntry::command::<connect::RedirectTraffic>(),
     CommandEntry::command::<Debug>(),
     CommandEntry::command::<Event>(),
     CommandEntry::command::<Exec>(),
@@ -199,8 +202,7 @@ fn agent_flags() -> Vec<FlagDoc> {
 pub(crate) const VERSION_ACTION: Action = CommandEntry::action_for::<Version>();
 
 /// Consul commands that are not implemented yet, listed so that they are not reported as typos.
-const UNIMPLEMENTED: &[&str] =
-    &["connect envoy", "connect expose", "connect redirect-traffic", "resource", "troubleshoot"];
+const UNIMPLEMENTED: &[&str] = &["connect envoy pipe-bootstrap", "resource", "troubleshoot"];
 
 /// Returns the entry whose path is the longest prefix of `words`.
 pub(crate) fn longest_match(words: &[String]) -> Option<&'static CommandEntry> {

@@ -154,8 +154,8 @@ impl CommandLine {
         }
         let words: Vec<String> =
             rest.iter().take_while(|arg| !arg.starts_with('-')).cloned().collect();
-        // Check for unimplemented commands first, so that `connect envoy` is not parsed as the
-        // `connect` group with a stray argument.
+        // Check for unimplemented commands first, so that `connect envoy pipe-bootstrap` is not
+        // parsed as `connect envoy` with a stray argument.
         let entry = match registry::find_unimplemented(&words) {
             Some(_) => None,
             None => registry::longest_match(&words),

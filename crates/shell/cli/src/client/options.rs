@@ -135,7 +135,10 @@ pub(crate) fn flag_or_env(
 
 /// Resolves the token, in order of precedence: `-token-file`, `-token`, `CONSUL_HTTP_TOKEN_FILE`,
 /// `CONSUL_HTTP_TOKEN`. Empty files are ignored.
-fn token(flags: &ClientFlags, environment: &Environment) -> Result<Option<String>, ClientError> {
+pub(crate) fn token(
+    flags: &ClientFlags,
+    environment: &Environment,
+) -> Result<Option<String>, ClientError> {
     let non_empty_value = |flag: &Option<String>| flag.clone().filter(|value| !value.is_empty());
     if let Some(path) = non_empty_value(&flags.token_file)
         && let Some(token) = read_token_file(environment, &path)?

@@ -3,6 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use pki::{OperatorChain, OperatorError};
 use rustls::client::WantsClientCert;
 use rustls::pki_types::CertificateDer;
@@ -63,6 +65,28 @@ fn configure_trust(
     };
     pki::trust_certificates(builder, roots)
         .map_err(|_| ClientError::Tls("no usable certificate in the CA file or directory".into()))
+}
+
+/// Returns the certificates of a CA file, or else of a CA directory, as PEM without any keys that
+/// the files may hold. Returns `None` if neither is given.
+pub(crate) fn load_ca_pem(
+    file: Option<&Path>,
+    directory: Option<&Path>,
+) -> Result<Option<String>, ClientError> {
+    let (what, path, certificates) = match (file, directory) {
+        (Some(file), _) => ("CA file", file, load_certificates(file, "CA file")?),
+        (None, Some(directory)) => ("CA directory", directory, load_ca_directory(directory)?),
+        (None, None) => return Ok(None),
+    };
+    if certificates.is_empty() {
+        return Err(pem_error(what, path, &rustls::pki_types::pem::Error::NoItemsFound));
+    }
+    let encode = |certificate: &CertificateDer<'_>| {
+        // A line of PEM holds 48 bytes.
+        let lines: Vec<String> = certificate.chunks(48).map(|line| STANDARD.encode(line)).collect();
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", lines.join("\n"))
+    };
+    Ok(Some(certificates.iter().map(encode).collect()))
 }
 
 fn load_certificates(

@@ -3,22 +3,28 @@
 mod ca_get_config;
 mod ca_set_config;
 mod effective_ca_config;
+mod envoy;
+mod expose;
 mod gateway;
 mod lookup;
 mod proxy;
+mod redirect_traffic;
 
 pub(crate) use ca_get_config::CaGetConfig;
 pub(crate) use ca_set_config::CaSetConfig;
+pub(crate) use envoy::Envoy;
+pub(crate) use expose::Expose;
 pub(crate) use proxy::Proxy;
+pub(crate) use redirect_traffic::RedirectTraffic;
 
 use crate::help::HelpPage;
 
 pub(crate) const GROUP: HelpPage = HelpPage {
     path: "connect",
-    synopsis: "Run the built-in proxy and manage the service mesh CA",
+    synopsis: "Run proxies and gateways, and manage the service mesh CA",
     usage: &["<subcommand> [options] [args]"],
     about: &[
-        "Run the built-in sidecar proxy, or manage the certificate authority (CA) of the \
+        "Run a sidecar proxy or gateway, or manage the certificate authority (CA) of the \
          service mesh:",
         "$ consul connect ca get-config",
     ],

@@ -112,7 +112,7 @@ fn rejects_flags_before_the_command() {
 #[test]
 fn reports_unimplemented_commands() {
     for (line, command) in [
-        (&["connect", "envoy"][..], "connect envoy"),
+        (&["connect", "envoy", "pipe-bootstrap"][..], "connect envoy pipe-bootstrap"),
         (&["troubleshoot", "proxy", "-h"], "troubleshoot"),
     ] {
         let (exit, stdout, stderr) = run_consul(line);

@@ -86,6 +86,17 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("connect ca get-config", "CS", ""),
     ("connect ca set-config", "CS", "config-file force-without-cross-signing"),
     (
+        "connect envoy",
+        "CM",
+        "proxy-id node-name mesh-gateway gateway sidecar-for envoy-binary admin-access-log-path admin-bind bootstrap no-central-config grpc-addr grpc-ca-file grpc-ca-path envoy-version register address envoy-ready-bind-address envoy-ready-bind-port wan-address bind-address service expose-servers deregister-after-critical omit-deprecated-tags prometheus-backend-port prometheus-scrape-path prometheus-ca-file prometheus-ca-path prometheus-cert-file prometheus-key-file ignore-envoy-compatibility enable-config-gen-logging",
+    ),
+    ("connect expose", "CS", "ingress-gateway service port protocol host"),
+    (
+        "connect redirect-traffic",
+        "CM",
+        "node-name consul-dns-ip consul-dns-port proxy-uid proxy-id proxy-inbound-port proxy-outbound-port exclude-inbound-port exclude-outbound-port exclude-outbound-cidr exclude-uid netns",
+    ),
+    (
         "connect proxy",
         "CSM",
         "listen log-json log-level pprof-addr proxy-id register register-id service service-addr sidecar-for upstream \

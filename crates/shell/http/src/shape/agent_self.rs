@@ -76,10 +76,13 @@ impl AgentSelf {
     }
 }
 
+/// The version in `tests/envoy/requirements.txt`. Nomad chooses its Envoy image by it.
+const TESTED_ENVOY_VERSION: &str = "1.40.0";
+
 fn xds_info(plain: Option<u16>, tls: Option<u16>) -> Value {
     let port = |port: Option<u16>| port.map_or(-1, i32::from);
     json!({
-        "SupportedProxies": {"envoy": []},
+        "SupportedProxies": {"envoy": [TESTED_ENVOY_VERSION]},
         "Port": port(tls.or(plain)),
         "Ports": {"Plaintext": port(plain), "TLS": port(tls)},
     })

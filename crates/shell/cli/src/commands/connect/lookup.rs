@@ -1,44 +1,49 @@
-//! Finds the registered sidecar proxy of a service instance.
+//! Finds and reads the registration of a sidecar proxy or gateway.
 
 use std::collections::BTreeMap;
 
+use model::catalog::TransparentProxy;
 use serde::Deserialize;
+use serde_json::{Map, Value};
+use syntax::strconv::quote;
 
 use crate::client::Client;
 use crate::report::{Failure, ResultExt};
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Service {
-    #[serde(rename = "ID")]
-    id: String,
-    #[serde(default)]
-    kind: String,
-    #[serde(default)]
-    proxy: Option<Proxy>,
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct RegisteredProxy {
+    pub(super) service: String,
+    pub(super) port: u16,
+    pub(super) namespace: String,
+    pub(super) partition: String,
+    pub(super) datacenter: String,
+    pub(super) proxy: ProxySettings,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Proxy {
-    #[serde(rename = "DestinationServiceID", default)]
-    instance: String,
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct ProxySettings {
+    pub(super) destination_service_name: String,
+    pub(super) config: Option<Map<String, Value>>,
+    pub(super) transparent_proxy: Option<TransparentProxy>,
+    pub(super) expose: Value,
 }
 
 /// Returns the service ID of the sidecar proxy for `instance`. Fails unless exactly one such
 /// sidecar is registered.
 pub(super) async fn find_sidecar(client: &Client, instance: &str) -> Result<String, Failure> {
     let context = format!("Failed looking up sidecar proxy info for {instance}");
-    let services: BTreeMap<String, Service> =
+    let services: BTreeMap<String, Value> =
         client.get("/v1/agent/services").fetch().await.context(&context)?;
-    let is_sidecar = |service: &Service| {
-        let destination = service.proxy.as_ref().map(|proxy| &*proxy.instance).unwrap_or_default();
-        service.kind == "connect-proxy" && destination.eq_ignore_ascii_case(instance)
+    let is_sidecar = |service: &&Value| {
+        let destination = service["Proxy"]["DestinationServiceID"].as_str().unwrap_or_default();
+        service["Kind"] == "connect-proxy" && destination.eq_ignore_ascii_case(instance)
     };
-    let ids: Vec<String> =
-        services.into_values().filter(is_sidecar).map(|service| service.id).collect();
+    let ids: Vec<&str> =
+        services.values().filter(is_sidecar).filter_map(|service| service["ID"].as_str()).collect();
     match ids.as_slice() {
-        [id] => Ok(id.clone()),
+        [id] => Ok((*id).to_owned()),
         [] => Err(Failure::new(format!("{context}: No sidecar proxy registered for {instance}"))),
         several => Err(Failure::new(format!(
             "{context}: More than one sidecar proxy registered for {instance}.\n    \
@@ -46,4 +51,35 @@ pub(super) async fn find_sidecar(client: &Client, instance: &str) -> Result<Stri
             several.join(", ")
         ))),
     }
+}
+
+/// Reads a proxy's registration, merged with the central configuration: from the agent, or from
+/// the catalog if `node` is not empty.
+pub(super) async fn fetch_proxy(
+    client: &Client,
+    id: &str,
+    node: &str,
+) -> Result<RegisteredProxy, Failure> {
+    let context = format!("Failed to fetch the registration of proxy {id:?}");
+    let mut service: Value = if node.is_empty() {
+        client.get(&format!("/v1/agent/service/{id}")).fetch().await.context(&context)?
+    } else {
+        let request = client.get(&format!("/v1/catalog/node-services/{node}"));
+        let request = request.query("filter", format!("ID == {}", quote(id)));
+        let list: Value =
+            request.query("merge-central-config", "").fetch().await.context(&context)?;
+        let service = list["Services"][0].as_object().cloned();
+        let mut service = service.ok_or("the node has no such service").context(&context)?;
+        service.insert("Datacenter".to_owned(), list["Node"]["Datacenter"].clone());
+        service.into()
+    };
+    if service["Kind"].as_str().is_none_or(str::is_empty) {
+        return Err(Failure::new(format!(
+            "{id:?}: service is not a Connect proxy or gateway; use the ID of its sidecar"
+        )));
+    }
+    if let Some(fields) = service.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    serde_json::from_value(service).context(&context)
 }

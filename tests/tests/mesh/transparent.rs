@@ -1,0 +1,202 @@
+//! Transparent proxies and `consul connect redirect-traffic`. Each test runs in a network namespace
+//! of its own, where the proxies run as root and the application as another user.
+
+use std::os::unix::process::CommandExt;
+use std::process::Command;
+
+use product_tests::agent;
+use product_tests::mesh::{self, ClusterSpec, MeshCluster, Proxy, ServiceSpec};
+use product_tests::namespace::{self, shell};
+use product_tests::ports;
+use product_tests::process::Process;
+use product_tests::scratch::Scratch;
+use serde_json::json;
+
+use crate::backend::HttpBackend;
+use crate::{call, page};
+
+const APPLICATION_UID: u32 = 65534;
+
+/// Addresses of the test's namespace, and of a neighbour outside the mesh.
+const OWN_IP: &str = "192.0.2.1";
+const NEIGHBOUR_IP: &str = "192.0.2.2";
+
+/// Connects the namespace to a neighbour that is its default route, and makes it resolve names at
+/// 127.0.0.1. Returns the process that holds the neighbour's namespace.
+fn set_up_network(scratch: &Scratch) -> Process {
+    let mut command = Command::new("unshare");
+    command.args(["--net", "sh", "-c", "echo ready; exec tail -f /dev/null"]);
+    let neighbour = scratch.spawn("neighbour", command).unwrap();
+    mesh::wait_eq("the neighbour has a namespace", "ready\n", || Ok(neighbour.log()));
+    let (pid, resolver) = (neighbour.id(), scratch.write("resolv.conf", "nameserver 127.0.0.1\n"));
+    shell(&format!(
+        "ip link add own type veth peer name other netns {pid}
+         ip address add {OWN_IP}/24 dev own; ip link set own up
+         nsenter -t {pid} -n sh -ec 'ip address add {NEIGHBOUR_IP}/24 dev other; ip link set other up'
+         ip route add default via {NEIGHBOUR_IP}
+         mount --bind '{}' /etc/resolv.conf",
+        resolver.unwrap().display()
+    ));
+    neighbour
+}
+
+fn curl(mut command: Command, url: &str) -> Result<String, String> {
+    command.args(["--silent", "--show-error", "--fail", "--noproxy", "*", "--max-time", "20", url]);
+    let output = command.current_dir("/").output().map_err(|e| e.to_string())?;
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
+}
+
+fn call_as_application(url: &str) -> Result<String, String> {
+    let mut command = Command::new("curl");
+    command.uid(APPLICATION_UID);
+    curl(command, url)
+}
+
+fn call_from(neighbour: &Process, url: &str) -> Result<String, String> {
+    let mut command = Command::new("nsenter");
+    command.args(["-t", &neighbour.id().to_string(), "-n", "curl"]);
+    curl(command, url)
+}
+
+/// Starts a server outside the mesh, which listens on [`OWN_IP`] unlike the backends.
+fn serve_outside(body: &'static str) -> String {
+    use std::io::{BufRead, BufReader, Write};
+
+    let listener = std::net::TcpListener::bind((OWN_IP, ports::free_port())).unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            lines.take_while(|line| !line.is_empty()).for_each(drop);
+            drop(write!(stream, "HTTP/1.0 200 OK\r\n\r\n{body}"));
+        }
+    });
+    address
+}
+
+fn redirect(cluster: &MeshCluster, flags: &str) {
+    let dns_port = cluster.agent().spec.dns_port.unwrap();
+    let line = format!("connect redirect-traffic -proxy-uid 0 -consul-dns-port {dns_port} {flags}");
+    let output = cluster.command().args(line.split(' ')).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
+fn redirects_calls_to_virtual_names_and_from_outside() {
+    namespace::isolate(|| {
+        let scratch = Scratch::new("transparent").unwrap();
+        let neighbour = set_up_network(&scratch);
+        let [alpha, beta] = ["alpha", "beta"].map(|name| ClusterSpec::new(name).start(&scratch));
+        mesh::peer(&alpha, &beta);
+        let (local, remote) = (HttpBackend::start("local"), HttpBackend::start("remote"));
+        alpha.set_protocol("api", "http");
+        let api = alpha.register(ServiceSpec::new("api", local.port));
+        let imported = beta.register(ServiceSpec::new("api", remote.port));
+        let web = alpha.register(ServiceSpec::client("web").proxy("Mode", json!("transparent")));
+        let proxies = [(&alpha, &api), (&beta, &imported), (&alpha, &web)]
+            .map(|(cluster, service)| cluster.start_sidecar(service, Proxy::Envoy));
+        alpha.allow("api", &["web"]);
+        beta.allow("api", &["alpha/web"]);
+        beta.export(&["api"], "alpha");
+        let outside = serve_outside("outside");
+        let outside_url = format!("http://{outside}/");
+        assert_eq!(call_from(&neighbour, &outside_url).as_deref(), Ok("outside"));
+
+        redirect(&alpha, "-proxy-id web-sidecar-proxy");
+        let (local_url, remote_url) =
+            ("http://api.virtual.consul/", "http://api.virtual.beta.peer.consul/");
+        for (url, name) in [(local_url, "local"), (remote_url, "remote"), (&outside_url, "outside")]
+        {
+            mesh::wait_eq(&format!("{url} reaches {name}"), name, || call_as_application(url));
+        }
+        assert!(local.requests()[0].headers["x-forwarded-client-cert"].contains("/svc/web"));
+        let passed = proxies[2].stat("cluster.original-destination.", ".upstream_cx_total");
+        assert!(passed.unwrap() > 0);
+        // The neighbour now reaches the public listener, which requires a certificate.
+        assert!(call_from(&neighbour, &outside_url).is_err());
+
+        beta.allow("api", &[]);
+        let denied = mesh::wait("the peer denies the call", || {
+            let marker = call::marker();
+            call_as_application(&format!("{remote_url}{marker}")).map_or(Ok(marker), Err)
+        });
+        assert!(!remote.has_received(&denied));
+        let entry = json!({"Kind": "mesh", "TransparentProxy": {"MeshDestinationsOnly": true}});
+        alpha.write_config(&entry);
+        mesh::wait("other addresses are closed", || {
+            call_as_application(&outside_url).map_or(Ok(()), Err)
+        });
+        assert_eq!(call_as_application(local_url).as_deref(), Ok("local"));
+
+        let (_, port) = outside.split_once(':').unwrap();
+        let exclusions = format!("-exclude-inbound-port {port} -exclude-outbound-cidr {OWN_IP}");
+        redirect(&alpha, &format!("-proxy-id web-sidecar-proxy {exclusions}"));
+        assert_eq!(call_from(&neighbour, &outside_url).as_deref(), Ok("outside"));
+        assert_eq!(call_as_application(&outside_url).as_deref(), Ok("outside"));
+        proxies.iter().for_each(mesh::RunningProxy::assert_no_rejections);
+    });
+}
+
+#[test]
+fn rules_are_replaced_atomically_and_equal_consuls() {
+    let oracle = mesh::oracle();
+    namespace::isolate(|| {
+        let scratch = Scratch::new("redirect-rules").unwrap();
+        let neighbour = set_up_network(&scratch);
+        let cluster = ClusterSpec::new("dc1").start(&scratch);
+        let paths = json!([{"Path": "/health", "ListenerPort": 21500, "LocalPathPort": 8080}]);
+        let config = json!({"bind_port": "21999", "envoy_prometheus_bind_addr": "0.0.0.0:9102"});
+        let web = ServiceSpec::client("web").proxy("Config", config);
+        let web = web.proxy("TransparentProxy", json!({"OutboundListenerPort": 15002}));
+        cluster.register(web.proxy("Expose", json!({"Paths": paths})));
+        let netns = format!("/proc/{}/ns/net", neighbour.id());
+        let iptables = |args: &str| shell(&format!("nsenter --net={netns} iptables -t nat {args}"));
+        let run = |binary: &std::path::Path, flags: &str| {
+            let mut command = agent::consul_command(binary);
+            command.args(["connect", "redirect-traffic", "-proxy-uid", "1234", "-netns", &netns]);
+            command.arg(format!("-http-addr=127.0.0.1:{}", cluster.agent().spec.http_port));
+            let output = command.args(flags.split(' ')).output().unwrap();
+            (output.status.code(), String::from_utf8(output.stdout).unwrap(), iptables("-S"))
+        };
+        let ours = &cluster.agent().spec.binary;
+        for (flags, part) in [
+            ("-proxy-inbound-port 20000", "--to-ports 15001"),
+            ("-proxy-id web-sidecar-proxy -exclude-inbound-port 22", "--dport 21500 -j RETURN"),
+            ("-proxy-id web-sidecar-proxy -consul-dns-ip 10.0.0.2", "--to-ports 21999"),
+            (
+                "-proxy-inbound-port 1 -proxy-outbound-port 2 -consul-dns-port 8600 \
+                 -exclude-outbound-port 80:90 -exclude-outbound-port 443 -exclude-uid 7 \
+                 -exclude-outbound-cidr 10.0.0.0/8",
+                "--to-destination 127.0.0.1:8600",
+            ),
+        ] {
+            let applied = run(ours, flags);
+            assert!(applied.0 == Some(0) && applied.2.contains(part), "{flags}: {applied:?}");
+            assert_eq!(run(ours, flags), applied);
+            let rejected = run(ours, "-proxy-inbound-port 3 -exclude-uid no-such-user");
+            assert_eq!((rejected.0, &rejected.2), (Some(1), &applied.2));
+            if let Some(oracle) = &oracle {
+                iptables("-F");
+                iptables("-X");
+                assert_eq!(run(oracle, flags), applied, "{flags}");
+            }
+        }
+        assert!(!shell("iptables -t nat -S").contains("CONSUL"));
+    });
+}
+
+/// The guide's last section changes the packet filter, so its commands are marked as not run.
+#[test]
+fn guide_runs_as_written() {
+    namespace::isolate(|| {
+        let scratch = Scratch::new("transparent-guide").unwrap();
+        let _neighbour = set_up_network(&scratch);
+        let guide = page::read("docs/guides/envoy.md");
+        let (start, _) = guide.split_once("## Call an upstream").unwrap();
+        let (_, section) = guide.split_once("## Transparent proxy\n").unwrap();
+        let section = section.replace("<!-- not run -->\n", "");
+        assert!(section.contains("ok from port"));
+        page::run(format!("{start}## Transparent proxy\n{section}<!-- expect within 90s -->\n"));
+    });
+}
