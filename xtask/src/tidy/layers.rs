@@ -58,6 +58,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "state",
             "peering",
             "mesh",
+            "xds",
             "dns",
             "metrics",
             "raft",

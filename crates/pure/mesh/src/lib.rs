@@ -33,6 +33,7 @@ pub mod request;
 
 mod inbound;
 pub mod planner;
+pub mod released;
 
 pub mod builtin;
 mod choose;

@@ -33,8 +33,10 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use self::cluster_node::ClusterNode;
 use crate::{
     AgentTokens, AuditLog, Connections, Events, LanPool, LeafCertCache, LogFeed, WanPool,
+    ads::StreamCounts,
     local::Local,
     net::{dns::DnsServer, rate_limiter::RateLimiter, socket_files::SocketFiles},
+    proxy_config::ProxyConfigs,
     storage::data_dir::DataDir,
     tls::expiry::Certificates,
 };
@@ -66,6 +68,8 @@ struct Shared {
     metrics: Arc<Metrics>,
     local: Local,
     leaf_certs: LeafCertCache,
+    proxy_configs: ProxyConfigs,
+    xds_streams: Arc<StreamCounts>,
     agent_tokens: AgentTokens,
     dns: DnsServer,
     tls: Arc<ListenerTls>,
@@ -115,6 +119,15 @@ impl Agent {
     /// Returns the leaf certificate cache.
     pub fn leaf_certs(&self) -> &LeafCertCache {
         &self.shared.leaf_certs
+    }
+
+    /// Returns the source of the proxies' configuration and status.
+    pub fn proxy_configs(&self) -> &ProxyConfigs {
+        &self.shared.proxy_configs
+    }
+
+    pub(crate) fn xds_streams(&self) -> &StreamCounts {
+        &self.shared.xds_streams
     }
 
     /// Returns the agent tokens, including the default token.

@@ -32,9 +32,12 @@ mod tcp;
 mod udp;
 
 mod plan;
+
+mod expose;
 mod runners;
 
 pub use alias::alias_outcome;
+pub(crate) use expose::exposable_path;
 pub(crate) use http::HttpProbe;
 pub use launcher::{LAUNCHER_ARGV0, launch};
 pub use outcome::Outcome;

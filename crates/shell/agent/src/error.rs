@@ -38,9 +38,6 @@ pub enum StartError {
     /// The DNS listener cannot be started.
     #[error("failed to start DNS: {0}")]
     Dns(io::Error),
-    /// gRPC is configured on a Unix socket, which is unsupported.
-    #[error("gRPC cannot listen on {address}: only IP addresses are supported")]
-    UnixGrpc { address: String },
     /// `data_dir` is not a directory.
     #[error("data_dir {path:?} is not a directory")]
     NotDirectory { path: PathBuf },

@@ -12,11 +12,13 @@
 //! - `gossip` joins the LAN pool, which also carries user events and keyring operations.
 //! - `net` binds the sockets, serves DNS and gRPC, and enforces connection and rate limits.
 //! - `leaf_certs` caches and renews service mesh certificates.
+//! - [`proxy_config`] keeps the configuration of proxies current, and `ads` serves it to Envoy.
 //! - `storage` manages the data directory, and `logging` the log files and the audit log.
 //!
 //! All ports are bound before the data directory is modified. [`Agent::shutdown`] joins the
 //! background tasks before it releases the data directory.
 
+mod ads;
 mod agent;
 mod agent_tokens;
 mod auto_encrypt;
@@ -39,6 +41,7 @@ mod tls;
 pub mod checks;
 pub mod local;
 pub mod metrics_backend;
+pub mod proxy_config;
 pub mod watches;
 
 pub use agent::Agent;

@@ -17,6 +17,7 @@ mod status_log;
 
 mod aliases;
 mod desired;
+mod exposed;
 mod registrant;
 mod registry;
 mod reserved;
@@ -33,6 +34,8 @@ mod files;
 mod flush;
 mod health;
 mod maintenance;
+mod mesh_state;
+mod proxies;
 mod register;
 mod register_check;
 mod report;

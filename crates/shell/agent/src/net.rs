@@ -7,6 +7,7 @@ pub(crate) mod grpc;
 pub(crate) mod listeners;
 pub(crate) mod preface;
 pub(crate) mod rate_limiter;
+mod rewound;
 pub(crate) mod rpc;
 pub(crate) mod socket_files;
 mod unix_socket;

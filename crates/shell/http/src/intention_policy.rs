@@ -2,14 +2,8 @@
 
 use agent::Agent;
 use mesh::DefaultPolicy;
-use model::acl;
 
-/// Returns `default_intention_policy` if set, or else the policy implied by `acl.default_policy`.
+/// Returns the policy that the agent's proxies apply.
 pub(crate) fn effective_default(agent: &Agent) -> DefaultPolicy {
-    let (config, acl) = (agent.config(), &agent.startup_config().acl);
-    let is_default_deny = acl.enabled && acl.default_policy == acl::DefaultPolicy::Deny;
-    let policy = config.default_intention_policy;
-    policy.map_or(DefaultPolicy::Implied(!is_default_deny), |policy| {
-        DefaultPolicy::Explicit(policy.is_allow())
-    })
+    agent.proxy_configs().default_policy()
 }

@@ -34,6 +34,7 @@ mod peering;
 mod peering_diagnostics;
 mod plan;
 mod prepared_query;
+mod proxy_config;
 mod query_counters;
 pub(crate) mod root;
 mod service_exports;
@@ -155,6 +156,9 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/connect/ca/leaf/", [GET], leaf::leaf),
     endpoint!("/v1/agent/connect/plan", [POST], plan::get_unregistered_plan),
     endpoint!("/v1/agent/connect/plan/", [GET], plan::get_registered_plan),
+    endpoint!("/v1/agent/connect/proxy-config", [POST], proxy_config::stream_unregistered),
+    endpoint!("/v1/agent/connect/proxy-config/", [GET], proxy_config::stream_registered),
+    endpoint!("/v1/agent/connect/proxy-status/", [GET], proxy_config::status),
     // Catalog, config entry and health endpoints
     endpoint!("/v1/catalog/register", [PUT], catalog::register),
     endpoint!("/v1/catalog/deregister", [PUT], catalog::deregister),

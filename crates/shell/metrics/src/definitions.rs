@@ -91,6 +91,21 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
+        title: "Envoy",
+        note: "Every agent reports the xDS streams that it serves itself.",
+        metrics: &[
+            gauge("xds.server.streams", "Number of open xDS streams").with_labels(&["version"]),
+            gauge(
+                "xds.server.streamsUnauthenticated",
+                "Number of open xDS streams without an ACL token; all of them if ACLs are disabled",
+            ),
+            timer(
+                "xds.server.streamStart",
+                "Time from the opening of an xDS stream until its configuration is complete",
+            ),
+        ],
+    },
+    Group {
         title: "Service lookups",
         note: "These metrics count service lookups made through the HTTP API. Unlike in Consul, \
                they have no `service` label.",

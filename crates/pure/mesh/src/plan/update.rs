@@ -43,8 +43,8 @@ pub enum Message {
     Error(StreamError),
 }
 
-/// Reason that a proxy is no longer entitled to a configuration. The proxy must stop admitting
-/// callers until a new stream delivers an update.
+/// Reason that a proxy is no longer entitled to a configuration. If its token was rejected, the
+/// proxy must stop admitting callers until a new stream delivers an update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum StreamError {
     /// The token lacks `service:write` on the proxy's service.
@@ -53,6 +53,7 @@ pub enum StreamError {
     /// The token was deleted or has expired.
     #[error("{0}")]
     UnknownToken(String),
+    /// The proxy keeps its configuration, so that it can finish its calls after a deregistration.
     #[error("{0}")]
     NotRegistered(String),
 }

@@ -321,6 +321,8 @@ impl Subscription {
             self.retries.push_back(names);
         }
         self.retry_at.get_or_insert(now + RETRY_INTERVAL);
+        // Envoy quotes a resource that fails validation, and a secret holds a private key.
+        let message = message.split("-----BEGIN").next().unwrap_or_default();
         let message = message[..message.floor_char_boundary(MAX_MESSAGE_BYTES)].trim().to_owned();
         Some(self.rejection.insert(Rejection { kind: self.kind, message }).clone())
     }

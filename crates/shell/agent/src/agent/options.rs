@@ -102,6 +102,7 @@ pub(super) fn local_settings(config: &AgentConfig, node_id: &str) -> local::Sett
         data_dir: config.data_dir.clone(),
         checks: config.checks.clone(),
         sidecar_ports: config.ports.sidecar.clone(),
+        expose_ports: config.ports.expose.clone(),
         central_config: config.central_service_config,
     }
 }

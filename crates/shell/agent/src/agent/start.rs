@@ -9,10 +9,7 @@ use config::{AgentArgs, AgentConfig, FileDefinitions};
 use metrics::Metrics;
 use parking_lot::Mutex;
 use pki::ListenerTls;
-use tokio::{
-    net::TcpListener,
-    sync::{Mutex as AsyncMutex, OnceCell, watch},
-};
+use tokio::sync::{Mutex as AsyncMutex, OnceCell, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
@@ -22,17 +19,19 @@ use super::{
 };
 use crate::{
     AgentTokens, ApiListeners, AuditLog, Connections, Events, LeafCertCache, StartError,
+    ads::{AdsContext, AdsService},
     cluster_catalog::ClusterCatalog,
     configuration::auto_reload::FileWatcher,
     local::{Local, LocalError},
     net::{
         dns::{self, DnsContext, DnsSockets},
         grpc::Grpc,
-        listeners::Listeners,
+        listeners::{Listener, Listeners},
         rate_limiter::RateLimiter,
         socket_files::SocketFiles,
     },
     node_partitions::FormerPartitions,
+    proxy_config::ProxyConfigs,
     storage::{
         data_dir::{DataDir, explain_bind_error},
         last_seen, node_id,
@@ -99,11 +98,12 @@ impl Agent {
         };
         *agent.shared.data_dir.lock() = data_dir_lock;
         *agent.shared.socket_files.lock() = Some(socket_files);
-        serve_grpc(&agent, grpc, grpc_tls);
         if let Err(error) = start_local_state(&agent, definitions).await {
             agent.shutdown().await;
             return Err(error);
         }
+        // A running Envoy reconnects at once, and must find the proxies that files define.
+        serve_grpc(&agent, grpc, grpc_tls);
         background::deregister_from_former_partitions(&agent, former);
         background::spawn_auto_reload(&agent, watcher);
         background::spawn_sync_triggers(&agent);
@@ -147,9 +147,20 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     let dns = dns::serve(dns, dns_context, dns_settings(&config), &tasks, &stopping)
         .map_err(StartError::Dns)?;
     let config = Arc::new(config);
+    let (startup_config, config) = (Arc::clone(&config), watch::Sender::new(config));
+    let proxy_configs = ProxyConfigs::new(
+        node.cluster.clone(),
+        leaf_certs.clone(),
+        local.clone(),
+        config.subscribe(),
+        tasks.clone(),
+        stopping.clone(),
+    );
     let shared = Shared {
-        startup_config: Arc::clone(&config),
-        config: watch::Sender::new(config),
+        startup_config,
+        config,
+        proxy_configs,
+        xds_streams: Arc::default(),
         bootstrap_cancel: Mutex::default(),
         args,
         node_id,
@@ -178,10 +189,23 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     Ok(Agent { shared: Arc::new(shared) })
 }
 
-/// Serves the gRPC ports. A client agent has no gRPC service, and answers `UNIMPLEMENTED`.
-fn serve_grpc(agent: &Agent, plaintext: Vec<TcpListener>, tls: Vec<TcpListener>) {
+/// Serves the gRPC ports. Every agent serves xDS, and a server also serves peering.
+fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
+    let shared = &agent.shared;
+    let ads = AdsService::new(AdsContext {
+        configs: shared.proxy_configs.clone(),
+        local: shared.local.clone(),
+        tokens: shared.agent_tokens.clone(),
+        metrics: Arc::clone(&shared.metrics),
+        counts: Arc::clone(&shared.xds_streams),
+        opening: Connections::default(),
+        is_connect_enabled: shared.startup_config.connect.enabled,
+        has_acls: shared.startup_config.acl.enabled,
+        tasks: shared.tasks.clone(),
+        stopping: shared.stopping.clone(),
+    });
     let services = Grpc::new(
-        agent.server().map(server::Server::grpc_routes).unwrap_or_default(),
+        agent.server().map(server::Server::grpc_routes).unwrap_or_default().add_service(ads),
         Arc::clone(&agent.shared.tls),
         &agent.startup_config().performance,
         agent.shared.tasks.clone(),

@@ -41,6 +41,8 @@ pub struct Plan {
     pub timeout: Duration,
     /// Consecutive results required to change the status.
     pub thresholds: Thresholds,
+    /// Omits the random delay before the first run.
+    pub starts_at_once: bool,
 }
 
 /// Interval between runs of a sidecar's listening check while it fails. The interval is short
@@ -108,6 +110,7 @@ impl Plan {
             },
             timeout: positive_duration(definition.timeout).unwrap_or(default),
             thresholds: Thresholds::from(definition),
+            starts_at_once: false,
         })
     }
 

@@ -4,14 +4,21 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use model::{CheckStatus, agent::ScopedId};
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::{
+    sync::Notify,
+    time::{Instant, timeout},
+};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Outcome, Plan, Streak};
+use super::{Outcome, Plan, Probe, Streak};
 
 /// Maximum random delay before a check's first run. The delay staggers checks, and is capped so
 /// that a new service does not wait minutes for its first result.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(10);
+/// Time after [`Runners::wake`] during which a failing check is repeated quickly. A proxy starts to
+/// listen a moment after it has accepted its configuration.
+const EAGER_PERIOD: Duration = Duration::from_secs(5);
+const EAGER_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A number that distinguishes a check's runner from earlier runners of the same check, so that
 /// their late results can be ignored.
@@ -21,6 +28,11 @@ pub type Generation = u64;
 pub trait Sink: Send + Sync + 'static {
     /// Reports a result of check `id`, with thresholds already applied.
     fn report(&self, id: &ScopedId, generation: Generation, outcome: Outcome);
+
+    /// Returns the `host:port` of the proxy listener that the next run must go through, if any.
+    fn exposed_at(&self, _id: &ScopedId) -> Option<String> {
+        None
+    }
 }
 
 /// The tasks that run an agent's periodic checks, one task per check.
@@ -28,7 +40,13 @@ pub trait Sink: Send + Sync + 'static {
 pub struct Runners {
     tasks: TaskTracker,
     stop: CancellationToken,
-    running: Mutex<BTreeMap<ScopedId, CancellationToken>>,
+    running: Mutex<BTreeMap<ScopedId, Runner>>,
+}
+
+#[derive(Clone, Debug)]
+struct Runner {
+    stop: CancellationToken,
+    wake: Arc<Notify>,
 }
 
 impl Runners {
@@ -39,17 +57,24 @@ impl Runners {
         if let Some(reason) = plan.unavailable_reason() {
             tracing::warn!(check = %id, "check will always fail: {reason}");
         }
-        let stop = self.stop.child_token();
-        self.replace_token(id, Some(stop.clone()));
-        let id = id.clone();
+        let runner = Runner { stop: self.stop.child_token(), wake: Arc::default() };
+        self.replace(id, Some(runner.clone()));
+        let (id, Runner { stop, wake }) = (id.clone(), runner);
         self.tasks.spawn(stop.run_until_cancelled_owned(async move {
-            run_periodically(&id, generation, &plan, &*sink).await;
+            run_periodically(&id, generation, &plan, &*sink, &wake).await;
         }));
     }
 
     /// Stops the runner for `id`, if any.
     pub fn stop(&self, id: &ScopedId) {
-        self.replace_token(id, None);
+        self.replace(id, None);
+    }
+
+    /// Runs the check at once, and for a few seconds repeats it quickly while it fails.
+    pub fn wake(&self, id: &ScopedId) {
+        if let Some(runner) = self.running.lock().get(id) {
+            runner.wake.notify_one();
+        }
     }
 
     /// Stops and joins all runners. No runner starts afterwards.
@@ -64,31 +89,52 @@ impl Runners {
         self.tasks.len()
     }
 
-    fn replace_token(&self, id: &ScopedId, token: Option<CancellationToken>) {
+    fn replace(&self, id: &ScopedId, runner: Option<Runner>) {
         let mut running = self.running.lock();
-        let previous = match token {
-            Some(token) => running.insert(id.clone(), token),
+        let previous = match runner {
+            Some(runner) => running.insert(id.clone(), runner),
             None => running.remove(id),
         };
         if let Some(previous) = previous {
-            previous.cancel();
+            previous.stop.cancel();
         }
     }
 }
 
-async fn run_periodically(id: &ScopedId, generation: Generation, plan: &Plan, sink: &dyn Sink) {
+async fn run_periodically(
+    id: &ScopedId,
+    generation: Generation,
+    plan: &Plan,
+    sink: &dyn Sink,
+    wake: &Notify,
+) {
     let mut streak = Streak::new(plan.thresholds);
-    sleep(random_stagger(plan.interval_after_failure.min(MAX_INITIAL_DELAY))).await;
+    let mut delay = match plan.starts_at_once {
+        true => Duration::ZERO,
+        false => random_stagger(plan.interval_after_failure.min(MAX_INITIAL_DELAY)),
+    };
+    let mut eager_until = Instant::now();
     loop {
-        let Outcome { status: probe_status, output } = plan.run().await;
+        if timeout(delay, wake.notified()).await.is_ok() {
+            eager_until = Instant::now() + EAGER_PERIOD;
+        }
+        let can_be_exposed = matches!(plan.probe, Probe::Http(_) | Probe::Grpc(_));
+        let rerouted = can_be_exposed.then(|| sink.exposed_at(id)).flatten().map(|authority| {
+            Box::new(Plan { probe: plan.probe.rerouted(&authority), ..plan.clone() })
+        });
+        let Outcome { status: probe_status, output } =
+            rerouted.as_deref().unwrap_or(plan).run().await;
         match streak.record(probe_status) {
             Some(status) => sink.report(id, generation, Outcome { status, output }),
             None => {
                 tracing::debug!(check = %id, found = %probe_status, "status unchanged: threshold of consecutive results not reached")
             }
         }
-        let has_passed = probe_status == CheckStatus::Passing;
-        sleep(if has_passed { plan.interval } else { plan.interval_after_failure }).await;
+        delay = match probe_status {
+            CheckStatus::Passing => plan.interval,
+            _ if Instant::now() < eager_until => EAGER_INTERVAL,
+            _ => plan.interval_after_failure,
+        };
     }
 }
 
@@ -159,6 +205,25 @@ mod tests {
         }
         let elapsed = Instant::now() - start;
         assert!(elapsed >= Duration::from_secs(2) && elapsed <= Duration::from_millis(2_500));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_woken_check_runs_at_once_and_soon_returns_to_its_interval() {
+        let (sender, mut results) = mpsc::channel(64);
+        let (runners, id) = (Runners::default(), ScopedId::in_default_namespace("c"));
+        let start = Instant::now();
+        let plan = Plan { starts_at_once: true, ..plan(&failing_check()) };
+        runners.start(&id, 1, plan, Arc::new(ChannelSink(sender)));
+        let mut next_run =
+            async || results.recv().await.map(|_| (Instant::now() - start).as_secs());
+        assert_eq!(next_run().await, Some(0));
+        runners.wake(&id);
+        let mut quick_runs = 0;
+        while next_run().await < Some(6) {
+            quick_runs += 1;
+        }
+        assert!((19..=22).contains(&quick_runs), "{quick_runs}");
+        assert_eq!((Instant::now() - start).as_secs(), 15);
     }
 
     #[tokio::test(start_paused = true)]

@@ -3,16 +3,12 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use model::{
-    NodeService, Str,
-    agent::AgentService,
-    catalog::{CONNECT_PROXY, GATEWAY_KINDS},
-    mesh::central_config::merge_central_config,
-};
+use model::{NodeService, Str, agent::AgentService, mesh::central_config::merge_central_config};
 use tokio::time::sleep;
 
 use super::{
     Catalog, DesiredState, Local,
+    proxies::is_proxy,
     registry::{Registry, ServiceEntry},
 };
 
@@ -22,9 +18,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 impl Registry {
     /// Returns the partitions of local proxies and their upstreams, whose config entries apply.
     fn proxy_partitions(&self) -> BTreeSet<Str> {
-        let is_proxy =
-            |row: &&NodeService| *row.kind == *CONNECT_PROXY || GATEWAY_KINDS.contains(&&*row.kind);
-        let proxies = self.services.values().map(|entry| &*entry.row).filter(is_proxy);
+        let proxies = self.services.values().map(|entry| &*entry.row).filter(|row| is_proxy(row));
         let partitions = proxies.flat_map(|row| {
             let upstream_partitions =
                 row.proxy.upstreams.iter().map(|upstream| &upstream.destination_partition);
@@ -66,6 +60,7 @@ pub(super) async fn desired_state(
                 if state.central != entries {
                     state.central = entries;
                     state.bump_version();
+                    state.update_exposed_checks(&shared.settings);
                 }
                 state.desired_state(&shared.node)
             })

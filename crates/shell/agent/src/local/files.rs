@@ -49,6 +49,7 @@ impl Local {
             }
         }
         errors.extend(self.deregister_removed_definitions(&service_ids, &check_ids).await);
+        self.finish_restoring().await;
         errors
     }
 

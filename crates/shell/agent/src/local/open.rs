@@ -6,6 +6,7 @@ use model::{CheckStatus, agent::ScopedId};
 
 use super::{
     Local, Settings, StoreError,
+    mesh_state::MeshState,
     registry::{NewCheck, ServiceEntry},
     registry_files::{LoadedRegistry, RegistryFiles},
     report::unix_now,
@@ -35,8 +36,12 @@ impl Local {
             tracing::warn!("{file}");
         }
         let LoadedRegistry { services, checks, states: ttl_states, .. } = loaded;
-        let mut disk = Disk { store, ttl_states, orphaned_checks: Vec::new() };
+        let mut disk = Disk { store, ttl_states, ..Disk::default() };
         let shared = Arc::new(Shared::new(settings));
+        if let Some(data_dir) = &shared.settings.data_dir {
+            let saved = MeshState::load(data_dir, unix_now());
+            shared.with_registry(|state| saved.restore(state, &mut disk));
+        }
         shared.restore(&mut disk, services, checks);
         Ok(Self::from_parts(shared, disk))
     }
@@ -81,13 +86,14 @@ impl Shared {
     }
 
     /// Converts a persisted check into a check to register. Its status is reset to critical,
-    /// because the current state of its target is unknown.
+    /// because the current state of its target is unknown; `mesh_state` has the exception.
     pub(super) fn restore_check(&self, check: StoredCheck) -> NewCheck {
         let StoredCheck { mut row, definition, source, token } = check;
         row.node = self.node.node.clone();
         row.partition = self.node.partition.clone();
         row.status = CheckStatus::Critical.as_str().into();
         row.output = "".into();
+        row.exposed_port = 0;
         NewCheck { row, definition, source, token }
     }
 }

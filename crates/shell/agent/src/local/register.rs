@@ -245,7 +245,10 @@ impl Shared {
             store.commit(&removal_changes(&removal))?;
         }
         let change_time = self.change_time();
-        self.with_registry(|state| state.remove_service(id, change_time));
+        self.with_registry(|state| {
+            state.remove_service(id, change_time);
+            state.update_exposed_checks(&self.settings);
+        });
         removal.checks.iter().for_each(|check| self.runners.stop(check));
         Ok(())
     }

@@ -24,6 +24,8 @@ pub(super) struct PendingRunner {
     generation: Generation,
     definition: CheckDefinition,
     source: Source,
+    /// `true` if the check has its status from before a restart, which must be confirmed.
+    is_restored: bool,
 }
 
 impl Local {
@@ -115,7 +117,10 @@ impl Shared {
             store.commit(&[Change::RemoveCheck(id.clone())])?;
         }
         let change_time = self.change_time();
-        self.with_registry(|state| state.remove_check(id, change_time));
+        self.with_registry(|state| {
+            state.remove_check(id, change_time);
+            state.update_exposed_checks(&self.settings);
+        });
         self.runners.stop(id);
         Ok(())
     }
@@ -135,17 +140,25 @@ impl Shared {
             let report = disk.ttl_states.remove(&id).map(|report| (report.status, report.output));
             let is_ttl = |d: &CheckDefinition| d.kind() == Some(model::agent::CheckKind::Ttl);
             let report = report.filter(|_| definition.as_ref().is_some_and(is_ttl));
+            let has_probe = |d: &CheckDefinition| {
+                !is_ttl(d) && d.kind() != Some(model::agent::CheckKind::Alias)
+            };
+            let last_status = disk.last_statuses.remove(&id);
+            let last_status = last_status.filter(|_| definition.as_ref().is_some_and(has_probe));
+            let is_restored = last_status.is_some();
+            let report = report.or_else(|| Some((last_status?, Str::default())));
             let generation = state.put_check(check, report, change_time);
             if let (Some(generation), Some(definition)) = (generation, definition) {
-                runners.push(PendingRunner { id, generation, definition, source });
+                runners.push(PendingRunner { id, generation, definition, source, is_restored });
             }
         }
+        state.update_exposed_checks(&self.settings);
         runners
     }
 
     /// Starts runners for these checks, replacing any with the same ID.
     pub(super) fn start_runners(self: &Arc<Self>, runners: Vec<PendingRunner>) {
-        for PendingRunner { id, generation, definition, source } in runners {
+        for PendingRunner { id, generation, definition, source, is_restored } in runners {
             let Some(plan) =
                 Plan::from_definition(&definition, self.settings.checks.output_max_size)
             else {
@@ -161,6 +174,7 @@ impl Shared {
                 self.with_registry(|state| state.set_status(&id, outcome, change_time));
                 continue;
             }
+            let plan = Plan { starts_at_once: is_restored, ..plan };
             self.runners.start(&id, generation, plan, RegistrySink::new(self));
         }
     }

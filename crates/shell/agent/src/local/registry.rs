@@ -10,13 +10,24 @@ use std::{
 use model::{
     CheckStatus, HealthCheck, NodeService, Secret, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
-    catalog::{SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
+    catalog::{ExposePath, SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
     mesh::central_config::CachedEntries,
 };
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
 
 use super::{Source, status_log, tag_override::TagOverrides};
 use crate::checks::{Generation, Outcome, TtlClock, deregistration_delay, is_overdue};
+
+/// Prefix of the ID of the check that exists while a proxy's configuration is broken.
+pub(super) const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
+
+/// The listener of a sidecar through which a check runs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Exposure {
+    pub(super) proxy: ScopedId,
+    pub(super) host: Str,
+    pub(super) path: ExposePath,
+}
 
 /// A registered service instance.
 #[derive(Clone, Debug)]
@@ -37,7 +48,7 @@ pub(super) struct ServiceEntry {
 #[derive(Clone, Debug)]
 pub(super) struct CheckEntry {
     pub(super) row: Arc<HealthCheck>,
-    /// The check's definition; `None` for maintenance checks.
+    /// The check's definition; `None` for maintenance checks and configuration checks.
     pub(super) definition: Option<Arc<CheckDefinition>>,
     pub(super) source: Source,
     /// The ACL token of the registration, if it had one.
@@ -83,6 +94,16 @@ pub(super) struct Registry {
     /// Central config entries to merge into proxies, if any.
     pub(super) central: Option<CachedEntries>,
     pub(super) tag_overrides: TagOverrides,
+    /// Exposed checks, by check ID.
+    pub(super) exposed: BTreeMap<ScopedId, Exposure>,
+    /// `true` until the services from configuration files have been registered after a restart.
+    pub(super) is_restoring: bool,
+    /// `true` once the lack of a port for an exposed check has been logged.
+    pub(super) lacks_expose_ports: bool,
+    /// A proxy's sender is dropped when its definition changes, which wakes only its own streams.
+    pub(super) proxy_watchers: BTreeMap<ScopedId, watch::Sender<()>>,
+    /// Broken proxies that are kept out of the catalog.
+    pub(super) withdrawn: BTreeSet<ScopedId>,
     /// Incremented on every change that must be synced to the catalog.
     version: u64,
     /// `true` if a TTL or deferred-output deadline may have become earlier since the last call to
@@ -101,6 +122,11 @@ impl Registry {
             aliases: BTreeMap::new(),
             central: None,
             tag_overrides: TagOverrides::default(),
+            exposed: BTreeMap::new(),
+            is_restoring: false,
+            lacks_expose_ports: false,
+            proxy_watchers: BTreeMap::new(),
+            withdrawn: BTreeSet::new(),
             version: 1,
             deadlines_moved: false,
             last_generation: 0,
@@ -126,6 +152,8 @@ impl Registry {
         let id = ScopedId::from_service(&entry.row);
         self.copy_service_fields_to_checks(&entry.row);
         self.services.insert(id.clone(), entry);
+        self.proxy_watchers.remove(&id);
+        self.withdrawn.remove(&id);
         self.bump_version();
         self.refresh_aliases(&id, change_time);
     }
@@ -168,6 +196,8 @@ impl Registry {
         }
         for service in &removal.services {
             self.services.remove(service);
+            self.proxy_watchers.remove(service);
+            self.withdrawn.remove(service);
             self.tag_overrides.remove(service);
             self.bump_version();
             self.refresh_aliases(service, change_time);
@@ -193,7 +223,7 @@ impl Registry {
     }
 
     /// Inserts or replaces a check. An existing check keeps its status and output, so that
-    /// re-registering does not make it flap. `restored` is a TTL check's persisted status and
+    /// re-registering does not make it flap. `restored` is a new check's persisted status and
     /// output. Returns the generation for a new runner, or `None` if the definition is unchanged.
     pub(super) fn put_check(
         &mut self,
@@ -295,7 +325,7 @@ impl Registry {
     }
 
     /// Returns the checks that `replace-existing-checks` removes from an instance: all of its
-    /// checks except maintenance checks and those in `retained`.
+    /// checks except the agent's own and those in `retained`.
     pub(super) fn replaced_checks(
         &self,
         service: &ScopedId,
@@ -303,7 +333,8 @@ impl Registry {
     ) -> Vec<ScopedId> {
         let checks = self.by_service.get(service).into_iter().flatten();
         let is_replaced = |id: &&ScopedId| {
-            !retained.contains(*id) && !id.id.starts_with(SERVICE_MAINTENANCE_PREFIX)
+            let own = [SERVICE_MAINTENANCE_PREFIX, PROXY_CHECK_PREFIX];
+            !retained.contains(*id) && !own.iter().any(|prefix| id.id.starts_with(prefix))
         };
         checks.filter(is_replaced).cloned().collect()
     }

@@ -141,9 +141,14 @@ impl RegistryFiles {
     pub(super) fn put_state(&self, state: &StoredState) -> Result<(), StoreError> {
         let path = self.states.join(file_name(&state.id()));
         let bytes = map_encode_error(&path, serde_json::to_vec(state))?;
-        write_file(&temp_path(&path), &bytes, false)?;
-        fs::rename(temp_path(&path), &path).map_err(|reason| store_error("replace", &path, reason))
+        replace_unsynced(&path, &bytes)
     }
+}
+
+/// Replaces one file atomically. A power failure may revert or truncate it.
+pub(super) fn replace_unsynced(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+    write_file(&temp_path(path), bytes, false)?;
+    fs::rename(temp_path(path), path).map_err(|reason| store_error("replace", path, reason))
 }
 
 /// Replaces one file atomically and durably.

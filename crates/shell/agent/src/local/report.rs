@@ -5,9 +5,10 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use mesh::HostPort;
 use model::{CheckStatus, agent::ScopedId};
 
-use super::{Local, LocalError, shared::Shared, stored::StoredState};
+use super::{Local, LocalError, registry::Exposure, shared::Shared, stored::StoredState};
 use crate::checks::{
     Generation, Outcome, Sink, output_limit, truncate_output, truncate_ttl_output,
 };
@@ -30,6 +31,13 @@ impl Sink for RegistrySink {
         if let Some(shared) = self.0.upgrade() {
             shared.update_check(id, Some(generation), outcome);
         }
+    }
+
+    fn exposed_at(&self, id: &ScopedId) -> Option<String> {
+        self.0.upgrade()?.with_registry(|state| {
+            let Exposure { host, path, .. } = state.exposed.get(id)?;
+            Some(HostPort { address: host.clone(), port: path.listener_port }.to_string())
+        })
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) fn has_reserved_service_id(row: &NodeService) -> bool {
     has_server_id(row, &row.partition) && !row.service.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)
 }
 
-/// Returns `true` if a user-defined check has a reserved ID. Only maintenance checks lack a
+/// Returns `true` if a user-defined check has a reserved ID. Only the agent's own checks lack a
 /// definition.
 fn has_reserved_check_id(check: &CheckEntry) -> bool {
     check.definition.is_some() && ReservedCheckId::detect(&check.row.check_id).is_some()
@@ -34,8 +34,10 @@ fn has_reserved_check_id(check: &CheckEntry) -> bool {
 impl Registry {
     /// Returns `true` if the check may be written to the catalog.
     pub(super) fn is_publishable(&self, check: &CheckEntry) -> bool {
-        let service = self.services.get(&ScopedId::from_check_service(&check.row));
+        let id = ScopedId::from_check_service(&check.row);
+        let service = self.services.get(&id);
         !has_reserved_check_id(check)
+            && !self.withdrawn.contains(&id)
             && !service.is_some_and(|entry| has_reserved_service_id(&entry.row))
     }
 

@@ -17,6 +17,8 @@ pub struct Settings {
     pub checks: CheckSettings,
     /// Port range for sidecars registered without a port. `None` rejects such sidecars.
     pub sidecar_ports: Option<RangeInclusive<u16>>,
+    /// Port range for the listeners of exposed checks. With `None`, no check is exposed.
+    pub expose_ports: Option<RangeInclusive<u16>>,
     /// Enables merging of central config entries into proxies.
     pub central_config: bool,
 }

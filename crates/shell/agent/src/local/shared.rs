@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
-    HealthCheck, Node, NodeService,
+    HealthCheck, Node, NodeService, Str,
     agent::{AgentService, ScopedId},
     tenancy::namespace_matches,
 };
@@ -20,7 +20,7 @@ use super::{
     stored::{StoredCheck, StoredState},
     sync_control::SyncControl,
 };
-use crate::checks::Runners;
+use crate::checks::{Outcome, Runners};
 
 /// Handle to the local registry of this node's services and checks. Cheap to clone; clones share
 /// the same registry.
@@ -59,6 +59,10 @@ pub(super) struct Disk {
     pub(super) ttl_states: BTreeMap<ScopedId, StoredState>,
     /// Persisted checks whose service is not registered yet; a configuration file may define it.
     pub(super) orphaned_checks: Vec<StoredCheck>,
+    /// Statuses from before a short restart, for checks that have not been re-registered yet.
+    pub(super) last_statuses: BTreeMap<ScopedId, Str>,
+    /// Problems of proxies from before the restart.
+    pub(super) proxy_problems: Vec<(ScopedId, Outcome)>,
 }
 
 impl Shared {

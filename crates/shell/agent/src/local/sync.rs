@@ -221,8 +221,28 @@ async fn sync_once(
     });
     commands.retain(|command| !progress.rejected.contains(command));
     apply_commands(catalog, commands, progress).await?;
+    withdraw_broken_proxies(local, &progress.rejected);
     confirm_tags(local, version, &progress.rejected).await;
     Ok(version)
+}
+
+/// Keeps a proxy from looking healthy because its failing check could not be written.
+fn withdraw_broken_proxies(local: &Local, rejected: &[(Command, Author)]) {
+    for (command, author) in rejected {
+        let (Command::Register(registration), Author::Registration(registrant)) = (command, author)
+        else {
+            continue;
+        };
+        local.shared.with_registry(|state| {
+            for check in &registration.checks {
+                // The proxy may since have been registered with another token.
+                let current = state.check_registrant(&ScopedId::from_check(check));
+                if current.as_ref() == Some(registrant) {
+                    state.withdraw_if_broken(check);
+                }
+            }
+        });
+    }
 }
 
 /// Registers the node, and returns `false` if ACLs deny that. The services can then still be

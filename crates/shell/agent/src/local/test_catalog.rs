@@ -35,6 +35,7 @@ pub(super) fn settings() -> Settings {
             enable_local_scripts: false,
         },
         sidecar_ports: Some(21_000..=21_255),
+        expose_ports: Some(21_500..=21_755),
         central_config: true,
     }
 }

@@ -1,22 +1,26 @@
-//! The gRPC listeners, which serve the server's routes over plaintext or TLS HTTP/2.
+//! The gRPC listeners, which serve xDS and the server's routes over plaintext or TLS HTTP/2.
 
-use std::{io, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::Duration,
+};
 
-use hyper::server::conn::http2;
+use hyper::{body::Incoming, server::conn::http2};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     service::TowerToHyperService,
 };
 use pki::ListenerTls;
 use rustls::server::Acceptor;
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::{TcpListener, TcpStream},
-};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::Routes;
+use tower::util::MapRequest;
 
+use super::{listeners::Listener, rewound::Rewound};
 use crate::{ConnectionPermit, Connections, PrefaceTimeout};
 
 /// First byte of a TLS handshake record.
@@ -31,6 +35,12 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_HANDSHAKES_PER_CLIENT: usize = 100;
 /// Maximum number of concurrent streams per connection, as in Consul.
 const MAX_STREAMS: u32 = 2_048;
+/// The address under which all clients of Unix sockets are counted.
+const UNIX_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
+
+trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Transport for S {}
 
 /// State shared by all gRPC connections.
 #[derive(Clone)]
@@ -60,35 +70,44 @@ impl Grpc {
 
     /// Accepts connections until the agent stops. Unless `tls_only`, both plaintext and TLS are
     /// accepted.
-    pub(crate) fn serve(&self, listener: TcpListener, tls_only: bool) {
+    pub(crate) fn serve(&self, listener: Listener, tls_only: bool) {
         let this = self.clone();
         self.tasks.spawn(async move {
-            loop {
-                let accepted = tokio::select! {
-                    accepted = listener.accept() => accepted,
-                    () = this.stopping.cancelled() => return,
-                };
-                match accepted {
-                    Ok((stream, client)) => this.spawn_connection(stream, client.ip(), tls_only),
-                    Err(error) => {
-                        tracing::warn!(%error, "failed to accept a gRPC connection");
-                        // The likely cause is file descriptor exhaustion, so back off before
-                        // retrying.
-                        tokio::time::sleep(Duration::from_millis(100)).await;
-                    }
+            while let Some(accepted) =
+                this.stopping.run_until_cancelled(this.accept(&listener, tls_only)).await
+            {
+                if let Err(error) = accepted {
+                    tracing::warn!(%error, "failed to accept a gRPC connection");
+                    // The likely cause is file descriptor exhaustion, so back off before retrying.
+                    tokio::time::sleep(Duration::from_millis(100)).await;
                 }
             }
         });
     }
 
-    fn spawn_connection(&self, stream: TcpStream, client: IpAddr, tls_only: bool) {
+    async fn accept(&self, listener: &Listener, tls_only: bool) -> io::Result<()> {
+        match listener {
+            Listener::Tcp(listener) => {
+                let (stream, client) = listener.accept().await?;
+                // This fails only if the client has already disconnected, which a read detects.
+                let _ = stream.set_nodelay(true);
+                self.spawn_connection(stream, client.ip(), tls_only);
+            }
+            Listener::Unix(listener) => {
+                self.spawn_connection(listener.accept().await?.0, UNIX_CLIENT, tls_only);
+            }
+        }
+        Ok(())
+    }
+
+    fn spawn_connection(&self, stream: impl Transport, client: IpAddr, tls_only: bool) {
         let this = self.clone();
         let Some(permit) = this.handshakes.try_acquire(client, MAX_HANDSHAKES_PER_CLIENT) else {
             tracing::debug!(%client, "gRPC connection dropped: too many pending handshakes from this client");
             return;
         };
         self.tasks.spawn(async move {
-            if let Err(error) = this.serve_connection(stream, permit, tls_only).await {
+            if let Err(error) = this.serve_connection(stream, client, permit, tls_only).await {
                 tracing::debug!(%error, "gRPC connection ended");
             }
         });
@@ -96,31 +115,30 @@ impl Grpc {
 
     async fn serve_connection(
         &self,
-        stream: TcpStream,
+        mut stream: impl Transport,
+        client: IpAddr,
         permit: ConnectionPermit,
         tls_only: bool,
     ) -> io::Result<()> {
-        // This fails only if the client has already disconnected, which the reads below detect.
-        let _ = stream.set_nodelay(true);
-        let mut first = [0];
-        let Some(peeked) = self.with_handshake_timeout(stream.peek(&mut first)).await? else {
+        let Some(first) = self.with_handshake_timeout(stream.read_u8()).await? else {
             return Ok(());
         };
-        if peeked == 0 {
-            return Ok(());
-        }
-        if !tls_only && first[0] != TLS_HANDSHAKE {
-            return self.serve_http2(stream, permit).await;
-        }
-        match self.with_handshake_timeout(self.accept_tls(stream)).await? {
-            Some(stream) => self.serve_http2(stream, permit).await,
-            None => Ok(()),
-        }
+        let stream = Rewound::new(first, stream);
+        let stream: Box<dyn Transport> = if !tls_only && first != TLS_HANDSHAKE {
+            Box::new(stream)
+        } else {
+            // Boxed, so that the handshake's state is freed once it has finished.
+            match Box::pin(self.with_handshake_timeout(self.accept_tls(stream))).await? {
+                Some(stream) => Box::new(stream),
+                None => return Ok(()),
+            }
+        };
+        self.serve_http2(stream, client, permit).await
     }
 
     /// Performs the TLS handshake. SNI selects the certificate and whether a client certificate is
     /// required.
-    async fn accept_tls(&self, stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
+    async fn accept_tls<S: Transport>(&self, stream: S) -> io::Result<TlsStream<S>> {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let config = self.tls.grpc(hello.client_hello().server_name());
         hello.into_stream(config).await
@@ -137,10 +155,12 @@ impl Grpc {
         }
     }
 
-    async fn serve_http2<S>(&self, stream: S, permit: ConnectionPermit) -> io::Result<()>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+    async fn serve_http2(
+        &self,
+        stream: Box<dyn Transport>,
+        client: IpAddr,
+        permit: ConnectionPermit,
+    ) -> io::Result<()> {
         let [interval, timeout] = self.keepalive;
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
@@ -148,7 +168,11 @@ impl Grpc {
             .keep_alive_interval(interval)
             .keep_alive_timeout(timeout)
             .max_concurrent_streams(MAX_STREAMS);
-        let service = TowerToHyperService::new(self.routes.clone());
+        let with_client = move |mut request: http::Request<Incoming>| {
+            request.extensions_mut().insert(client);
+            request
+        };
+        let service = TowerToHyperService::new(MapRequest::new(self.routes.clone(), with_client));
         let stream = PrefaceTimeout::new(HANDSHAKE_TIMEOUT, stream, Some(permit));
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);

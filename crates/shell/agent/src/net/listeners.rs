@@ -41,9 +41,9 @@ pub(crate) struct Listeners {
     pub(crate) dns: DnsSockets,
     /// Listeners for `ports.grpc`. They accept both plaintext and TLS, detected from the first
     /// byte, so that peers can dial either gRPC port with TLS.
-    pub(crate) grpc: Vec<TcpListener>,
+    pub(crate) grpc: Vec<Listener>,
     /// Listeners for `ports.grpc_tls`, which accept only TLS.
-    pub(crate) grpc_tls: Vec<TcpListener>,
+    pub(crate) grpc_tls: Vec<Listener>,
     pub(crate) cluster: ClusterSockets,
 }
 
@@ -116,20 +116,21 @@ impl Listeners {
         for (setting, ip) in bind_addresses(config) {
             require_local_address(setting, ip)?;
         }
-        let mut api = ApiListeners { http: Vec::new(), https: Vec::new() };
-        for address in &config.listeners.http {
-            api.http.push(bind("HTTP", "ports.http", address, &config.unix_sockets)?);
-        }
-        for address in &config.listeners.https {
-            api.https.push(bind("HTTPS", "ports.https", address, &config.unix_sockets)?);
-        }
+        let bind_all = |name, setting, addresses: &[ListenAddr]| {
+            let bind = |address| bind(name, setting, address, &config.unix_sockets);
+            addresses.iter().map(bind).collect::<Result<Vec<_>, _>>()
+        };
+        let api = ApiListeners {
+            http: bind_all("HTTP", "ports.http", &config.listeners.http)?,
+            https: bind_all("HTTPS", "ports.https", &config.listeners.https)?,
+        };
         let dns = &config.listeners.dns;
         let dns = DnsSockets::bind(dns).map_err(|cause| StartError::BindDns { cause })?;
         Ok(Self {
             api,
             dns,
-            grpc: bind_tcp_listeners("gRPC", "ports.grpc", &config.listeners.grpc)?,
-            grpc_tls: bind_tcp_listeners("gRPC-TLS", "ports.grpc_tls", &config.listeners.grpc_tls)?,
+            grpc: bind_all("gRPC", "ports.grpc", &config.listeners.grpc)?,
+            grpc_tls: bind_all("gRPC-TLS", "ports.grpc_tls", &config.listeners.grpc_tls)?,
             cluster: ClusterSockets::bind(config)?,
         })
     }
@@ -184,23 +185,6 @@ fn require_local_address(setting: &'static str, ip: IpAddr) -> Result<(), StartE
         }
         _ => Ok(()),
     }
-}
-
-fn bind_tcp_listeners(
-    name: &'static str,
-    setting: &'static str,
-    addresses: &[ListenAddr],
-) -> Result<Vec<TcpListener>, StartError> {
-    let mut listeners = Vec::new();
-    for address in addresses {
-        match bind(name, setting, address, &UnixSockets::default())? {
-            Listener::Tcp(listener) => listeners.push(listener),
-            Listener::Unix(_) => {
-                return Err(StartError::UnixGrpc { address: address.to_string() });
-            }
-        }
-    }
-    Ok(listeners)
 }
 
 fn bind(

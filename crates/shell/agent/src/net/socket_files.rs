@@ -15,7 +15,8 @@ impl SocketFiles {
             ListenAddr::Unix(path) => Some(path.clone()),
             ListenAddr::Tcp(_) => None,
         };
-        Self(listeners.http.iter().chain(&listeners.https).filter_map(path).collect())
+        let all = [&listeners.http, &listeners.https, &listeners.grpc, &listeners.grpc_tls];
+        Self(all.into_iter().flatten().filter_map(path).collect())
     }
 }
 

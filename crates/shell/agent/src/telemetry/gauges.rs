@@ -1,6 +1,6 @@
 //! The agent's gauges, using Consul's names where they exist.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::atomic::Ordering::Relaxed};
 
 use model::{Caller, Timestamp, member::MemberStatus, release::COMPATIBLE_VERSION};
 use server::{LocalStatus, Server, ServerHealth};
@@ -43,6 +43,11 @@ pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
     }
     gauges.extend(gossip_gauges(agent));
     gauges.extend(certificate_gauges(agent));
+    let streams = agent.xds_streams();
+    gauges.extend([
+        Gauge::new("xds.server.streams", streams.all.load(Relaxed)).with_label("version", "v3"),
+        Gauge::new("xds.server.streamsUnauthenticated", streams.unauthenticated.load(Relaxed)),
+    ]);
     gauges
 }
 

@@ -1,7 +1,11 @@
-//! `/v1/agent/connect/plan`: the plan (computed configuration) of a local proxy. The built-in proxy
-//! watches its plan with blocking queries. The format is internal and may change.
+//! `/v1/agent/connect/plan`: the configuration of a sidecar, for built-in proxies of earlier
+//! releases. Current proxies use `proxy_config`.
 
-use mesh::{PlanError, ProxyRef, Sidecar};
+use mesh::{
+    Sidecar,
+    planner::{PlanError, PlanQuery, ProxyRef},
+    released::ReleasedPlanQuery,
+};
 use model::Tenancy;
 
 use super::{ca::require_connect, intentions::default_policy};
@@ -12,8 +16,7 @@ use crate::{
     response::reply::Reply,
 };
 
-/// `GET /v1/agent/connect/plan/ID`: returns the computed configuration (plan) of a proxy registered
-/// with this agent.
+/// `GET /v1/agent/connect/plan/ID`: returns the plan of a sidecar registered with this agent.
 pub(super) async fn get_registered_plan(call: Call) -> Result<Reply, HttpError> {
     let id = call.required_suffix("Missing proxy ID")?;
     let tenancy = Tenancy {
@@ -24,17 +27,21 @@ pub(super) async fn get_registered_plan(call: Call) -> Result<Reply, HttpError> 
     plan_reply(&call, ProxyRef::Registered { tenancy, node, id }).await
 }
 
-/// `POST /v1/agent/connect/plan`: returns the computed configuration (plan) of the unregistered
-/// proxy described in the body.
+/// `POST /v1/agent/connect/plan`: returns the plan of the unregistered sidecar in the body.
 pub(super) async fn get_unregistered_plan(call: Call) -> Result<Reply, HttpError> {
+    plan_reply(&call, inline_proxy(&call)?).await
+}
+
+pub(super) fn inline_proxy(call: &Call) -> Result<ProxyRef, HttpError> {
     let sidecar: Sidecar = serde_json::from_slice(call.body_bytes()?)
         .map_err(|error| HttpError::decode_failed(DECODE_FAILED, &error))?;
-    plan_reply(&call, ProxyRef::Inline(sidecar)).await
+    Ok(ProxyRef::Inline(sidecar))
 }
 
 async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
     require_connect(call)?;
-    let query = mesh::PlanQuery { proxy, default: default_policy(call) };
+    let datacenter = call.api.agent().local().node().datacenter.clone();
+    let query = ReleasedPlanQuery(PlanQuery { proxy, datacenter, default: default_policy(call) });
     let ReadResult { result, meta } = call.read(&query).await?;
     let plan = result.value();
     if let Err(PlanError::Denied(access)) = plan {
@@ -43,6 +50,5 @@ async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
         return Err(HttpError::new(http::StatusCode::FORBIDDEN, "Permission denied".to_owned()));
     }
     let plan = plan.as_ref().map_err(|reason| HttpError::not_found(reason.to_string()))?;
-    call.cluster().require(&call.caller, &plan.required_permissions())?;
     Ok(call.json(plan)?.with_meta(&meta))
 }

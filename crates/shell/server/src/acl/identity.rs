@@ -17,6 +17,9 @@ use crate::{RpcError, result_cache::ResultWatch};
 /// Maximum number of results that an identity records as needing no ACL filtering.
 const MAX_UNFILTERED_RESULTS: usize = 8;
 
+/// The accessor ID that Consul reports for a token that it could not resolve.
+const UNRESOLVED_ACCESSOR: &str = "primary-dc-down";
+
 /// A caller's permissions, valid until its token changes or expires.
 #[derive(Debug)]
 pub struct Identity {
@@ -63,8 +66,13 @@ impl Identity {
         }
     }
 
-    pub(crate) fn with_accessor(self, accessor: Str) -> Self {
-        Self { accessor, ..self }
+    pub(crate) fn into_unresolved(self) -> Self {
+        Self { accessor: UNRESOLVED_ACCESSOR.into(), ..self }
+    }
+
+    /// Returns `true` if the permissions come from `acl.down_policy` instead of from a server.
+    pub fn is_unresolved(&self) -> bool {
+        &*self.accessor == UNRESOLVED_ACCESSOR
     }
 
     /// Marks the permissions as outdated, where no store does so.

@@ -157,12 +157,15 @@ fn check_mesh(checker: &mut RoundTripChecker) {
         overrides: Overrides::default(),
     });
     checker.check(mesh::CallersQuery { service: Service::in_default_tenancy("web"), source: None });
-    let proxy = mesh::ProxyRef::Registered {
+    let proxy = mesh::planner::ProxyRef::Registered {
         tenancy: tenancy(),
         node: "node-1".into(),
         id: "web-sidecar-proxy".into(),
     };
-    checker.check(mesh::PlanQuery { proxy, default: mesh::DefaultPolicy::Explicit(false) });
+    let (datacenter, default) = ("dc1".into(), mesh::DefaultPolicy::Explicit(false));
+    let plan = checker.check(mesh::planner::PlanQuery { proxy, datacenter, default });
+    checker.check(mesh::released::ReleasedPlanQuery(plan));
+    checker.check(mesh::plan::EndpointsQuery::Servers);
 }
 
 fn check_acls(checker: &mut RoundTripChecker) {

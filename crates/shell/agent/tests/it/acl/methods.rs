@@ -107,7 +107,7 @@ async fn other_consul_grpc_services_are_unimplemented() {
         "/hashicorp.consul.dns.DNSService/Query",
         "/hashicorp.consul.resource.ResourceService/List",
         "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers",
-        "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources",
+        "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources",
     ] {
         let mut client = Grpc::new(connect_channel(&agent).await);
         client.ready().await.unwrap();

@@ -39,8 +39,6 @@ const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// Maximum number of tokens that are refreshed concurrently in the background.
 const MAX_REFRESHES: usize = 16;
-/// The accessor ID that Consul reports for a token that it could not resolve.
-const UNRESOLVED_ACCESSOR: &str = "primary-dc-down";
 
 /// `acl.down_policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,10 +140,7 @@ impl Tokens {
     /// no server confirms its permissions.
     pub(super) fn allows_held_results(&self, caller: &Caller) -> bool {
         match self.identify(caller) {
-            Ok(identity) => {
-                &**identity.accessor() != UNRESOLVED_ACCESSOR
-                    || self.down_policy != DownPolicy::Deny
-            }
+            Ok(identity) => !identity.is_unresolved() || self.down_policy != DownPolicy::Deny,
             Err(RpcError::NotCached) => self.down_policy != DownPolicy::Deny,
             Err(_) => false,
         }
@@ -276,7 +271,7 @@ impl Tokens {
         tracing::warn!(%error, policy = ?default, "cannot resolve a token; applying acl.down_policy");
         let authorizer = Arc::new(Authorizer::new(Rules::default(), default));
         let identity = Identity::from_token(None, authorizer, 0, None, self.watchers.register(&[]));
-        state.replace(Ok(Arc::new(identity.with_accessor(UNRESOLVED_ACCESSOR.into()))), None);
+        state.replace(Ok(Arc::new(identity.into_unresolved())), None);
     }
 
     fn compile(&self, rules: Option<TokenRules>) -> Result<Arc<Identity>, RpcError> {

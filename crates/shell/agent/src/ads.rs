@@ -1,0 +1,189 @@
+//! The aggregated discovery service (ADS), which configures Envoy over delta xDS.
+//!
+//! This module admits a stream: it reads the token and the first request, which names the proxy.
+//! [`stream`] then connects a [`ConfigWatch`](crate::proxy_config::ConfigWatch), a renderer and the
+//! protocol's state machine.
+
+mod node;
+mod stream;
+
+use std::{
+    convert::Infallible,
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use futures_util::{
+    FutureExt, StreamExt,
+    future::BoxFuture,
+    stream::{BoxStream, poll_fn},
+};
+use metrics::Metrics;
+use model::Secret;
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, timeout},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tonic::{Request, Response, Status, Streaming, body::Body, server::NamedService};
+use tonic_prost::ProstCodec;
+use xds::proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
+
+use self::stream::AdsStream;
+use crate::{
+    agent_tokens::AgentTokens,
+    local::Local,
+    net::connections::Connections,
+    proxy_config::{ProxyConfigs, ProxySource},
+};
+
+const DELTA_PATH: &str =
+    "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
+const TOKEN_KEY: &str = "x-consul-token";
+/// Maximum size of a request, in bytes. After a reconnection, a request lists every resource of
+/// its type.
+const MAX_REQUEST_BYTES: usize = 4 << 20;
+const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum number of streams from one address that have yet to send their first request. They are
+/// not authorized, and each may buffer a request.
+const MAX_OPENING_STREAMS: usize = 256;
+/// Maximum time for which a stream waits for the registration of its proxy. Envoy is often started
+/// at the same moment, and backs off after a failure.
+const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
+
+type Responses = BoxStream<'static, Result<DeltaDiscoveryResponse, Status>>;
+
+/// The gRPC service. Clones share it.
+#[derive(Clone, Debug)]
+pub(crate) struct AdsService(Arc<AdsContext>);
+
+/// The parts of the agent that the service uses.
+#[derive(Debug)]
+pub(crate) struct AdsContext {
+    pub(crate) configs: ProxyConfigs,
+    pub(crate) local: Local,
+    pub(crate) tokens: AgentTokens,
+    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) counts: Arc<StreamCounts>,
+    pub(crate) opening: Connections,
+    pub(crate) is_connect_enabled: bool,
+    pub(crate) has_acls: bool,
+    pub(crate) tasks: TaskTracker,
+    pub(crate) stopping: CancellationToken,
+}
+
+/// The numbers of open streams, for metrics.
+#[derive(Debug, Default)]
+pub(crate) struct StreamCounts {
+    pub(crate) all: AtomicUsize,
+    /// Streams without a token, and all streams if ACLs are disabled.
+    pub(crate) unauthenticated: AtomicUsize,
+}
+
+impl AdsService {
+    pub(crate) fn new(context: AdsContext) -> Self {
+        Self(Arc::new(context))
+    }
+}
+
+impl NamedService for AdsService {
+    const NAME: &'static str = "envoy.service.discovery.v3.AggregatedDiscoveryService";
+}
+
+impl tower::Service<http::Request<Body>> for AdsService {
+    type Response = http::Response<Body>;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        let context = Arc::clone(&self.0);
+        Box::pin(async move {
+            if request.uri().path() != DELTA_PATH {
+                let text = "only delta xDS is served; set api_type to DELTA_GRPC in the bootstrap";
+                return Ok(Status::unimplemented(text).into_http());
+            }
+            let open = tower::service_fn(move |request| Arc::clone(&context).open(request).boxed());
+            let codec = ProstCodec::<DeltaDiscoveryResponse, DeltaDiscoveryRequest>::default();
+            let mut grpc =
+                tonic::server::Grpc::new(codec).max_decoding_message_size(MAX_REQUEST_BYTES);
+            Ok(grpc.streaming(open, request).await)
+        })
+    }
+}
+
+impl AdsContext {
+    async fn open(
+        self: Arc<Self>,
+        request: Request<Streaming<DeltaDiscoveryRequest>>,
+    ) -> Result<Response<Responses>, Status> {
+        let opened_at = Instant::now();
+        if !self.is_connect_enabled {
+            return Err(Status::failed_precondition(
+                "Connect is disabled; set connect { enabled = true } in the agent's configuration",
+            ));
+        }
+        let (metadata, extensions, mut requests) = request.into_parts();
+        let token = metadata.get(TOKEN_KEY).map(|value| value.to_str()).transpose();
+        let token = token.map_err(|_| Status::unauthenticated("the ACL token is not ASCII"))?;
+        let token = token.filter(|token| !token.is_empty()).map(|token| Secret::new(token.into()));
+        let is_unauthenticated = token.is_none() || !self.has_acls;
+        let client = extensions.get::<IpAddr>().copied();
+        let mut first = self.first_request(client, &mut requests).await?;
+        let proxy = node::identify(first.node.take(), self.local.node())
+            .inspect_err(|status| tracing::warn!("xDS stream rejected: {}", status.message()))?;
+        if let ProxySource::Local(id) = &proxy.source {
+            let mut changes = self.local.subscribe();
+            let registered =
+                async { while !self.local.has_proxy(id) && changes.changed().await.is_ok() {} };
+            self.stopping.run_until_cancelled(timeout(REGISTRATION_TIMEOUT, registered)).await;
+        }
+        let watch = self.configs.watch(self.tokens.caller(token), proxy.source, proxy.software);
+
+        // One response waits at most. The others are built when the client has read it.
+        let (sender, mut responses) = mpsc::channel(1);
+        let (end, status) = oneshot::channel();
+        let metrics = Arc::clone(&self.metrics);
+        let stream = AdsStream::new(proxy.id, watch, requests, sender, metrics, opened_at);
+        let context = Arc::clone(&self);
+        self.tasks.spawn(async move {
+            let StreamCounts { all, unauthenticated } = &*context.counts;
+            let counters =
+                || [all].into_iter().chain(is_unauthenticated.then_some(unauthenticated));
+            counters().for_each(|counter| _ = counter.fetch_add(1, Relaxed));
+            let ended = context.stopping.run_until_cancelled(Box::pin(stream.run(first))).await;
+            counters().for_each(|counter| _ = counter.fetch_sub(1, Relaxed));
+            let stopping = || Some(Status::unavailable("the agent is shutting down"));
+            // The client may have disconnected.
+            let _ = end.send(ended.unwrap_or_else(stopping));
+        });
+        let responses = poll_fn(move |cx| responses.poll_recv(cx)).map(|response| Ok(*response));
+        let status = status.into_stream().filter_map(|status| async { status.ok()?.map(Err) });
+        Ok(Response::new(responses.chain(status).boxed()))
+    }
+
+    async fn first_request(
+        &self,
+        client: Option<IpAddr>,
+        requests: &mut Streaming<DeltaDiscoveryRequest>,
+    ) -> Result<DeltaDiscoveryRequest, Status> {
+        let client = client.unwrap_or(IpAddr::from([0; 4]));
+        let _permit = self.opening.try_acquire(client, MAX_OPENING_STREAMS).ok_or_else(|| {
+            Status::resource_exhausted("too many xDS streams are being opened from this address")
+        })?;
+        match timeout(FIRST_REQUEST_TIMEOUT, requests.message()).await {
+            Ok(request) => {
+                request?.ok_or_else(|| Status::invalid_argument("the stream has no request"))
+            }
+            Err(_) => Err(Status::deadline_exceeded("timed out waiting for the first request")),
+        }
+    }
+}

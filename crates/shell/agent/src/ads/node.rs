@@ -1,0 +1,109 @@
+//! Identifies the proxy behind a stream from the node in its first request.
+
+use mesh::planner::ProxyRef;
+use model::{Str, Tenancy, agent::ScopedId, tenancy::DEFAULT};
+use prost_types::value::Kind;
+use tonic::Status;
+use xds::proto::Node;
+
+use crate::proxy_config::ProxySource;
+
+/// The oldest major and minor version of Envoy that has every field that is rendered. There is no
+/// upper limit, because Envoy keeps its v3 API compatible.
+const MIN_ENVOY: (u32, u32) = (1, 28);
+/// Maximum length of a name from the node, in bytes. The names reach the log.
+const MAX_NAME_BYTES: usize = 1_024;
+
+#[derive(Debug)]
+pub(super) struct ConnectedProxy {
+    pub(super) id: ScopedId,
+    pub(super) source: ProxySource,
+    pub(super) software: String,
+}
+
+/// Interprets the node. `agent` is this agent's own.
+pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<ConnectedProxy, Status> {
+    let node = node.filter(|node| !node.id.is_empty()).ok_or_else(|| {
+        Status::invalid_argument("the first request has no node ID; set node.id to the proxy's ID")
+    })?;
+    let metadata = |key: &str| match node.metadata.as_ref()?.fields.get(key)?.kind.as_ref()? {
+        Kind::StringValue(text) if !text.is_empty() => Some(text.as_str()),
+        _ => None,
+    };
+    let namespace = metadata("namespace").unwrap_or(DEFAULT);
+    let node_name = metadata("node_name").unwrap_or(&agent.node);
+    let partition = metadata("partition").unwrap_or(&agent.partition);
+    let names = [&*node.id, &node.user_agent_name, namespace, node_name, partition];
+    if names.iter().any(|name| name.len() > MAX_NAME_BYTES || name.contains(char::is_control)) {
+        return Err(Status::invalid_argument(format!(
+            "a name in the node has a control character or more than {MAX_NAME_BYTES} bytes"
+        )));
+    }
+    let id = ScopedId::new(namespace, &node.id);
+    let mut software = node.user_agent_name.clone();
+    if let Some(version) = node.user_agent_build_version.as_ref().and_then(|build| build.version) {
+        let (major, minor) = (version.major_number, version.minor_number);
+        software = format!("{software} {major}.{minor}.{}", version.patch);
+        if node.user_agent_name == "envoy" && (major, minor) < MIN_ENVOY {
+            return Err(Status::invalid_argument(format!(
+                "proxy \"{id}\" runs {software}, which is too old; upgrade to {}.{} or later",
+                MIN_ENVOY.0, MIN_ENVOY.1
+            )));
+        }
+    }
+    // Consul's bootstrap says `default` if no partition was named.
+    let is_local = node_name.eq_ignore_ascii_case(&agent.node)
+        && (partition == &*agent.partition || metadata("node_name").is_none());
+    let source = match is_local {
+        true => ProxySource::Local(id.clone()),
+        false => ProxySource::Other(Box::new(ProxyRef::Registered {
+            tenancy: Tenancy { partition: partition.into(), namespace: id.namespace.clone() },
+            node: Str::from(node_name),
+            id: id.id.clone(),
+        })),
+    };
+    Ok(ConnectedProxy { id, source, software })
+}
+
+#[cfg(test)]
+mod tests {
+    use xds::proto::{BuildVersion, SemanticVersion};
+
+    use super::*;
+
+    fn identify_envoy(id: &str, minor_number: u32, on: &str) -> Result<ConnectedProxy, Status> {
+        let agent = serde_json::json!({"Node": "here", "Address": "127.0.0.1"});
+        let version = SemanticVersion { major_number: 1, minor_number, patch: 2 };
+        let node = Node {
+            id: id.into(),
+            metadata: Some(prost_types::Struct {
+                fields: [("node_name".into(), on.into())].into(),
+            }),
+            user_agent_name: "envoy".into(),
+            user_agent_build_version: Some(BuildVersion { version: Some(version) }),
+            ..Node::default()
+        };
+        identify(Some(node), &serde_json::from_value(agent).unwrap())
+    }
+
+    #[test]
+    fn rejects_only_envoys_that_are_too_old() {
+        let error = identify_envoy("p", 27, "").unwrap_err();
+        assert!(error.message().ends_with("too old; upgrade to 1.28 or later"), "{error}");
+        assert_eq!(identify_envoy("p", 28, "").unwrap().software, "envoy 1.28.2");
+        assert_eq!(identify_envoy("p", 999, "").unwrap().software, "envoy 1.999.2");
+    }
+
+    #[test]
+    fn a_node_name_selects_the_catalog_and_bad_names_are_rejected() {
+        let is_local =
+            |on| matches!(identify_envoy("p", 40, on).unwrap().source, ProxySource::Local(_));
+        assert_eq!(["", "HERE", "there"].map(is_local), [true, true, false]);
+        for id in ["", "a\nb", &"a".repeat(2_000)] {
+            assert_eq!(
+                identify_envoy(id, 40, "").unwrap_err().code(),
+                tonic::Code::InvalidArgument
+            );
+        }
+    }
+}

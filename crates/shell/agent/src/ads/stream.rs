@@ -1,0 +1,283 @@
+//! Runs one admitted xDS stream.
+//!
+//! Envoy keeps its configuration when a stream ends. A stream whose token is rejected therefore
+//! first replaces every authorization filter with one that denies all callers.
+
+use std::{sync::Arc, time::Duration};
+
+use mesh::plan::{StreamError, Update};
+use metrics::Metrics;
+use model::agent::ScopedId;
+use tokio::{
+    sync::mpsc::Sender,
+    time::{Instant, sleep_until, timeout_at},
+};
+use tonic::{Status, Streaming};
+use xds::{
+    ACK_TIMEOUT, Progress, Receipt, Rejection, Renderer, ResourceType, Session,
+    proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
+};
+
+use crate::{
+    checks::Outcome,
+    proxy_config::{ConfigWatch, Delivery},
+};
+
+/// Maximum time for which a denied stream stays open to deliver the denial.
+const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Minimum time between two reports of rejections of the same type. Envoy rejects many responses
+/// while the session isolates the resource at fault.
+const REJECTION_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The end of a stream: its status, or `None` if the client closed it.
+type End = Option<Status>;
+
+pub(super) struct AdsStream {
+    proxy: ScopedId,
+    watch: ConfigWatch,
+    requests: Streaming<DeltaDiscoveryRequest>,
+    responses: Sender<Box<DeltaDiscoveryResponse>>,
+    metrics: Arc<Metrics>,
+    opened_at: Instant,
+    renderer: Renderer,
+    session: Session,
+    plan_warnings: Vec<String>,
+    /// `true` once Envoy has accepted a whole configuration on this stream.
+    has_synced: bool,
+    /// The last report, or `None` if an update has made it outdated.
+    reported: Option<Report>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Report {
+    Synced,
+    Rejected(ResourceType, Instant),
+    Unresponsive,
+}
+
+impl AdsStream {
+    pub(super) fn new(
+        proxy: ScopedId,
+        watch: ConfigWatch,
+        requests: Streaming<DeltaDiscoveryRequest>,
+        responses: Sender<Box<DeltaDiscoveryResponse>>,
+        metrics: Arc<Metrics>,
+        opened_at: Instant,
+    ) -> Box<Self> {
+        Box::new(Self {
+            proxy,
+            watch,
+            requests,
+            responses,
+            metrics,
+            opened_at,
+            renderer: Renderer::default(),
+            session: Session::default(),
+            plan_warnings: Vec::new(),
+            has_synced: false,
+            reported: None,
+        })
+    }
+
+    pub(super) async fn run(mut self: Box<Self>, first: DeltaDiscoveryRequest) -> End {
+        // No request is answered before the configuration is complete, because an empty response
+        // would remove Envoy's listeners.
+        let verdict = tokio::select! {
+            verdict = self.watch.next() => verdict,
+            () = self.responses.closed() => return None,
+        };
+        let error = match verdict {
+            Ok(update) => {
+                self.apply(&update);
+                drop(update);
+                self.metrics.measure("xds.server.streamStart", Instant::now() - self.opened_at);
+                tracing::debug!(proxy = %self.proxy, "xDS stream started");
+                match self.serve(first).await {
+                    Ok(error) => {
+                        Box::pin(self.deny_callers(&error, None)).await;
+                        error
+                    }
+                    Err(end) => return end,
+                }
+            }
+            Err(error) => {
+                Box::pin(self.deny_callers(&error, Some(first))).await;
+                error
+            }
+        };
+        tracing::warn!(proxy = %self.proxy, "xDS stream ended: {error}");
+        Some(match error {
+            StreamError::Denied(text) => Status::permission_denied(text),
+            StreamError::UnknownToken(text) => Status::unauthenticated(text),
+            StreamError::NotRegistered(text) => Status::not_found(text),
+        })
+    }
+
+    /// Serves the stream until the watch fails, and returns its error.
+    async fn serve(&mut self, first: DeltaDiscoveryRequest) -> Result<StreamError, End> {
+        self.receive(first)?;
+        loop {
+            let now = Instant::now();
+            let is_blocked = self.flush(now);
+            self.report(now);
+            let deadline = self.deadline(now);
+            tokio::select! {
+                update = self.watch.next() => match update {
+                    Ok(update) => self.apply(&update),
+                    Err(error) => return Ok(error),
+                },
+                request = self.requests.message() => self.receive(request?.ok_or(None)?)?,
+                () = writable(&self.responses, is_blocked) => {}
+                () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => {}
+            }
+            if self.responses.is_closed() {
+                return Err(None);
+            }
+        }
+    }
+
+    /// Makes Envoy deny every caller after its token was rejected, and waits briefly for the
+    /// acknowledgement. `first` is the first request of a stream that was never authorized. Such an
+    /// Envoy may run a configuration from an earlier stream, and then asks for its filters.
+    ///
+    /// A deregistered proxy is left as it is, so that it can finish its calls.
+    async fn deny_callers(&mut self, error: &StreamError, first: Option<DeltaDiscoveryRequest>) {
+        if matches!(error, StreamError::NotRegistered(_)) {
+            return;
+        }
+        let is_unauthorized = first.is_some();
+        if first.as_ref().is_some_and(|first| first.initial_resource_versions.is_empty()) {
+            return;
+        }
+        let changes = self.renderer.deny_all();
+        self.session.invalidate(&changes, self.renderer.resources());
+        let (mut next, mut has_filters) = (first, !is_unauthorized);
+        let deliver = async {
+            loop {
+                let is_filter = |request: &DeltaDiscoveryRequest| {
+                    request.type_url == ResourceType::Extension.type_url()
+                };
+                // An answer for any other type would remove what the renderer does not have.
+                if let Some(request) = next.take().filter(|one| !is_unauthorized || is_filter(one))
+                {
+                    if is_unauthorized && !std::mem::replace(&mut has_filters, true) {
+                        self.renderer.deny_all_named(&request.resource_names_subscribe);
+                    }
+                    self.receive(request).ok()?;
+                }
+                let now = Instant::now();
+                let is_blocked = self.flush(now);
+                if has_filters && self.session.is_settled(ResourceType::Extension) {
+                    return Some(());
+                }
+                let deadline = self.deadline(now);
+                tokio::select! {
+                    request = self.requests.message() => next = Some(request.ok()??),
+                    () = writable(&self.responses, is_blocked) => {}
+                    () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => {}
+                }
+                if self.responses.is_closed() {
+                    return None;
+                }
+            }
+        };
+        let is_confirmed =
+            timeout_at(Instant::now() + DENIAL_TIMEOUT, deliver).await == Ok(Some(()));
+        if !is_confirmed && !is_unauthorized {
+            tracing::error!(proxy = %self.proxy, "Envoy did not confirm that it denies all callers; stop it");
+        }
+    }
+
+    fn apply(&mut self, update: &Update) {
+        let changes = self.renderer.apply(update);
+        self.session.invalidate(&changes, self.renderer.resources());
+        if let Some(plan) = &update.plan {
+            self.plan_warnings.clone_from(&plan.warnings);
+        }
+        if update.plan.is_some() || !update.leaves.is_empty() {
+            self.reported = None;
+            let warnings = self.plan_warnings.iter().cloned().chain(self.renderer.warnings());
+            self.watch.set_warnings(warnings.collect());
+        }
+    }
+
+    /// Takes the request by value, because the first one of each type can be large.
+    fn receive(&mut self, request: DeltaDiscoveryRequest) -> Result<(), Status> {
+        let now = Instant::now() - self.opened_at;
+        match self.session.receive(&request, self.renderer.resources(), now) {
+            Ok(None) => {}
+            Ok(Some(Receipt::Accepted(_))) => self.watch.record_acknowledgement(),
+            Ok(Some(Receipt::Rejected(Rejection { kind, message }))) => {
+                self.watch.record_rejection(format!("{kind:?}"), message);
+            }
+            Err(error) => {
+                tracing::warn!(proxy = %self.proxy, "xDS stream ended: {error}");
+                return Err(Status::resource_exhausted(error.to_string()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends the responses that are due. Returns `true` if the client must read one first.
+    fn flush(&mut self, now: Instant) -> bool {
+        while let Ok(permit) = self.responses.try_reserve() {
+            match self.session.poll(self.renderer.resources(), now - self.opened_at) {
+                Some(response) => permit.send(Box::new(response)),
+                None => return false,
+            }
+        }
+        true
+    }
+
+    fn deadline(&self, now: Instant) -> Option<Instant> {
+        self.session.deadline(now - self.opened_at).map(|at| self.opened_at + at)
+    }
+
+    /// Passes a change of Envoy's progress on to the proxy's health.
+    fn report(&mut self, now: Instant) {
+        let (report, delivery) = match (self.session.progress(now - self.opened_at), self.reported)
+        {
+            (Progress::Pending, _)
+            | (Progress::Synced, Some(Report::Synced))
+            | (Progress::Unresponsive(_), Some(Report::Unresponsive)) => return,
+            (Progress::Rejected(rejection), Some(Report::Rejected(kind, at)))
+                if rejection.kind == kind && now < at + REJECTION_INTERVAL =>
+            {
+                return;
+            }
+            (Progress::Synced, _) => {
+                self.has_synced = true;
+                (Report::Synced, Delivery::Applied)
+            }
+            (Progress::Rejected(Rejection { kind, message }), _) => {
+                let output = format!("Envoy rejected a resource of type {kind:?}: {message}");
+                // Envoy keeps the previous version. Unless that decides who may call, a mistake in
+                // a shared config entry must not take all of its users out of service.
+                let affects_callers =
+                    matches!(kind, ResourceType::Listener | ResourceType::Extension);
+                let outcome = match affects_callers || !self.has_synced {
+                    true => Outcome::critical(output),
+                    false => Outcome::warning(output),
+                };
+                (Report::Rejected(*kind, now), Delivery::Failed(outcome))
+            }
+            (Progress::Unresponsive(kind), _) => {
+                let outcome = Outcome::critical(format!(
+                    "Envoy has not acknowledged resources of type {kind:?} for {ACK_TIMEOUT:?}, so \
+                     its configuration may be outdated; check its log, or restart it"
+                ));
+                (Report::Unresponsive, Delivery::Failed(outcome))
+            }
+        };
+        self.reported = Some(report);
+        self.watch.report(delivery);
+    }
+}
+
+/// Waits until the client disconnects or, if `is_blocked`, has read the waiting response.
+async fn writable(responses: &Sender<Box<DeltaDiscoveryResponse>>, is_blocked: bool) {
+    match is_blocked {
+        true => drop(responses.reserve().await),
+        false => responses.closed().await,
+    }
+}

@@ -1,0 +1,209 @@
+//! The part of the registry's runtime state that mesh traffic depends on, saved for a restart.
+//!
+//! Restored checks normally begin critical. Proxies keep running while their agent restarts, so
+//! that would take working instances away from their callers. The checks of proxies, of their
+//! services and of the node therefore keep their status over a short restart, and run at once.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::Path,
+    time::Duration,
+};
+
+use model::{CheckStatus, Str, agent::ScopedId, catalog::ExposePath};
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{
+    Local,
+    proxies::is_proxy,
+    registry::{Exposure, Registry},
+    registry_files::replace_unsynced,
+    report::unix_now,
+    shared::Disk,
+};
+use crate::checks::Outcome;
+
+const FILE_NAME: &str = "mesh-state.json";
+/// Maximum age of the file at which check statuses are restored, in seconds.
+const MAX_AGE_SECONDS: i64 = 120;
+/// Interval at which an unchanged file is rewritten, so that its age is that of the agent's stop.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
+/// Minimum time between two writes.
+const WRITE_PAUSE: Duration = Duration::from_millis(200);
+
+/// A namespace and an ID.
+type Id = (Str, Str);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct MeshState {
+    /// Checks that are not critical, with their status.
+    statuses: Vec<(Id, Str)>,
+    /// Proxies with the status and output of their configuration check. A proxy stays broken for
+    /// any length of time, so these do not expire.
+    problems: Vec<(Id, Str, Str)>,
+    /// Checks with their proxy, its host, and the path on which it is already listening.
+    exposed: Vec<(Id, Id, Str, ExposePath)>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct File {
+    /// In Unix seconds.
+    saved_at: i64,
+    state: MeshState,
+}
+
+fn to_id(id: &ScopedId) -> Id {
+    (id.namespace.clone(), id.id.clone())
+}
+
+fn from_id((namespace, id): Id) -> ScopedId {
+    ScopedId { namespace, id }
+}
+
+impl MeshState {
+    /// Reads the file, if there is a valid one. `now` is in Unix seconds.
+    pub(super) fn load(data_dir: &Path, now: i64) -> Self {
+        let path = data_dir.join(FILE_NAME);
+        let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<File>(&bytes)?));
+        match read {
+            Ok(File { saved_at, mut state }) => {
+                if !(0..=MAX_AGE_SECONDS).contains(&now.saturating_sub(saved_at)) {
+                    state.statuses.clear();
+                }
+                return state;
+            }
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => {
+                tracing::warn!(%error, file = %path.display(), "ignoring unreadable file; the checks of proxies begin critical");
+            }
+        }
+        Self::default()
+    }
+
+    /// Hands the state to the registry, which applies it as services and checks are registered.
+    pub(super) fn restore(self, state: &mut Registry, disk: &mut Disk) {
+        let is_known = |(_, status): &(Id, Str)| CheckStatus::parse(status).is_some();
+        let statuses = self.statuses.into_iter().filter(is_known);
+        disk.last_statuses = statuses.map(|(check, status)| (from_id(check), status)).collect();
+        let problem = |(proxy, status, output): (Id, Str, Str)| {
+            let status = CheckStatus::parse(&status)?;
+            Some((from_id(proxy), Outcome { status, output: output.to_string() }))
+        };
+        disk.proxy_problems = self.problems.into_iter().filter_map(problem).collect();
+        let exposure = |(check, proxy, host, path): (Id, Id, Str, ExposePath)| {
+            (from_id(check), Exposure { proxy: from_id(proxy), host, path })
+        };
+        state.exposed = self.exposed.into_iter().map(exposure).collect();
+        state.is_restoring = !state.exposed.is_empty();
+    }
+
+    fn capture(state: &Registry) -> Self {
+        let (mut this, mut services) = (Self::default(), BTreeSet::new());
+        let mut by_name: BTreeMap<(&Str, &Str), Vec<&ScopedId>> = BTreeMap::new();
+        for (id, entry) in &state.services {
+            by_name.entry((&id.namespace, &entry.row.service)).or_default().push(id);
+        }
+        for (id, entry) in &state.services {
+            if !is_proxy(&entry.row) && !entry.row.connect.native {
+                continue;
+            }
+            // Any instance of the destination may be the one that the proxy's alias check follows.
+            let destination = (&id.namespace, &entry.row.proxy.destination_service_name);
+            services.extend(by_name.remove(&destination).into_iter().flatten());
+            services.insert(id);
+            if let Some(check) = state.problem_check(id) {
+                this.problems.push((to_id(id), check.row.status.clone(), check.row.output.clone()));
+            }
+        }
+        let node = ScopedId::in_default_namespace("");
+        if !services.is_empty() {
+            services.insert(&node);
+        }
+        for id in services.into_iter().filter_map(|id| state.by_service.get(id)).flatten() {
+            let Some(entry) = state.checks.get(id) else { continue };
+            if entry.definition.is_some() && *entry.row.status != *CheckStatus::Critical.as_str() {
+                this.statuses.push((to_id(id), entry.row.status.clone()));
+            }
+        }
+        let exposed = state.exposed.iter().map(|(check, Exposure { proxy, host, path })| {
+            (to_id(check), to_id(proxy), host.clone(), path.clone())
+        });
+        this.exposed = exposed.collect();
+        this
+    }
+
+    fn write(self, data_dir: &Path) -> Result<(), String> {
+        let path = data_dir.join(FILE_NAME);
+        if self == Self::default() {
+            let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
+            let error = fs::remove_file(path).err().filter(|error| !is_missing(error));
+            return error.map_or(Ok(()), |error| Err(error.to_string()));
+        }
+        let bytes = serde_json::to_vec(&File { saved_at: unix_now(), state: self });
+        let bytes = bytes.map_err(|error| error.to_string())?;
+        replace_unsynced(&path, &bytes).map_err(|error| error.to_string())
+    }
+}
+
+impl Local {
+    /// Applies what remains of the saved state, once the services from files are registered.
+    pub(super) async fn finish_restoring(&self) {
+        // The change fails only during shutdown.
+        let _ = self
+            .run_change(|shared, disk| {
+                disk.last_statuses.clear();
+                let change_time = shared.change_time();
+                shared.with_registry(|state| {
+                    for (proxy, problem) in std::mem::take(&mut disk.proxy_problems) {
+                        state.set_proxy_problem(&proxy, Some(problem), change_time);
+                    }
+                    state.is_restoring = false;
+                    state.update_exposed_checks(&shared.settings);
+                });
+                Ok(())
+            })
+            .await;
+    }
+
+    /// Keeps the file current, so that it also serves after a crash. Never returns.
+    pub(super) async fn keep_mesh_state_saved(&self) {
+        if self.shared.settings.data_dir.is_none() {
+            return std::future::pending().await;
+        }
+        let mut changes = self.subscribe();
+        let (mut saved, mut refresh_at, mut is_failing) = (None, Instant::now(), false);
+        loop {
+            changes.mark_unchanged();
+            let state = self.shared.with_registry(|state| MeshState::capture(state));
+            let needs_refresh = Instant::now() >= refresh_at && state != MeshState::default();
+            if saved.as_ref() != Some(&state) || needs_refresh {
+                let result = self.write_mesh_state(state.clone()).await;
+                if let (Err(error), false) = (&result, is_failing) {
+                    tracing::warn!(%error, "failed to save the status of proxies' checks; after a restart they may begin with an outdated status");
+                }
+                (saved, is_failing) = (Some(state), result.is_err());
+                refresh_at = Instant::now() + REFRESH_INTERVAL / 2;
+            }
+            sleep(WRITE_PAUSE).await;
+            drop(timeout(REFRESH_INTERVAL, changes.changed()).await);
+        }
+    }
+
+    /// Saves the state a last time, when the agent stops.
+    pub(super) async fn save_mesh_state(&self) {
+        let state = self.shared.with_registry(|state| MeshState::capture(state));
+        if let Err(error) = self.write_mesh_state(state).await {
+            tracing::warn!(%error, "failed to save the status of proxies' checks");
+        }
+    }
+
+    async fn write_mesh_state(&self, state: MeshState) -> Result<(), String> {
+        let Some(data_dir) = self.shared.settings.data_dir.clone() else { return Ok(()) };
+        let written = self.run_change(move |_, _| Ok(state.write(&data_dir))).await;
+        written.unwrap_or_else(|error| Err(error.to_string()))
+    }
+}

@@ -1,0 +1,92 @@
+//! Keeps the configuration of proxies current, for Envoy (`ads`) and the built-in proxy (`http`).
+//!
+//! ```text
+//! ClusterClient, LeafCertCache ─► follow ─► Feed ─┬─► Assembly ─► ConfigWatch ─► Update
+//!                                                 └─► Assembly ─► ...      └───► status, checks
+//! ```
+//!
+//! A *feed* holds the latest value of one plan, endpoints query or leaf certificate, and one task
+//! keeps it current. Proxies with the same token share it. A change wakes only the feed's
+//! subscribers, which note its ID and read the value when their proxy is ready for an update.
+//!
+//! The servers authorize every read, so a proxy loses its configuration only when a server rejects
+//! its token. While no server answers, the feeds keep their values.
+
+mod assembly;
+mod feed;
+mod follow;
+mod status;
+mod watch;
+
+use std::sync::Arc;
+
+use config::AgentConfig;
+use mesh::DefaultPolicy;
+use model::{Str, acl, agent::ScopedId};
+use server::ClusterClient;
+use tokio::sync::watch::Receiver;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use self::{feed::Feeds, follow::Sources, status::StatusBoard};
+pub use self::{
+    status::{Delivery, LastRejection, ProxyStatus},
+    watch::{ConfigWatch, ProxySource},
+};
+use crate::{leaf_certs::LeafCertCache, local::Local};
+
+/// The source of proxy configurations. Clones share it.
+#[derive(Clone, Debug)]
+pub struct ProxyConfigs {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    feeds: Arc<Feeds>,
+    statuses: Arc<StatusBoard>,
+    local: Local,
+    config: Receiver<Arc<AgentConfig>>,
+    datacenter: Str,
+    acls_deny_by_default: bool,
+}
+
+impl ProxyConfigs {
+    /// Creates the source. `config` must still hold the startup configuration.
+    pub(crate) fn new(
+        cluster: ClusterClient,
+        leaf_certs: LeafCertCache,
+        local: Local,
+        config: Receiver<Arc<AgentConfig>>,
+        tasks: TaskTracker,
+        stopping: CancellationToken,
+    ) -> Self {
+        let startup = Arc::clone(&config.borrow());
+        let sources = Arc::new(Sources::new(cluster, leaf_certs, startup.server));
+        let feeds = Feeds::new(stopping, move |feed| {
+            tasks.spawn(Arc::clone(&sources).follow(feed));
+        });
+        let shared = Shared {
+            feeds,
+            statuses: Arc::new(StatusBoard::new(local.clone())),
+            local,
+            config,
+            datacenter: startup.node.datacenter.as_str().into(),
+            acls_deny_by_default: startup.acl.enabled
+                && startup.acl.default_policy == acl::DefaultPolicy::Deny,
+        };
+        Self { shared: Arc::new(shared) }
+    }
+
+    /// Returns `default_intention_policy` if set, or else the policy implied by the ACLs.
+    pub fn default_policy(&self) -> DefaultPolicy {
+        let policy = self.shared.config.borrow().default_intention_policy;
+        policy.map_or(DefaultPolicy::Implied(!self.shared.acls_deny_by_default), |policy| {
+            DefaultPolicy::Explicit(policy.is_allow())
+        })
+    }
+
+    /// Returns the status of a local proxy. It is empty until the proxy connects.
+    pub fn status(&self, id: &ScopedId) -> ProxyStatus {
+        self.shared.statuses.get(id)
+    }
+}

@@ -1,0 +1,167 @@
+//! Turns the values of one proxy's feeds into complete updates.
+//!
+//! A new plan is held back until all of its endpoints and leaf certificates have a value. Until
+//! then, the proxy keeps receiving the changes for its current plan.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use mesh::{
+    plan::{Plan, StreamError, Update},
+    planner::PlanQuery,
+};
+use tokio::time::Instant;
+
+use super::feed::{Feed, FeedId, Subscriber, Topic, Value};
+
+/// Maximum time for which an additional leaf certificate delays a plan, which may hold a denial.
+const LEAF_TIMEOUT: Duration = Duration::from_millis(500);
+
+#[derive(Debug)]
+pub(super) struct Assembly {
+    subscriber: Subscriber,
+    plan_feed: Option<FeedId>,
+    /// The last plan that was delivered, and the feeds that it names.
+    current: Option<(Arc<Plan>, BTreeSet<FeedId>)>,
+    pending: Option<Pending>,
+}
+
+#[derive(Debug)]
+struct Pending {
+    plan: Arc<Plan>,
+    parts: BTreeSet<FeedId>,
+    /// The parts that are new and have no value yet.
+    missing: BTreeSet<FeedId>,
+    /// Time at which the first of the plans that are held back arrived.
+    since: Instant,
+}
+
+impl Assembly {
+    pub(super) const fn new(subscriber: Subscriber) -> Self {
+        Self { subscriber, plan_feed: None, current: None, pending: None }
+    }
+
+    pub(super) const fn subscriber(&self) -> &Subscriber {
+        &self.subscriber
+    }
+
+    /// Follows `query` instead of the previous one.
+    pub(super) fn set_query(&mut self, query: PlanQuery) {
+        self.plan_feed = Some(self.subscriber.subscribe(Topic::Plan(Box::new(query))));
+        self.release_unused();
+    }
+
+    /// Returns everything that has changed since the last update, if anything has.
+    pub(super) fn collect(&mut self, now: Instant) -> Result<Option<Update>, StreamError> {
+        let mut changed = self.subscriber.take_changed();
+        if let Some(id) = self.plan_feed.filter(|id| changed.contains(id))
+            && let Some(Value::Plan(result)) = self.value(id)
+        {
+            self.hold(result?, now);
+        }
+        let mut update = Update::default();
+        if let Some(pending) = &mut self.pending {
+            let has_value = |id: &&FeedId| {
+                self.subscriber.feed(**id).is_some_and(|feed| feed.value().is_some())
+            };
+            for id in changed.iter().filter(has_value) {
+                pending.missing.remove(id);
+            }
+        }
+        if self.is_due(now)
+            && let Some(Pending { plan, parts, .. }) = self.pending.take()
+        {
+            changed.extend(parts.iter().filter(|id| !self.is_current(**id)));
+            update.plan = Some(Arc::clone(&plan));
+            self.current = Some((plan, parts));
+            self.release_unused();
+        }
+        let delivered = changed.into_iter().filter(|id| self.is_current(*id));
+        for feed in delivered.filter_map(|id| self.subscriber.feed(id)) {
+            match (feed.topic(), feed.value()) {
+                (Topic::Endpoints(query), Some(Value::Endpoints(endpoints))) => {
+                    update.endpoints.push((query.clone(), endpoints));
+                }
+                (Topic::Leaf(subject), Some(Value::Leaf(leaf))) => {
+                    update.leaves.push((subject.clone(), leaf));
+                }
+                (Topic::Leaf(subject), None) => update.leaves.push((subject.clone(), None)),
+                _ => {}
+            }
+        }
+        let is_empty =
+            update.plan.is_none() && update.endpoints.is_empty() && update.leaves.is_empty();
+        Ok((!is_empty).then_some(update))
+    }
+
+    /// Returns the time at which [`Self::collect`] may deliver a plan without a further change.
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        let pending = self.pending.as_ref().filter(|_| self.current.is_some())?;
+        Some(pending.since + LEAF_TIMEOUT).filter(|at| *at > now)
+    }
+
+    /// Returns `true` while the proxy waits for a plan or for one of its parts.
+    pub(super) fn is_incomplete(&self) -> bool {
+        self.pending.is_some()
+            || !matches!(self.plan_feed.and_then(|id| self.value(id)), Some(Value::Plan(Ok(_))))
+    }
+
+    /// Describes what an incomplete configuration waits for.
+    pub(super) fn awaited(&self) -> String {
+        let missing = self.pending.as_ref().and_then(|pending| pending.missing.first());
+        match missing.and_then(|id| self.subscriber.feed(*id)).map(Feed::topic) {
+            Some(Topic::Leaf(subject)) => format!("the certificate of {subject}"),
+            Some(Topic::Endpoints(_)) => "the endpoints of a cluster".into(),
+            _ => "its plan, which needs a server and a certificate authority".into(),
+        }
+    }
+
+    /// Makes `plan` the next plan, and subscribes to its parts.
+    fn hold(&mut self, plan: Arc<Plan>, now: Instant) {
+        let since = self.pending.take().map_or(now, |earlier| earlier.since);
+        if self.current.as_ref().is_none_or(|(current, _)| *current != plan) {
+            let queries = plan.endpoints_queries().into_iter().cloned().map(Topic::Endpoints);
+            let leaves = plan.identities().into_iter().cloned().map(Topic::Leaf);
+            let parts: BTreeSet<FeedId> =
+                queries.chain(leaves).map(|topic| self.subscriber.subscribe(topic)).collect();
+            let is_missing = |id: &FeedId| !self.is_current(*id) && self.value(*id).is_none();
+            let missing = parts.iter().copied().filter(is_missing).collect();
+            self.pending = Some(Pending { plan, parts, missing, since });
+        }
+        self.release_unused();
+    }
+
+    /// Returns `true` if the pending plan is complete, or has waited long enough for certificates
+    /// that no running listener or cluster needs.
+    fn is_due(&self, now: Instant) -> bool {
+        let Some(pending) = &self.pending else { return false };
+        let is_leaf = |id: &FeedId| {
+            self.subscriber.feed(*id).is_some_and(|feed| matches!(feed.topic(), Topic::Leaf(_)))
+        };
+        let only_adds_leaves = |(_, parts): &(Arc<Plan>, BTreeSet<FeedId>)| {
+            pending.missing.iter().all(is_leaf) && !parts.difference(&pending.parts).any(is_leaf)
+        };
+        pending.missing.is_empty()
+            || now >= pending.since + LEAF_TIMEOUT
+                && self.current.as_ref().is_some_and(only_adds_leaves)
+    }
+
+    fn is_current(&self, id: FeedId) -> bool {
+        self.current.as_ref().is_some_and(|(_, parts)| parts.contains(&id))
+    }
+
+    fn value(&self, id: FeedId) -> Option<Value> {
+        self.subscriber.feed(id)?.value()
+    }
+
+    fn release_unused(&mut self) {
+        let Self { subscriber, plan_feed, current, pending } = self;
+        subscriber.retain(|id| {
+            *plan_feed == Some(id)
+                || current.as_ref().is_some_and(|(_, parts)| parts.contains(&id))
+                || pending.as_ref().is_some_and(|pending| pending.parts.contains(&id))
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,208 @@
+//! Tests of completeness, sharing and coalescing, with feeds that the test fills.
+
+use mesh::{
+    DefaultPolicy, Trust,
+    plan::{
+        Cluster, Discovery, Endpoint, Endpoints, EndpointsQuery, Health, Identity, Leaf, ProxyKind,
+        UpstreamTls,
+    },
+    planner::ProxyRef,
+};
+use model::{Caller, Scope, Secret, Tenancy, intention::Service};
+use parking_lot::Mutex;
+use tokio_util::sync::CancellationToken;
+
+use super::*;
+use crate::proxy_config::feed::Feeds;
+
+struct Fixture {
+    feeds: Arc<Feeds>,
+    started: Arc<Mutex<Vec<Arc<Feed>>>>,
+    now: Instant,
+}
+
+fn plan_query(proxy: &str) -> PlanQuery {
+    let (tenancy, node, id) = (Tenancy::default(), "n".into(), proxy.into());
+    let default = DefaultPolicy::Explicit(false);
+    PlanQuery {
+        proxy: ProxyRef::Registered { tenancy, node, id },
+        datacenter: "dc1".into(),
+        default,
+    }
+}
+
+fn query(service: &str) -> EndpointsQuery {
+    let (scope, namespace) = (Scope::default(), "default".into());
+    EndpointsQuery::LocalGateways { scope, namespace, name: service.into() }
+}
+
+fn identity(service: &str) -> Identity {
+    Identity::Service(Service::in_default_tenancy(service))
+}
+
+/// Returns a plan with a cluster for each pair of upstream and client identity.
+fn plan(upstreams: &[(&str, &str)]) -> Plan {
+    let cluster = |(upstream, client): &(&str, &str)| {
+        let mut cluster = Cluster::new((*upstream).into(), Discovery::Query(query(upstream)));
+        let (peer, sni, spiffe_ids) = Default::default();
+        cluster.tls =
+            Some(UpstreamTls::Mutual { identity: identity(client), peer, sni, spiffe_ids });
+        (cluster.description.clone(), cluster)
+    };
+    Plan {
+        kind: ProxyKind::Sidecar,
+        service: "web".into(),
+        tenancy: Tenancy::default(),
+        datacenter: "dc1".into(),
+        trust: Trust::default(),
+        tls: Default::default(),
+        listeners: Vec::new(),
+        clusters: upstreams.iter().map(cluster).collect(),
+        access_logs: Default::default(),
+        warnings: Vec::new(),
+    }
+}
+
+impl Fixture {
+    fn new() -> Self {
+        let started = Arc::<Mutex<Vec<_>>>::default();
+        let list = Arc::clone(&started);
+        let feeds = Feeds::new(CancellationToken::new(), move |feed| list.lock().push(feed));
+        Self { feeds, started, now: Instant::now() }
+    }
+
+    fn proxy(&self, id: &str, token: &str) -> Assembly {
+        let caller = Caller::Client(Some(Secret::new(token.into())));
+        let mut assembly = Assembly::new(self.feeds.subscriber(caller));
+        assembly.set_query(plan_query(id));
+        assembly
+    }
+
+    fn running(&self, topic: &Topic) -> Vec<Arc<Feed>> {
+        let is_running = |feed: &&Arc<Feed>| feed.topic() == topic && !feed.stop.is_cancelled();
+        self.started.lock().iter().filter(is_running).cloned().collect()
+    }
+
+    fn publish(&self, topic: &Topic, value: &Value) {
+        let feeds = self.running(topic);
+        assert!(!feeds.is_empty(), "no feed follows {topic:?}");
+        for feed in feeds {
+            feed.publish(value.clone());
+        }
+    }
+
+    fn set_plan(&self, proxy: &str, upstreams: &[(&str, &str)]) {
+        let topic = Topic::Plan(Box::new(plan_query(proxy)));
+        self.publish(&topic, &Value::Plan(Ok(Arc::new(plan(upstreams)))));
+    }
+
+    fn set_port(&self, service: &str, port: u16) {
+        let endpoint = Endpoint { address: "h".into(), port, weight: 1, health: Health::Healthy };
+        let endpoints = Arc::new(Endpoints { endpoints: vec![endpoint], error: None });
+        self.publish(&Topic::Endpoints(query(service)), &Value::Endpoints(endpoints));
+    }
+
+    fn sign(&self, service: &str) {
+        let leaf = Arc::new(Leaf { chain_pem: service.into(), key_pem: Secret::default() });
+        self.publish(&Topic::Leaf(identity(service)), &Value::Leaf(Some(leaf)));
+    }
+
+    /// Summarizes the next update as its plan, ports and leaves.
+    fn collect(&self, assembly: &mut Assembly) -> String {
+        let Some(update) = assembly.collect(self.now).unwrap() else { return String::new() };
+        let ports = update.endpoints.iter().map(|(_, found)| found.endpoints[0].port.to_string());
+        let leaves = update.leaves.iter().map(|(_, leaf)| match leaf {
+            Some(leaf) => leaf.chain_pem.clone(),
+            None => "unsigned".into(),
+        });
+        let plan = update.plan.iter().map(|_| "plan".to_owned());
+        plan.chain(ports).chain(leaves).collect::<Vec<_>>().join(" ")
+    }
+
+    /// Returns a proxy that has received a plan with one upstream.
+    fn running_proxy(&self, id: &str, token: &str, upstream: &str) -> Assembly {
+        let mut assembly = self.proxy(id, token);
+        self.set_plan(id, &[(upstream, "web")]);
+        let early = self.collect(&mut assembly);
+        self.set_port(upstream, 1);
+        self.sign("web");
+        assert_eq!(early + &self.collect(&mut assembly), "plan 1 web");
+        assembly
+    }
+}
+
+#[test]
+fn delivers_nothing_until_the_first_plan_is_complete() {
+    let mut fixture = Fixture::new();
+    let mut proxy = fixture.proxy("p", "t");
+    assert_eq!(fixture.collect(&mut proxy), "");
+    fixture.set_plan("p", &[("db", "web")]);
+    assert_eq!(fixture.collect(&mut proxy), "");
+    fixture.set_port("db", 1);
+    fixture.now += Duration::from_secs(3_600);
+    assert_eq!(fixture.collect(&mut proxy), "");
+    assert!(proxy.is_incomplete() && proxy.awaited().contains("certificate of service web"));
+    fixture.sign("web");
+    assert_eq!(fixture.collect(&mut proxy), "plan 1 web");
+    assert!(!proxy.is_incomplete());
+}
+
+#[test]
+fn the_current_plan_stays_fresh_while_the_next_is_incomplete() {
+    let fixture = Fixture::new();
+    let mut proxy = fixture.running_proxy("p", "t", "db");
+    fixture.set_plan("p", &[("cache", "web")]);
+    fixture.set_port("db", 2);
+    assert_eq!(fixture.collect(&mut proxy), "2");
+    fixture.set_port("cache", 3);
+    assert_eq!(fixture.collect(&mut proxy), "plan 3");
+    assert!(fixture.running(&Topic::Endpoints(query("db"))).is_empty());
+}
+
+#[test]
+fn an_additional_leaf_delays_a_plan_briefly_but_a_replacement_is_awaited() {
+    let mut fixture = Fixture::new();
+    let mut proxy = fixture.running_proxy("p", "t", "db");
+    fixture.set_plan("p", &[("db", "web"), ("cache", "api")]);
+    assert_eq!(fixture.collect(&mut proxy), "");
+    fixture.set_port("cache", 3);
+    fixture.now = proxy.deadline(fixture.now).unwrap();
+    assert_eq!(fixture.collect(&mut proxy), "plan 3 unsigned");
+    fixture.sign("api");
+    assert_eq!(fixture.collect(&mut proxy), "api");
+
+    fixture.set_plan("p", &[("db", "renamed")]);
+    assert_eq!(fixture.collect(&mut proxy), "");
+    fixture.now += Duration::from_secs(3_600);
+    assert_eq!(fixture.collect(&mut proxy), "");
+    fixture.sign("renamed");
+    assert_eq!(fixture.collect(&mut proxy), "plan renamed");
+}
+
+#[test]
+fn a_change_reaches_only_its_users_and_coalesces() {
+    let fixture = Fixture::new();
+    let mut users = [("a", "t"), ("b", "t"), ("c", "other token")]
+        .map(|(id, token)| fixture.running_proxy(id, token, "db"));
+    let bystander = fixture.running_proxy("d", "t", "cache");
+    let db = Topic::Endpoints(query("db"));
+    assert_eq!(fixture.running(&db).len(), 2, "one feed for each token");
+    (2..100).for_each(|port| fixture.set_port("db", port));
+    assert_eq!(users.each_mut().map(|user| fixture.collect(user)), ["99"; 3]);
+    assert!(bystander.subscriber().take_changed().is_empty());
+    fixture.set_port("db", 99);
+    assert_eq!(fixture.collect(&mut users[0]), "");
+    drop(users);
+    assert!(fixture.running(&db).is_empty());
+}
+
+#[test]
+fn a_denial_is_reported_even_while_a_plan_is_incomplete() {
+    let fixture = Fixture::new();
+    let mut proxy = fixture.running_proxy("p", "t", "db");
+    fixture.set_plan("p", &[("cache", "web")]);
+    assert_eq!(fixture.collect(&mut proxy), "");
+    let denial = StreamError::Denied("no".into());
+    fixture.publish(&Topic::Plan(Box::new(plan_query("p"))), &Value::Plan(Err(denial.clone())));
+    assert_eq!(proxy.collect(fixture.now), Err(denial));
+}

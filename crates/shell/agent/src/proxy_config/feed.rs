@@ -1,0 +1,204 @@
+//! Shared values, each with the set of proxies that use it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+use mesh::{
+    plan::{Endpoints, EndpointsQuery, Identity, Leaf, Plan, StreamError},
+    planner::PlanQuery,
+};
+use model::{Caller, Str, acl::fingerprint};
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+pub(super) type FeedId = u64;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Topic {
+    Plan(Box<PlanQuery>),
+    Endpoints(EndpointsQuery),
+    Leaf(Identity),
+}
+
+/// The value of the [`Topic`] variant with the same name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Value {
+    Plan(Result<Arc<Plan>, StreamError>),
+    Endpoints(Arc<Endpoints>),
+    Leaf(Option<Arc<Leaf>>),
+}
+
+/// The fingerprint of a token, and a topic. Results are filtered by ACLs, so different tokens share
+/// no feed. On a server, they still share the query's cached result.
+type Key = (Str, Topic);
+
+/// All feeds that have a subscriber.
+pub(super) struct Feeds {
+    by_key: Mutex<HashMap<Arc<Key>, Arc<Feed>>>,
+    last_id: AtomicU64,
+    stopping: CancellationToken,
+    start: Box<dyn Fn(Arc<Feed>) + Send + Sync>,
+}
+
+#[derive(Debug)]
+pub(super) struct Feed {
+    id: FeedId,
+    key: Arc<Key>,
+    pub(super) caller: Caller,
+    /// Cancelled when the last subscriber leaves, or the agent stops.
+    pub(super) stop: CancellationToken,
+    value: Mutex<Option<Value>>,
+    subscribers: Mutex<BTreeMap<u64, Arc<Inbox>>>,
+}
+
+/// The feeds that changed since a subscriber last looked. It holds each at most once.
+#[derive(Debug, Default)]
+struct Inbox {
+    changed: Mutex<BTreeSet<FeedId>>,
+    wake: Notify,
+}
+
+/// The subscriptions of one proxy. Dropping it ends them.
+#[derive(Debug)]
+pub(super) struct Subscriber {
+    id: u64,
+    feeds: Arc<Feeds>,
+    caller: Caller,
+    token: Str,
+    inbox: Arc<Inbox>,
+    subscribed: BTreeMap<FeedId, Arc<Feed>>,
+}
+
+impl Feeds {
+    /// Creates an empty set. `start` is called for each new feed, and must keep it current until
+    /// [`Feed::stop`] is cancelled.
+    pub(super) fn new(
+        stopping: CancellationToken,
+        start: impl Fn(Arc<Feed>) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        let (by_key, last_id) = Default::default();
+        Arc::new(Self { by_key, last_id, stopping, start: Box::new(start) })
+    }
+
+    pub(super) fn subscriber(self: &Arc<Self>, caller: Caller) -> Subscriber {
+        let token = match &caller {
+            Caller::Client(Some(secret)) => fingerprint(secret.expose()),
+            Caller::Client(None) => "anonymous".into(),
+            Caller::Recovery => "recovery".into(),
+            Caller::Agent | Caller::Server => "internal".into(),
+        };
+        let (id, feeds) = (self.next_id(), Arc::clone(self));
+        Subscriber { id, feeds, caller, token, inbox: Arc::default(), subscribed: BTreeMap::new() }
+    }
+
+    fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Relaxed) + 1
+    }
+}
+
+impl fmt::Debug for Feeds {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Feeds").finish_non_exhaustive()
+    }
+}
+
+impl Feed {
+    pub(super) fn topic(&self) -> &Topic {
+        &self.key.1
+    }
+
+    pub(super) fn value(&self) -> Option<Value> {
+        self.value.lock().clone()
+    }
+
+    /// Replaces the value, and wakes the subscribers. Returns `false` if it is unchanged.
+    pub(super) fn publish(&self, value: Value) -> bool {
+        if self.value().as_ref() == Some(&value) {
+            return false;
+        }
+        *self.value.lock() = Some(value);
+        for inbox in self.subscribers.lock().values() {
+            inbox.changed.lock().insert(self.id);
+            inbox.wake.notify_one();
+        }
+        true
+    }
+}
+
+impl Subscriber {
+    pub(super) const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Returns a fingerprint of the token.
+    pub(super) const fn token(&self) -> &Str {
+        &self.token
+    }
+
+    /// Subscribes to a topic, unless it is subscribed already. A new subscription counts as changed.
+    pub(super) fn subscribe(&mut self, topic: Topic) -> FeedId {
+        let key = Arc::new((self.token.clone(), topic));
+        let mut by_key = self.feeds.by_key.lock();
+        let mut is_new = false;
+        let feed = Arc::clone(by_key.entry(Arc::clone(&key)).or_insert_with(|| {
+            is_new = true;
+            Arc::new(Feed {
+                id: self.feeds.next_id(),
+                key,
+                caller: self.caller.clone(),
+                stop: self.feeds.stopping.child_token(),
+                value: Mutex::default(),
+                subscribers: Mutex::default(),
+            })
+        }));
+        if feed.subscribers.lock().insert(self.id, Arc::clone(&self.inbox)).is_none() {
+            self.inbox.changed.lock().insert(feed.id);
+        }
+        drop(by_key);
+        if is_new {
+            (self.feeds.start)(Arc::clone(&feed));
+        }
+        let id = feed.id;
+        self.subscribed.insert(id, feed);
+        id
+    }
+
+    /// Ends the subscriptions for which `is_needed` returns `false`.
+    pub(super) fn retain(&mut self, is_needed: impl Fn(FeedId) -> bool) {
+        for (_, feed) in self.subscribed.extract_if(.., |id, _| !is_needed(*id)) {
+            let mut by_key = self.feeds.by_key.lock();
+            let mut subscribers = feed.subscribers.lock();
+            subscribers.remove(&self.id);
+            if subscribers.is_empty() {
+                by_key.remove(&feed.key);
+                feed.stop.cancel();
+            }
+        }
+    }
+
+    pub(super) fn feed(&self, id: FeedId) -> Option<&Feed> {
+        self.subscribed.get(&id).map(|feed| &**feed)
+    }
+
+    pub(super) fn take_changed(&self) -> BTreeSet<FeedId> {
+        std::mem::take(&mut *self.inbox.changed.lock())
+    }
+
+    /// Waits until [`Self::take_changed`] may return something.
+    pub(super) async fn changed(&self) {
+        self.inbox.wake.notified().await;
+    }
+}
+
+impl Drop for Subscriber {
+    fn drop(&mut self) {
+        self.retain(|_| false);
+    }
+}

@@ -1,0 +1,214 @@
+//! The tasks that keep feeds current.
+
+use std::{
+    sync::{Arc, Once},
+    time::Duration,
+};
+
+use mesh::{
+    plan::{Endpoints, EndpointsQuery, Identity, Leaf, StreamError},
+    planner::{PlanError, PlanQuery},
+};
+use model::Caller;
+use server::{ClusterClient, Consistency, ReadOptions, RpcError, RpcQuery};
+use tokio::{
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+use super::feed::{Feed, Topic, Value};
+use crate::leaf_certs::LeafCertCache;
+
+/// Maximum duration of one blocking read.
+const WAIT: Duration = Duration::from_secs(300);
+/// Minimum times between two reads. The first change of a burst is read at once, and the others
+/// together.
+const PLAN_PAUSE: Duration = Duration::from_millis(50);
+const PAUSE: Duration = Duration::from_millis(10);
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// Interval at which a leaf certificate is requested again after a denial.
+const DENIED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
+/// Maximum number of endpoints queries that block on a client agent. Each takes one of the 65,536
+/// streams of the connection to its server. Further queries are polled.
+const MAX_CLIENT_WATCHES: usize = 32_768;
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Debug)]
+pub(super) struct Sources {
+    cluster: ClusterClient,
+    leaf_certs: LeafCertCache,
+    watch_permits: Semaphore,
+    limit_warning: Once,
+}
+
+/// The position of one query's reads.
+struct Cursor {
+    options: ReadOptions,
+    failures: u32,
+}
+
+impl Sources {
+    pub(super) fn new(cluster: ClusterClient, leaf_certs: LeafCertCache, is_server: bool) -> Self {
+        let permits = if is_server { Semaphore::MAX_PERMITS } else { MAX_CLIENT_WATCHES };
+        let (watch_permits, limit_warning) = (Semaphore::new(permits), Once::new());
+        Self { cluster, leaf_certs, watch_permits, limit_warning }
+    }
+
+    pub(super) async fn follow(self: Arc<Self>, feed: Arc<Feed>) {
+        let (feed, stop) = (&*feed, &feed.stop);
+        // Boxed, so that each task is only as large as its own kind needs.
+        match feed.topic() {
+            Topic::Plan(query) => stop.run_until_cancelled(Box::pin(self.plan(feed, query))).await,
+            Topic::Endpoints(query) => {
+                stop.run_until_cancelled(Box::pin(self.endpoints(feed, query))).await
+            }
+            Topic::Leaf(subject) => {
+                stop.run_until_cancelled(Box::pin(self.leaf(feed, subject))).await
+            }
+        };
+    }
+
+    async fn plan(&self, feed: &Feed, query: &PlanQuery) {
+        let mut cursor = Cursor::new();
+        loop {
+            let result = match cursor.read(&self.cluster, &feed.caller, query).await {
+                Ok(Ok(plan)) => Some(Ok(Arc::new(plan))),
+                Ok(Err(PlanError::CaNotInitialized)) => None,
+                Ok(Err(PlanError::Denied(access))) => {
+                    // A client agent's copy of the token may still allow what the server denied.
+                    let checked = self.cluster.require(&feed.caller, &access.required_permission());
+                    Some(Err(StreamError::Denied(match checked {
+                        Err(RpcError::PermissionDenied(message)) => message,
+                        _ => "Permission denied: the token lacks service:write on the proxy's \
+                              service"
+                            .into(),
+                    })))
+                }
+                Ok(Err(error)) => Some(Err(StreamError::NotRegistered(error.to_string()))),
+                Err(RpcError::PermissionDenied(message)) => Some(Err(StreamError::Denied(message))),
+                Err(error @ RpcError::TokenNotFound { .. }) => {
+                    Some(Err(StreamError::UnknownToken(error.to_string())))
+                }
+                Err(_) => None,
+            };
+            if let Some(result) = result {
+                feed.publish(Value::Plan(result));
+            }
+            sleep(cursor.delay(PLAN_PAUSE)).await;
+        }
+    }
+
+    /// Follows an endpoints query. An error leaves the last value in place; if the token is at
+    /// fault, the plan's feed ends the stream.
+    async fn endpoints(&self, feed: &Feed, query: &EndpointsQuery) {
+        let (mut cursor, mut permit) = (Cursor::new(), None);
+        loop {
+            let read: Result<Endpoints, _> = cursor.read(&self.cluster, &feed.caller, query).await;
+            if let Ok(endpoints) = read {
+                feed.publish(Value::Endpoints(Arc::new(endpoints)));
+            }
+            permit = permit.or_else(|| self.watch_permits.try_acquire().ok());
+            if permit.is_some() {
+                sleep(cursor.delay(PAUSE)).await;
+                continue;
+            }
+            self.limit_warning.call_once(|| {
+                tracing::warn!("the proxies of this client agent watch more than {MAX_CLIENT_WATCHES} sets of endpoints, so the others are updated only every {POLL_INTERVAL:?}; move proxies to other agents");
+            });
+            cursor = Cursor::new();
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    async fn leaf(&self, feed: &Feed, subject: &Identity) {
+        let (caller, mut index, mut failures) = (&feed.caller, None, 0);
+        loop {
+            self.cluster.prepare(caller).await;
+            let result = match index.take() {
+                None => Box::pin(self.leaf_certs.get(caller, subject)).await,
+                Some(index) => self.leaf_certs.get_blocking(caller, subject, index, WAIT).await,
+            };
+            let token = self.cluster.identify(caller).ok().filter(|token| !token.is_unresolved());
+            match (result, token) {
+                (Ok(leaf), _) => {
+                    let (chain_pem, key_pem) = (leaf.chain_pem.clone(), leaf.private_key.clone());
+                    feed.publish(Value::Leaf(Some(Arc::new(Leaf { chain_pem, key_pem }))));
+                    (index, failures) = (Some(leaf.index), 0);
+                    sleep(PAUSE).await;
+                }
+                (
+                    Err(RpcError::PermissionDenied(cause) | RpcError::InvalidRequest(cause)),
+                    Some(token),
+                ) => {
+                    if feed.publish(Value::Leaf(None)) {
+                        tracing::warn!("no leaf certificate for {subject}: {cause}");
+                    }
+                    drop(timeout(DENIED_RETRY_INTERVAL, token.changed()).await);
+                }
+                // This includes a denial by `acl.down_policy`, which no server has confirmed.
+                (Err(error), _) => {
+                    log_failure(&error, failures);
+                    failures = failures.saturating_add(1);
+                    sleep(backoff(failures)).await;
+                }
+            }
+        }
+    }
+}
+
+impl Cursor {
+    /// Starts with a read that the leader confirms. A server that has just restarted may hold older
+    /// data than the proxy already has.
+    fn new() -> Self {
+        Self { options: ReadOptions::default(), failures: 0 }
+    }
+
+    /// Returns the first result, and from then on waits for the next.
+    async fn read<Q: RpcQuery>(
+        &mut self,
+        cluster: &ClusterClient,
+        caller: &Caller,
+        query: &Q,
+    ) -> Result<Q::Output, RpcError> {
+        match cluster.query(caller, query, self.options).await {
+            Ok(read) => {
+                // Stale reads stay blocked through an election.
+                let consistency = Consistency::Stale;
+                self.options = ReadOptions { min_index: read.index, wait: WAIT, consistency };
+                self.failures = 0;
+                Ok(read.result.into_value())
+            }
+            Err(error) => {
+                log_failure(&error, self.failures);
+                self.failures = self.failures.saturating_add(1);
+                self.options.min_index = 0;
+                if error == RpcError::NoLeader {
+                    self.options.consistency = Consistency::Stale;
+                }
+                Err(error)
+            }
+        }
+    }
+
+    fn delay(&self, pause: Duration) -> Duration {
+        if self.failures == 0 { pause } else { backoff(self.failures) }
+    }
+}
+
+/// Logs the first failure of a series. Outages and rejected tokens affect all of a proxy's feeds
+/// and are reported once elsewhere.
+fn log_failure(error: &RpcError, earlier_failures: u32) {
+    let is_expected = error.is_retry_safe()
+        || matches!(error, RpcError::TokenNotFound { .. } | RpcError::PermissionDenied(_));
+    match (earlier_failures, is_expected) {
+        (0, true) => tracing::debug!(%error, "cannot read a proxy's configuration; will retry"),
+        (0, false) => tracing::warn!(%error, "cannot read a proxy's configuration; will retry"),
+        _ => {}
+    }
+}
+
+fn backoff(failures: u32) -> Duration {
+    let doubled = MIN_BACKOFF.saturating_mul(1 << failures.min(8));
+    doubled.min(MAX_BACKOFF).mul_f64(0.5 + rand::random::<f64>() / 2.0)
+}

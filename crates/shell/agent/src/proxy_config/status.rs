@@ -1,0 +1,272 @@
+//! The status of each local proxy, and the check that fails while its configuration is broken.
+//!
+//! A TCP check passes as long as the proxy listens, whatever it does with the connections. A
+//! problem is therefore published as a check of its own. It outlasts the stream that found it, and
+//! is cleared when a proxy has applied a sound configuration. Only a token that has received the
+//! proxy's configuration can affect either the status or the check.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use mesh::plan::{
+    Direction, FilterChain, Forwarding, Identity, Plan, ProxyKind, StreamError, Update,
+};
+use model::{Str, Timestamp, agent::ScopedId};
+use parking_lot::Mutex;
+use serde::Serialize;
+
+use crate::{checks::Outcome, local::Local, system::wall_clock::now};
+
+/// The state of a proxy's configuration stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyStatus {
+    /// The program and its version, such as `envoy 1.40.0`.
+    pub software: String,
+    pub connected: bool,
+    /// Time at which the latest stream received its first configuration.
+    pub connected_at: Option<Timestamp>,
+    /// Always `None` for the built-in proxy, which acknowledges nothing.
+    pub last_acknowledged_at: Option<Timestamp>,
+    pub last_rejection: Option<LastRejection>,
+    /// The output of the proxy's configuration check, while that check exists.
+    pub problem: Option<String>,
+    /// Settings that have no effect.
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct LastRejection {
+    pub at: Timestamp,
+    pub resource_type: String,
+    pub message: String,
+}
+
+/// The proxy's response to the updates so far. Until there is one, an earlier problem remains.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Delivery {
+    /// The proxy runs the latest configuration.
+    Applied,
+    Failed(Outcome),
+}
+
+#[derive(Debug)]
+pub(super) struct StatusBoard {
+    local: Local,
+    records: Mutex<Records>,
+}
+
+#[derive(Debug, Default)]
+struct Records {
+    by_proxy: BTreeMap<ScopedId, Record>,
+    /// Size at which the records of deregistered proxies are next removed.
+    prune_at: usize,
+}
+
+#[derive(Debug, Default)]
+struct Record {
+    status: ProxyStatus,
+    /// The stream that may write the record while it is connected. During a hot restart of Envoy,
+    /// that is the newer one.
+    stream: u64,
+    /// Fingerprint of that stream's token.
+    token: Str,
+}
+
+/// The handle through which one stream writes its proxy's status.
+#[derive(Debug)]
+pub(super) struct Reporter {
+    board: Arc<StatusBoard>,
+    proxy: ScopedId,
+    stream: u64,
+    token: Str,
+    software: String,
+    is_authorized: bool,
+    closed: Option<Outcome>,
+    unsigned: BTreeSet<Identity>,
+    warnings: Vec<String>,
+    /// Set from a new plan or leaf certificate until the proxy has applied it.
+    may_start_listening: bool,
+}
+
+impl StatusBoard {
+    pub(super) fn new(local: Local) -> Self {
+        Self { local, records: Mutex::default() }
+    }
+
+    pub(super) fn get(&self, proxy: &ScopedId) -> ProxyStatus {
+        let status = self.records.lock().by_proxy.get(proxy).map(|record| record.status.clone());
+        ProxyStatus { problem: self.local.proxy_problem(proxy), ..status.unwrap_or_default() }
+    }
+
+    pub(super) fn reporter(
+        self: &Arc<Self>,
+        proxy: ScopedId,
+        stream: u64,
+        token: Str,
+        software: String,
+    ) -> Reporter {
+        Reporter {
+            board: Arc::clone(self),
+            proxy,
+            stream,
+            token,
+            software,
+            is_authorized: false,
+            closed: None,
+            unsigned: BTreeSet::new(),
+            warnings: Vec::new(),
+            may_start_listening: false,
+        }
+    }
+}
+
+impl Reporter {
+    /// Notes what an update means for the proxy's health.
+    pub(super) fn observe(&mut self, update: &Update) {
+        if !std::mem::replace(&mut self.is_authorized, true) {
+            let mut records = self.board.records.lock();
+            if records.by_proxy.len() >= records.prune_at {
+                records.by_proxy.retain(|proxy, _| self.board.local.has_proxy(proxy));
+                records.prune_at = 2 * records.by_proxy.len() + 16;
+            }
+            self.take_over(records.by_proxy.entry(self.proxy.clone()).or_default());
+        }
+        if let Some(plan) = &update.plan {
+            self.closed = closed_chains(plan);
+            if !self.unsigned.is_empty() {
+                let needed = plan.identities();
+                self.unsigned.retain(|subject| needed.contains(subject));
+            }
+        }
+        for (subject, leaf) in &update.leaves {
+            match leaf {
+                Some(_) => self.unsigned.remove(subject),
+                None => self.unsigned.insert(subject.clone()),
+            };
+        }
+        self.may_start_listening |= update.plan.is_some() || !update.leaves.is_empty();
+    }
+
+    /// Replaces the settings without effect, and logs the new ones.
+    pub(super) fn set_warnings(&mut self, warnings: Vec<String>) {
+        for warning in warnings.iter().filter(|warning| !self.warnings.contains(warning)) {
+            tracing::warn!(proxy = %self.proxy, "{warning}");
+        }
+        self.edit(|status| status.warnings.clone_from(&warnings));
+        self.warnings = warnings;
+    }
+
+    pub(super) fn report(&mut self, delivery: Delivery) {
+        let failure = match delivery {
+            Delivery::Failed(outcome) => Some(outcome),
+            Delivery::Applied => None,
+        };
+        let unsigned = self.unsigned.first().map(|subject| {
+            Outcome::warning(format!(
+                "the proxy has no leaf certificate for {subject}, so it carries no traffic for \
+                 it; the agent's log gives the cause"
+            ))
+        });
+        let problems = [unsigned, self.closed.clone(), failure].into_iter().flatten();
+        let worst = problems.max_by_key(|problem| problem.status);
+        self.edit(|_| self.set_problem(worst));
+        if std::mem::take(&mut self.may_start_listening) {
+            self.board.local.check_proxy_now(&self.proxy);
+        }
+    }
+
+    /// Records the error that ends the stream.
+    pub(super) fn end(&mut self, error: &StreamError) {
+        let mut records = self.board.records.lock();
+        if let StreamError::NotRegistered(_) = error {
+            if !self.board.local.has_proxy(&self.proxy) {
+                records.by_proxy.remove(&self.proxy);
+            }
+        } else if records.by_proxy.get(&self.proxy).is_some_and(|last| last.token == self.token) {
+            // This also covers a token that was revoked while the proxy was disconnected.
+            self.set_problem(Some(Outcome::critical(format!(
+                "the proxy's token was rejected, so the proxy denies every caller: {error}; \
+                 restart it with a token that has service:write on its service"
+            ))));
+        }
+        self.is_authorized = false;
+    }
+
+    pub(super) fn record_acknowledgement(&self) {
+        self.edit(|status| status.last_acknowledged_at = Some(now()));
+    }
+
+    pub(super) fn record_rejection(&self, resource_type: String, message: String) {
+        let rejection = LastRejection { at: now(), resource_type, message };
+        self.edit(|status| status.last_rejection = Some(rejection));
+    }
+
+    fn set_problem(&self, problem: Option<Outcome>) {
+        let output = problem.as_ref().map(|problem| problem.output.clone());
+        match (self.board.local.set_proxy_problem(&self.proxy, problem), output) {
+            (true, Some(output)) => tracing::error!(proxy = %self.proxy, "{output}"),
+            (true, None) => {
+                tracing::info!(proxy = %self.proxy, "the proxy's configuration works again")
+            }
+            (false, _) => {}
+        }
+    }
+
+    /// Changes the status, unless another connected stream owns it.
+    fn edit(&self, change: impl FnOnce(&mut ProxyStatus)) {
+        let mut records = self.board.records.lock();
+        let Some(record) = records.by_proxy.get_mut(&self.proxy).filter(|_| self.is_authorized)
+        else {
+            return;
+        };
+        if !record.status.connected {
+            self.take_over(record);
+        }
+        if record.stream == self.stream {
+            change(&mut record.status);
+        }
+    }
+
+    fn take_over(&self, record: &mut Record) {
+        (record.stream, record.token) = (self.stream, self.token.clone());
+        record.status.software.clone_from(&self.software);
+        record.status.warnings.clone_from(&self.warnings);
+        (record.status.connected, record.status.connected_at) = (true, Some(now()));
+    }
+}
+
+impl Drop for Reporter {
+    fn drop(&mut self) {
+        let mut records = self.board.records.lock();
+        let record = records.by_proxy.get_mut(&self.proxy);
+        if let Some(record) = record.filter(|record| record.stream == self.stream) {
+            record.status.connected = false;
+        }
+    }
+}
+
+/// Reports the filter chains that close every connection. The problem is critical if callers can
+/// reach nothing through the proxy, so that a gateway keeps serving its other services.
+fn closed_chains(plan: &Plan) -> Option<Outcome> {
+    let is_closed = |chain: &FilterChain| matches!(chain.forwarding, Forwarding::Closed { .. });
+    let chains = || {
+        plan.listeners
+            .iter()
+            .flat_map(|listener| listener.filter_chains.iter().map(move |chain| (listener, chain)))
+    };
+    let (name, reason) = chains().find_map(|(listener, chain)| match &chain.forwarding {
+        Forwarding::Closed { reason } => Some((&listener.name, reason)),
+        _ => None,
+    })?;
+    let is_unreachable = match plan.kind {
+        ProxyKind::Sidecar => chains()
+            .any(|(listener, chain)| listener.direction == Direction::Inbound && is_closed(chain)),
+        _ => chains().all(|(_, chain)| is_closed(chain)),
+    };
+    let output = format!("listener {name} closes connections: {reason}");
+    Some(if is_unreachable { Outcome::critical(output) } else { Outcome::warning(output) })
+}

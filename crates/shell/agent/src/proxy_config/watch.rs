@@ -1,0 +1,177 @@
+//! The stream of updates for one proxy and token.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use config::AgentConfig;
+use mesh::{
+    plan::{StreamError, Update},
+    planner::{PlanQuery, ProxyRef},
+};
+use model::{Caller, agent::ScopedId};
+use tokio::{
+    sync::watch::Receiver,
+    time::{Instant, sleep_until},
+};
+
+use super::{
+    ProxyConfigs,
+    assembly::Assembly,
+    status::{Delivery, Reporter},
+};
+
+/// Time after which a configuration that is still incomplete is logged.
+const SLOW_ASSEMBLY: Duration = Duration::from_secs(15);
+const WARNING_INTERVAL: Duration = Duration::from_secs(300);
+
+/// The origin of a proxy's definition.
+#[derive(Clone, Debug)]
+pub enum ProxySource {
+    /// A proxy that is registered with this agent. Only such a proxy has a status and checks.
+    Local(ScopedId),
+    /// A proxy in the catalog, or one that supplies its own definition.
+    Other(Box<ProxyRef>),
+}
+
+/// A watch on one proxy's configuration. Dropping it releases the feeds.
+#[derive(Debug)]
+pub struct ConfigWatch {
+    configs: ProxyConfigs,
+    source: ProxySource,
+    assembly: Assembly,
+    /// Set if the query must be derived again from the registration and the agent's settings.
+    is_query_outdated: bool,
+    /// Closes when the registration changes.
+    registration: Option<Receiver<()>>,
+    config: Receiver<Arc<AgentConfig>>,
+    reporter: Option<Reporter>,
+    warn_at: Option<Instant>,
+}
+
+impl ProxyConfigs {
+    /// Starts to watch a proxy. `software` names its program and version, for the status.
+    pub fn watch(&self, caller: Caller, source: ProxySource, software: String) -> ConfigWatch {
+        let subscriber = self.shared.feeds.subscriber(caller);
+        let reporter = match &source {
+            ProxySource::Local(id) => {
+                let (stream, token) = (subscriber.id(), subscriber.token().clone());
+                Some(self.shared.statuses.reporter(id.clone(), stream, token, software))
+            }
+            ProxySource::Other(_) => None,
+        };
+        ConfigWatch {
+            configs: self.clone(),
+            source,
+            assembly: Assembly::new(subscriber),
+            is_query_outdated: true,
+            registration: None,
+            config: self.shared.config.clone(),
+            reporter,
+            warn_at: None,
+        }
+    }
+}
+
+impl ConfigWatch {
+    /// Waits for the next update. The first is complete, and each later one holds everything that
+    /// changed since the previous call. Cancellation loses nothing.
+    ///
+    /// # Errors
+    /// Fails if the proxy is not registered, or the token lacks `service:write` on its service. The
+    /// watch must then be dropped. An outage of the servers is not an error.
+    pub async fn next(&mut self) -> Result<Update, StreamError> {
+        let result = self.wait_for_update().await;
+        match (&mut self.reporter, &result) {
+            (Some(reporter), Ok(update)) => reporter.observe(update),
+            (Some(reporter), Err(error)) => reporter.end(error),
+            (None, _) => {}
+        }
+        result
+    }
+
+    /// Records what the proxy made of the updates, and derives its health.
+    pub fn report(&mut self, delivery: Delivery) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.report(delivery);
+        }
+    }
+
+    /// Replaces the list of settings that have no effect on this proxy.
+    pub fn set_warnings(&mut self, warnings: Vec<String>) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.set_warnings(warnings);
+        }
+    }
+
+    pub(crate) fn record_acknowledgement(&self) {
+        self.reporter.iter().for_each(Reporter::record_acknowledgement);
+    }
+
+    pub(crate) fn record_rejection(&self, resource_type: String, message: String) {
+        if let Some(reporter) = &self.reporter {
+            reporter.record_rejection(resource_type, message);
+        }
+    }
+
+    async fn wait_for_update(&mut self) -> Result<Update, StreamError> {
+        loop {
+            if std::mem::take(&mut self.is_query_outdated) {
+                let query = self.query()?;
+                self.assembly.set_query(query);
+            }
+            let now = Instant::now();
+            if let Some(update) = self.assembly.collect(now)? {
+                return Ok(update);
+            }
+            self.warn_if_slow(now);
+            let warn_at = self.warn_at.filter(|at| *at > now);
+            let deadline = self.assembly.deadline(now).into_iter().chain(warn_at).min();
+            let registration_changed = async {
+                match &mut self.registration {
+                    Some(registration) => drop(registration.changed().await),
+                    None => pending().await,
+                }
+            };
+            self.is_query_outdated = tokio::select! {
+                () = self.assembly.subscriber().changed() => false,
+                () = registration_changed => true,
+                Ok(()) = self.config.changed() => true,
+                () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => false,
+            };
+        }
+    }
+
+    fn query(&mut self) -> Result<PlanQuery, StreamError> {
+        let shared = &self.configs.shared;
+        let proxy = match &self.source {
+            ProxySource::Other(proxy) => ProxyRef::clone(proxy),
+            ProxySource::Local(id) => {
+                let node = shared.local.node();
+                let found = shared.local.watch_proxy(id).ok_or_else(|| {
+                    StreamError::NotRegistered(format!(
+                        "proxy \"{id}\" is not registered on node {:?}; register it with this agent",
+                        node.node
+                    ))
+                })?;
+                self.registration = Some(found.changed);
+                ProxyRef::local(node, &found.service, found.exposed_checks)
+            }
+        };
+        let (datacenter, default) = (shared.datacenter.clone(), self.configs.default_policy());
+        Ok(PlanQuery { proxy, datacenter, default })
+    }
+
+    /// Logs the missing part of a configuration that stays incomplete.
+    fn warn_if_slow(&mut self, now: Instant) {
+        if !self.assembly.is_incomplete() {
+            self.warn_at = None;
+        } else if *self.warn_at.get_or_insert(now + SLOW_ASSEMBLY) <= now {
+            self.warn_at = Some(now + WARNING_INTERVAL);
+            let proxy = match &self.source {
+                ProxySource::Local(id) => id.to_string(),
+                ProxySource::Other(_) => "(not registered with this agent)".into(),
+            };
+            let awaited = self.assembly.awaited();
+            tracing::warn!(%proxy, "the proxy's configuration is still waiting for {awaited}; check that the cluster has a leader");
+        }
+    }
+}

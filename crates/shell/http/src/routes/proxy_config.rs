@@ -1,0 +1,135 @@
+//! The stream that configures the built-in proxy, and the status of local proxies.
+
+use std::{convert::Infallible, time::Duration};
+
+use agent::{
+    checks::Outcome,
+    proxy_config::{ConfigWatch, Delivery, ProxySource},
+};
+use bytes::Bytes;
+use http::StatusCode;
+use http_body_util::{BodyExt, StreamBody};
+use hyper::body::Frame;
+use mesh::{
+    builtin::{self, Unsupported},
+    plan::{Message, StreamError, Update},
+};
+use model::{
+    Tenancy,
+    acl::{Access::Read, Permission, Resource},
+    agent::ScopedId,
+};
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::{ca::require_connect, plan::inline_proxy};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+/// Maximum time for which the response's status waits for the servers' verdict on the token. A
+/// later denial is sent in the stream.
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+struct ConfigStream {
+    watch: ConfigWatch,
+    stopping: CancellationToken,
+    /// The effect of the current plan on the built-in proxy.
+    delivery: Delivery,
+}
+
+/// `GET /v1/agent/connect/proxy-config/ID`: streams the configuration of a local proxy.
+pub(super) async fn stream_registered(call: Call) -> Result<Reply, HttpError> {
+    stream_reply(&call, ProxySource::Local(proxy_id(&call)?)).await
+}
+
+/// `POST /v1/agent/connect/proxy-config`: streams the configuration of the sidecar in the body.
+pub(super) async fn stream_unregistered(call: Call) -> Result<Reply, HttpError> {
+    stream_reply(&call, ProxySource::Other(Box::new(inline_proxy(&call)?))).await
+}
+
+/// `GET /v1/agent/connect/proxy-status/ID`. Requires `service:read` on the proxy's own name, like
+/// its checks.
+pub(super) async fn status(call: Call) -> Result<Reply, HttpError> {
+    let (id, agent) = (proxy_id(&call)?, call.api.agent());
+    call.cluster().identify(&call.caller)?;
+    let proxy = agent.local().service(&id.namespace, &id.id).filter(|row| !row.kind.is_empty());
+    let proxy = proxy.ok_or_else(|| {
+        HttpError::not_found(format!("proxy \"{id}\" is not registered with this agent"))
+    })?;
+    let tenancy =
+        Tenancy { partition: call.scope().agent_partition(), namespace: id.namespace.clone() };
+    let permission = Permission::named(Resource::Service, Read, &tenancy, &proxy.service);
+    call.cluster().require(&call.caller, &permission)?;
+    call.json(&agent.proxy_configs().status(&id))
+}
+
+fn proxy_id(call: &Call) -> Result<ScopedId, HttpError> {
+    let id = call.required_suffix("Missing proxy ID")?;
+    Ok(ScopedId::new(&call.scope().single_local_namespace()?, &id))
+}
+
+async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpError> {
+    require_connect(call)?;
+    let agent = call.api.agent();
+    let watch = agent.proxy_configs().watch(call.caller.clone(), source, "built-in".into());
+    let stopping = agent.stopping().clone();
+    let mut stream = ConfigStream { watch, stopping, delivery: Delivery::Applied };
+    let first = match stream.next(FIRST_MESSAGE_TIMEOUT).await {
+        None => return Err(HttpError::shutting_down()),
+        Some(Message::Error(StreamError::NotRegistered(text))) => {
+            return Err(HttpError::not_found(text));
+        }
+        Some(Message::Error(error)) => {
+            return Err(HttpError::new(StatusCode::FORBIDDEN, error.to_string()));
+        }
+        Some(message) => message,
+    };
+    let lines = futures_util::stream::unfold(Some((stream, Some(first))), |state| async move {
+        let (mut stream, first) = state?;
+        let message = match first {
+            Some(first) => first,
+            None => stream.next(Message::HEARTBEAT_INTERVAL).await?,
+        };
+        let rest = (!matches!(message, Message::Error(_))).then_some((stream, None));
+        let line = message.encode_with_keys().inspect_err(|error| {
+            tracing::error!(%error, "cannot encode a proxy's configuration; please report this bug");
+        });
+        Some((Ok::<_, Infallible>(Frame::data(Bytes::from(line.ok()?))), rest))
+    });
+    let reply = Reply::stream(StreamBody::new(lines).boxed_unsync());
+    Ok(reply
+        .with_header("content-type", "application/x-ndjson")
+        .with_header("cache-control", "no-store"))
+}
+
+impl ConfigStream {
+    /// Returns the next message, or a heartbeat after `silence`; `None` if the agent stops.
+    async fn next(&mut self, silence: Duration) -> Option<Message> {
+        let next = self.stopping.run_until_cancelled(timeout(silence, self.watch.next())).await?;
+        Some(match next {
+            Ok(Ok(update)) => {
+                self.report(&update);
+                Message::Update(update)
+            }
+            Ok(Err(error)) => Message::Error(error),
+            Err(_) => Message::Heartbeat,
+        })
+    }
+
+    /// Derives the proxy's status from what it is sent, because it acknowledges nothing.
+    fn report(&mut self, update: &Update) {
+        if let Some(plan) = &update.plan {
+            let unsupported = builtin::unsupported(plan);
+            let closed = unsupported.iter().find(|one| matches!(one, Unsupported::Closed { .. }));
+            let failed =
+                |closed: &Unsupported| Delivery::Failed(Outcome::warning(closed.to_string()));
+            self.delivery = closed.map_or(Delivery::Applied, failed);
+            let warnings = plan.warnings.iter().cloned();
+            self.watch.set_warnings(
+                warnings.chain(unsupported.iter().map(ToString::to_string)).collect(),
+            );
+        }
+        if update.plan.is_some() || !update.leaves.is_empty() {
+            self.watch.report(self.delivery.clone());
+        }
+    }
+}
