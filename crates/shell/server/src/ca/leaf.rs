@@ -94,3 +94,65 @@ pub(super) fn check_ingress_names(store: &Store, request: &IngressCsr) -> Result
         ))),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use model::{
+        Caller,
+        acl::{Authorizer, DefaultPolicy, Rules},
+    };
+    use serde_json::json;
+    use state::{Envelope, FORMAT, RequestId};
+
+    use super::*;
+
+    const EDGE: &str = "spiffe://c1.consul/ns/default/dc/dc1/svc/edge";
+
+    fn csr(uri: &str, dns_names: &[&str]) -> String {
+        let dns_names: Vec<String> = dns_names.iter().map(ToString::to_string).collect();
+        pki::generate_ingress_csr(uri, &dns_names).unwrap().csr_pem
+    }
+
+    #[test]
+    fn gateway_certificates_require_their_own_permissions() {
+        let may_sign = |csr_pem: String, rules: &str| {
+            let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
+            let required = SignLeaf { csr_pem }.required_permissions();
+            required.is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
+        };
+        let (mesh, services) = ("mesh = \"write\"", "service_prefix \"\" { policy = \"write\" }");
+        let gateway = || csr("spiffe://c1.consul/gateway/mesh/dc/dc1", &[]);
+        assert!(may_sign(gateway(), mesh));
+        assert!(!may_sign(gateway(), services) && !may_sign(gateway(), "mesh = \"read\""));
+        assert!(may_sign(csr(EDGE, &["a.example"]), services));
+        assert!(!may_sign(csr(EDGE, &["a.example"]), mesh));
+    }
+
+    #[test]
+    fn only_hosts_of_the_ingress_entry_are_certified() {
+        let check = |store: &Store, dns_names: &[&str]| {
+            let Ok(LeafCsr::Ingress(request)) = LeafCsr::from_pem(&csr(EDGE, dns_names)) else {
+                panic!("not an ingress gateway's CSR");
+            };
+            check_ingress_names(store, &request).is_ok()
+        };
+        let mut store = Store::default();
+        assert!(!check(&store, &["*.ingress.consul"]));
+        let listener = json!({
+            "Port": 1, "Protocol": "http", "Services": [{"Name": "api", "Hosts": ["A.example:1"]}],
+        });
+        for (index, raw) in (1..).zip([
+            json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}),
+            json!({"Kind": "ingress-gateway", "Name": "edge", "Listeners": [listener]}),
+        ]) {
+            let mut entry = ConfigEntry::decode(&raw).unwrap();
+            entry.set_tenancy(&Tenancy::default());
+            entry.normalize().unwrap();
+            let put = json!({"ConfigPut": {"tenancy": Tenancy::default(), "entry": entry}});
+            let (request_id, command) = (RequestId(index, 7), serde_json::from_value(put).unwrap());
+            store.apply(index, &Envelope { format: FORMAT, now: index, request_id, command });
+        }
+        assert!(check(&store, &["*.ingress.consul", "a.example"]));
+        assert!(!check(&store, &["a.example", "bank.example"]));
+    }
+}
