@@ -2,10 +2,19 @@
 
 use std::error::Error;
 
-const FILES: [&str; 1] = ["discovery.proto"];
+const FILES: [&str; 8] = [
+    "discovery.proto",
+    "base.proto",
+    "cluster.proto",
+    "tls.proto",
+    "listener.proto",
+    "http.proto",
+    "route.proto",
+    "rbac.proto",
+];
 
 /// Names of the messages that may contain a private key. `src/proto.rs` implements their `Debug`.
-const SECRET: [&str; 1] = [".envoy.Any"];
+const SECRET: [&str; 2] = [".envoy.Any", ".envoy.DataSource"];
 
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");

@@ -31,7 +31,10 @@ pub(super) fn collect(machine: &str) -> Result<String, String> {
     let apache = super::contents::read(&root(), "LICENSE")?;
     let packages = linked_packages(&metadata, "consul").into_iter().map(Package::read);
     let packages = packages.collect::<Result<Vec<_>, String>>()?;
-    Ok(render_document(&group_by_licence_text(&packages, String::from_utf8_lossy(&apache).trim())?))
+    let texts = group_by_licence_text(&packages, String::from_utf8_lossy(&apache).trim())?;
+    // Credits the code that is part of this repository, and so of no package.
+    let notice = super::contents::read(&root(), "NOTICE")?;
+    Ok(format!("{}\n{}", render_document(&texts), String::from_utf8_lossy(&notice)))
 }
 
 /// Returns the third-party packages that are linked into `program`.

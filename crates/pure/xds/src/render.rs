@@ -1,24 +1,91 @@
 //! The translation of a plan into Envoy's resources.
+//!
+//! Envoy drains the connections of a filter chain whose configuration changes. Everything that
+//! changes in normal operation is therefore a resource of its own, which listeners and clusters
+//! refer to by a stable name:
+//!
+//! | Part of the plan | Resource |
+//! | --- | --- |
+//! | Leaf certificates and CA roots | Secret (SDS) |
+//! | Intentions | Extension (ECDS) |
+//! | Routes | Route (RDS) |
+//! | Endpoints with IP addresses | Endpoints (EDS) |
+//!
+//! Envoy keeps the previous version of a resource that it rejects. So user input that Envoy would
+//! reject is never passed on: it is replaced by a configuration that fails closed, with a warning.
 
-use mesh::plan::Update;
+mod access_log;
+mod chain_match;
+mod client_cert;
+mod cluster;
+mod format;
+mod http;
+mod inputs;
+mod listener;
+mod matcher;
+mod output;
+mod rbac;
+mod route;
+mod secrets;
+mod tls;
+mod tracing;
 
-use crate::resource::{Changes, Resources};
+use std::{collections::BTreeMap, sync::Arc};
+
+use mesh::plan::{Discovery, EndpointsQuery, Plan, Update};
+use model::Str;
+
+pub(crate) use access_log::DEFAULT_ACCESS_LOG_FORMAT;
+use inputs::Inputs;
+use output::Output;
+use secrets::Secrets;
+
+use crate::resource::{Changes, ResourceType, Resources};
 
 /// The current resources of one proxy.
+///
+/// Besides the encoded resources, a renderer holds only shared references to its inputs.
 #[derive(Debug, Default)]
 pub struct Renderer {
+    plan: Option<Arc<Plan>>,
+    inputs: Inputs,
+    secrets: Secrets,
+    /// Names of the clusters that use each query.
+    clusters_by_query: BTreeMap<EndpointsQuery, Vec<Str>>,
     resources: Resources,
+    warnings: Vec<String>,
 }
 
 impl Renderer {
-    /// Renders an update. One without a plan costs only the resources that use its parts.
-    pub fn apply(&mut self, _update: &Update) -> Changes {
-        Changes::new()
+    /// Renders an update. One without a plan costs only the resources that use its parts, unless a
+    /// leaf certificate appears or disappears.
+    pub fn apply(&mut self, update: &Update) -> Changes {
+        let has_other_leaves = self.inputs.merge(update);
+        if let Some(plan) = &update.plan {
+            self.plan = Some(Arc::clone(plan));
+            self.inputs.denies_all = false;
+        }
+        match update.plan.is_some() || has_other_leaves {
+            true => self.render_all(),
+            false => self.render_parts(update),
+        }
     }
 
-    /// Denies every caller until the next update with a plan.
+    /// Replaces all intentions by a denial, until the next update with a plan.
     pub fn deny_all(&mut self) -> Changes {
-        Changes::new()
+        self.inputs.denies_all = true;
+        self.render_all()
+    }
+
+    /// Like [`Self::deny_all`], for the extensions that an Envoy has from an earlier stream. It
+    /// needs no plan, which a revoked token cannot read.
+    pub fn deny_all_named(&mut self, extension_names: &[String]) -> Changes {
+        let (mut output, mut changes) = (Output::default(), Changes::new());
+        for name in extension_names {
+            rbac::add_denial(name, &mut output);
+        }
+        self.store(&output, &mut changes);
+        changes
     }
 
     pub const fn resources(&self) -> &Resources {
@@ -27,6 +94,72 @@ impl Renderer {
 
     /// Returns the settings of the plan that Envoy cannot be given, with the consequence of each.
     pub fn warnings(&self) -> Vec<String> {
-        Vec::new()
+        self.warnings.clone()
+    }
+
+    fn render_all(&mut self) -> Changes {
+        let Some(plan) = self.plan.clone() else { return Changes::new() };
+        self.clusters_by_query.clear();
+        for (name, cluster) in &plan.clusters {
+            if let Discovery::Query(query) = &cluster.discovery {
+                let names = self.clusters_by_query.entry(query.clone());
+                names.or_insert_with(|| Vec::with_capacity(1)).push(name.clone());
+            }
+        }
+        let identities = plan.identities();
+        self.inputs.endpoints.retain(|query, _| self.clusters_by_query.contains_key(query));
+        self.inputs.leaves.retain(|identity, _| identities.contains(identity));
+
+        let mut output = Output::default();
+        self.secrets = Secrets::render(&plan, &self.inputs, &mut output);
+        for (name, cluster) in &plan.clusters {
+            cluster::render(name, cluster, &plan, &self.inputs, &self.secrets, &mut output);
+        }
+        listener::render_all(&plan, &self.secrets, self.inputs.denies_all, &mut output);
+
+        let mut changes = Changes::new();
+        for kind in ResourceType::ALL {
+            let names = self.resources.of(kind).keys();
+            let stale = names.filter(|name| output.resources.get(kind, name).is_none());
+            changes.extend(stale.map(|name| (kind, name.clone())));
+        }
+        for (kind, name) in &changes {
+            self.resources.remove(*kind, name);
+        }
+        self.store(&output, &mut changes);
+        self.warnings = output.warnings.into_iter().collect();
+        changes
+    }
+
+    fn render_parts(&mut self, update: &Update) -> Changes {
+        let mut changes = Changes::new();
+        let Some(plan) = &self.plan else { return changes };
+        let mut output = Output::default();
+        for (identity, _) in &update.leaves {
+            self.secrets.render_leaf(identity, &self.inputs, &mut output);
+        }
+        let users =
+            update.endpoints.iter().filter_map(|(query, _)| self.clusters_by_query.get(query));
+        for name in users.flatten() {
+            let Some(cluster) = plan.clusters.get(name) else { continue };
+            cluster::render(name, cluster, plan, &self.inputs, &self.secrets, &mut output);
+            // A cluster that gains a host name has its endpoints inline.
+            let kind = ResourceType::Endpoints;
+            if output.resources.get(kind, name).is_none() && self.resources.remove(kind, name) {
+                changes.insert((kind, name.clone()));
+            }
+        }
+        self.store(&output, &mut changes);
+        changes
+    }
+
+    fn store(&mut self, output: &Output, changes: &mut Changes) {
+        for kind in ResourceType::ALL {
+            for (name, resource) in output.resources.of(kind) {
+                if self.resources.insert(kind, resource.clone()) {
+                    changes.insert((kind, name.clone()));
+                }
+            }
+        }
     }
 }

@@ -1,5 +1,7 @@
 //! Conditions on a request's path, headers and method, with the semantics of Envoy's matchers.
 
+use std::collections::BTreeSet;
+
 use http::{HeaderName, HeaderValue, Method, header::HOST, request::Parts};
 use model::Str;
 use syntax::pattern::{Compiler, Dialect, Pattern};
@@ -86,11 +88,51 @@ fn full_match(regex: &str, compiler: &mut Compiler) -> Result<Pattern, String> {
     let invalid = |error| format!("has an invalid regular expression {regex:?}: {error}");
     // The anchoring group would make an unbalanced pattern such as `a)|(b` valid.
     self::compiler().compile(regex).map_err(invalid)?;
+    if let Some(problem) = re2_problem(regex) {
+        return Err(format!("has an invalid regular expression {regex:?}: {problem}"));
+    }
     compiler
         .compile(&format!(r"\A(?:{regex})\z"))
         // An unterminated `\Q` quotes the end of the group.
         .or_else(|error| compiler.compile(&format!(r"\A(?:{regex}\E)\z")).map_err(|_| error))
         .map_err(invalid)
+}
+
+/// Checks a valid Go pattern for the syntax that the RE2 in some supported Envoy rejects.
+fn re2_problem(regex: &str) -> Option<&'static str> {
+    /// The general categories, and the scripts that every version knows by these names.
+    const CLASSES: &str = "Any C Cc Cf Co Cs L Ll Lm Lo Lt Lu M Mc Me Mn N Nd Nl No P Pc Pd Pe Pf Pi \
+        Po Ps S Sc Sk Sm So Z Zl Zp Zs Arabic Armenian Bengali Common Cyrillic Devanagari Ethiopic \
+        Georgian Greek Gujarati Gurmukhi Han Hangul Hebrew Hiragana Kannada Katakana Khmer Lao \
+        Latin Malayalam Myanmar Sinhala Tamil Telugu Thai Tibetan";
+    let mut names = BTreeSet::new();
+    let mut characters = regex.chars();
+    while let Some(character) = characters.next() {
+        let rest = characters.as_str();
+        if character == '(' && rest.starts_with("?<") {
+            return Some("write a named group as (?P<name>...)");
+        }
+        let group = rest.strip_prefix("?P<").filter(|_| character == '(');
+        if group.is_some_and(|group| !names.insert(group.split('>').next())) {
+            return Some("two groups have the same name");
+        }
+        if character != '\\' {
+            continue;
+        }
+        let (escape, rest) = (characters.next()?, characters.as_str());
+        let class = match rest.strip_prefix('{') {
+            Some(braced) => braced.trim_start_matches('^').split('}').next(),
+            None => rest.get(..1),
+        };
+        match escape {
+            'Q' => characters = rest.split_once(r"\E")?.1.chars(),
+            'p' | 'P' if !CLASSES.split(' ').any(|known| Some(known) == class) => {
+                return Some("write a Unicode class as a category such as Lu, or a common script");
+            }
+            _ => {}
+        }
+    }
+    None
 }
 
 /// The treatment of a header that a request has several times.
@@ -209,6 +251,10 @@ mod tests {
         for pattern in ["a)|(b", "(?=a)", r"(a)\1", "*", "(?x) a"] {
             assert!(regex(pattern).is_err(), "{pattern}");
         }
+        for pattern in ["(?<a>b)", "(?P<a>b)(?P<a>c)", r"\p{Letter}", r"[\P{greek}]", r"\pl"] {
+            assert!(regex(pattern).is_err(), "{pattern}");
+        }
+        assert!(regex(r"(?P<a>\pL)(?P<b>\p{^Greek})\\p\(?<\Q(?<\p\E").is_ok());
     }
 
     proptest! {

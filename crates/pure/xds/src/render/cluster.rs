@@ -1,0 +1,250 @@
+//! Clusters and their endpoints.
+
+use std::{net::IpAddr, time::Duration};
+
+use mesh::{
+    ApplicationAddress,
+    plan::{Cluster, Discovery, Endpoint, Health, Plan, Protocol, UpstreamTls},
+};
+use model::{
+    Str,
+    config_entry::{LoadBalancer, UpstreamLimits},
+};
+
+use super::{inputs::Inputs, output::Output, secrets::Secrets, tls};
+use crate::{
+    proto::{
+        self, Address, Any, ClusterLoadAssignment, ConfigSource, Empty, HealthStatus, HttpVersions,
+        LbEndpoint, UpstreamHttpOptions,
+        cluster::{DiscoveryType, DnsLookupFamily, LbPolicy},
+    },
+    resource::{Resource, ResourceType},
+};
+
+const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptions";
+/// Name of the cluster of a sidecar's own service.
+const LOCAL_APP: &str = "local_app";
+const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// In percent. With Envoy's default of 140, a failover cluster would receive calls as soon as 29 %
+/// of the preferred endpoints are unhealthy.
+const OVERPROVISIONING_FACTOR: u32 = 100_000;
+/// Envoy's default minimum, and its limit, for the size of a hash ring.
+const RING_SIZES: (u64, u64) = (1024, 8 << 20);
+/// Probes an idle connection after a minute, before NAT devices and load balancers forget it.
+const KEEPALIVE: proto::TcpKeepalive = proto::TcpKeepalive {
+    keepalive_time: Some(60),
+    keepalive_interval: Some(10),
+    keepalive_probes: Some(6),
+};
+
+/// Renders a cluster and, if it uses EDS, its endpoints.
+pub(super) fn render(
+    name: &Str,
+    cluster: &Cluster,
+    plan: &Plan,
+    inputs: &Inputs,
+    secrets: &Secrets,
+    output: &mut Output,
+) {
+    let timeout = Some(cluster.connect_timeout).filter(|timeout| !timeout.is_zero());
+    let mut message = proto::Cluster {
+        name: name.to_string(),
+        connect_timeout: Some(proto::duration(timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT))),
+        ..Default::default()
+    };
+    match cluster.tls.as_ref().map(|tls| tls::upstream(tls, plan, secrets)).transpose() {
+        Ok(socket) => message.transport_socket = socket,
+        Err(reason) => {
+            output.warn(format!("{} cannot be called: {reason}", cluster.description));
+            // A static cluster without endpoints waits for nothing, and fails every call.
+            output.add(ResourceType::Cluster, name, &message);
+            return;
+        }
+    }
+    message.circuit_breakers = cluster.limits.as_ref().map(circuit_breakers);
+    if let Some(options) = http_options(name, cluster.protocol) {
+        message.typed_extension_protocol_options.insert(HTTP_OPTIONS.into(), options);
+    }
+    let mut children = Vec::new();
+    let mut balance = |endpoints: &[Endpoint]| {
+        if let Some(assignment) = set_endpoints(&mut message, cluster, endpoints) {
+            output.add(ResourceType::Endpoints, name, &assignment);
+            children = vec![name.clone()];
+        }
+    };
+    match &cluster.discovery {
+        Discovery::Query(query) => match inputs.endpoints.get(query) {
+            Some(result) => balance(&result.endpoints),
+            None => balance(&[]),
+        },
+        Discovery::Static(result) => balance(&result.endpoints),
+        Discovery::Application(address) => set_application(&mut message, address),
+        Discovery::Failover(clusters) => set_failover(&mut message, clusters),
+        Discovery::OriginalDestination => {
+            message.set_type(DiscoveryType::OriginalDst);
+            message.set_lb_policy(LbPolicy::ClusterProvided);
+        }
+    }
+    output.resources.insert(ResourceType::Cluster, Resource::new(name.clone(), &message, children));
+}
+
+/// Configures balancing over `endpoints`, and returns them if they are to be sent by EDS. Envoy
+/// resolves host names only in a DNS cluster, which has its endpoints inline.
+fn set_endpoints(
+    message: &mut proto::Cluster,
+    cluster: &Cluster,
+    endpoints: &[Endpoint],
+) -> Option<ClusterLoadAssignment> {
+    if let Some(balancer) = &cluster.load_balancer {
+        set_load_balancer(message, balancer);
+    }
+    message.outlier_detection = Some(outlier_detection(cluster));
+    // Otherwise Envoy calls unhealthy endpoints once they are the majority.
+    let healthy_panic_threshold = Some(proto::Percent { value: 0.0 });
+    message.common_lb_config = Some(proto::CommonLbConfig { healthy_panic_threshold });
+    message.upstream_connection_options =
+        Some(proto::UpstreamConnectionOptions { tcp_keepalive: Some(KEEPALIVE) });
+
+    let endpoints = endpoints.iter().filter(|endpoint| !host(&endpoint.address).is_empty());
+    let mut assignment = assignment(&message.name, endpoints.clone().map(lb_endpoint).collect());
+    let overprovisioning_factor = Some(OVERPROVISIONING_FACTOR);
+    assignment.policy = Some(proto::LoadAssignmentPolicy { overprovisioning_factor });
+    if endpoints.clone().any(|endpoint| is_host_name(&endpoint.address)) {
+        set_dns(message);
+        message.load_assignment = Some(assignment);
+        return None;
+    }
+    message.set_type(DiscoveryType::Eds);
+    let eds_config = Some(ConfigSource::aggregated());
+    message.eds_cluster_config = Some(proto::EdsClusterConfig { eds_config });
+    Some(assignment)
+}
+
+fn set_application(message: &mut proto::Cluster, address: &ApplicationAddress) {
+    message.set_type(DiscoveryType::Static);
+    let address = match address {
+        ApplicationAddress::Tcp(tcp) => {
+            if is_host_name(&tcp.address) {
+                set_dns(message);
+            }
+            Address::tcp(host(&tcp.address), tcp.port)
+        }
+        ApplicationAddress::Unix(path) => Address::unix(path, 0),
+    };
+    let endpoint = Some(proto::Endpoint { address: Some(address) });
+    let only = LbEndpoint { endpoint, ..Default::default() };
+    message.load_assignment = Some(assignment(&message.name, vec![only]));
+}
+
+fn set_failover(message: &mut proto::Cluster, clusters: &[Str]) {
+    if clusters.is_empty() {
+        return;
+    }
+    let members =
+        proto::AggregateCluster { clusters: clusters.iter().map(Str::to_string).collect() };
+    let config = Any::pack("envoy.extensions.clusters.aggregate.v3.ClusterConfig", &members);
+    message.set_lb_policy(LbPolicy::ClusterProvided);
+    message.cluster_type = Some(proto::CustomClusterType {
+        name: "envoy.clusters.aggregate".into(),
+        typed_config: Some(config),
+    });
+}
+
+/// Selects the kind of DNS cluster that uses every name, and also takes IP addresses.
+fn set_dns(message: &mut proto::Cluster) {
+    message.set_type(DiscoveryType::StrictDns);
+    message.set_dns_lookup_family(DnsLookupFamily::V4Preferred);
+}
+
+/// Removes the brackets of an IPv6 address.
+pub(super) fn host(address: &str) -> &str {
+    address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address)
+}
+
+fn is_host_name(address: &str) -> bool {
+    host(address).parse::<IpAddr>().is_err()
+}
+
+fn assignment(name: &str, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignment {
+    let endpoints = vec![proto::LocalityLbEndpoints { lb_endpoints }];
+    ClusterLoadAssignment { cluster_name: name.into(), endpoints, policy: None }
+}
+
+fn lb_endpoint(endpoint: &Endpoint) -> LbEndpoint {
+    let address = Address::tcp(host(&endpoint.address), endpoint.port);
+    let health = match endpoint.health {
+        Health::Healthy => HealthStatus::Healthy,
+        Health::Unhealthy => HealthStatus::Unhealthy,
+    };
+    LbEndpoint {
+        endpoint: Some(proto::Endpoint { address: Some(address) }),
+        health_status: health.into(),
+        load_balancing_weight: Some(endpoint.weight.max(1).into()),
+    }
+}
+
+/// As in Consul, the application is called in the caller's HTTP version, so that WebSockets work.
+fn http_options(name: &str, protocol: Protocol) -> Option<Any> {
+    if !matches!(protocol, Protocol::Http2 | Protocol::Grpc) {
+        return None;
+    }
+    let follows_caller = name == LOCAL_APP;
+    let versions = Some(HttpVersions {
+        http_protocol_options: follows_caller.then_some(Empty {}),
+        http2_protocol_options: Some(Empty {}),
+    });
+    let options = UpstreamHttpOptions {
+        explicit_http_config: versions.filter(|_| !follows_caller),
+        use_downstream_protocol_config: versions.filter(|_| follows_caller),
+    };
+    Some(Any::pack(HTTP_OPTIONS, &options))
+}
+
+fn circuit_breakers(limits: &UpstreamLimits) -> proto::CircuitBreakers {
+    let limit = |value: Option<i64>| {
+        value.filter(|value| *value >= 0).map(|value| u32::try_from(value).unwrap_or(u32::MAX))
+    };
+    let thresholds = proto::Thresholds {
+        max_connections: limit(limits.max_connections),
+        max_pending_requests: limit(limits.max_pending_requests),
+        max_requests: limit(limits.max_concurrent_requests),
+    };
+    proto::CircuitBreakers { thresholds: vec![thresholds] }
+}
+
+fn outlier_detection(cluster: &Cluster) -> proto::OutlierDetection {
+    // As in Consul, all gateways of a peer may be ejected, so that a failover cluster takes over.
+    let is_peer =
+        matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_empty());
+    let check = cluster.passive_health_check.clone().unwrap_or_default();
+    let positive =
+        |time: Option<Duration>| time.filter(|time| !time.is_zero()).map(proto::duration);
+    let percent = |value: Option<u32>| value.map(|value| value.min(100));
+    proto::OutlierDetection {
+        consecutive_5xx: Some(check.max_failures).filter(|count| *count > 0),
+        interval: positive(check.interval.to_std()),
+        base_ejection_time: positive(check.base_ejection_time.and_then(|time| time.to_std())),
+        max_ejection_percent: percent(check.max_ejection_percent)
+            .or_else(|| is_peer.then_some(100)),
+        enforcing_consecutive_5xx: percent(check.enforcing_consecutive_5xx),
+    }
+}
+
+fn set_load_balancer(message: &mut proto::Cluster, balancer: &LoadBalancer) {
+    let policy = LbPolicy::from_str_name(&balancer.policy.to_ascii_uppercase());
+    let policy = policy.filter(|policy| *policy != LbPolicy::ClusterProvided).unwrap_or_default();
+    message.set_lb_policy(policy);
+    if let (LbPolicy::LeastRequest, Some(config)) = (policy, &balancer.least_request_config) {
+        // Envoy compares at least two endpoints.
+        let choice_count = Some(config.choice_count.max(2));
+        message.least_request_lb_config = Some(proto::LeastRequestLbConfig { choice_count });
+    }
+    if let (LbPolicy::RingHash, Some(config)) = (policy, &balancer.ring_hash_config) {
+        let or = |size: u64, default: u64| if size == 0 { default } else { size };
+        let maximum = or(config.maximum_ring_size, RING_SIZES.1).min(RING_SIZES.1);
+        message.ring_hash_lb_config = Some(proto::RingHashLbConfig {
+            minimum_ring_size: Some(or(config.minimum_ring_size, RING_SIZES.0).min(maximum)),
+            maximum_ring_size: Some(maximum),
+        });
+    }
+}

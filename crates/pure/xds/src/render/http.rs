@@ -1,0 +1,118 @@
+//! The HTTP connection manager and its filters.
+
+use mesh::plan::{ClientCertHeader, Http, Protocol};
+use model::config_entry::RequestNormalization;
+
+use super::{access_log::AccessLogs, output::Output, tracing};
+use crate::proto::{
+    self, Any, ClientCertDetails, ConfigSource, Empty, Filter, HeaderRule, HttpConnectionManager,
+    MetadataEntry,
+    http_connection_manager::{ForwardClientCertDetails, PathWithEscapedSlashesAction},
+    http_protocol_options::HeadersWithUnderscoresAction,
+};
+
+const CLIENT_CERT_HEADER: &str = "x-forwarded-client-cert";
+/// The keys of Consul's dynamic metadata, in the order of the groups of [`LAST_SERVICE_ID`].
+const CALLER_METADATA: [&str; 5] =
+    ["trust-domain", "partition", "namespace", "datacenter", "service"];
+const LAST_SERVICE_ID: &str =
+    r".*URI=spiffe://([^/]+)(?:/ap/([^/]+))?/ns/([^/]+)/dc/([^/]+)/svc/([^/;,]+).*";
+
+/// Returns the connection manager. `rbac` is the HTTP filter that enforces intentions.
+pub(super) fn filter(
+    http: &Http,
+    stat_prefix: String,
+    rbac: Option<Filter>,
+    logs: &AccessLogs,
+    output: &mut Output,
+) -> Filter {
+    let mut manager = HttpConnectionManager {
+        stat_prefix,
+        rds: Some(proto::Rds {
+            config_source: Some(ConfigSource::aggregated()),
+            route_config_name: http.route_name.to_string(),
+        }),
+        tracing: Some(tracing::render(http.tracing_json.as_deref(), output)),
+        http2_protocol_options: (http.protocol != Protocol::Http).then_some(Empty {}),
+        access_log: logs.of_filter(),
+        upgrade_configs: vec![proto::UpgradeConfig { upgrade_type: "websocket".into() }],
+        ..Default::default()
+    };
+    if let Some(normalization) = &http.normalization {
+        set_normalization(&mut manager, normalization);
+    }
+    let mut request_rules = Vec::new();
+    if rbac.is_some() && logs.reads_caller_metadata() {
+        request_rules.extend(CALLER_METADATA.iter().zip(1..).map(caller_metadata));
+    }
+    let everything =
+        ClientCertDetails { subject: Some(true), cert: true, chain: true, dns: true, uri: true };
+    let (forwarding, details) = match http.client_cert_header {
+        ClientCertHeader::Sanitize if rbac.is_none() => (ForwardClientCertDetails::Sanitize, None),
+        ClientCertHeader::Sanitize => {
+            // The manager would remove the header before the RBAC filter could read it.
+            request_rules.push(remove_client_cert_header());
+            let only_uri = ClientCertDetails { uri: true, ..Default::default() };
+            (ForwardClientCertDetails::AppendForward, Some(only_uri))
+        }
+        ClientCertHeader::SanitizeSet => (ForwardClientCertDetails::SanitizeSet, Some(everything)),
+        ClientCertHeader::AppendForward => {
+            (ForwardClientCertDetails::AppendForward, Some(everything))
+        }
+    };
+    manager.set_forward_client_cert_details(forwarding);
+    manager.set_current_client_cert_details = details;
+
+    let filters = &mut manager.http_filters;
+    if http.protocol == Protocol::Grpc {
+        let statistics = proto::GrpcStats { stats_for_all_methods: Some(true) };
+        filters.push(http_filter("grpc_stats", "FilterConfig", &statistics));
+        filters.push(http_filter("grpc_http1_bridge", "Config", &Empty {}));
+    }
+    filters.extend(rbac);
+    if !request_rules.is_empty() {
+        let config = proto::HeaderToMetadata { request_rules };
+        filters.push(http_filter("header_to_metadata", "Config", &config));
+    }
+    filters.push(http_filter("router", "Router", &Empty {}));
+    let type_name =
+        "envoy.extensions.filters.network.http_connection_manager.v3.HttpConnectionManager";
+    Filter::inline("envoy.filters.network.http_connection_manager", Any::pack(type_name, &manager))
+}
+
+fn http_filter(name: &str, message: &str, config: &impl proto::Message) -> Filter {
+    let config = Any::pack(&format!("envoy.extensions.filters.http.{name}.v3.{message}"), config);
+    Filter::inline(&format!("envoy.filters.http.{name}"), config)
+}
+
+fn set_normalization(manager: &mut HttpConnectionManager, settings: &RequestNormalization) {
+    manager.normalize_path = Some(!settings.insecure_disable_path_normalization);
+    manager.merge_slashes = settings.merge_slashes;
+    let slashes =
+        PathWithEscapedSlashesAction::from_str_name(&settings.path_with_escaped_slashes_action);
+    manager.set_path_with_escaped_slashes_action(slashes.unwrap_or_default());
+    let underscores =
+        HeadersWithUnderscoresAction::from_str_name(&settings.headers_with_underscores_action);
+    manager.common_http_protocol_options = underscores.map(|action| proto::HttpProtocolOptions {
+        headers_with_underscores_action: action.into(),
+    });
+}
+
+fn caller_metadata((key, group): (&&str, u8)) -> HeaderRule {
+    let rewrite = proto::RegexMatchAndSubstitute {
+        pattern: Some(proto::RegexMatcher { regex: LAST_SERVICE_ID.into() }),
+        substitution: format!("\\{group}"),
+    };
+    let entry = MetadataEntry { regex_value_rewrite: Some(rewrite), ..metadata_entry(key) };
+    HeaderRule { header: CLIENT_CERT_HEADER.into(), on_header_present: Some(entry), remove: false }
+}
+
+/// A rule has to write some metadata in order to remove its header.
+fn remove_client_cert_header() -> HeaderRule {
+    let entry = MetadataEntry { value: "true".into(), ..metadata_entry("sanitized") };
+    HeaderRule { header: CLIENT_CERT_HEADER.into(), on_header_present: Some(entry), remove: true }
+}
+
+fn metadata_entry(key: &str) -> MetadataEntry {
+    MetadataEntry { metadata_namespace: "consul".into(), key: key.into(), ..Default::default() }
+}

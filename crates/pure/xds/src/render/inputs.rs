@@ -1,0 +1,28 @@
+//! The parts of a proxy's configuration that change without a new plan.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use mesh::plan::{Endpoints, EndpointsQuery, Identity, Leaf, Update};
+
+#[derive(Debug, Default)]
+pub(super) struct Inputs {
+    pub(super) endpoints: BTreeMap<EndpointsQuery, Arc<Endpoints>>,
+    /// Omits the leaves that could not be obtained.
+    pub(super) leaves: BTreeMap<Identity, Arc<Leaf>>,
+    pub(super) denies_all: bool,
+}
+
+impl Inputs {
+    /// Returns `true` if a leaf certificate appeared or disappeared.
+    pub(super) fn merge(&mut self, update: &Update) -> bool {
+        self.endpoints.extend(update.endpoints.iter().cloned());
+        let mut has_other_leaves = false;
+        for (identity, leaf) in &update.leaves {
+            has_other_leaves |= match leaf {
+                Some(leaf) => self.leaves.insert(identity.clone(), Arc::clone(leaf)).is_none(),
+                None => self.leaves.remove(identity).is_some(),
+            };
+        }
+        has_other_leaves
+    }
+}

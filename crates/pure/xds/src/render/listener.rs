@@ -1,0 +1,238 @@
+//! Listeners and their filter chains.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    time::Duration,
+};
+
+use mesh::{
+    BindAddress,
+    plan::{
+        ChainMatch, ClientCertHeader, Direction, DownstreamTls, FilterChain, Forwarding, Listener,
+        Plan, Protocol,
+    },
+};
+use model::Str;
+
+use super::{
+    access_log::AccessLogs,
+    chain_match::Conditions,
+    client_cert, cluster, http,
+    output::Output,
+    rbac::{self, Layer},
+    route,
+    secrets::{self, Secrets},
+    tls,
+};
+use crate::{
+    proto::{self, Address, Any, Empty, Filter, TrafficDirection, TransportSocket},
+    resource::{Resource, ResourceType},
+};
+
+/// Maximum length of the path of a Unix socket on Linux, in bytes.
+const MAX_SOCKET_PATH_BYTES: usize = 107;
+
+struct ListenerRenderer<'a> {
+    plan: &'a Plan,
+    secrets: &'a Secrets,
+    denies_all: bool,
+    logs: AccessLogs,
+    /// Validators by the peers that they accept. A gateway's exports have few different sets.
+    validators: BTreeMap<&'a BTreeSet<Str>, Option<Any>>,
+    output: &'a mut Output,
+}
+
+/// Renders the listeners, with the routes, intentions and secrets that only they refer to.
+pub(super) fn render_all(plan: &Plan, secrets: &Secrets, denies_all: bool, output: &mut Output) {
+    let logs = AccessLogs::new(&plan.access_logs, output);
+    let validators = BTreeMap::new();
+    let mut renderer = ListenerRenderer { plan, secrets, denies_all, logs, validators, output };
+    for listener in &plan.listeners {
+        renderer.listener(listener);
+    }
+}
+
+impl<'a> ListenerRenderer<'a> {
+    fn listener(&mut self, listener: &'a Listener) {
+        let address = match address(&listener.address) {
+            Ok(address) => address,
+            Err(reason) => {
+                return self
+                    .output
+                    .warn(format!("listener {} is omitted: {reason}", listener.name));
+            }
+        };
+        let mut routes = BTreeSet::new();
+        let mut chains = Vec::new();
+        for chain in &listener.filter_chains {
+            let rendered = self.filter_chain(chain, listener.handshake_timeout);
+            if let (Ok(_), Forwarding::Http(http)) = (&rendered, &chain.forwarding) {
+                routes.insert(http.route_name.clone());
+            }
+            // A chain without filters closes its connections. It keeps its condition, so that they
+            // do not reach a less specific chain.
+            chains.push(rendered.unwrap_or_else(|reason| {
+                self.output
+                    .warn(format!("listener {} closes connections: {reason}", listener.name));
+                proto::FilterChain::default()
+            }));
+        }
+        let conditions = Conditions::new(listener, self.output);
+        let matched = conditions.0.iter().filter_map(|(condition, index)| {
+            let chain = chains.get(*index)?.clone();
+            Some(proto::FilterChain { filter_chain_match: condition.to_proto(), ..chain })
+        });
+        let mut filter_chains: Vec<_> = matched.collect();
+        if filter_chains.is_empty() {
+            // Envoy rejects a listener without any chain.
+            filter_chains.push(proto::FilterChain::default());
+        }
+        let direction = match listener.direction {
+            Direction::Inbound => TrafficDirection::Inbound,
+            Direction::Outbound => TrafficDirection::Outbound,
+            Direction::Unspecified => TrafficDirection::Unspecified,
+        };
+        let exact_balance = proto::ConnectionBalanceConfig { exact_balance: Some(Empty {}) };
+        let message = proto::Listener {
+            name: listener.name.to_string(),
+            address: Some(address),
+            filter_chains,
+            default_filter_chain: conditions
+                .fallback()
+                .and_then(|index| chains.get(index).cloned()),
+            listener_filters: conditions.listener_filters(listener, self.plan),
+            listener_filters_timeout: Some(proto::duration(listener.handshake_timeout)),
+            continue_on_listener_filters_timeout: conditions.has_optional_tls(),
+            traffic_direction: direction.into(),
+            connection_balance_config: listener.balances_connections.then_some(exact_balance),
+            access_log: self.logs.of_listener(),
+        };
+        let resource = Resource::new(listener.name.clone(), &message, routes.into_iter().collect());
+        self.output.resources.insert(ResourceType::Listener, resource);
+    }
+
+    /// Returns the chain without its condition, or the reason that it carries no traffic.
+    fn filter_chain(
+        &mut self,
+        chain: &'a FilterChain,
+        handshake_timeout: Duration,
+    ) -> Result<proto::FilterChain, String> {
+        // Envoy makes the same replacement in the statistics of clusters.
+        let stat_prefix = chain.stat_prefix.replace(':', "_");
+        let mut filters = Vec::new();
+        if let Some(DownstreamTls::Mutual { .. }) = chain.tls {
+            filters.push(client_cert::filter(matches!(&chain.forwarding, Forwarding::Http(http)
+                if http.client_cert_header == ClientCertHeader::SanitizeSet)));
+        }
+        filters.extend(chain.max_connections.filter(|max| *max > 0).map(connection_limit));
+        let transport_socket = match &chain.forwarding {
+            Forwarding::Closed { reason } => return Err(reason.clone()),
+            Forwarding::Tcp { cluster, idle_timeout } => {
+                let socket = self.transport_socket(chain, Protocol::Tcp)?;
+                filters.extend(self.authorization(chain, Layer::Network));
+                let config = proto::TcpProxy {
+                    stat_prefix,
+                    cluster: Some(cluster.to_string()),
+                    access_log: self.logs.of_filter(),
+                    idle_timeout: idle_timeout.map(proto::duration),
+                };
+                let config =
+                    Any::pack("envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", &config);
+                filters.push(Filter::inline("envoy.filters.network.tcp_proxy", config));
+                socket
+            }
+            Forwarding::Http(settings) => {
+                let socket = self.transport_socket(chain, settings.protocol)?;
+                let rbac = self.authorization(chain, Layer::Http);
+                route::render(settings, self.output);
+                filters.push(http::filter(settings, stat_prefix, rbac, &self.logs, self.output));
+                socket
+            }
+        };
+        let timeout = transport_socket.as_ref().map(|_| handshake_timeout);
+        Ok(proto::FilterChain {
+            filter_chain_match: None,
+            filters,
+            transport_socket_connect_timeout: timeout.map(proto::duration),
+            transport_socket,
+        })
+    }
+
+    fn transport_socket(
+        &mut self,
+        chain: &'a FilterChain,
+        protocol: Protocol,
+    ) -> Result<Option<TransportSocket>, String> {
+        let (plan, names) = (self.plan, self.secrets);
+        let leaf = |identity| match names.leaf(identity) {
+            Some(name) => Ok(tls::secret(name)),
+            None => Err(format!("there is no leaf certificate for {identity}")),
+        };
+        let Some(settings) = &chain.tls else { return Ok(None) };
+        Ok(Some(match settings {
+            DownstreamTls::Mutual { identity, peers } => {
+                let certificate = leaf(identity)?;
+                let validator = self.validators.entry(peers).or_insert_with(|| {
+                    secrets::caller_validator(&plan.trust_for(peers), self.output)
+                });
+                let validator = validator.as_ref().ok_or("there is no valid CA root")?;
+                // The name must not depend on the peers, or a new one would change the chain.
+                let owner = match &chain.matching {
+                    ChainMatch::ServerNames(names) if names.len() == 1 => names.first(),
+                    _ => None,
+                };
+                let owner = owner.unwrap_or(&chain.stat_prefix);
+                let callers = secrets::add_callers(owner, validator, self.output);
+                tls::downstream(certificate, Some(&callers), plan.tls.incoming.as_ref(), protocol)
+            }
+            DownstreamTls::Server { identity, parameters } => {
+                tls::downstream(leaf(identity)?, None, Some(parameters), protocol)
+            }
+            DownstreamTls::Sds { cluster, resource, parameters } => {
+                let certificate = tls::operator_secret(cluster, resource);
+                tls::downstream(certificate, None, Some(parameters), protocol)
+            }
+        }))
+    }
+
+    fn authorization(&mut self, chain: &FilterChain, layer: Layer) -> Option<Filter> {
+        let authorization = chain.authorization.as_ref()?;
+        let rules = match &chain.tls {
+            Some(DownstreamTls::Mutual { peers, .. }) if !self.denies_all => {
+                rbac::rules(authorization, &self.plan.trust_for(peers), layer, self.output)
+            }
+            _ => proto::Rbac::default(),
+        };
+        let destination = secrets::service_path(&authorization.destination);
+        Some(rbac::filter(&destination, rules, layer, self.output))
+    }
+}
+
+fn connection_limit(max_connections: u32) -> Filter {
+    let config = proto::ConnectionLimit {
+        stat_prefix: "inbound_connection_limit".into(),
+        max_connections: Some(max_connections.into()),
+    };
+    let type_name = "envoy.extensions.filters.network.connection_limit.v3.ConnectionLimit";
+    Filter::inline("envoy.filters.network.connection_limit", Any::pack(type_name, &config))
+}
+
+fn address(address: &BindAddress) -> Result<Address, &'static str> {
+    match address {
+        BindAddress::Tcp(tcp) => match cluster::host(&tcp.address) {
+            "localhost" => Ok(Address::tcp("127.0.0.1", tcp.port)),
+            ip if ip.parse::<IpAddr>().is_ok() => Ok(Address::tcp(ip, tcp.port)),
+            _ => Err("Envoy cannot listen on a host name; use an IP address"),
+        },
+        BindAddress::Unix { path, .. } if path.len() > MAX_SOCKET_PATH_BYTES => {
+            Err("its socket path has more than 107 bytes")
+        }
+        BindAddress::Unix { path, mode } if mode.is_empty() => Ok(Address::unix(path, 0)),
+        BindAddress::Unix { path, mode } => {
+            let mode = u32::from_str_radix(mode.trim_start_matches("0o"), 8).ok();
+            let mode = mode.filter(|mode| *mode <= 0o777);
+            Ok(Address::unix(path, mode.ok_or("its socket mode is not octal, from 0 to 0777")?))
+        }
+    }
+}

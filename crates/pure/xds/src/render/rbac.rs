@@ -1,0 +1,166 @@
+//! Intentions as RBAC rules, which decide as `mesh::authorize` and `mesh::request::Authorizer` do.
+//!
+//! Intentions are an ordered list in which the first match decides, whereas RBAC policies are an
+//! unordered set in which any match allows. So each intention that can allow becomes a policy that
+//! excludes the callers of the earlier ones, and the default policy becomes a last wildcard
+//! intention. A caller that no policy names, such as one from an unknown trust domain, is denied.
+
+mod caller;
+mod permission;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh::{DefaultPolicy, Rule, Trust, plan::Authorization};
+use model::config_entry::IntentionPermission;
+
+use self::caller::{Callers, Pattern};
+use super::output::Output;
+use crate::{
+    proto::{
+        Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, NetworkRbac, Policy, Rbac,
+        TypedExtensionConfig,
+    },
+    resource::ResourceType,
+};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Layer {
+    /// Decides connections. An intention with permissions denies them.
+    Network,
+    /// Decides requests, whose caller a mesh gateway may name.
+    Http,
+}
+
+/// The decision of an intention about its callers.
+#[derive(Clone, Copy)]
+enum Verdict<'a> {
+    Allow,
+    Deny,
+    ByRequest(&'a [IntentionPermission]),
+}
+
+impl Layer {
+    /// Returns the start of the layer's extension names. An extension cannot change its type while
+    /// a draining filter chain uses it, so the layers share no name.
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Network => "intentions/tcp/",
+            Self::Http => "intentions/http/",
+        }
+    }
+
+    fn pack(self, rules: Rbac) -> Any {
+        let rules = Some(rules);
+        match self {
+            Self::Network => {
+                let config =
+                    NetworkRbac { rules, stat_prefix: "connect_authz".into(), matcher: None };
+                Any::pack("envoy.extensions.filters.network.rbac.v3.RBAC", &config)
+            }
+            Self::Http => {
+                Any::pack("envoy.extensions.filters.http.rbac.v3.RBAC", &HttpRbac { rules })
+            }
+        }
+    }
+}
+
+/// Adds the rules as an extension, and returns a filter that follows its changes.
+pub(super) fn filter(destination: &str, rules: Rbac, layer: Layer, output: &mut Output) -> Filter {
+    let (base, config) = (format!("{}{destination}", layer.prefix()), layer.pack(rules));
+    let name = output.add_shared(ResourceType::Extension, &base, |name| TypedExtensionConfig {
+        name: name.into(),
+        typed_config: Some(config.clone()),
+    });
+    let source = ExtensionConfigSource {
+        config_source: Some(ConfigSource::aggregated()),
+        // Denies everything until the extension arrives, and after its removal.
+        default_config: Some(layer.pack(Rbac::default())),
+        type_urls: vec![config.type_url],
+    };
+    Filter { name: name.to_string(), typed_config: None, config_discovery: Some(source) }
+}
+
+/// Adds an extension that denies everything, if [`filter`] could have given `name`.
+pub(super) fn add_denial(name: &str, output: &mut Output) {
+    let layers = [Layer::Network, Layer::Http];
+    if let Some(layer) = layers.into_iter().find(|layer| name.starts_with(layer.prefix())) {
+        let typed_config = Some(layer.pack(Rbac::default()));
+        let extension = TypedExtensionConfig { name: name.into(), typed_config };
+        output.add(ResourceType::Extension, &name.into(), &extension);
+    }
+}
+
+/// Translates the intentions of a filter chain that accepts the certificates in `trust`.
+pub(super) fn rules(
+    authorization: &Authorization,
+    trust: &Trust,
+    layer: Layer,
+    output: &mut Output,
+) -> Rbac {
+    let gateway_partition = &*authorization.destination.tenancy.partition;
+    let callers = Callers::new(trust, (layer == Layer::Http).then_some(gateway_partition));
+    let default_allows = |pattern: &Pattern| match authorization.default {
+        DefaultPolicy::Explicit(allows) => allows,
+        DefaultPolicy::Implied(allows) => allows && !pattern.is_peer(),
+    };
+    let mut intentions = Vec::new();
+    for rule in &authorization.rules {
+        let verdict = verdict(rule, layer, output);
+        intentions.extend(callers.of_rule(rule).into_iter().map(|pattern| (pattern, verdict)));
+    }
+    let defaults = callers.of_each_cluster().into_iter().filter(default_allows);
+    intentions.extend(defaults.map(|pattern| (pattern, Verdict::Allow)));
+
+    let mut policies = BTreeMap::new();
+    let (mut allowed, mut allowed_with_exceptions) = (Vec::new(), Vec::new());
+    let mut seen = BTreeSet::new();
+    // The earlier patterns whose callers are not allowed outright.
+    let mut restricted: Vec<&Pattern> = Vec::new();
+    for (pattern, verdict) in &intentions {
+        if pattern.covering().any(|wider| seen.contains(&wider)) {
+            continue;
+        }
+        seen.insert(pattern.clone());
+        // An earlier pattern that overlaps an exact one covers it.
+        let exceptions = || match pattern.is_exact() {
+            true => Vec::new(),
+            false => restricted.iter().copied().filter(|other| other.overlaps(pattern)).collect(),
+        };
+        match verdict {
+            Verdict::Allow => match &exceptions()[..] {
+                [] => allowed.push(pattern),
+                others => allowed_with_exceptions.push(callers.principal_except(pattern, others)),
+            },
+            Verdict::Deny => restricted.push(pattern),
+            Verdict::ByRequest(permissions) => {
+                if let Some(permission) = permission::allowed(permissions, default_allows(pattern))
+                {
+                    let principals = vec![callers.principal_except(pattern, &exceptions())];
+                    let name = format!("consul-intentions-layer7-{}", policies.len());
+                    policies.insert(name, Policy { permissions: vec![permission], principals });
+                }
+                restricted.push(pattern);
+            }
+        }
+    }
+    let mut principals = callers.principals(&allowed);
+    principals.append(&mut allowed_with_exceptions);
+    if !principals.is_empty() {
+        let policy = Policy { permissions: vec![permission::any()], principals };
+        policies.insert("consul-intentions-layer4".into(), policy);
+    }
+    Rbac { policies }
+}
+
+fn verdict<'a>(rule: &'a Rule, layer: Layer, output: &mut Output) -> Verdict<'a> {
+    if layer == Layer::Network || rule.source.permissions.is_empty() {
+        return if rule.allows() { Verdict::Allow } else { Verdict::Deny };
+    }
+    match rule.permissions_problem() {
+        None => Verdict::ByRequest(&rule.source.permissions),
+        Some(problem) => {
+            output.warn(format!("the intention {rule} denies every request: {problem}"));
+            Verdict::Deny
+        }
+    }
+}

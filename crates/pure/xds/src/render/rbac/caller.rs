@@ -1,0 +1,262 @@
+//! The sources of intentions as RBAC principals, which are regular expressions over SPIFFE IDs.
+
+use std::{collections::BTreeMap, fmt::Write};
+
+use mesh::{
+    Rule, Trust,
+    identity::{ServiceId, service_uri},
+    request::{FORWARDED_CLIENT_CERT, forwarded_uri_pattern},
+};
+use model::{Str, intention::Caller, tenancy::DEFAULT};
+
+use crate::{
+    proto::{Authenticated, Principal, PrincipalSet, principal::Identifier},
+    render::matcher,
+};
+
+/// Maximum number of service names in one expression, which keeps it far below RE2's size limit.
+const MAX_NAMES: usize = 64;
+/// The escapes that a wildcard matches: all but those of letters, digits and `-._~`. No CA writes
+/// these, and `%77eb` must not pass as a service other than `web`.
+const ESCAPE: &str = "%(?i:[0189a-f][0-9a-f]|2[0-9a-cf]|3[a-f]|40|5[b-e]|60|7[b-df])";
+/// Capitals that are not the uppercase form of their own lowercase form, such as the Kelvin sign.
+const SECOND_CAPITALS: &str = "\u{212a}\u{212b}\u{2126}\u{1e9e}\u{3f4}\u{1c5}\u{1c8}\u{1cb}\u{1f2}";
+
+/// A set of services in one cluster. `None` is a wildcard.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Pattern {
+    /// The trust domain of a peer's cluster, in lowercase; `None` for the local cluster.
+    peer_domain: Option<Str>,
+    /// In lowercase.
+    partition: Option<Str>,
+    namespace: Option<Str>,
+    /// In lowercase.
+    name: Option<Str>,
+}
+
+/// The clusters whose services may call a filter chain.
+#[derive(Debug)]
+pub(super) struct Callers<'a> {
+    local_domain: &'a str,
+    /// All services of each peer, by its name in lowercase. Peerings with the same partition of one
+    /// cluster have the same pattern.
+    peers: Vec<(String, Pattern)>,
+    /// Partition of the mesh gateways that may name a peer's caller; `None` if none may.
+    gateway_partition: Option<&'a str>,
+}
+
+/// The place where Envoy finds a caller's ID.
+#[derive(Clone, Copy)]
+enum Carrier {
+    Certificate,
+    Header,
+}
+
+impl Pattern {
+    pub(super) const fn is_peer(&self) -> bool {
+        self.peer_domain.is_some()
+    }
+
+    pub(super) const fn is_exact(&self) -> bool {
+        self.partition.is_some() && self.namespace.is_some() && self.name.is_some()
+    }
+
+    /// Returns the patterns of intentions that include all services of this one.
+    pub(super) fn covering(&self) -> impl Iterator<Item = Self> {
+        [(true, true), (true, false), (false, true), (false, false)].into_iter().map(
+            |(has_namespace, has_name)| Self {
+                namespace: self.namespace.clone().filter(|_| has_namespace),
+                name: self.name.clone().filter(|_| has_name),
+                ..self.clone()
+            },
+        )
+    }
+
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        let overlap = |a: &Option<Str>, b: &Option<Str>| a.is_none() || b.is_none() || a == b;
+        self.peer_domain == other.peer_domain
+            && overlap(&self.partition, &other.partition)
+            && overlap(&self.namespace, &other.namespace)
+            && overlap(&self.name, &other.name)
+    }
+}
+
+impl<'a> Callers<'a> {
+    pub(super) fn new(trust: &'a Trust, gateway_partition: Option<&'a str>) -> Self {
+        let mut peers = Vec::new();
+        for bundle in trust.inbound_bundles().iter().skip(1) {
+            let partition = Some(&*bundle.exported_partition).filter(|name| !name.is_empty());
+            let partition = Str::from(partition.unwrap_or(DEFAULT).to_lowercase());
+            let any_service = ServiceId {
+                host: bundle.trust_domain.to_ascii_lowercase().into(),
+                partition: partition.clone(),
+                namespace: DEFAULT.into(),
+                datacenter: "any".into(),
+                name: "any".into(),
+            };
+            let pattern = Pattern {
+                peer_domain: Some(any_service.host.clone()),
+                partition: Some(partition),
+                namespace: None,
+                name: None,
+            };
+            let names = trust.callers(&service_uri(&any_service)).unwrap_or_default();
+            peers
+                .extend(names.iter().map(|name| (name.peer.to_ascii_lowercase(), pattern.clone())));
+        }
+        Self { local_domain: &trust.local.trust_domain, peers, gateway_partition }
+    }
+
+    /// Returns the services that match the rule's source. A peer that may not call has none.
+    pub(super) fn of_rule(&self, rule: &Rule) -> Vec<Pattern> {
+        let Caller { peer, service } = Caller::from_source(&rule.source, &rule.tenancy);
+        let exact = |name: &str| (name != "*").then(|| Str::from(name));
+        let (namespace, name) =
+            (exact(&service.tenancy.namespace), exact(&service.name.to_lowercase()));
+        let partition = service.tenancy.partition;
+        if peer.is_empty() {
+            // The partition of a caller is in lowercase.
+            let can_match = partition.to_lowercase() == *partition;
+            let pattern =
+                Pattern { peer_domain: None, partition: Some(partition), namespace, name };
+            return can_match.then_some(pattern).into_iter().collect();
+        }
+        let clusters = self.peers.iter().filter(|(known, _)| known.eq_ignore_ascii_case(&peer));
+        let narrow = |(_, all): &(String, Pattern)| Pattern {
+            namespace: namespace.clone(),
+            name: name.clone(),
+            ..all.clone()
+        };
+        clusters.map(narrow).collect()
+    }
+
+    /// Returns all services of the local cluster and of each peer.
+    pub(super) fn of_each_cluster(&self) -> Vec<Pattern> {
+        let local = Pattern { peer_domain: None, partition: None, namespace: None, name: None };
+        [local].into_iter().chain(self.peers.iter().map(|(_, all)| all.clone())).collect()
+    }
+
+    /// Returns a principal for the services of `pattern` that are in none of `exceptions`.
+    pub(super) fn principal_except(&self, pattern: &Pattern, exceptions: &[&Pattern]) -> Principal {
+        let included = combine(Identifier::OrIds, self.principals(&[pattern]));
+        let not = |excluded| wrap(Identifier::NotId(Box::new(excluded)));
+        let excluded = self.principals(exceptions).into_iter().map(not);
+        combine(Identifier::AndIds, [included].into_iter().chain(excluded).collect())
+    }
+
+    /// Returns principals of which one matches if the caller is in one of `patterns`.
+    pub(super) fn principals(&self, patterns: &[&Pattern]) -> Vec<Principal> {
+        // One expression for many names is smaller, and Envoy runs it in one pass.
+        let mut groups = BTreeMap::<Pattern, Vec<Option<&str>>>::new();
+        for pattern in patterns {
+            let group = Pattern { name: None, ..Pattern::clone(pattern) };
+            groups.entry(group).or_default().push(pattern.name.as_deref());
+        }
+        let mut principals = Vec::new();
+        for (group, names) in &groups {
+            for names in names.chunks(MAX_NAMES) {
+                let direct = self.service_regex(group, names, Carrier::Certificate);
+                principals.push(authenticated(direct));
+                let Some(partition) = self.gateway_partition.filter(|_| group.is_peer()) else {
+                    continue;
+                };
+                let id = forwarded_uri_pattern(&self.service_regex(group, names, Carrier::Header));
+                let id = matcher::string(matcher::regex(id), false);
+                let header = matcher::header(FORWARDED_CLIENT_CERT.as_str(), Some(id), false);
+                let both = vec![self.gateway(partition), wrap(Identifier::Header(header))];
+                principals.push(combine(Identifier::AndIds, both));
+            }
+        }
+        principals
+    }
+
+    fn gateway(&self, partition: &str) -> Principal {
+        let partition = partition.to_lowercase();
+        let prefix = prefix_regex(self.local_domain, Some(&partition), Carrier::Certificate);
+        authenticated(format!("{prefix}/gateway/mesh/dc/[^/?#]+"))
+    }
+
+    fn service_regex(&self, group: &Pattern, names: &[Option<&str>], carrier: Carrier) -> String {
+        let domain = group.peer_domain.as_deref().unwrap_or(self.local_domain);
+        let prefix = prefix_regex(domain, group.partition.as_deref(), carrier);
+        let namespace = segment_regex(group.namespace.as_deref(), false, carrier);
+        let names: Vec<String> =
+            names.iter().map(|name| segment_regex(*name, true, carrier)).collect();
+        let (delimiters, names) = (carrier.delimiters(), names.join("|"));
+        format!("{prefix}/ns/{namespace}/dc/[^{delimiters}]+/svc/(?i:{names})")
+    }
+}
+
+impl Carrier {
+    /// Returns the characters that end a segment of an ID.
+    const fn delimiters(self) -> &'static str {
+        match self {
+            Self::Certificate => "/?#",
+            Self::Header => "/?#;,\"",
+        }
+    }
+}
+
+fn prefix_regex(domain: &str, partition: Option<&str>, carrier: Carrier) -> String {
+    let domain = segment_regex(Some(domain), false, carrier);
+    let optional = if matches!(partition, None | Some(DEFAULT)) { "?" } else { "" };
+    let partition = segment_regex(partition, true, carrier);
+    format!("(?i:spiffe://{domain})(?:/ap/(?i:{partition})){optional}")
+}
+
+/// Returns an expression for a percent-encoded segment. With `folds_case` it lists the capitals
+/// outside ASCII, and the caller adds the flag for the others.
+fn segment_regex(text: Option<&str>, folds_case: bool, carrier: Carrier) -> String {
+    let delimiters = carrier.delimiters();
+    let Some(text) = text else { return format!("(?:[^%{delimiters}]|{ESCAPE})+") };
+    let mut regex = String::new();
+    for character in text.chars() {
+        let mut forms = vec![match character {
+            'a'..='z' | 'A'..='Z' | '0'..='9' | '-' | '_' | '~' => character.to_string(),
+            '.' => r"\.".into(),
+            _ => escaped(character),
+        }];
+        // CAs differ in the punctuation that they escape.
+        let is_optional = character.is_ascii_punctuation() && !"-_~.%".contains(character);
+        if is_optional && !delimiters.contains(character) {
+            forms.push(format!(r"\x{:02x}", u32::from(character)));
+        }
+        if folds_case {
+            let capitals = character.to_uppercase().chain(SECOND_CAPITALS.chars());
+            let is_capital = |other: &char| {
+                !other.is_ascii() && *other != character && other.to_lowercase().eq([character])
+            };
+            forms.extend(capitals.filter(is_capital).map(escaped));
+        }
+        match &forms[..] {
+            [only] => regex.push_str(only),
+            _ => regex.push_str(&format!("(?:{})", forms.join("|"))),
+        }
+    }
+    regex
+}
+
+fn escaped(character: char) -> String {
+    let mut escapes = String::new();
+    for byte in character.encode_utf8(&mut [0; 4]).bytes() {
+        // Writing to a String cannot fail.
+        let _ = write!(escapes, "%{byte:02x}");
+    }
+    format!("(?i:{escapes})")
+}
+
+fn authenticated(regex: String) -> Principal {
+    let principal_name = Some(matcher::string(matcher::regex(regex), false));
+    wrap(Identifier::Authenticated(Authenticated { principal_name }))
+}
+
+fn combine(operator: fn(PrincipalSet) -> Identifier, ids: Vec<Principal>) -> Principal {
+    match <[Principal; 1]>::try_from(ids) {
+        Ok([only]) => only,
+        Err(ids) => wrap(operator(PrincipalSet { ids })),
+    }
+}
+
+const fn wrap(identifier: Identifier) -> Principal {
+    Principal { identifier: Some(identifier) }
+}

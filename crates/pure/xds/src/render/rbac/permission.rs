@@ -1,0 +1,88 @@
+//! The L7 permissions of an intention as one RBAC permission.
+
+use model::config_entry::{Action, HeaderPermission, IntentionPermission};
+
+use crate::{
+    proto::{
+        HeaderMatcher, PathMatcher, Permission, PermissionSet, permission::Rule,
+        string_matcher::MatchPattern,
+    },
+    render::matcher,
+};
+
+pub(super) const fn any() -> Permission {
+    wrap(Rule::Any(true))
+}
+
+/// Returns the requests that `permissions` allow, or `None` if there are none. The first matching
+/// permission decides, and `default_allows` if there is none.
+pub(super) fn allowed(
+    permissions: &[IntentionPermission],
+    default_allows: bool,
+) -> Option<Permission> {
+    let step = |permission: &IntentionPermission| {
+        (conditions(permission), permission.action == Some(Action::Allow))
+    };
+    let steps = permissions.iter().map(step).chain(default_allows.then(|| (any(), true)));
+    first_match(&steps.collect::<Vec<_>>())
+}
+
+/// Splits the list in halves. Nesting each step in the previous one would exceed protobuf's depth
+/// limit, and repeating all earlier denials in each step would take quadratic space.
+fn first_match(steps: &[(Permission, bool)]) -> Option<Permission> {
+    let (earlier, later) = match steps {
+        [] => return None,
+        [(conditions, allows)] => return allows.then(|| conditions.clone()),
+        _ => steps.split_at(steps.len() / 2),
+    };
+    let later = first_match(later).and_then(|allowed| {
+        let denials = earlier.iter().filter(|(_, allows)| !allows);
+        let denied = combine(Rule::OrRules, denials.map(|(conditions, _)| conditions.clone()));
+        let not_denied = denied.map(|denied| wrap(Rule::NotRule(Box::new(denied))));
+        combine(Rule::AndRules, not_denied.into_iter().chain([allowed]))
+    });
+    combine(Rule::OrRules, first_match(earlier).into_iter().chain(later))
+}
+
+fn conditions(permission: &IntentionPermission) -> Permission {
+    let Some(http) = &permission.http else { return any() };
+    let path = matcher::first_set(
+        &[
+            (&http.path_exact, MatchPattern::Exact),
+            (&http.path_prefix, MatchPattern::Prefix),
+            (&http.path_regex, matcher::regex),
+        ],
+        false,
+    );
+    let path = path.map(|path| Rule::UrlPath(PathMatcher { path: Some(path) }));
+    let headers = http.header.iter().map(header).chain(matcher::methods(&http.methods));
+    let all = path.into_iter().chain(headers.map(Rule::Header));
+    combine(Rule::AndRules, all.map(wrap)).unwrap_or_else(any)
+}
+
+fn header(header: &HeaderPermission) -> HeaderMatcher {
+    let value = matcher::first_set(
+        &[
+            (&header.exact, MatchPattern::Exact),
+            (&header.prefix, MatchPattern::Prefix),
+            (&header.suffix, MatchPattern::Suffix),
+            (&header.contains, MatchPattern::Contains),
+            (&header.regex, matcher::regex),
+        ],
+        header.ignore_case,
+    );
+    matcher::header(&header.name, value, header.invert)
+}
+
+/// Returns `None` for no parts, because Envoy rejects an empty set.
+fn combine(
+    operator: fn(PermissionSet) -> Rule,
+    parts: impl Iterator<Item = Permission>,
+) -> Option<Permission> {
+    let mut rules: Vec<Permission> = parts.collect();
+    if rules.len() <= 1 { rules.pop() } else { Some(wrap(operator(PermissionSet { rules }))) }
+}
+
+const fn wrap(rule: Rule) -> Permission {
+    Permission { rule: Some(rule) }
+}

@@ -1,0 +1,297 @@
+//! Route configurations.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use mesh::{
+    plan::{Http, Route, VirtualHost, WeightedCluster},
+    request::route_problem,
+};
+use model::{
+    Str,
+    config_entry::{HashPolicy, HeaderModifiers, HttpRouteMatch, RouteHeader, RouteParameter},
+};
+
+use super::{format::invalid_variable, matcher, output::Output};
+use crate::{
+    proto::{
+        self, DataSource, HeaderValueOption, header_value_option::HeaderAppendAction,
+        string_matcher::MatchPattern,
+    },
+    resource::ResourceType,
+};
+
+/// Envoy's limit on the name and on the value of an added header, in bytes.
+const MAX_HEADER_BYTES: usize = 16_384;
+/// Envoy's limit on the headers that one route adds.
+const MAX_ADDED_HEADERS: usize = 1000;
+const STATUS_CONDITION: &str = "retriable-status-codes";
+
+/// The headers to add and the names to remove.
+type Headers = (Vec<HeaderValueOption>, Vec<String>);
+
+struct RouteRenderer<'a> {
+    name: &'a str,
+    output: &'a mut Output,
+}
+
+/// Renders the routes of a filter chain, unless another chain has the same.
+pub(super) fn render(http: &Http, output: &mut Output) {
+    let name = &http.route_name;
+    if output.resources.get(ResourceType::Route, name).is_some() {
+        return;
+    }
+    let mut renderer = RouteRenderer { name, output };
+    let mut seen = BTreeSet::new();
+    let hosts = http.virtual_hosts.iter().filter_map(|host| renderer.virtual_host(host, &mut seen));
+    let message =
+        proto::RouteConfiguration { name: name.to_string(), virtual_hosts: hosts.collect() };
+    output.add(ResourceType::Route, name, &message);
+}
+
+impl RouteRenderer<'_> {
+    /// `seen` has the domains of the earlier hosts, which Envoy does not allow again.
+    fn virtual_host(
+        &mut self,
+        host: &VirtualHost,
+        seen: &mut BTreeSet<String>,
+    ) -> Option<proto::VirtualHost> {
+        let is_new =
+            |domain: &&Str| is_one_line(domain) && seen.insert(domain.to_ascii_lowercase());
+        let domains: Vec<String> = host.domains.iter().filter(is_new).map(Str::to_string).collect();
+        if domains.is_empty() {
+            return None;
+        }
+        let mut message =
+            proto::VirtualHost { name: host.name.to_string(), domains, ..Default::default() };
+        match self.header_pair(&host.request_headers, &host.response_headers) {
+            Ok((request, response)) => {
+                (message.request_headers_to_add, message.request_headers_to_remove) = request;
+                (message.response_headers_to_add, message.response_headers_to_remove) = response;
+                message.routes = host.routes.iter().map(|route| self.route(route)).collect();
+            }
+            Err(problem) => {
+                message.routes = vec![self.failing(&HttpRouteMatch::default(), &problem)]
+            }
+        }
+        Some(message)
+    }
+
+    fn route(&mut self, route: &Route) -> proto::Route {
+        self.forwarding(route).unwrap_or_else(|problem| self.failing(&route.matching, &problem))
+    }
+
+    /// Returns a route that answers 503 to every request that might have matched. Omitting the
+    /// route would send those requests to the service of a later one.
+    fn failing(&mut self, matching: &HttpRouteMatch, problem: &str) -> proto::Route {
+        self.output.warn(format!("a route of {} answers 503: {problem}", self.name));
+        let body =
+            DataSource::inline("the route's configuration is invalid; see the agent's log\n");
+        proto::Route {
+            r#match: Some(route_match(&valid_conditions(matching))),
+            direct_response: Some(proto::DirectResponseAction { status: 503, body: Some(body) }),
+            ..Default::default()
+        }
+    }
+
+    fn forwarding(&mut self, route: &Route) -> Result<proto::Route, String> {
+        if let Some(problem) = route_problem(&route.matching) {
+            return Err(problem);
+        }
+        if !is_one_line(&route.prefix_rewrite) {
+            return Err("PrefixRewrite has a line break or NUL".into());
+        }
+        let mut action = proto::RouteAction {
+            prefix_rewrite: route.prefix_rewrite.to_string(),
+            auto_host_rewrite: route.rewrites_host.then_some(true),
+            timeout: route.timeout.map(proto::duration),
+            idle_timeout: route.idle_timeout.map(proto::duration),
+            retry_policy: retry_policy(route),
+            hash_policy: route.hash_policies.iter().map(hash_policy).collect::<Result<_, _>>()?,
+            ..Default::default()
+        };
+        let modifies = |target: &WeightedCluster| {
+            [&target.request_headers, &target.response_headers] != [&HeaderModifiers::default(); 2]
+        };
+        match &route.clusters[..] {
+            [only] if !modifies(only) => action.cluster = Some(only.cluster.to_string()),
+            targets if targets.iter().all(|target| target.weight == 0) => {
+                return Err("no destination has a weight".into());
+            }
+            targets => {
+                let clusters = targets.iter().map(|target| self.cluster_weight(target));
+                let clusters = clusters.collect::<Result<_, _>>()?;
+                action.weighted_clusters = Some(proto::WeightedCluster { clusters });
+            }
+        }
+        let (request, response) =
+            self.header_pair(&route.request_headers, &route.response_headers)?;
+        Ok(proto::Route {
+            r#match: Some(route_match(&route.matching)),
+            route: Some(action),
+            direct_response: None,
+            request_headers_to_add: request.0,
+            request_headers_to_remove: request.1,
+            response_headers_to_add: response.0,
+            response_headers_to_remove: response.1,
+        })
+    }
+
+    fn cluster_weight(&mut self, target: &WeightedCluster) -> Result<proto::ClusterWeight, String> {
+        let (request, response) =
+            self.header_pair(&target.request_headers, &target.response_headers)?;
+        Ok(proto::ClusterWeight {
+            name: target.cluster.to_string(),
+            weight: Some(target.weight),
+            request_headers_to_add: request.0,
+            request_headers_to_remove: request.1,
+            response_headers_to_add: response.0,
+            response_headers_to_remove: response.1,
+        })
+    }
+
+    fn header_pair(
+        &mut self,
+        request: &HeaderModifiers,
+        response: &HeaderModifiers,
+    ) -> Result<(Headers, Headers), String> {
+        Ok((self.headers(request)?, self.headers(response)?))
+    }
+
+    fn headers(&mut self, modifiers: &HeaderModifiers) -> Result<Headers, String> {
+        let HeaderModifiers { add, set, remove } = modifiers;
+        let mut names = add.keys().chain(set.keys()).chain(remove);
+        if let Some(name) = names.find(|name| !is_modifiable(name)) {
+            return Err(format!("the header {name:?} cannot be modified"));
+        }
+        if add.len() + set.len() > MAX_ADDED_HEADERS {
+            return Err(format!("it adds more than {MAX_ADDED_HEADERS} headers"));
+        }
+        let appended = add.iter().map(|pair| (pair, HeaderAppendAction::AppendIfExistsOrAdd));
+        let replaced = set.iter().map(|pair| (pair, HeaderAppendAction::OverwriteIfExistsOrAdd));
+        let mut added = Vec::new();
+        for ((name, value), action) in appended.chain(replaced) {
+            let mut value = value.to_string();
+            // The value may be a credential, so no message shows it.
+            if invalid_variable(&value).is_some() {
+                self.output.warn(format!(
+                    "a route of {} sends the header {name:?} literally, because its value has a % \
+                     that starts no known variable; write %% for %",
+                    self.name
+                ));
+                value = value.replace('%', "%%");
+            }
+            if !is_one_line(&value) || value.len() > MAX_HEADER_BYTES {
+                return Err(format!("the value of {name:?} has a line break, or is over 16 KiB"));
+            }
+            let header = Some(proto::HeaderValue { key: name.to_string(), value });
+            added.push(HeaderValueOption { header, append_action: action.into() });
+        }
+        Ok((added, remove.iter().map(Str::to_string).collect()))
+    }
+}
+
+fn is_one_line(text: &str) -> bool {
+    !text.contains(['\0', '\r', '\n'])
+}
+
+/// Envoy protects `Host` and the pseudo-headers.
+fn is_modifiable(name: &str) -> bool {
+    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    (1..=MAX_HEADER_BYTES).contains(&name.len())
+        && name.bytes().all(is_token)
+        && !name.eq_ignore_ascii_case("host")
+}
+
+/// Returns `matching` without the conditions that Envoy would reject.
+fn valid_conditions(matching: &HttpRouteMatch) -> HttpRouteMatch {
+    let any = HttpRouteMatch::default;
+    let is_valid = |single: HttpRouteMatch| route_problem(&single).is_none();
+    let mut valid = matching.clone();
+    if !is_valid(HttpRouteMatch { path_regex: valid.path_regex.clone(), ..any() }) {
+        valid.path_regex = Str::default();
+    }
+    valid.header.retain(|one| is_valid(HttpRouteMatch { header: vec![one.clone()], ..any() }));
+    valid
+        .query_param
+        .retain(|one| is_valid(HttpRouteMatch { query_param: vec![one.clone()], ..any() }));
+    valid
+}
+
+fn route_match(matching: &HttpRouteMatch) -> proto::RouteMatch {
+    let headers = matching.header.iter().map(header_matcher);
+    let mut message = proto::RouteMatch {
+        case_sensitive: matching.case_insensitive.then_some(false),
+        headers: headers.chain(matcher::methods(&matching.methods)).collect(),
+        query_parameters: matching.query_param.iter().map(parameter_matcher).collect(),
+        ..Default::default()
+    };
+    match (&*matching.path_exact, &*matching.path_prefix, &*matching.path_regex) {
+        ("", "", "") => message.prefix = Some("/".into()),
+        ("", "", regex) => message.safe_regex = Some(proto::RegexMatcher { regex: regex.into() }),
+        ("", prefix, _) => message.prefix = Some(prefix.into()),
+        (path, ..) => message.path = Some(path.into()),
+    }
+    message
+}
+
+fn header_matcher(header: &RouteHeader) -> proto::HeaderMatcher {
+    let value = matcher::first_set(
+        &[
+            (&header.exact, MatchPattern::Exact),
+            (&header.prefix, MatchPattern::Prefix),
+            (&header.suffix, MatchPattern::Suffix),
+            (&header.regex, matcher::regex),
+        ],
+        false,
+    );
+    matcher::header(&header.name, value, header.invert)
+}
+
+fn parameter_matcher(parameter: &RouteParameter) -> proto::QueryParameterMatcher {
+    let RouteParameter { name, exact, regex, .. } = parameter;
+    let value = matcher::first_set(&[(exact, MatchPattern::Exact), (regex, matcher::regex)], false);
+    proto::QueryParameterMatcher {
+        name: name.to_string(),
+        present_match: value.is_none().then_some(true),
+        string_match: value,
+    }
+}
+
+fn retry_policy(route: &Route) -> Option<proto::RetryPolicy> {
+    let mut conditions: Vec<&str> = route.retry_on.iter().map(|condition| &**condition).collect();
+    if !route.retry_status_codes.is_empty() && !conditions.contains(&STATUS_CONDITION) {
+        conditions.push(STATUS_CONDITION);
+    }
+    (!conditions.is_empty()).then(|| proto::RetryPolicy {
+        retry_on: conditions.join(","),
+        num_retries: Some(route.num_retries).filter(|count| *count > 0),
+        retriable_status_codes: route.retry_status_codes.clone(),
+    })
+}
+
+fn hash_policy(policy: &HashPolicy) -> Result<proto::HashPolicy, String> {
+    let mut message = proto::HashPolicy { terminal: policy.terminal, ..Default::default() };
+    let name = policy.field_value.to_string();
+    let is_valid = !name.is_empty() && is_one_line(&name);
+    match &*policy.field {
+        _ if policy.source_ip => {
+            message.connection_properties = Some(proto::HashConnection { source_ip: true });
+        }
+        "header" if is_valid => message.header = Some(proto::HashHeader { header_name: name }),
+        "query_parameter" if is_valid => {
+            message.query_parameter = Some(proto::HashQueryParameter { name });
+        }
+        "cookie" if is_valid => {
+            let cookie = policy.cookie_config.clone().unwrap_or_default();
+            // Envoy sets a cookie only if there is a TTL, and a session cookie if that is zero.
+            let ttl = match cookie.session {
+                true => Some(Duration::ZERO),
+                false => cookie.ttl.to_std().filter(|ttl| !ttl.is_zero()),
+            };
+            let (ttl, path) = (ttl.map(proto::duration), cookie.path.to_string());
+            message.cookie = Some(proto::HashCookie { name, ttl, path });
+        }
+        field => return Err(format!("the hash policy {field:?} with value {name:?} is invalid")),
+    }
+    Ok(message)
+}

@@ -1,0 +1,8 @@
+//! Tests of the renderer. `tests/tests/mesh/renderings.rs` runs its output in Envoy.
+
+mod fixture;
+
+mod invalid_input;
+mod names;
+mod rbac;
+mod updates;
