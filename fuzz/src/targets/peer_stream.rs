@@ -190,6 +190,7 @@ fn exports_changed_from_bits(bits: u8) -> ExportsChanged {
         list_names: if bit(7) { names.clone() } else { BTreeSet::new() },
         names,
         gateways: bit(4),
+        proxies: bit(4),
         bundle: bit(5),
         membership_changed: Default::default(),
         addresses: bit(6),

@@ -5,6 +5,7 @@
 //! imported and exported services. The resulting findings determine the verdict and are rendered as
 //! a summary, detail lines and suggested commands. This module does no I/O.
 
+mod mesh;
 mod rejection;
 mod report;
 mod services;
@@ -31,6 +32,8 @@ pub struct DiagnosisInput<'a> {
     pub probe: ConnectionProbe,
     /// Problems with the server addresses that this cluster puts in its peering tokens.
     pub address_problems: Vec<String>,
+    /// The reason why the stream does not use a mesh gateway, although it is configured to.
+    pub gateway_problem: Option<String>,
     /// Peer name that the suggested commands assign to this cluster on the remote side. Equal to
     /// the local datacenter name.
     pub local_name: &'a str,
@@ -62,7 +65,10 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let exported = services::exported_service_health(&reader, input);
     let mut findings = connection_findings(input);
     let verdict = connection_verdict(&findings).unwrap_or_else(|| {
+        let bypassed = input.gateway_problem.clone();
+        findings.extend(bypassed.map(|reason| Finding::GatewayBypassed { reason }));
         findings.extend(services::service_findings(&reader, input));
+        findings.extend(mesh::mesh_findings(&reader, input));
         match findings.iter().all(is_informational) {
             true => Verdict::Ok,
             false => Verdict::Impaired,
@@ -178,7 +184,11 @@ fn connection_findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
         (PeeringState::Pending, ConnectionProbe::AwaitingDialer) => {
             [Finding::TokenUnused].into_iter().chain(address_problems()).collect()
         }
-        (_, ConnectionProbe::AwaitingDialer) => vec![Finding::DialerDisconnected],
+        (_, ConnectionProbe::AwaitingDialer) => {
+            let problem = input.gateway_problem.clone();
+            let problem = problem.map(|reason| Finding::UnusableAdvertisedAddresses { reason });
+            [Finding::DialerDisconnected].into_iter().chain(problem).collect()
+        }
     }
 }
 
@@ -196,7 +206,7 @@ fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
 /// Returns `true` if the finding describes a setup that may be intentional. Such a finding does not
 /// affect the verdict.
 const fn is_informational(finding: &Finding) -> bool {
-    matches!(finding, Finding::NoAllowingIntention { .. })
+    matches!(finding, Finding::NoAllowingIntention { .. } | Finding::ChainsBypassed { .. })
 }
 
 #[cfg(test)]

@@ -10,11 +10,11 @@ mod flatten;
 mod row;
 
 pub use flatten::flatten_namespace;
-use model::catalog::{CONNECT_PROXY, SIDECAR_SUFFIX};
+use model::catalog::{CONNECT_PROXY, MESH_GATEWAY, SIDECAR_SUFFIX};
 use model::mesh::discovery_chain::{TCP, is_http_like};
 
 use model::tenancy::DEFAULT;
-use model::{CheckServiceNode, Str};
+use model::{CheckServiceNode, CheckStatus, Str};
 use wire::common::EnterpriseMeta;
 use wire::peerstream::ExportedService;
 use wire::service::{
@@ -33,7 +33,8 @@ pub fn service_payload(instances: &[CheckServiceNode]) -> ExportedService {
         .filter(|instance| is_typical(instance))
         .map(|instance| {
             let service = row::service(&instance.service);
-            let checks = check::aggregate(instance, &service).into_iter().collect();
+            let checks =
+                check::aggregate(instance, &service, CheckStatus::Passing).into_iter().collect();
             WireInstance { node: Some(row::node(&instance.node)), service: Some(service), checks }
         })
         .collect();
@@ -54,6 +55,8 @@ pub struct ProxyPlan<'a> {
     pub protocol: &'a str,
     /// Discovery chain targets other than the service itself.
     pub other_targets: &'a [ChainTarget],
+    /// Best status of the instances behind the endpoints.
+    pub target_health: CheckStatus,
 }
 
 /// Builds the payload of the synthetic service `<service>-sidecar-proxy`, with one instance per
@@ -68,14 +71,23 @@ pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> Ex
     ExportedService { nodes }
 }
 
+/// Returns `true` if the two lists of endpoints yield the same payloads. They may differ in the
+/// output of a check, for example.
+pub(crate) fn is_same_export(old: &[CheckServiceNode], new: &[CheckServiceNode]) -> bool {
+    old.len() == new.len()
+        && old.iter().zip(new).all(|(old, new)| {
+            (&old.node, &old.service, check::overall_status(old))
+                == (&new.node, &new.service, check::overall_status(new))
+        })
+}
+
 impl ProxyPlan<'_> {
     fn service_name(&self) -> ServiceName {
         ServiceName::parse(self.service, &self.identity.partition)
     }
 
     /// Returns the service name as it appears in the certificate that `endpoint` presents. It can
-    /// differ in case from the exported name, because sidecars match their service
-    /// case-insensitively.
+    /// differ from the exported name in case, or be the target of a redirect.
     fn certificate_name(&self, endpoint: &CheckServiceNode) -> ServiceName {
         let service = &endpoint.service;
         let name = match &*service.kind {
@@ -83,7 +95,11 @@ impl ProxyPlan<'_> {
             CONNECT_PROXY => &service.proxy.destination_service_name,
             _ => return self.service_name(),
         };
-        ServiceName { name: name.clone(), ..self.service_name() }
+        ServiceName {
+            name: name.clone(),
+            namespace: service.namespace.clone(),
+            ..self.service_name()
+        }
     }
 
     fn peer_meta(&self, endpoint: &CheckServiceNode) -> PeeringServiceMeta {
@@ -92,9 +108,8 @@ impl ProxyPlan<'_> {
         let certificate_name = self.certificate_name(endpoint);
         let main = self.identity.service_spiffe_id(&certificate_name, &self.identity.datacenter);
         let mut ids = vec![main, self.identity.gateway_spiffe_id()];
-        // The gateway terminates HTTP-like traffic, so the importer sees only the gateway's
-        // identity.
-        if !is_http_like(protocol) {
+        // A mesh gateway terminates HTTP-like traffic, so the importer sees only its identity.
+        if !is_http_like(protocol) || &*endpoint.service.kind != MESH_GATEWAY {
             ids.extend(self.other_spiffe_ids(&name));
         }
         PeeringServiceMeta {
@@ -152,7 +167,7 @@ impl ProxyPlan<'_> {
             }),
             ..row::endpoint_fields(&endpoint.service)
         };
-        let checks = check::aggregate(endpoint, &service).into_iter().collect();
+        let checks = check::aggregate(endpoint, &service, self.target_health).into_iter().collect();
         WireInstance { node: Some(row::node(&endpoint.node)), service: Some(service), checks }
     }
 }

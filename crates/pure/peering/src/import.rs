@@ -36,6 +36,9 @@ const CHECK_BYTES: usize = 512;
 /// Maximum length of a service, node, instance or check name, in bytes.
 const MAX_NAME_LEN: usize = 1024;
 
+/// Maximum length of a trust domain, in bytes.
+const MAX_DOMAIN_LEN: usize = 253;
+
 /// Maximum number of names in a service list.
 const MAX_LIST_NAMES: usize = 500_000;
 
@@ -179,14 +182,22 @@ pub(crate) fn imported_name(text: &str) -> QualifiedName {
 /// The server checks that the PEMs parse.
 ///
 /// # Errors
-/// Fails if the trust domain is empty or there are no roots. Storing no roots would make the next
-/// dial use plaintext.
+/// Fails if the trust domain is not a DNS name or there are no roots. Storing no roots would make
+/// the next dial use plaintext.
 pub fn convert_trust_bundle(
     payload: PeeringTrustBundle,
     local: &LocalNames,
 ) -> Result<TrustBundle, ImportError> {
     if payload.trust_domain.is_empty() {
         return Err(ImportError::NoTrustDomain);
+    }
+    // Proxies use both names in patterns, cluster names and TLS settings.
+    let is_plain_name = |name: &str| {
+        name.len() <= MAX_DOMAIN_LEN
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte))
+    };
+    if !is_plain_name(&payload.trust_domain) || !is_plain_name(&payload.exported_partition) {
+        return Err(ImportError::InvalidTrustDomain);
     }
     if payload.root_pe_ms.is_empty() {
         return Err(ImportError::NoRoots);

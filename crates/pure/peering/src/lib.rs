@@ -39,6 +39,8 @@ pub mod link;
 
 mod write_attempt;
 
+mod store_route;
+
 mod import_writer;
 mod store_exports;
 mod termination;
@@ -64,7 +66,7 @@ pub use peer_list::PeerList;
 pub use reported_state::{ConnectEvent, StreamRecord, reported_state};
 pub use resource::Resource;
 pub use resume::StoredServices;
-pub use source::{ChainTarget, ExportSource};
+pub use source::{ChainTarget, ExportSource, MeshRoute};
 pub use store_exports::StoreExports;
 pub use termination::Termination;
 pub use write_attempt::{WriteAttempt, WriteError};

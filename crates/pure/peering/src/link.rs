@@ -23,6 +23,7 @@ mod exporter;
 mod frame;
 mod importer;
 mod oversized;
+mod payload;
 mod queue;
 mod request;
 mod status;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{CheckServiceNode, Str};
+use model::{CheckServiceNode, CheckStatus, Str};
 
 use crate::identity::{ClusterIdentity, ServiceName};
 
@@ -34,22 +34,8 @@ pub trait ExportSource {
     /// proxies are sent while the result is `None`.
     fn gateways(&self) -> Option<Vec<CheckServiceNode>>;
 
-    /// Returns the instances that accept mesh connections for `service`. If there are no mesh
-    /// gateways, these instances become the endpoints of the synthetic proxy.
-    fn sidecars(&self, service: &str) -> Vec<CheckServiceNode> {
-        let _ = service;
-        Vec::new()
-    }
-
-    /// Returns the protocol of the service's discovery chain; empty means `tcp`.
-    fn protocol(&self, service: &str) -> String;
-
-    /// Returns the discovery chain's targets other than the service itself. Relevant only for
-    /// non-HTTP protocols, where the importer sees each target's own identity.
-    fn other_targets(&self, service: &str) -> Vec<ChainTarget> {
-        let _ = service;
-        Vec::new()
-    }
+    /// Returns the data of the synthetic proxy of `service`, other than the mesh gateways.
+    fn mesh_route(&self, service: &str, has_gateways: bool) -> MeshRoute;
 
     /// Returns the identity of the local cluster.
     fn identity(&self) -> ClusterIdentity;
@@ -60,6 +46,30 @@ pub trait ExportSource {
 
     /// Returns the `host:port` addresses of the local servers. An empty list is not sent.
     fn server_addresses(&self) -> Vec<String>;
+}
+
+/// The way in which a peer's mesh calls to one exported name are served.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MeshRoute {
+    /// Protocol of the discovery chain; empty means `tcp`.
+    pub protocol: String,
+    /// Services whose certificates the caller may be shown. May include the exported name.
+    pub other_targets: Vec<ChainTarget>,
+    /// The endpoints of the synthetic proxy if there are no mesh gateways.
+    pub direct_endpoints: Vec<CheckServiceNode>,
+    /// Best status of the instances behind the endpoints. No endpoint is exported as healthier.
+    pub target_health: CheckStatus,
+}
+
+impl Default for MeshRoute {
+    fn default() -> Self {
+        Self {
+            protocol: String::new(),
+            other_targets: Vec::new(),
+            direct_endpoints: Vec::new(),
+            target_health: CheckStatus::Passing,
+        }
+    }
 }
 
 /// A target of a discovery chain.

@@ -3,9 +3,14 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{CheckServiceNode, QualifiedName, Str, tenancy::DEFAULT};
-use state::{Reader, Store, exports::Affected};
+use state::{
+    Reader, Store,
+    exports::{Affected, is_mesh_service},
+};
 
-use crate::{ClusterIdentity, ExportSource, ExportsChanged, ServiceName};
+use crate::{
+    ClusterIdentity, ExportSource, ExportsChanged, MeshRoute, ServiceName, store_route::Export,
+};
 
 /// A view of the state store that provides the data exported to one peer. A [`crate::Link`] reads
 /// it whenever the stream can send.
@@ -64,7 +69,8 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn is_proxied(&self, service: &str) -> bool {
-        self.connect && self.store.has_proxy(self.partition, &self.store_name(service))
+        self.connect
+            && is_mesh_service(&Reader::new(&self.store), self.partition, &self.store_name(service))
     }
 
     fn instances(&self, service: &str) -> Vec<CheckServiceNode> {
@@ -75,12 +81,10 @@ impl ExportSource for StoreExports<'_> {
         Some(Reader::new(&self.store).mesh_gateways(self.partition))
     }
 
-    fn sidecars(&self, service: &str) -> Vec<CheckServiceNode> {
-        Reader::new(&self.store).sidecars(self.partition, &self.store_name(service))
-    }
-
-    fn protocol(&self, _service: &str) -> String {
-        "tcp".to_owned()
+    fn mesh_route(&self, service: &str, has_gateways: bool) -> MeshRoute {
+        let (reader, service) = (&Reader::new(&self.store), &self.store_name(service));
+        Export { reader, datacenter: self.datacenter, partition: self.partition, service }
+            .route(has_gateways)
     }
 
     fn identity(&self) -> ClusterIdentity {
@@ -116,6 +120,7 @@ impl ExportsChanged {
             names: to_wire(affected.services),
             membership_changed: to_wire(affected.membership_changed),
             gateways: affected.gateways,
+            proxies: affected.proxies,
             bundle: affected.roots,
             addresses: affected.addresses,
         }

@@ -1,4 +1,4 @@
-//! Validation of the CA list in a peering token.
+//! Validation of the CA lists in peering tokens and trust bundles.
 
 use rustls::RootCertStore;
 
@@ -23,6 +23,9 @@ pub enum CaError {
         /// The error reported by rustls, on a single line.
         cause: String,
     },
+    /// A PEM block after the first is truncated, damaged or not a certificate.
+    #[error("invalid CA: entry {entry} contains a PEM block that is not a valid certificate")]
+    Block { entry: usize },
 }
 
 /// Validates the CA list of a peering token.
@@ -32,6 +35,25 @@ pub enum CaError {
 /// list that passes. An empty list is valid and means that the peer is dialed in plaintext.
 pub fn check_ca_pems(ca_pems: &[String]) -> Result<(), CaError> {
     build_root_store(ca_pems).map(drop)
+}
+
+/// Validates the roots of a trust bundle, and returns them in the standard PEM encoding, without
+/// surrounding text.
+///
+/// This is stricter than [`check_ca_pems`], because Envoy rejects a whole listener or cluster for
+/// one block that its TLS library cannot read, including the roots of other peers.
+pub fn canonical_roots(root_pems: &[String]) -> Result<Vec<String>, CaError> {
+    check_ca_pems(root_pems)?;
+    let canonical = |(entry, text): (usize, &String)| {
+        let certificates = pem::parse_blocks(text)
+            .filter(|block| block.label == pem::CERTIFICATE)
+            .filter(|block| cert_info::parse(&block.contents).is_ok());
+        let blocks: Vec<String> =
+            certificates.map(|block| pem::encode(pem::CERTIFICATE, block.contents)).collect();
+        let is_complete = blocks.len() == text.matches("-----BEGIN").count();
+        if is_complete { Ok(blocks.concat()) } else { Err(CaError::Block { entry }) }
+    };
+    (1..).zip(root_pems).map(canonical).collect()
 }
 
 /// Builds a root store from every certificate in the PEM strings `ca_pems`.
@@ -77,6 +99,21 @@ mod tests {
         assert_eq!(check_ca_pems(&[CONSUL_ROOT.to_owned()]), Ok(()));
         let padded = format!("from dc1\r\n{}\r\n", CONSUL_ROOT.replace('\n', "\r\n"));
         assert_eq!(check_ca_pems(&[padded, CONSUL_ROOT.to_owned()]), Ok(()));
+    }
+
+    #[test]
+    fn bundle_roots_are_reencoded_and_no_block_may_be_broken() {
+        let padded = format!("from dc1\r\n{}\r\n", CONSUL_ROOT.replace('\n', "\r\n"));
+        assert_eq!(canonical_roots(&[padded]), Ok(vec![format!("{}\n", CONSUL_ROOT.trim_end())]));
+        for broken in [
+            &CONSUL_ROOT[..200],
+            "-----BEGIN CERTIFICATE-----\n%%%%\n-----END CERTIFICATE-----\n",
+            "-----BEGIN X509 CRL-----\nAAAA\n-----END X509 CRL-----\n",
+        ] {
+            let roots = [CONSUL_ROOT.to_owned(), format!("{CONSUL_ROOT}\n{broken}")];
+            assert_eq!(check_ca_pems(&roots), Ok(()));
+            assert_eq!(canonical_roots(&roots), Err(CaError::Block { entry: 2 }));
+        }
     }
 
     #[test]

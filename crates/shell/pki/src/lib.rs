@@ -65,7 +65,7 @@ pub use agent_tls::{
     AgentCaParams, AgentCertParams, CertAndKey, issue_agent_certificate, new_agent_ca,
 };
 pub use cert_info::{CertificateError, CertificateInfo, describe_certificate};
-pub use check::{CaError, check_ca_pems};
+pub use check::{CaError, canonical_roots, check_ca_pems};
 pub use client_chain::{ClientChain, describe_client_chain};
 pub use cross_sign::attach_cross_signed;
 pub use gateway_leaf::{IngressCsr, MeshGatewayCsr};

@@ -19,16 +19,22 @@
 //! Stream status changes with every heartbeat and is therefore not replicated. Pumps publish it in
 //! the registry, and [`StreamOverlay`] merges it into peering rows when they are read.
 //!
+//! With `PeerThroughMeshGateways`, tokens name the mesh gateways and dialers try those first
+//! (`gateways`, `pending_routes`).
+//!
 //! Only the leader runs streams. A follower passes a peer's calls on (`relay`) and keeps a copy of
 //! the leader's registry (`mirror`).
 
 mod acceptor;
 mod addresses;
 mod channel;
+mod dial_order;
 mod dialer;
+mod gateways;
 mod mirror;
 pub(crate) mod operations;
 mod overlay;
+mod pending_routes;
 mod probe;
 mod pump;
 mod reconcile;
@@ -57,6 +63,7 @@ use crate::{
 };
 use addresses::peering_address_lister;
 use mirror::StreamMirror;
+use pending_routes::PendingRoutes;
 use streams::{Control, StreamRegistry};
 
 pub(crate) use acceptor::PeerStreamHandler;
@@ -75,6 +82,7 @@ pub(crate) struct PeeringManager {
     forwarder: Forwarder,
     streams: Arc<StreamRegistry>,
     mirror: Arc<StreamMirror>,
+    pending_routes: PendingRoutes,
 }
 
 impl PeeringManager {
@@ -83,7 +91,8 @@ impl PeeringManager {
         let metrics = Arc::clone(&options.metrics);
         let forwarder = Forwarder::new(options.links.clone(), options.rpc_hold_timeout, metrics);
         let mirror = Arc::new(StreamMirror::new(replica.clone()));
-        Self { replica, ca, tasks, forwarder, streams: Arc::default(), mirror }
+        let (streams, pending_routes) = Default::default();
+        Self { replica, ca, tasks, forwarder, streams, mirror, pending_routes }
     }
 
     /// Starts the tasks that run on followers too.

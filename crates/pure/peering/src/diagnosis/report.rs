@@ -111,6 +111,9 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::ExportsUnregistered { .. }
         | Finding::ExportsCritical { .. }
         | Finding::ImportsCritical { .. }
+        | Finding::ExportsUncallable { .. }
+        | Finding::ImportsUncallable { .. }
+        | Finding::ChainsBypassed { .. }
         | Finding::NoAllowingIntention { .. } => services::render_finding(finding, context),
         _ => connection::render_finding(finding, context),
     }

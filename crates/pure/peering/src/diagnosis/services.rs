@@ -13,10 +13,11 @@ use model::{
     },
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
-use state::{Reader, query};
+use state::{Reader, exports::is_mesh_service, query};
 use syntax::spelling::closest;
 
 use super::DiagnosisInput;
+use crate::store_route::Export;
 
 /// Maximum number of critical instances reported per service.
 const MAX_INSTANCES: usize = 5;
@@ -122,7 +123,7 @@ fn service_health(name: &QualifiedName, instances: &[CheckServiceNode], dns: Str
     }
 }
 
-fn display_name(name: &QualifiedName) -> Str {
+pub(super) fn display_name(name: &QualifiedName) -> Str {
     match &*name.namespace {
         DEFAULT => name.name.clone(),
         namespace => format!("{namespace}/{}", name.name).into(),
@@ -177,7 +178,10 @@ fn find_unregistered_exports(
     input: &DiagnosisInput<'_>,
     exported: &InstancesByService,
 ) -> Option<Finding> {
-    let unregistered = exported.iter().filter(|(_, instances)| instances.is_empty());
+    let (partition, datacenter) = (&*input.row.peering.partition, &Str::from(input.local_name));
+    let is_virtual = |service| Export { reader, datacenter, partition, service }.is_rerouted();
+    let unregistered =
+        exported.iter().filter(|(name, instances)| instances.is_empty() && !is_virtual(*name));
     let with_suggestion = |(name, _): (&QualifiedName, &Vec<CheckServiceNode>)| {
         let (scope, namespace) =
             (Scope::local(&input.row.peering.partition), name.namespace.clone());
@@ -203,20 +207,28 @@ fn find_denied_exports(
     exported: &InstancesByService,
 ) -> Option<Finding> {
     let peering = &input.row.peering;
-    let names = exported.keys().filter(|name| reader.has_proxy(&peering.partition, name));
+    let names = exported.keys().filter(|name| is_mesh_service(reader, &peering.partition, name));
     let names: Vec<QualifiedName> = names.cloned().collect();
     if input.default_allow || names.is_empty() {
         return None;
     }
     let tenancy =
         Tenancy { partition: peering.partition.clone(), namespace: ALL_NAMESPACES.into() };
-    let query =
-        query::ConfigEntryList { tenancy: tenancy.clone(), kind: "service-intentions".into() };
+    let query = query::IntentionList { tenancy: tenancy.clone(), keep_groups: false };
     let entries = reader.query(&query);
     let intentions = PeerIntentions::new(entries.iter().map(|entry| &**entry), &peering.name);
-    let is_denied = |name: &&QualifiedName| {
-        let tenancy = Tenancy { namespace: name.namespace.clone(), ..tenancy.clone() };
-        intentions.for_destination(&Service { name: name.name.clone(), tenancy }).is_empty()
+    let has_no_intention = |QualifiedName { namespace, name }| {
+        let tenancy = Tenancy { namespace, ..tenancy.clone() };
+        intentions.for_destination(&Service { name, tenancy }).is_empty()
+    };
+    let (partition, datacenter) = (&*peering.partition, &Str::from(input.local_name));
+    let has_gateways = !reader.mesh_gateways(partition).is_empty();
+    // Intentions apply to the services that a call ends at.
+    let is_denied = |service: &&QualifiedName| {
+        let export = Export { reader, datacenter, partition, service };
+        let is_direct = !has_gateways && reader.has_proxy(partition, service);
+        let targets = export.target_names().filter(|_| !is_direct);
+        targets.unwrap_or_else(|| vec![(*service).clone()]).into_iter().all(has_no_intention)
     };
     let services: Vec<Str> = names.iter().filter(is_denied).map(display_name).collect();
     (!services.is_empty()).then_some(Finding::NoAllowingIntention { services })

@@ -185,7 +185,8 @@ fn proxy_plan<'a>(
     protocol: &'a str,
     other_targets: &'a [ChainTarget],
 ) -> ProxyPlan<'a> {
-    ProxyPlan { service, identity, peer_name: "cluster-02", protocol, other_targets }
+    let target_health = model::CheckStatus::Passing;
+    ProxyPlan { service, identity, peer_name: "cluster-02", protocol, other_targets, target_health }
 }
 
 /// Covers `peering/T-27` in `docs/internals/peering-tests.md`.

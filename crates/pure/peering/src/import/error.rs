@@ -100,6 +100,10 @@ pub enum ImportError {
     EmptyListedName { entry: usize },
     #[error("TrustDomain must be set")]
     NoTrustDomain,
+    #[error(
+        "TrustDomain and ExportedPartition may contain only letters, digits, '.', '-' and '_', and at most 253 of them"
+    )]
+    InvalidTrustDomain,
     #[error("RootPEMs must contain at least one certificate")]
     NoRoots,
     /// The address list is empty or contains an empty address.

@@ -226,6 +226,15 @@ fn trust_bundle_gets_local_names_and_trailing_newlines() {
 
     let rootless = PeeringTrustBundle { root_pe_ms: Vec::new(), ..sent.clone() };
     assert_eq!(convert_trust_bundle(rootless, &local_names()), Err(ImportError::NoRoots));
+    for name in ["*", "a.consul|.*", "a.consul/ns", &"a".repeat(254)] {
+        for bundle in [
+            PeeringTrustBundle { trust_domain: name.into(), ..sent.clone() },
+            PeeringTrustBundle { exported_partition: name.into(), ..sent.clone() },
+        ] {
+            let error = convert_trust_bundle(bundle, &local_names()).unwrap_err();
+            assert!(matches!(error, ImportError::InvalidTrustDomain), "{name}");
+        }
+    }
     let no_domain = PeeringTrustBundle { trust_domain: String::new(), ..sent };
     assert_eq!(convert_trust_bundle(no_domain, &local_names()), Err(ImportError::NoTrustDomain));
 }

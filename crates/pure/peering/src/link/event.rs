@@ -65,6 +65,8 @@ pub struct ExportsChanged {
     pub membership_changed: BTreeSet<Str>,
     /// `true` if the mesh gateways changed.
     pub gateways: bool,
+    /// `true` if any synthetic proxy may have changed.
+    pub proxies: bool,
     /// `true` if the CA roots changed.
     pub bundle: bool,
     /// `true` if the server addresses changed.

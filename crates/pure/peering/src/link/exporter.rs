@@ -7,19 +7,19 @@
 use std::collections::BTreeSet;
 
 use model::{CheckServiceNode, Str, catalog::SIDECAR_SUFFIX};
-use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
+use wire::Message;
+use wire::peering::PeeringServerAddresses;
+use wire::peerstream::ExportedService;
 use wire::peerstream::replication_message::{Abilities, Oversized, Proof, Response, Unchanged};
-use wire::peerstream::{ExportedService, Operation};
-use wire::{Any, Message};
 
 use super::event::ExportsChanged;
 use super::export_list::{ExportList, ListRefresh};
 use super::oversized;
+use super::payload::{ResourcePayload, match_listed_case, resource_id, trust_bundle_payload};
 use super::queue::{Queue, ResourceKey};
 use super::status::LinkStatus;
 use super::window::Window;
-use crate::export::{ProxyPlan, flatten_namespace, proxy_payload, service_payload};
-use crate::identity::{proxy_name, wire_tenancy_name};
+use crate::export::{ProxyPlan, flatten_namespace, is_same_export, proxy_payload, service_payload};
 use crate::proof::{self, Digest, DigestSet, digest};
 use crate::{ExportSource, Resource, StoredServices};
 
@@ -60,6 +60,7 @@ pub(super) struct Exporter {
     /// retried when the export list is next refreshed.
     rejected_withdrawals: BTreeSet<Str>,
     gateways_are_stale: bool,
+    proxies_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
     /// Digest of the last payload sent for each resource. A value of `None` means that the peer's
     /// copy is unknown, for example after a NACK, so an identical payload may be sent again.
@@ -67,13 +68,6 @@ pub(super) struct Exporter {
     /// The services that the peer stored when it subscribed. Cleared when a service list or a
     /// withdrawal may have removed one of them.
     stored_at_peer: StoredServices,
-}
-
-/// An encoded resource, ready to be wrapped in a response.
-struct ResourcePayload {
-    resource: Resource,
-    id: String,
-    value: Vec<u8>,
 }
 
 impl Exporter {
@@ -93,6 +87,7 @@ impl Exporter {
                 self.stored_at_peer = StoredServices::decode(stored);
                 self.list.invalidate_all();
                 self.gateways_are_stale = true;
+                self.proxies_are_stale = true;
             }
             Resource::ExportedServiceList => {}
             Resource::TrustBundle => self.queue.push(ResourceKey::TrustBundle),
@@ -117,6 +112,7 @@ impl Exporter {
             self.list.invalidate_all();
         }
         self.gateways_are_stale |= change.gateways;
+        self.proxies_are_stale |= change.proxies;
         for name in &change.membership_changed {
             let key = self.list.listed_spelling(name).cloned().map(ResourceKey::Service);
             if let Some(key) = key.filter(|key| self.sent.contains(key)) {
@@ -352,6 +348,7 @@ impl Exporter {
         self.subscriptions.contains(&Resource::ExportedService)
             && !self.list.is_stale()
             && !self.gateways_are_stale
+            && !self.proxies_are_stale
             && self.queue.len() == 0
             && self.deferred.is_empty()
             && self.window.len() == 0
@@ -364,7 +361,11 @@ impl Exporter {
     fn refresh_stale(&mut self, source: &dyn ExportSource, status: &mut LinkStatus) {
         let refresh = self.list.is_stale().then(|| self.list.refresh(source));
         if std::mem::take(&mut self.gateways_are_stale) {
-            self.gateways = source.gateways();
+            let old = std::mem::replace(&mut self.gateways, source.gateways());
+            let both = old.as_deref().zip(self.gateways.as_deref());
+            self.proxies_are_stale |= !both.is_some_and(|(old, new)| is_same_export(old, new));
+        }
+        if std::mem::take(&mut self.proxies_are_stale) {
             for name in self.list.names().iter().filter(|name| source.is_proxied(name)) {
                 self.queue.push(ResourceKey::Proxy(name.clone()));
             }
@@ -477,15 +478,17 @@ impl Exporter {
                     return None;
                 }
                 let gateways = self.gateways.as_deref()?;
+                let route = source.mesh_route(name, !gateways.is_empty());
                 let plan = ProxyPlan {
                     service: name,
                     identity: &source.identity(),
                     peer_name,
-                    protocol: &source.protocol(name),
-                    other_targets: &source.other_targets(name),
+                    protocol: &route.protocol,
+                    other_targets: &route.other_targets,
+                    target_health: route.target_health,
                 };
                 let endpoints = match gateways {
-                    [] => &source.sidecars(name),
+                    [] => &route.direct_endpoints,
                     gateways => gateways,
                 };
                 Some(self.build_service_payload(id, name, proxy_payload(&plan, endpoints)))
@@ -508,79 +511,5 @@ impl Exporter {
             flatten_namespace(&mut message, name);
         }
         ResourcePayload::service(id, &message)
-    }
-}
-
-impl ResourcePayload {
-    fn new(resource: Resource, id: String, message: &impl Message) -> Self {
-        Self { resource, id, value: message.encode_to_vec() }
-    }
-
-    fn service(id: String, message: &ExportedService) -> Self {
-        Self::new(Resource::ExportedService, id, message)
-    }
-
-    fn into_response(self, nonce: u64, unchanged: Option<Unchanged>) -> Response {
-        let url = self.resource.url().to_owned();
-        Response {
-            nonce: format!("{nonce:08x}"),
-            resource_url: url.clone(),
-            resource_id: self.id,
-            // The type URL is set even if the payload is empty (`peering/T-32` in
-            // `docs/internals/peering-tests.md`).
-            resource: unchanged.is_none().then_some(Any { type_url: url, value: self.value }),
-            operation: Operation::Upsert as i32,
-            unchanged,
-        }
-    }
-}
-
-/// Rewrites the service names in `message` to the letter case used on the exported service list.
-/// Consul compares names case-sensitively, and would remove instances whose service name is not on
-/// the next list.
-fn match_listed_case(message: &mut ExportedService, exported: &str) {
-    let listed_spelling = |name: &str| {
-        let suffix = exported.get(exported.len().checked_sub(name.len())?..)?;
-        (suffix != name && suffix.eq_ignore_ascii_case(name)).then(|| suffix.to_owned())
-    };
-    for instance in &mut message.nodes {
-        if let Some(service) = &mut instance.service
-            && let Some(name) = listed_spelling(&service.service)
-        {
-            service.service = name;
-        }
-        for check in &mut instance.checks {
-            if let Some(name) = listed_spelling(&check.service_name) {
-                check.service_name = name;
-            }
-        }
-    }
-}
-
-/// Builds the trust bundle payload. Returns `None` if there are no CA roots, as when Connect is
-/// disabled.
-fn trust_bundle_payload(id: String, source: &dyn ExportSource) -> Option<ResourcePayload> {
-    let roots = source.roots();
-    if roots.is_empty() {
-        return None;
-    }
-    let identity = source.identity();
-    let message = PeeringTrustBundle {
-        trust_domain: identity.trust_domain.to_string(),
-        root_pe_ms: roots,
-        exported_partition: wire_tenancy_name(&identity.partition),
-        ..PeeringTrustBundle::default()
-    };
-    Some(ResourcePayload::new(Resource::TrustBundle, id, &message))
-}
-
-/// Returns the resource's ID on the wire.
-fn resource_id(key: &ResourceKey) -> String {
-    match key {
-        ResourceKey::TrustBundle => "roots".to_owned(),
-        ResourceKey::ServerAddresses => "server-addrs".to_owned(),
-        ResourceKey::List => "exported-service-list".to_owned(),
-        ResourceKey::Service(name) => name.to_string(),
-        ResourceKey::Proxy(name) => proxy_name(name),
     }
 }

@@ -169,8 +169,9 @@ impl ExportSource for FakeCatalog {
         self.gateways.clone()
     }
 
-    fn protocol(&self, service: &str) -> String {
-        self.protocols.get(service).cloned().unwrap_or_default()
+    fn mesh_route(&self, service: &str, _: bool) -> peering::MeshRoute {
+        let protocol = self.protocols.get(service).cloned().unwrap_or_default();
+        peering::MeshRoute { protocol, ..Default::default() }
     }
 
     fn identity(&self) -> ClusterIdentity {

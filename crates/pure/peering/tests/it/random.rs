@@ -114,6 +114,7 @@ fn step() -> impl Strategy<Value = Step> {
                 list_names: names.clone(),
                 names,
                 gateways,
+                proxies: other,
                 bundle: other,
                 membership_changed: Default::default(),
                 addresses: other,

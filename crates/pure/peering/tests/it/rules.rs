@@ -161,6 +161,7 @@ fn resources_wait_for_their_subscription() {
             list: true,
             names: ["web".into()].into(),
             gateways: true,
+            proxies: true,
             bundle: true,
             list_names: ["web".into()].into(),
             membership_changed: Default::default(),

@@ -197,6 +197,7 @@ fn exported_rows(side: &Side) -> Rows {
         }
     }
     for (name, index, gateway) in proxy_instances(side, &names) {
+        let sidecars = reader.sidecars(&side.partition, &name);
         let QualifiedName { namespace, name } = name;
         let mut service = NodeService::clone(&gateway.service);
         service.kind = "connect-proxy".into();
@@ -207,7 +208,10 @@ fn exported_rows(side: &Side) -> Rows {
         service.meta = BTreeMap::new().into();
         service.proxy.destination_service_name = name.clone();
         service.proxy.destination_service_id = format!("{name}-instance-{index}").into();
-        let check = overall_check(&gateway, &service.id);
+        let mut check = overall_check(&gateway, &service.id);
+        if &*gateway.service.kind == "mesh-gateway" {
+            check = limited_by_sidecars(check, &sidecars, &service.id);
+        }
         rows.insert(
             instance_key(&service, &gateway.node),
             format!("{} check={check:?}", format_service(&service)),
@@ -302,4 +306,19 @@ fn overall_check(instance: &CheckServiceNode, id: &str) -> Option<(String, Strin
     let in_maintenance = instance.checks.iter().any(|check| check.check_id.starts_with("_"));
     let status = if in_maintenance { "maintenance" } else { status };
     Some((format!("{id}:overall-check"), status.to_owned()))
+}
+
+/// Lowers a gateway's check to the best status among the service's sidecars.
+fn limited_by_sidecars(
+    check: Option<(String, String)>,
+    sidecars: &[CheckServiceNode],
+    id: &str,
+) -> Option<(String, String)> {
+    let best = sidecars.iter().map(CheckServiceNode::status).min().unwrap();
+    let best = best.min(CheckStatus::Critical);
+    let own = check.as_ref().map(|(_, status)| CheckStatus::parse(status).unwrap());
+    match best > own.unwrap_or(CheckStatus::Passing) {
+        true => Some((format!("{id}:overall-check"), best.as_str().to_owned())),
+        false => check,
+    }
 }

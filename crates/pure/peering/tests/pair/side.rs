@@ -170,8 +170,8 @@ impl ExportSource for StaleExports<'_> {
         self.exports.gateways()
     }
 
-    fn protocol(&self, service: &str) -> String {
-        self.exports.protocol(service)
+    fn mesh_route(&self, service: &str, has_gateways: bool) -> peering::MeshRoute {
+        self.exports.mesh_route(service, has_gateways)
     }
 
     fn identity(&self) -> ClusterIdentity {

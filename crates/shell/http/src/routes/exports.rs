@@ -49,7 +49,7 @@ pub(super) async fn ineffective_export_warnings(
     let partition = entry.tenancy.partition().clone();
     let queries = (
         query::ServiceList { scope: Scope::local(&partition), namespace: ALL_NAMESPACES.into() },
-        query::PeeringList { partition },
+        query::PeeringList { partition: partition.clone() },
     );
     let Ok(request) = call.read_options() else { return Vec::new() };
     let Ok(read) = call.query(&queries, request.non_blocking()).await else { return Vec::new() };
@@ -60,7 +60,25 @@ pub(super) async fn ineffective_export_warnings(
     }
     let services: Vec<&str> = services.keys().map(|name| &**name).collect();
     let peers: Vec<&str> = peerings.iter().map(|stored| &*stored.peering.name).collect();
-    entry.ineffective_exports(&services, &peers)
+    let mut warnings = entry.ineffective_exports(&services, &peers);
+    warnings.extend(unknown_group_warnings(call, entry, &partition).await.unwrap_or_default());
+    warnings
+}
+
+async fn unknown_group_warnings(
+    call: &Call,
+    entry: &ExportedServices,
+    partition: &str,
+) -> Option<Vec<String>> {
+    if entry.unknown_groups(&[]).is_empty() {
+        return None;
+    }
+    let tenancy = Tenancy::of_partition(partition);
+    let query = query::ConfigEntryList { tenancy, kind: "sameness-group".into() };
+    let read = call.query(&query, call.read_options().ok()?.non_blocking()).await.ok()?;
+    let (groups, _) = read.into_parts();
+    let names: Vec<&str> = groups.iter().map(|group| &**group.name()).collect();
+    Some(entry.unknown_groups(&names))
 }
 
 /// Reads the exports of the request's partition, limited to one namespace if `?ns=` is given.

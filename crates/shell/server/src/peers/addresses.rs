@@ -1,21 +1,27 @@
-//! The addresses at which this cluster's servers accept peers, read from the catalog.
+//! The addresses at which peers reach this cluster's servers, read from the catalog.
 
 use std::net::{IpAddr, SocketAddr};
 
 use model::{CheckServiceNode, Scope, tenancy::default_name};
 use state::{ServiceQuery, Store};
 
+use super::gateways::{self, NO_GATEWAY_MESSAGE};
 use crate::ServerOptions;
 
-/// Returns the function that lists the server addresses advertised to peers.
+/// Returns the function that lists the addresses advertised to peers: those of the servers, or of
+/// the mesh gateways in front of them.
 pub(crate) fn peering_address_lister(options: &ServerOptions) -> fn(&Store) -> Vec<String> {
     let plaintext = options.grpc_port.unwrap_or_default();
     let mut listeners = options.peering_listeners.iter();
     // Also advertise the plaintext port if it is reachable from other machines. A firewall
     // configured from Consul's guides may allow only that port, and the port accepts TLS too.
     match listeners.any(|listener| listener.port() == plaintext && !listener.ip().is_loopback()) {
-        true => all_port_addresses,
-        false => preferred_port_addresses,
+        true => |store| {
+            gateways::advertised_addresses(store).unwrap_or_else(|| all_port_addresses(store))
+        },
+        false => |store| {
+            gateways::advertised_addresses(store).unwrap_or_else(|| preferred_port_addresses(store))
+        },
     }
 }
 
@@ -65,10 +71,24 @@ fn server_address(server: &CheckServiceNode, port: &str) -> Option<String> {
 
 /// Returns a warning if `addresses` are unreachable from other machines: either all are loopback
 /// addresses, or they include this server's address and no listener serves it.
-pub(crate) fn reachability_warnings(options: &ServerOptions, addresses: &[String]) -> Vec<String> {
+pub(crate) fn reachability_warnings(
+    options: &ServerOptions,
+    store: &Store,
+    addresses: &[String],
+) -> Vec<String> {
     let is_loopback = |address: &String| {
         address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
     };
+    if state::Reader::new(store).peers_through_gateways() {
+        return match addresses {
+            [] => vec![NO_GATEWAY_MESSAGE.to_owned()],
+            _ if addresses.iter().all(is_loopback) => vec![format!(
+                "the token contains only {}, which no other machine can reach; to peer with remote clusters, register the mesh gateways with -wan-address",
+                addresses.join(", ")
+            )],
+            _ => Vec::new(),
+        };
+    }
     // Do not suggest `client_addr`, which would also expose the HTTP API to the network.
     let setting = if options.grpc_tls_port.is_some() { "grpc_tls" } else { "grpc" };
     if addresses.iter().all(is_loopback) {

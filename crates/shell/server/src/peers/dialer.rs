@@ -21,7 +21,9 @@ use wire_grpc::PeerStreamServiceClient;
 use super::{
     PeeringManager,
     channel::{self, DialTarget},
-    probe::wait_until_unresponsive,
+    dial_order::{DialAddress, DialCursor, dial_order},
+    gateways::through_gateway,
+    probe::{wait_for_gateway, wait_until_unresponsive},
     pump::{OUTBOUND_QUEUE_CAPACITY, Outbound, Pump, StreamEnd},
     streams::{Control, DialFailure},
 };
@@ -47,6 +49,8 @@ pub(super) struct DialConfig {
     peer_name: Str,
     partition: Str,
     addresses: Vec<Str>,
+    /// `true` if a local mesh gateway can forward the connection.
+    is_routable: bool,
     /// `true` if the peer has several servers, which may share one address behind a load balancer.
     may_reach_other_servers: bool,
     server_name: Str,
@@ -92,6 +96,7 @@ impl DialConfig {
             peer_name: peering.name.clone(),
             partition: peering.partition.clone(),
             addresses: row.dial_addresses().to_vec(),
+            is_routable: row.gateway_route().is_some(),
             may_reach_other_servers: row.dial_addresses().len() > 1
                 || peering.peer_server_addresses.len() > 1,
             server_name: peering.peer_server_name.clone(),
@@ -150,20 +155,27 @@ pub(super) async fn dial_loop(
     let mut unreachable = 0;
     // Most recent error for each address.
     let mut last_errors: BTreeMap<Str, String> = BTreeMap::new();
-    for attempt in 0.. {
-        match wait_to_dial(peerings, &dial.id, wait, stop).await {
-            Wakeup::Elapsed => {}
-            Wakeup::Requested => {
-                backoff.on_success();
-                immediate_attempts = dial.addresses.len();
-            }
+    let mut cursor = DialCursor::default();
+    loop {
+        let is_requested = match wait_to_dial(peerings, &dial.id, wait, stop).await {
+            Wakeup::Elapsed => false,
+            Wakeup::Requested => true,
             Wakeup::Stopped => return,
-        }
+        };
         // Reload the dial parameters, because the previous stream may have updated the peer's CA
         // roots and addresses (`peering/T-14` in `docs/internals/peering-tests.md`).
         let Some(latest) = DialConfig::load(&peerings.replica.store(), &dial.id) else { return };
         dial = latest;
-        let address = dial.addresses[attempt % dial.addresses.len()].clone();
+        let order = dial_order(&peerings.replica.store(), dial.is_routable, &dial.addresses);
+        if is_requested {
+            backoff.on_success();
+            immediate_attempts = order.len();
+            if order.first().is_some_and(|first| first.is_local_gateway) {
+                cursor = DialCursor::default();
+            }
+        }
+        let Some(target) = cursor.current(&order) else { return };
+        let address = target.address.clone();
         // Only opening the stream is cancellable. Once the import epoch is proposed, the proposal
         // can commit even if its caller is dropped, and it would then make a newer stream's epoch
         // stale.
@@ -175,7 +187,9 @@ pub(super) async fn dial_loop(
             Ok(open_result) => {
                 let end = match dial.is_deleted {
                     true => send_termination(peerings, &dial, open_result).await,
-                    false => Box::pin(run_dialed_stream(peerings, &dial, open_result)).await,
+                    false => {
+                        Box::pin(run_dialed_stream(peerings, &dial, &target, open_result)).await
+                    }
                 };
                 end.map_err(|status| AttemptError::connection_lost(&address, status))
             }
@@ -208,7 +222,8 @@ pub(super) async fn dial_loop(
         );
         let was_stable = is_open && rt::now().duration_since(started) >= MIN_STABLE_DURATION;
         unreachable = if was_stable { 1 } else { unreachable + 1 };
-        let pause = if is_transport_error && unreachable < dial.addresses.len() {
+        cursor.advance(&order, failed.status.code(), was_stable);
+        let pause = if is_transport_error && unreachable < order.len() {
             NEXT_ADDRESS_DELAY
         } else {
             unreachable = 0;
@@ -237,7 +252,11 @@ pub(super) async fn dial_loop(
                 "still unable to connect to peer"
             );
         }
-        let failure = DialFailure { address, text, finding: failed.finding };
+        let finding = match target.is_local_gateway {
+            true => through_gateway(failed.finding, &text),
+            false => failed.finding,
+        };
+        let failure = DialFailure { address, text, finding };
         peerings.streams.record_dial_failure(&dial.id, failure, peerings.replica.clock().millis());
     }
 }
@@ -347,6 +366,7 @@ async fn open_stream_on_client(
 async fn run_dialed_stream(
     peerings: &PeeringManager,
     dial: &DialConfig,
+    target: &DialAddress,
     stream: OpenStream,
 ) -> Result<StreamEnd, Status> {
     let changes = peerings.replica.consensus().subscribe();
@@ -372,15 +392,18 @@ async fn run_dialed_stream(
         outbound: Some(outbound),
         changes,
     };
+    peerings.streams.set_dialed(&dial.id, target.clone());
     let mut running = std::pin::pin!(pump.run());
-    // Only a peer with another server gains from noticing a silent one early.
-    if dial.may_reach_other_servers {
-        tokio::select! {
-            end = &mut running => return Ok(end),
-            () = wait_until_unresponsive(peerings, &dial.id) => {}
-        }
-        peerings.streams.send_control(&dial.id, Control::Unresponsive);
-    }
+    // Only a peer with another server gains from noticing a silent one early. A gateway may lead to
+    // several.
+    let has_alternative = dial.may_reach_other_servers || target.is_local_gateway;
+    let may_use_gateway = dial.is_routable && !target.is_local_gateway;
+    let control = tokio::select! {
+        end = &mut running => return Ok(end),
+        () = wait_until_unresponsive(peerings, &dial.id), if has_alternative => Control::Unresponsive,
+        () = Box::pin(wait_for_gateway(peerings, &dial.id)), if may_use_gateway => Control::Replaced,
+    };
+    peerings.streams.send_control(&dial.id, control);
     Ok(running.await)
 }
 

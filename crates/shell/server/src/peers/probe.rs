@@ -13,6 +13,8 @@ use raft::rt;
 use super::{
     PeeringManager,
     channel::{self, DialTarget},
+    dial_order::{DialAddress, dial_order_of},
+    gateways::through_gateway,
 };
 
 /// Timeout for the peer to respond to a probe. Any message counts as a response.
@@ -21,6 +23,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// Timeout for dialing all addresses of a peer.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(25);
+/// Interval at which a dialer with a direct stream checks for a working mesh gateway.
+const GATEWAY_PROBE_INTERVAL: Duration = Duration::from_secs(5);
 /// Delay before redialing a server that is still starting.
 const STARTUP_RETRY_DELAY: Duration = Duration::from_millis(500);
 
@@ -68,7 +72,8 @@ pub(super) async fn wait_until_unresponsive(peerings: &PeeringManager, id: &Str)
 /// ended.
 pub(super) async fn dial_now(peerings: &PeeringManager, row: &StoredPeering) -> bool {
     let id = &row.peering.id;
-    let attempts = u64::try_from(row.dial_addresses().len()).unwrap_or(u64::MAX);
+    let addresses = dial_order_of(&peerings.replica.store(), row).len();
+    let attempts = u64::try_from(addresses).unwrap_or(u64::MAX);
     let mut failure_limit = peerings.streams.failed_dials(id).saturating_add(attempts);
     peerings.streams.redial_signal(id).notify_one();
     let deadline = rt::now() + DIAL_TIMEOUT;
@@ -105,21 +110,46 @@ pub(super) async fn probe_addresses(
     peerings: &PeeringManager,
     row: &StoredPeering,
 ) -> Vec<Finding> {
+    probe(peerings, row, &dial_order_of(&peerings.replica.store(), row)).await
+}
+
+/// Resolves once the servers should peer through mesh gateways and one of them reaches the peer. A
+/// direct stream then moves there, so that it does not hide a broken gateway or firewall rule.
+pub(super) async fn wait_for_gateway(peerings: &PeeringManager, id: &Str) {
+    loop {
+        rt::sleep(GATEWAY_PROBE_INTERVAL).await;
+        let Some(row) = peerings.replica.store().peering_by_id(id) else { continue };
+        let mut gateways = dial_order_of(&peerings.replica.store(), &row);
+        gateways.retain(|address| address.is_local_gateway);
+        if !gateways.is_empty() && probe(peerings, &row, &gateways).await.is_empty() {
+            let peer = &row.peering.name;
+            return tracing::info!("reconnecting to peer {peer} through a local mesh gateway");
+        }
+    }
+}
+
+async fn probe(
+    peerings: &PeeringManager,
+    row: &StoredPeering,
+    addresses: &[DialAddress],
+) -> Vec<Finding> {
     let peering = &row.peering;
-    let target = |address: &Str| DialTarget {
-        address: address.to_string(),
+    let target = |dialed: &DialAddress| DialTarget {
+        address: dialed.address.to_string(),
         server_name: peering.peer_server_name.to_string(),
         ca_pems: peering.peer_ca_pems.clone(),
         dial: peerings.replica.options().links.peer_dial.clone(),
     };
-    let targets: Vec<DialTarget> = row.dial_addresses().iter().map(target).collect();
+    let targets: Vec<DialTarget> = addresses.iter().map(target).collect();
     let reached = join_all(targets.iter().map(channel::connect_transport)).await;
     let mut findings = Vec::new();
-    for attempt in reached {
-        match attempt {
-            Ok(_) => return Vec::new(),
-            Err(error) => findings.push(error.finding),
-        }
+    for (attempt, dialed) in reached.into_iter().zip(addresses) {
+        let Err(error) = attempt else { return Vec::new() };
+        let reason = error.to_string();
+        findings.push(match dialed.is_local_gateway {
+            true => through_gateway(error.finding, &reason),
+            false => error.finding,
+        });
     }
     findings
 }

@@ -6,8 +6,8 @@ use std::{future::Future, pin::Pin};
 use futures_util::{FutureExt, StreamExt, stream::BoxStream};
 use model::{Elapsed, Str};
 use peering::{
-    ConnectEvent, Effect, Event, ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions,
-    Link, Termination, WriteAttempt, WriteError,
+    ConnectEvent, Effect, Event, ExportsChanged, ImportRequest, ImportStep, ImportWriter,
+    ImportWriterOptions, Link, Termination, WriteAttempt, WriteError,
 };
 use raft::{
     Change, Subscription,
@@ -173,7 +173,9 @@ impl Pump {
             epoch: self.epoch,
             partition: self.partition.clone(),
             peer_name: self.peer_name.clone(),
-            check_roots: |pems| pki::check_ca_pems(pems).map_err(|error| error.to_string()),
+            check_roots: |pems| {
+                pki::canonical_roots(pems).map(drop).map_err(|error| error.to_string())
+            },
         })
     }
 
@@ -265,7 +267,15 @@ impl Pump {
         writer: &mut ImportWriter,
     ) -> Result<(), StreamEnd> {
         match effect {
-            Effect::Import(ticket, request) => writer.enqueue(ticket, request),
+            Effect::Import(ticket, mut request) => {
+                // The writer rejects roots that have no canonical form.
+                if let ImportRequest::TrustBundle(bundle) = &mut request
+                    && let Ok(roots) = pki::canonical_roots(&bundle.root_pems)
+                {
+                    bundle.root_pems = roots;
+                }
+                writer.enqueue(ticket, request);
+            }
             Effect::Terminated => {
                 tracing::info!(peer_name = %self.peer_name, "peer deleted the peering");
                 self.terminate().await?;

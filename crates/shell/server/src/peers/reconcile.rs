@@ -15,7 +15,8 @@ use super::{
 use crate::tasks::Term;
 
 /// Tables whose changes wake this task.
-const WATCHED_TABLES: [TableId; 3] = [TableId::Peerings, TableId::Secrets, TableId::Farewells];
+const WATCHED_TABLES: [TableId; 4] =
+    [TableId::Peerings, TableId::Secrets, TableId::Farewells, TableId::PendingRoutes];
 
 /// A running dial loop and its parameters.
 struct DialLoop {
@@ -34,7 +35,8 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
         if peerings.peering_enabled() {
             dial_peers(peerings, &store, &mut dialing, term);
         }
-        let is_clean = clean_up_ended_peerings(peerings, &store).await;
+        let is_clean = clean_up_ended_peerings(peerings, &store).await
+            & peerings.pending_routes.remove_unused(&peerings.replica, &store).await;
         peerings.streams.retain(|id| peerings.replica.store().peering_by_id(id).is_some());
         tokio::select! {
             is_leader = term.next_change(&mut changes, !is_clean) => {

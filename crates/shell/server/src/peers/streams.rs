@@ -18,6 +18,8 @@ use raft::rt::{
 };
 use serde::{Deserialize, Serialize};
 
+use super::dial_order::DialAddress;
+
 /// A control message for a running stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Control {
@@ -50,6 +52,8 @@ struct StreamEntry {
     record: StreamRecord,
     /// Last failure at each address since the last stream, oldest first.
     dial_failures: Vec<DialFailure>,
+    /// Address of the most recent stream that this cluster dialed.
+    dialed: Option<DialAddress>,
     /// Total number of failed dial attempts.
     failed_dials: u64,
     /// Wakes the dial loop from its backoff.
@@ -254,6 +258,15 @@ impl StreamRegistry {
     /// Returns the most recent dial failure for each address since a stream was last open.
     pub(crate) fn dial_failures(&self, id: &str) -> Vec<DialFailure> {
         self.entries().get(id).map(|entry| entry.dial_failures.clone()).unwrap_or_default()
+    }
+
+    pub(super) fn set_dialed(&self, id: &Str, address: DialAddress) {
+        self.entries().entry(id.clone()).or_default().dialed = Some(address);
+    }
+
+    /// Returns the address of the running stream, if this cluster dialed it.
+    pub(super) fn dialed(&self, id: &str) -> Option<DialAddress> {
+        self.entries().get(id).filter(|entry| entry.running.is_some())?.dialed.clone()
     }
 
     /// Returns the total number of failed dial attempts.

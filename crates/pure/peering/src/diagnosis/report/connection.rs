@@ -140,11 +140,25 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         Finding::UnusableAdvertisedAddresses { reason } => {
             Report::default().with_detail(format!("Unless external addresses were given, {reason}."))
         }
+        Finding::LocalGatewayFailed { address, reason } => render_gateway_failure(address, reason, context),
+        Finding::GatewayBypassed { reason } => {
+            Report::new("the stream does not pass through a mesh gateway".to_owned())
+                .with_detail(format!("Reason: {reason}."))
+        }
         Finding::DeletedLocally => {
             Report::new("it was deleted here, and its imported services are being removed".to_owned())
         }
         _ => Report::new("unknown finding (not supported by this version)".to_owned()),
     }
+}
+
+fn render_gateway_failure(address: &str, reason: &str, context: &ReportContext<'_>) -> Report {
+    let peer = context.peer;
+    Report::new(format!("{peer} cannot be reached through the local mesh gateway at {address}"))
+        .with_detail(format!("Error: {reason}."))
+        .with_detail(format!("The gateway is not running, or it cannot reach {peer}."))
+        .with_step("Here:", "consul catalog services", "shows the gateway; its log names the cause")
+        .with_step(&format!("On {peer}:"), "consul members", "checks that the server is running")
 }
 
 fn render_connection_refused(address: &str, on_peer: &str) -> Report {

@@ -83,6 +83,24 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             "No intention allows a service of {peer} to call these through the mesh: {}.",
             join_names(services.iter().map(|name| &**name))
         )),
+        Finding::ExportsUncallable { services, reason } => {
+            let count = pluralize(services.len(), "export");
+            Report::new(format!("{peer} cannot call {count} through the mesh")).with_detail(
+                format!("{}: {reason}.", join_names(services.iter().map(|name| &**name))),
+            )
+        }
+        Finding::ImportsUncallable { services } => {
+            let names = join_names(services.iter().map(|name| &**name));
+            let count = pluralize(services.len(), "service");
+            let purpose = format!("To see the cause, run this on {peer}:");
+            Report::new(format!("{count} cannot be called through the mesh"))
+                .with_detail(format!("{names}: the mesh gateways or sidecars are critical."))
+                .with_step(&purpose, context.remote_command("doctor"), "")
+        }
+        Finding::ChainsBypassed { services } => Report::default().with_detail(format!(
+            "Without a mesh gateway, calls from {peer} bypass the routers, splitters and resolvers of: {}.",
+            join_names(services.iter().map(|name| &**name))
+        )),
         _ => Report::default(),
     }
 }

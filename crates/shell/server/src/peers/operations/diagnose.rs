@@ -11,13 +11,15 @@ use model::{
 };
 use peering::{ConnectionProbe, DiagnosisInput, diagnose, diagnose_unknown_peer};
 use serde::{Deserialize, Serialize};
-use state::query;
+use state::{Store, query};
 
 use crate::{
     RpcError,
     peers::{
         PeeringManager,
         addresses::{peering_address_lister, reachability_warnings},
+        dial_order::dial_order_of,
+        gateways,
         probe::{dial_now, is_responsive, probe_addresses},
     },
 };
@@ -116,12 +118,30 @@ async fn diagnose_peering(
         store: &store,
         row: &row,
         probe,
-        address_problems: reachability_warnings(options, &addresses),
+        address_problems: reachability_warnings(options, &store, &addresses),
+        gateway_problem: gateway_problem(peerings, &store, &row),
         local_name: &options.datacenter,
         domain: &params.domain,
         default_allow: params.default_allow,
         now: peerings.replica.now(),
     })
+}
+
+/// Returns the reason why the peering does not use the mesh gateways although it should.
+fn gateway_problem(
+    peerings: &PeeringManager,
+    store: &Store,
+    row: &StoredPeering,
+) -> Option<String> {
+    if gateways::advertised_addresses(store)?.is_empty() {
+        return Some(gateways::NO_GATEWAY_MESSAGE.to_owned());
+    }
+    let direct = peerings.streams.dialed(&row.peering.id).filter(|it| !it.is_local_gateway)?;
+    let reason = match row.gateway_route() {
+        Some(_) => "it moves to a local mesh gateway as soon as one reaches the peer",
+        None => "a gateway cannot route it, because the peer's token has no TLS server name",
+    };
+    Some(format!("the stream was opened directly to {}; {reason}", direct.address))
 }
 
 /// Checks that the peer responds, and otherwise determines why the connection fails.
@@ -147,8 +167,13 @@ async fn probe_connection(peerings: &PeeringManager, row: &StoredPeering) -> Con
     match dial_now(peerings, row).await {
         true => ConnectionProbe::Responsive,
         false => {
-            let failures = peerings.streams.dial_failures(id).into_iter();
-            ConnectionProbe::DialFailed(failures.map(|failure| failure.finding).collect())
+            let mut failures = peerings.streams.dial_failures(id);
+            // The first finding becomes the summary, and a direct dial is only a fallback.
+            let order = dial_order_of(&peerings.replica.store(), row);
+            failures.sort_by_key(|failure| {
+                !order.iter().any(|it| it.is_local_gateway && it.address == failure.address)
+            });
+            ConnectionProbe::DialFailed(failures.into_iter().map(|it| it.finding).collect())
         }
     }
 }

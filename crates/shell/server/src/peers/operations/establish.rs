@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::exchange::exchange_secret;
 use crate::{
     RpcError,
-    peers::{PeeringManager, streams::Control},
+    peers::{PeeringManager, gateways, streams::Control},
 };
 
 /// A request to peer with the cluster that generated a token.
@@ -53,9 +53,21 @@ pub(crate) async fn establish(
         return Err(RpcError::Unavailable(reason.to_string()));
     }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
-    let active = Box::pin(exchange_secret(peerings, &token)).await?;
+    let peering = new_dialer_row(peer_name.clone(), partition.clone(), meta, &token);
+    let mut gateways = gateways::local_addresses(&peerings.replica.store());
+    // Held until the peering's row provides the same route.
+    let _route = match peering.gateway_route().filter(|_| !gateways.is_empty()) {
+        Some(route) => {
+            let PeeringManager { pending_routes, replica, streams, .. } = peerings;
+            Some(Box::pin(pending_routes.add(replica, streams, route)).await?)
+        }
+        None => {
+            gateways.clear();
+            None
+        }
+    };
+    let active = Box::pin(exchange_secret(peerings, &token, &gateways)).await?;
     let before = stored_peering(peerings, &partition, &peer_name);
-    let peering = new_dialer_row(peer_name, partition, meta, token);
     let peer_id = peering.peering.peer_id.clone();
     let name = peering.peering.name.clone();
     let command = Command::PeeringEstablish { peering, active };
@@ -158,8 +170,9 @@ fn new_dialer_row(
     name: Str,
     partition: Str,
     meta: BTreeMap<Str, Str>,
-    token: PeeringToken,
+    token: &PeeringToken,
 ) -> StoredPeering {
+    let token = token.clone();
     let shared = |list: Vec<String>| list.into_iter().map(Str::from).collect();
     let remote = token.remote.unwrap_or_default();
     StoredPeering {

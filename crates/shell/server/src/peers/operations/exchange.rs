@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{PeeringToken, Secret, peering::Finding};
+use model::{PeeringToken, Secret, Str, peering::Finding};
 use raft::rt::{self, Instant};
 use tonic::{Code, Status};
 use wire::peerstream::ExchangeSecretRequest;
@@ -18,6 +18,11 @@ use crate::{
 
 /// Overall timeout for trying all addresses.
 const TOTAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// Overall timeout for trying the local mesh gateways, which reject the connection until they have
+/// received the new route.
+const GATEWAY_TIMEOUT: Duration = Duration::from_secs(6);
+/// Hint appended to a failure at a local mesh gateway.
+const GATEWAY_HINT: &str = "; this is a local mesh gateway: check that it is running and can reach the addresses in the token";
 /// Maximum number of characters of an address quoted in an error.
 const MAX_ADDRESS_CHARS: usize = 255;
 /// Timeout for the peer's response once connected.
@@ -64,52 +69,76 @@ impl From<Status> for ExchangeError {
     }
 }
 
+/// The latest error at each address, and whether that is a local mesh gateway's.
+type Failures<'a> = Vec<(&'a str, bool, ExchangeError)>;
+
 /// Exchanges the token's establishment secret for a stream secret at the first address that
-/// responds.
+/// responds. As in Consul, the token's addresses are dialed directly if the local mesh `gateways`
+/// fail.
 pub(super) async fn exchange_secret(
     peerings: &PeeringManager,
     token: &PeeringToken,
+    gateways: &[Str],
 ) -> Result<Secret<String>, RpcError> {
-    let deadline = rt::now() + TOTAL_TIMEOUT;
-    // Divide the total timeout among the addresses, so that an unresponsive address cannot use all
-    // of it.
-    let per_address =
-        TOTAL_TIMEOUT / u32::try_from(token.dial_addresses().len().max(1)).unwrap_or(u32::MAX);
-    let mut failures: Vec<(&str, ExchangeError)> = Vec::new();
-    loop {
-        for address in token.dial_addresses() {
-            let target = DialTarget {
-                address: address.clone(),
-                server_name: token.server_name.clone(),
-                ca_pems: token.ca.clone(),
-                dial: peerings.replica.options().links.peer_dial.clone(),
-            };
-            let until = deadline.min(rt::now() + per_address);
-            let failure = match exchange_at_address(&target, token, until).await {
-                Ok(secret) => return Ok(secret),
-                Err(_) if is_local_address(peerings.replica.options(), address) => {
-                    ExchangeError::Other(SELF_DIAL_MESSAGE.to_owned())
-                }
-                Err(ExchangeError::Denied(reason)) => {
-                    return Err(RpcError::PermissionDenied(format!(
-                        "a new peering token must be generated: {reason}"
-                    )));
-                }
-                Err(error) => error,
-            };
-            // Keep only the latest error for each address. A timeout does not replace an earlier
-            // error, because the earlier error is more informative.
-            let is_known = failures.iter().any(|(failed, _)| failed == address);
-            if failure != ExchangeError::Timeout || !is_known {
-                failures.retain(|(failed, _)| failed != address);
-                failures.push((address, failure));
-            }
-            if rt::now() + RETRY_INTERVAL >= deadline {
-                return Err(RpcError::PeerUnreachable(format_failures(&failures)));
-            }
-            rt::sleep(RETRY_INTERVAL).await;
+    let gateways: Vec<&str> = gateways.iter().map(|address| &**address).collect();
+    let direct: Vec<&str> = token.dial_addresses().iter().map(String::as_str).collect();
+    let mut failures = Failures::new();
+    for (addresses, is_gateway) in [(gateways, true), (direct, false)] {
+        if let Some(secret) =
+            exchange_at_any(peerings, token, &addresses, is_gateway, &mut failures).await?
+        {
+            return Ok(secret);
         }
     }
+    Err(RpcError::PeerUnreachable(format_failures(&failures)))
+}
+
+/// Tries `addresses` in turn until one responds or the time is up.
+async fn exchange_at_any<'a>(
+    peerings: &PeeringManager,
+    token: &PeeringToken,
+    addresses: &[&'a str],
+    is_gateway: bool,
+    failures: &mut Failures<'a>,
+) -> Result<Option<Secret<String>>, RpcError> {
+    let timeout = if is_gateway { GATEWAY_TIMEOUT } else { TOTAL_TIMEOUT };
+    let deadline = rt::now() + timeout;
+    // Divide the total timeout among the addresses, so that an unresponsive address cannot use all
+    // of it.
+    let per_address = TOTAL_TIMEOUT / u32::try_from(addresses.len().max(1)).unwrap_or(u32::MAX);
+    for &address in addresses.iter().cycle() {
+        let target = DialTarget {
+            address: address.to_owned(),
+            server_name: token.server_name.clone(),
+            ca_pems: token.ca.clone(),
+            dial: peerings.replica.options().links.peer_dial.clone(),
+        };
+        let until = deadline.min(rt::now() + per_address);
+        let failure = match exchange_at_address(&target, token, until, is_gateway).await {
+            Ok(secret) => return Ok(Some(secret)),
+            Err(_) if is_local_address(peerings.replica.options(), address) => {
+                ExchangeError::Other(SELF_DIAL_MESSAGE.to_owned())
+            }
+            Err(ExchangeError::Denied(reason)) => {
+                return Err(RpcError::PermissionDenied(format!(
+                    "a new peering token must be generated: {reason}"
+                )));
+            }
+            Err(error) => error,
+        };
+        // Keep only the latest error for each address. A timeout does not replace an earlier error,
+        // because the earlier error is more informative.
+        let is_known = failures.iter().any(|(failed, ..)| *failed == address);
+        if failure != ExchangeError::Timeout || !is_known {
+            failures.retain(|(failed, ..)| *failed != address);
+            failures.push((address, is_gateway, failure));
+        }
+        if rt::now() + RETRY_INTERVAL >= deadline {
+            break;
+        }
+        rt::sleep(RETRY_INTERVAL).await;
+    }
+    Ok(None)
 }
 
 /// Exchanges the secret at one address. `until` limits only the connection attempt. The request
@@ -119,9 +148,14 @@ async fn exchange_at_address(
     target: &DialTarget,
     token: &PeeringToken,
     until: Instant,
+    is_gateway: bool,
 ) -> Result<Secret<String>, ExchangeError> {
     let connected = rt::timeout_at(until, channel::connect(target)).await;
-    let mut client = connected.map_err(|_| ExchangeError::Timeout)??;
+    let mut client = match connected.map_err(|_| ExchangeError::Timeout)? {
+        Ok(client) => client,
+        Err(error) if is_gateway => return Err(ExchangeError::Other(error.to_string())),
+        Err(error) => return Err(error.into()),
+    };
     let request = ExchangeSecretRequest {
         peer_id: token.peer_id.clone(),
         establishment_secret: token.establishment_secret.expose().clone(),
@@ -137,14 +171,16 @@ async fn exchange_at_address(
 }
 
 /// Formats the failures in Consul's multi-error format.
-fn format_failures(failures: &[(&str, ExchangeError)]) -> String {
+fn format_failures(failures: &[(&str, bool, ExchangeError)]) -> String {
     let plural = if failures.len() == 1 { "error" } else { "errors" };
     let mut text = format!("{} {plural} occurred:", failures.len());
-    for (address, failure) in failures {
+    for (address, is_gateway, failure) in failures {
         let address: String = address.chars().take(MAX_ADDRESS_CHARS).collect();
         text.push_str("\n\t* failed to exchange peering secret through address \"");
         text.push_str(&format!("{address}\": {failure}"));
-        if *failure == ExchangeError::Timeout {
+        if *is_gateway {
+            text.push_str(GATEWAY_HINT);
+        } else if *failure == ExchangeError::Timeout {
             text.push_str(FIREWALL_HINT);
         }
     }

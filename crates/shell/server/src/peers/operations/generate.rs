@@ -11,7 +11,7 @@ use model::{
 };
 use peering::identity::wire_tenancy_name;
 use serde::{Deserialize, Serialize};
-use state::{Command, RequestId, query};
+use state::{Command, Reader, RequestId, query};
 use uuid::Uuid;
 
 use super::establish::clean_up_terminated;
@@ -20,6 +20,7 @@ use crate::{
     peers::{
         PeeringManager,
         addresses::{peering_address_lister, reachability_warnings},
+        gateways::NO_GATEWAY_MESSAGE,
     },
 };
 
@@ -80,16 +81,19 @@ pub(crate) async fn generate_token(
         ));
     }
     let ca = peerings.ca.wait_for_ca().await?;
-    let server_addresses = peering_address_lister(options)(&peerings.replica.store());
+    let store = peerings.replica.store();
+    let server_addresses = peering_address_lister(options)(&store);
     if server_addresses.is_empty() {
-        return Err(RpcError::InvalidRequest(
-            "a grpc bind port must be specified in the configuration for all servers".into(),
-        ));
+        let text = match Reader::new(&store).peers_through_gateways() {
+            true => NO_GATEWAY_MESSAGE,
+            false => "a grpc bind port must be specified in the configuration for all servers",
+        };
+        return Err(RpcError::InvalidRequest(text.into()));
     }
 
     // Operator-supplied addresses are not checked, because they may belong to a proxy.
     let warnings = match server_external_addresses.is_empty() {
-        true => reachability_warnings(options, &server_addresses),
+        true => reachability_warnings(options, &store, &server_addresses),
         false => Vec::new(),
     };
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;

@@ -1,0 +1,196 @@
+//! Reads from the store how a peer's mesh calls to an exported name are served.
+//!
+//! A mesh gateway applies the name's discovery chain, so all of its local targets count. Without a
+//! gateway the peer dials instances itself, and nothing can route, split or fail over. It then gets
+//! the service's own sidecars whatever the chain says; only a name without any is resolved.
+
+use model::{
+    CheckServiceNode, CheckStatus, QualifiedName, Str, Tenancy,
+    catalog::{CONNECT_PROXY, selectors::InstanceFilter},
+    config_entry::{Entries, Subset},
+    mesh::discovery_chain::{self, Chain, ChainNode},
+};
+use state::{
+    Reader,
+    exports::{export_chain, terminating_gateways},
+};
+
+use crate::{
+    identity::ServiceName,
+    source::{ChainTarget, MeshRoute},
+};
+
+/// An exported name, with the cluster that it belongs to.
+#[derive(Clone, Copy)]
+pub(crate) struct Export<'a> {
+    pub(crate) reader: &'a Reader<'a>,
+    pub(crate) datacenter: &'a Str,
+    pub(crate) partition: &'a str,
+    pub(crate) service: &'a QualifiedName,
+}
+
+/// The instances that accept mesh connections for one chain target.
+struct TargetInstances {
+    sidecars: Vec<CheckServiceNode>,
+    terminating_gateways: Vec<CheckServiceNode>,
+    /// Best status of the instances behind the terminating gateways.
+    terminated_health: CheckStatus,
+}
+
+impl Export<'_> {
+    pub(crate) fn route(self, has_gateways: bool) -> MeshRoute {
+        let route = MeshRoute { protocol: self.protocol(), ..MeshRoute::default() };
+        if has_gateways {
+            return self.through_gateways(route);
+        }
+        match self.reader.sidecars(self.partition, self.service) {
+            sidecars if sidecars.is_empty() => self.resolved_directly(route),
+            direct_endpoints => MeshRoute { direct_endpoints, ..route },
+        }
+    }
+
+    /// Returns the local services that the chain leads to, or `None` if it is invalid.
+    pub(crate) fn target_names(self) -> Option<Vec<QualifiedName>> {
+        let chain = self.chain()?;
+        Some(self.local_targets(&chain).map(target_name).collect())
+    }
+
+    /// Returns `true` if the chain sends some calls elsewhere than to all of the service's own
+    /// instances, even while those are healthy.
+    pub(crate) fn is_rerouted(self) -> bool {
+        let Some(chain) = self.chain() else { return false };
+        primary_target(&chain).is_none_or(|target| {
+            !self.is_local(target)
+                || !target.service_subset.is_empty()
+                || target_name(target) != *self.service
+        })
+    }
+
+    fn chain(self) -> Option<Chain> {
+        export_chain(self.reader, self.partition, self.service, self.datacenter)
+    }
+
+    /// All services of a valid chain have this protocol.
+    fn protocol(self) -> String {
+        let QualifiedName { namespace, name } = self.service;
+        let tenancy = Tenancy { partition: self.partition.into(), namespace: namespace.clone() };
+        let defaults = self.reader.service_defaults(&tenancy, name);
+        discovery_chain::protocol(defaults, self.reader.proxy_defaults(self.partition))
+    }
+
+    fn through_gateways(self, mut route: MeshRoute) -> MeshRoute {
+        route.target_health = CheckStatus::Critical;
+        let Some(chain) = self.chain() else { return route };
+        for target in self.local_targets(&chain) {
+            let instances = self.instances(target);
+            route.target_health = route.target_health.min(instances.health(&target.subset));
+            // Names are case-insensitive in the catalog, but not in a certificate's URI.
+            let mut names: Vec<&Str> = instances.sidecars.iter().map(certificate_name).collect();
+            names.push(&target.service);
+            names.sort();
+            names.dedup();
+            route.other_targets.extend(names.into_iter().map(|name| identity(target, name)));
+        }
+        route
+    }
+
+    fn resolved_directly(self, route: MeshRoute) -> MeshRoute {
+        let chain = self.chain();
+        let target = chain.as_ref().and_then(primary_target).filter(|it| self.is_local(it));
+        let Some(target) = target else { return route };
+        let TargetInstances { sidecars, terminating_gateways, terminated_health } =
+            self.instances(target);
+        if !sidecars.is_empty() {
+            return MeshRoute { direct_endpoints: sidecars, ..route };
+        }
+        MeshRoute {
+            direct_endpoints: terminating_gateways,
+            other_targets: vec![identity(target, &target.service)],
+            target_health: terminated_health,
+            ..route
+        }
+    }
+
+    /// A mesh gateway forwards only to these targets, so peering is never transitive.
+    fn local_targets(self, chain: &Chain) -> impl Iterator<Item = &discovery_chain::ChainTarget> {
+        chain.targets.values().filter(move |target| self.is_local(target))
+    }
+
+    fn is_local(self, target: &discovery_chain::ChainTarget) -> bool {
+        target.peer.is_empty()
+            && target.datacenter == *self.datacenter
+            && *target.partition == *self.partition
+    }
+
+    fn instances(self, target: &discovery_chain::ChainTarget) -> TargetInstances {
+        let (name, subset) = (target_name(target), &target.subset);
+        let terminating_gateways = terminating_gateways(self.reader, self.partition, &name);
+        let terminated = match terminating_gateways.is_empty() {
+            true => Vec::new(),
+            false => in_subset(self.reader.exported_instances(self.partition, &name), subset),
+        };
+        TargetInstances {
+            sidecars: in_subset(self.reader.sidecars(self.partition, &name), subset),
+            terminating_gateways,
+            terminated_health: best_status(&terminated, subset),
+        }
+    }
+}
+
+impl TargetInstances {
+    fn health(&self, subset: &Subset) -> CheckStatus {
+        let terminated =
+            best_status(&self.terminating_gateways, subset).max(self.terminated_health);
+        best_status(&self.sidecars, subset).min(terminated)
+    }
+}
+
+/// Returns the best status among `instances`, counting those that get no traffic as critical.
+/// Maintenance is critical too, because Consul's proxies would take it for healthy.
+pub(crate) fn best_status(instances: &[CheckServiceNode], subset: &Subset) -> CheckStatus {
+    let usable_status = |instance: &CheckServiceNode| match instance.status() {
+        CheckStatus::Passing => CheckStatus::Passing,
+        CheckStatus::Warning if !subset.only_passing && instance.service.weights.warning > 0 => {
+            CheckStatus::Warning
+        }
+        _ => CheckStatus::Critical,
+    };
+    instances.iter().map(usable_status).min().unwrap_or(CheckStatus::Critical)
+}
+
+/// An invalid filter selects nothing, as it does for proxies.
+fn in_subset(mut instances: Vec<CheckServiceNode>, subset: &Subset) -> Vec<CheckServiceNode> {
+    if !subset.filter.is_empty() {
+        let filter = InstanceFilter::new(&subset.filter).ok();
+        instances.retain(|it| filter.as_ref().and_then(|filter| filter.matches(it)) == Some(true));
+    }
+    instances
+}
+
+/// Returns `None` if the chain starts with a router or a splitter.
+fn primary_target(chain: &Chain) -> Option<&discovery_chain::ChainTarget> {
+    match chain.nodes.get(&chain.start_node)? {
+        ChainNode::Resolver { resolver, .. } => chain.targets.get(&resolver.target),
+        _ => None,
+    }
+}
+
+fn target_name(target: &discovery_chain::ChainTarget) -> QualifiedName {
+    QualifiedName { namespace: target.namespace.clone(), name: target.service.clone() }
+}
+
+fn certificate_name(instance: &CheckServiceNode) -> &Str {
+    match &*instance.service.kind {
+        CONNECT_PROXY => &instance.service.proxy.destination_service_name,
+        _ => &instance.service.service,
+    }
+}
+
+fn identity(target: &discovery_chain::ChainTarget, name: &Str) -> ChainTarget {
+    let (partition, namespace) = (target.partition.clone(), target.namespace.clone());
+    ChainTarget {
+        subset: target.service_subset.clone(),
+        service: ServiceName { partition, namespace, name: name.clone() },
+        datacenter: target.datacenter.clone(),
+    }
+}

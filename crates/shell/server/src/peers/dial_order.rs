@@ -1,0 +1,86 @@
+//! The order in which a dialer tries addresses: the local mesh gateways if the servers peer through
+//! them, then the peer's own addresses.
+
+use model::{Str, peering::StoredPeering};
+use state::Store;
+use tonic::Code;
+
+use super::gateways;
+
+/// Maximum number of consecutive attempts at one gateway that end at a follower of the peer.
+const MAX_FOLLOWER_RETRIES: usize = 16;
+
+/// An address to dial.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct DialAddress {
+    pub(super) address: Str,
+    pub(super) is_local_gateway: bool,
+}
+
+/// Returns the addresses for a peering, in order. `is_routable` is `true` if gateways have a route
+/// to the peer.
+pub(super) fn dial_order(store: &Store, is_routable: bool, direct: &[Str]) -> Vec<DialAddress> {
+    let gateways = if is_routable { gateways::local_addresses(store) } else { Vec::new() };
+    let gateways = gateways.into_iter().map(|address| (address, true));
+    let all = gateways.chain(direct.iter().map(|address| (address.clone(), false)));
+    all.map(|(address, is_local_gateway)| DialAddress { address, is_local_gateway }).collect()
+}
+
+pub(super) fn dial_order_of(store: &Store, row: &StoredPeering) -> Vec<DialAddress> {
+    dial_order(store, row.gateway_route().is_some(), row.dial_addresses())
+}
+
+/// A position in the dial order, which may change between attempts.
+#[derive(Debug, Default)]
+pub(super) struct DialCursor {
+    position: usize,
+    follower_retries: usize,
+}
+
+impl DialCursor {
+    pub(super) fn current(&self, order: &[DialAddress]) -> Option<DialAddress> {
+        order.get(self.position.checked_rem(order.len())?).cloned()
+    }
+
+    /// Moves on after an attempt that ended with `code`. `was_stable` is `true` if its stream had
+    /// been open for some time.
+    pub(super) fn advance(&mut self, order: &[DialAddress], code: Code, was_stable: bool) {
+        let is_gateway = self.current(order).is_some_and(|it| it.is_local_gateway);
+        // A gateway balances over the peer's servers, and Consul's followers reject streams.
+        if is_gateway
+            && code == Code::FailedPrecondition
+            && self.follower_retries < MAX_FOLLOWER_RETRIES
+        {
+            self.follower_retries += 1;
+            return;
+        }
+        self.follower_retries = 0;
+        // The direct addresses are only a fallback, and probably time out.
+        let restarts = was_stable && order.first().is_some_and(|it| it.is_local_gateway);
+        self.position = if restarts { 0 } else { self.position.wrapping_add(1) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leaves_a_gateway_only_when_it_fails() {
+        let order = [("gateway", true), ("peer", false)].map(|(address, is_local_gateway)| {
+            DialAddress { address: address.into(), is_local_gateway }
+        });
+        let mut cursor = DialCursor::default();
+        let mut next = |code, was_stable| {
+            cursor.advance(&order, code, was_stable);
+            cursor.current(&order).unwrap().address.to_string()
+        };
+        assert_eq!(next(Code::Unavailable, true), "gateway");
+        for _ in 0..MAX_FOLLOWER_RETRIES {
+            assert_eq!(next(Code::FailedPrecondition, false), "gateway");
+        }
+        assert_eq!(next(Code::FailedPrecondition, false), "peer");
+        assert_eq!(next(Code::FailedPrecondition, false), "gateway");
+        assert_eq!(next(Code::Unavailable, false), "peer");
+    }
+}

@@ -1,0 +1,61 @@
+//! Mesh gateway routes for the secret exchanges that are in progress.
+//!
+//! Gateways learn routes from the store, and a dialer writes its peering only after the exchange.
+//! It therefore stores a route first. The reconciler removes every stored route that no exchange on
+//! this leader holds, which also covers cancelled requests and earlier leaders.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{Str, peering::PeerRoute};
+use parking_lot::Mutex;
+use state::{Command, Store};
+use uuid::Uuid;
+
+use super::streams::StreamRegistry;
+use crate::{RpcError, replica::Replica};
+
+/// The IDs of the routes that are in use.
+#[derive(Clone, Debug, Default)]
+pub(super) struct PendingRoutes(Arc<Mutex<BTreeSet<Str>>>);
+
+/// Keeps a route in the store until it is dropped.
+pub(super) struct PendingRoute {
+    id: Str,
+    all: PendingRoutes,
+    streams: Arc<StreamRegistry>,
+}
+
+impl PendingRoutes {
+    pub(super) async fn add(
+        &self,
+        replica: &Replica,
+        streams: &Arc<StreamRegistry>,
+        route: PeerRoute,
+    ) -> Result<PendingRoute, RpcError> {
+        let id = Str::from(Uuid::new_v4().to_string());
+        self.0.lock().insert(id.clone());
+        let held = PendingRoute { id: id.clone(), all: self.clone(), streams: Arc::clone(streams) };
+        replica.command(Command::PeeringRoute { id, route: Some(route) }).await?;
+        Ok(held)
+    }
+
+    /// Removes the stored routes that are not in use. Returns `true` on success.
+    pub(super) async fn remove_unused(&self, replica: &Replica, store: &Store) -> bool {
+        let mut unused = state::peering::pending_route_ids(store);
+        unused.retain(|id| !self.0.lock().contains(id));
+        for id in unused {
+            if let Err(error) = replica.command(Command::PeeringRoute { id, route: None }).await {
+                tracing::warn!(%error, "failed to remove the mesh gateway route of a secret exchange; retrying");
+                return false;
+            }
+        }
+        true
+    }
+}
+
+impl Drop for PendingRoute {
+    fn drop(&mut self) {
+        self.all.0.lock().remove(&self.id);
+        self.streams.wake_reconciler();
+    }
+}
