@@ -1,6 +1,7 @@
 //! Runs a test in network and mount namespaces of its own, in which it may change routes, packet
 //! filters and mounts without affecting the machine.
 
+use std::path::PathBuf;
 use std::process::Command;
 
 use crate::{print_notice, programs};
@@ -21,26 +22,69 @@ pub fn prepare() -> Result<(), String> {
 /// Runs the calling test again in a new process and new namespaces, where `body` is called with
 /// only the loopback interface up. Prints a notice instead if the machine does not allow this.
 pub fn isolate(body: impl FnOnce()) {
-    let current = std::fs::read_link("/proc/self/ns/net").unwrap_or_default();
-    if let Some(outer) = std::env::var_os(OUTER_NAMESPACE_ENV) {
-        assert_ne!(current, outer, "the test is not in a new network namespace");
-        shell("ip link set lo up");
+    const FLAGS: [&str; 2] = ["--net", "--mount"];
+    if is_isolated() {
         return body();
     }
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--net", "--mount", "--"]);
-        command
-    };
-    let probe = unshare().args(["sh", "-c", "ip link set lo up && iptables -t nat -S"]).output();
-    if !probe.is_ok_and(|output| output.status.success()) {
-        return print_notice("skipped: network namespaces need root, unshare, ip and iptables");
+    match probe(&FLAGS, "ip link set lo up && iptables -t nat -S") {
+        Ok(()) => run_again(&FLAGS),
+        Err(_) => print_notice("skipped: network namespaces need root, unshare, ip and iptables"),
     }
+}
+
+/// Like [`isolate`], but needs no privileges where user namespaces are allowed, and fails if the
+/// machine cannot create namespaces and veth links.
+pub fn isolate_unprivileged(body: impl FnOnce()) {
+    const USER_FLAGS: [&str; 3] = ["--user", "--map-root-user", "--net"];
+    const SCRIPT: &str = "nsenter --net --target $$ ip link add type veth";
+    if is_isolated() {
+        return body();
+    }
+    match probe(&USER_FLAGS, SCRIPT) {
+        Ok(()) => run_again(&USER_FLAGS),
+        Err(_) if probe(&["--net"], SCRIPT).is_ok() => run_again(&["--net"]),
+        Err(cause) => panic!(
+            "this test needs user namespaces (or root), veth, unshare, nsenter and ip: {cause}"
+        ),
+    }
+}
+
+fn current_namespace() -> PathBuf {
+    std::fs::read_link("/proc/self/ns/net").unwrap_or_default()
+}
+
+/// Returns `true`, and brings up the loopback interface, in a process that [`run_again`] started.
+fn is_isolated() -> bool {
+    let Some(outer) = std::env::var_os(OUTER_NAMESPACE_ENV) else { return false };
+    assert_ne!(current_namespace(), outer, "the test is not in a new network namespace");
+    shell("ip link set lo up");
+    true
+}
+
+fn unshare(flags: &[&str]) -> Command {
+    // `ip` is in a directory that only root has in its `PATH`.
+    let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
+    let mut command = Command::new("unshare");
+    command.args(flags).arg("--").env("PATH", path);
+    command
+}
+
+fn probe(flags: &[&str], script: &str) -> Result<(), String> {
+    let output = unshare(flags).args(["sh", "-c", script]).output().map_err(|e| e.to_string())?;
+    let error = String::from_utf8_lossy(&output.stderr).trim().replace('\n', "; ");
+    if output.status.success() { Ok(()) } else { Err(error) }
+}
+
+fn run_again(flags: &[&str]) {
     // The test harness names each thread after its test.
     let test = std::thread::current().name().unwrap_or_default().to_owned();
     let output = std::env::current_exe().and_then(|program| {
         let arguments = ["--exact", &test, "--nocapture"];
-        unshare().arg(program).args(arguments).env(OUTER_NAMESPACE_ENV, current).output()
+        unshare(flags)
+            .arg(program)
+            .args(arguments)
+            .env(OUTER_NAMESPACE_ENV, current_namespace())
+            .output()
     });
     let output = output.unwrap_or_else(|error| panic!("cannot start {test} again: {error}"));
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|out| String::from_utf8_lossy(out));

@@ -11,8 +11,11 @@ mod tls_client;
 // One module for each topic.
 mod bootstrap;
 mod builtin;
+mod consul;
+mod control_plane;
 mod edge;
 mod gateways;
+mod namespaces;
 mod sidecar;
 mod traffic;
 mod transparent;

@@ -13,5 +13,6 @@ mod regressions;
 mod rules;
 mod scripted;
 mod simulation;
+mod store;
 mod sync;
 mod transcript;

@@ -1,0 +1,119 @@
+//! Calls and peering through mesh gateways, with Consul and its Envoys on the other side. The tests
+//! are skipped unless `CONSUL_ORACLE` names a Consul binary.
+
+use product_tests::mesh::{
+    self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, Service, ServiceSpec,
+};
+use product_tests::scratch::Scratch;
+use serde_json::{Value, json};
+
+use crate::backend::{HttpBackend, TcpBackend};
+use crate::call::{self, HttpCall, marker};
+use crate::control_plane::peer_through_gateways;
+
+/// A cluster that exports `db` and `api`, and whose `web` calls those of its peer.
+struct Side {
+    db: Service,
+    web: Service,
+    db_backend: TcpBackend,
+    api_backend: HttpBackend,
+    gateway: RunningProxy,
+    sidecars: [RunningProxy; 3],
+    cluster: MeshCluster,
+}
+
+impl Side {
+    fn start(cluster: MeshCluster, peer: &str, proxy: Proxy) -> Self {
+        let db_backend = TcpBackend::start(&format!("{}-db", cluster.name));
+        let api_backend = HttpBackend::start(&format!("{}-api", cluster.name));
+        peer_through_gateways(&cluster);
+        cluster.set_protocol("api", "http");
+        let db = cluster.register(ServiceSpec::new("db", db_backend.port));
+        let api = cluster.register(ServiceSpec::new("api", api_backend.port));
+        let upstream = |name: &str, mode: &str| json!({"DestinationName": name, "DestinationPeer": peer, "MeshGateway": {"Mode": mode}});
+        let web = ServiceSpec::client("web").upstream_with("db", upstream("db", "local"));
+        let web = cluster.register(web.upstream_with("api", upstream("api", "remote")));
+        let gateway = cluster.start_gateway(&GatewaySpec::mesh(), proxy);
+        let sidecars = [&db, &api, &web].map(|service| cluster.start_sidecar(service, proxy));
+        cluster.wait_for_passing("mesh-gateway", 1);
+        cluster.export(&["db", "api"], peer);
+        cluster.allow("db", &[&format!("{peer}/web")]);
+        let permissions = json!([
+            {"Action": "allow", "HTTP": {"PathPrefix": "/open/"}},
+            {"Action": "deny", "HTTP": {"PathPrefix": "/"}},
+        ]);
+        let source = json!({"Name": "web", "Peer": peer, "Permissions": permissions});
+        cluster.set_intentions("api", &json!([source]));
+        Self { db, web, db_backend, api_backend, gateway, sidecars, cluster }
+    }
+
+    fn assert_calls(&self, other: &Self) {
+        let (name, api) = (&other.cluster.name, self.web.upstream("api"));
+        call::wait_for_tcp(self.web.upstream("db"), &format!("{name}-db"));
+        let (open, closed) = (format!("/open/{}", marker()), format!("/closed/{}", marker()));
+        call::wait_for_http(api, &open, &format!("{name}-api"));
+        let header = &other.api_backend.find(&open).unwrap().headers["x-forwarded-client-cert"];
+        let caller = format!("/dc/{}/svc/web", self.cluster.name);
+        assert!(header.contains(&caller) && header.contains("/gateway/mesh/"), "{header}");
+        assert_eq!(HttpCall::get(&closed).send(api).unwrap().status, 403);
+        assert!(!other.api_backend.has_received(&closed));
+    }
+}
+
+fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
+    let Some(oracle) = mesh::oracle() else { return };
+    let scratch = Scratch::new(name).unwrap();
+    let spec = ClusterSpec::new("theirs").with_binary(&oracle);
+    let theirs = spec.with_hcl("disable_update_check = true").start(&scratch);
+    let theirs = Side::start(theirs, "ours", Proxy::Envoy);
+    let ours = Side::start(ClusterSpec::new("ours").start(&scratch), "theirs", proxy);
+    let (acceptor, dialer) = if consul_dials { (&ours, &theirs) } else { (&theirs, &ours) };
+    mesh::peer(&acceptor.cluster, &dialer.cluster);
+    let path = format!("/v1/peering/{}", acceptor.cluster.name);
+    let gateway = format!("127.0.0.1:{}", acceptor.gateway.port);
+    assert_eq!(dialer.cluster.get(&path)["PeerServerAddresses"], json!([gateway]));
+    ours.assert_calls(&theirs);
+    theirs.assert_calls(&ours);
+
+    let role = if consul_dials { "remote_peering_servers" } else { "local_peering_server" };
+    let forwarded = theirs.gateway.stat(&format!("tcp.mesh_gateway_{role}"), "downstream_cx_total");
+    assert!(forwarded.unwrap() > 0);
+    // A direct stream would be a finding.
+    ours.cluster.wait_for("/v1/peering/doctor/theirs", |report| report["Verdict"] == "OK");
+
+    // Consul learns the health of the instances behind the gateway.
+    for (verb, status) in [("fail", "critical"), ("pass", "passing")] {
+        ours.cluster.set_check(&ours.db, verb);
+        let has_status = |rows: &Value| rows[0]["Checks"][0]["Status"] == status;
+        theirs.cluster.wait_for("/v1/health/connect/db?peer=ours", has_status);
+    }
+    call::wait_for_tcp(theirs.web.upstream("db"), "ours-db");
+    for (caller, callee) in [(&ours, &theirs), (&theirs, &ours)] {
+        callee.cluster.allow("db", &[]);
+        call::wait_for_tcp_denial(caller.web.upstream("db"), &callee.db_backend);
+    }
+    ours.sidecars.iter().chain([&ours.gateway]).for_each(RunningProxy::assert_no_rejections);
+    dialer.cluster.request("DELETE", &path, &Value::Null);
+    let path = format!("/v1/peering/{}", dialer.cluster.name);
+    acceptor.cluster.wait_for(&path, |row| row["State"] == "TERMINATED");
+}
+
+#[test]
+fn envoys_call_and_serve_a_consul_that_accepts() {
+    peer_and_call("mesh-consul-accepts-envoy", Proxy::Envoy, false);
+}
+
+#[test]
+fn envoys_call_and_serve_a_consul_that_dials() {
+    peer_and_call("mesh-consul-dials-envoy", Proxy::Envoy, true);
+}
+
+#[test]
+fn builtin_proxies_call_and_serve_a_consul_that_accepts() {
+    peer_and_call("mesh-consul-accepts-builtin", Proxy::BuiltIn, false);
+}
+
+#[test]
+fn builtin_proxies_call_and_serve_a_consul_that_dials() {
+    peer_and_call("mesh-consul-dials-builtin", Proxy::BuiltIn, true);
+}
