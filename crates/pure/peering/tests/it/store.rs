@@ -20,7 +20,7 @@ use wire::{
     },
 };
 
-use crate::scripted::acceptor_link;
+use crate::rules::acceptor_link;
 
 /// An exporter, with the synthetic proxies that its peer `east` has received.
 struct Cluster {
