@@ -1,15 +1,18 @@
 //! Service mesh logic: proxy configuration and intention-based authorization, without I/O, keys or
 //! clocks.
 //!
-//! [`plan`] computes a [`Plan`], the complete configuration of one proxy, from the state store. It
-//! reads only through the store's reader, so a plan supports blocking queries and shared watches
-//! like any other read. Plans are sent to proxies as JSON.
+//! [`planner`] computes a [`plan::Plan`], the configuration of one sidecar or gateway, from the
+//! state store. It reads only through the store's reader, so plans and their endpoints support
+//! blocking queries and shared watches like any other read.
 //!
 //! ```text
-//! query ──► plan(reader) ──► Plan ─┬─ inbound: listener, application, rules   ──► authorize
-//!                                  ├─ upstreams: local listener, endpoints    ──► choose
-//!                                  └─ trust: local and peer CA roots
+//! PlanQuery ──► Plan ─┬─ listeners: TLS, intentions, routes ──► authorize, request
+//!                     ├─ clusters ──► EndpointsQuery ──► Endpoints ──► choose
+//!                     └─ trust: local and peer CA roots
 //! ```
+//!
+//! [`builtin`] lists the parts of a plan that need Envoy, and [`released`] projects a plan for the
+//! built-in proxy of an earlier release.
 //!
 //! [`authorize`] is the single implementation of intention matching. It serves the proxies, the
 //! HTTP endpoints `agent/connect/authorize` and `intentions/check`, and `consul intention explain`.
@@ -27,7 +30,6 @@ mod authorize;
 // Proxy configuration.
 mod sidecar;
 
-mod old_plan;
 pub mod plan;
 pub mod request;
 
@@ -37,7 +39,6 @@ pub mod released;
 
 pub mod builtin;
 mod choose;
-mod read;
 
 // Authorization for the API and the CLI.
 mod callers;
@@ -46,8 +47,6 @@ pub use authorize::{Decision, DefaultPolicy, authorize, decide};
 pub use callers::{CallersQuery, InboundPolicy};
 pub use choose::{choose, choose_by_hash};
 pub use inbound::{rules_for, trust_for};
-pub use old_plan::{Endpoint, EndpointGroup, Inbound, Plan, Upstream, UpstreamError};
-pub use read::{PlanError, PlanQuery, ProxyRef, plan};
 pub use rule::{Rule, rules};
 pub use sidecar::{
     ApplicationAddress, BindAddress, HostPort, ServiceAccess, Sidecar, UpstreamSpec,

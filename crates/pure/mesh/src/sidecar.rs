@@ -1,4 +1,5 @@
-//! Static configuration of a sidecar proxy: its service, listen address and upstreams.
+//! A TCP sidecar's service, addresses and upstreams, as flags and the released plan format describe
+//! them.
 
 use std::{fmt, time::Duration};
 
@@ -92,21 +93,11 @@ const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the ACL permissions required to read a proxy's plan: `service:write` on the proxy's
-/// service, and `service:read` on each local upstream service.
+/// Returns the permissions that a plan in the released format requires: `service:write` on the
+/// proxy's service, and then `service:read` on each local upstream service.
 ///
 /// Imported upstreams need no additional permission. Prepared query upstreams need none either,
 /// because their service is not known in advance; their results are filtered by ACLs instead.
-pub(crate) fn plan_permissions<'w>(
-    tenancy: &Tenancy,
-    service: &Str,
-    upstreams: impl Iterator<Item = &'w UpstreamSpec>,
-) -> Required {
-    let accesses = plan_accesses(tenancy, service, upstreams);
-    Required::All(accesses.map(|access| access.required_permission()).collect())
-}
-
-/// Returns the parts of [`plan_permissions`], beginning with the proxy's own service.
 pub(crate) fn plan_accesses<'w>(
     tenancy: &Tenancy,
     service: &Str,
@@ -146,9 +137,10 @@ impl ServiceAccess {
 }
 
 impl Sidecar {
-    /// Returns the ACL permissions required to read this proxy's plan.
+    /// Returns the ACL permissions required to read this proxy's plan in the released format.
     pub fn required_permissions(&self) -> Required {
-        plan_permissions(&self.tenancy, &self.service, self.upstreams.iter())
+        let accesses = plan_accesses(&self.tenancy, &self.service, self.upstreams.iter());
+        Required::All(accesses.map(|access| access.required_permission()).collect())
     }
 
     /// Builds the configuration from a registered instance. Returns `None` unless it is a
@@ -271,20 +263,6 @@ impl fmt::Display for ApplicationAddress {
             Self::Unix(path) => f.write_str(path),
         }
     }
-}
-
-/// Returns one warning for each part of a registration that the built-in proxy ignores.
-pub(crate) fn warnings(proxy: &ConnectProxy) -> Vec<String> {
-    let is_unbound = |upstream: &&Upstream| {
-        upstream.local_bind_port == 0
-            && upstream.local_bind_socket_path.is_empty()
-            && !upstream.centrally_configured
-    };
-    let unbound = proxy.upstreams.iter().filter(is_unbound).map(|upstream| {
-        let name = &*upstream.destination_name;
-        format!("upstream {name:?} is ignored: set local_bind_port or local_bind_socket_path")
-    });
-    unbound.collect()
 }
 
 fn application(proxy: &ConnectProxy) -> ApplicationAddress {

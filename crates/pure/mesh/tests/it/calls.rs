@@ -33,13 +33,14 @@ fn decisions_match_call_table() {
         }
         let mut query = plan_query("db-sidecar-proxy");
         query.default = policy(group);
-        let plan = mesh::plan(&cluster.reader(), &query).unwrap();
+        let plan = mesh::planner::plan(&cluster.reader(), &query).unwrap();
+        let rules = &plan.listeners[0].filter_chains[0].authorization.as_ref().unwrap().rules;
         for call in group["calls"].as_array().unwrap() {
             let mut uri = call["caller"].as_str().unwrap().to_owned();
             for name in ["home", "east", "west", "nowhere"] {
                 uri = uri.replace(&format!("{{{name}}}"), &format!("{name}.consul"));
             }
-            let decision = plan.authorize(&uri);
+            let decision = mesh::authorize(rules, &uri, &plan.trust, query.default);
             let context = format!("{}: {call}: {decision:?}", group["name"]);
             assert_eq!(Some(decision.allowed), call["allowed"].as_bool(), "{context}");
             assert!(decision.reason.starts_with(call["reason"].as_str().unwrap()), "{context}");
