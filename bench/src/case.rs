@@ -38,6 +38,8 @@ pub enum Case {
     SidecarCalls,
     /// Requests through a mesh gateway, and through a sidecar that checks HTTP intentions.
     Gateways,
+    /// Memory and update time with many xDS streams.
+    Xds,
     /// Cost of single queries and writes with many instances.
     Growth,
     /// Cost of single queries and a restart with many keys.
@@ -57,7 +59,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -75,6 +77,7 @@ impl Case {
         Self::Peering,
         Self::SidecarCalls,
         Self::Gateways,
+        Self::Xds,
         Self::Growth,
         Self::Keys,
         Self::ConfigEntries,
@@ -110,6 +113,7 @@ impl Case {
             Self::Peering => "peering",
             Self::SidecarCalls => "calls",
             Self::Gateways => "gateways",
+            Self::Xds => "xds",
             Self::Growth => "growth",
             Self::Keys => "keys",
             Self::ConfigEntries => "entries",

@@ -27,6 +27,7 @@ mod snapshots;
 mod start;
 mod tokens;
 mod txn;
+mod xds;
 
 use std::time::Duration;
 
@@ -62,6 +63,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Peering => peering::run(harness, target).await,
             Case::SidecarCalls => calls::run(harness, target).await,
             Case::Gateways => gateways::run(harness, target).await,
+            Case::Xds => xds::run(harness, target).await,
             Case::Exports => exports::run(harness, target).await,
             Case::Growth => growth::run(harness, target).await,
             Case::Keys => keys::run(harness, target).await,

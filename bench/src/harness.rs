@@ -58,7 +58,7 @@ impl Target {
         match self {
             Self::Consul(..) => true,
             Self::Envoy(..) => matches!(case, Case::SidecarCalls | Case::Gateways),
-            Self::Baseline => !case.needs_cluster() && case != Case::Gateways,
+            Self::Baseline => !case.needs_cluster() && !matches!(case, Case::Gateways | Case::Xds),
         }
     }
 }

@@ -19,7 +19,7 @@ impl Metric {
     /// replicated change.
     pub fn has_baseline(&self) -> bool {
         match self.case {
-            Case::Expiry | Case::Tokens | Case::Gateways => false,
+            Case::Expiry | Case::Tokens | Case::Gateways | Case::Xds => false,
             Case::Peering => self.id == "change",
             Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
@@ -303,6 +303,14 @@ pub const METRICS: &[Metric] = &[
         Goal::AtLeast(1.0),
     ),
     metric(Case::Gateways, "inbound_rss", "inbound HTTP, memory, MB", Goal::AtMost(1.0 / 3.0)),
+    metric(Case::Xds, "memory", "1,000 xDS streams, memory, kB per proxy", Goal::AtMost(1.0 / 3.0)),
+    metric(
+        Case::Xds,
+        "last_update",
+        "1,000 xDS streams, endpoint change to the last, ms",
+        Goal::AtMost(1.0 / 3.0),
+    ),
+    metric(Case::Xds, "cpu", "1,000 xDS streams, CPU, µs per update", Goal::None),
     scaling_metric(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
     scaling_metric(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
     scaling_metric(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),

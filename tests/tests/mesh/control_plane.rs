@@ -70,7 +70,12 @@ fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
     // Without its gateway the dialer falls back to a direct connection, reports it, and returns.
     let address = format!("127.0.0.1:{}", west_builtin.port);
     drop(west_builtin);
-    wait_for_doctor(&west, "east", "CONNECTED, BUT", &format!("opened directly to {east_envoy_wan}"));
+    wait_for_doctor(
+        &west,
+        "east",
+        "CONNECTED, BUT",
+        &format!("opened directly to {east_envoy_wan}"),
+    );
     east_envoy.assert_no_rejections();
     let (east_builtin, east_builtin_wan) = start_gateway(&east, Proxy::BuiltIn);
     west.wait_for("/v1/peering/east", |row| {

@@ -9,9 +9,11 @@ mod page;
 mod tls_client;
 
 // One module for each topic.
+mod ads;
 mod bootstrap;
 mod builtin;
 mod consul;
+mod continuity;
 mod control_plane;
 mod edge;
 mod gateways;

@@ -1,6 +1,7 @@
 //! Tests of the registry through the interface used by the HTTP API and agent startup.
 
 mod empty_values;
+mod proxies;
 mod reserved;
 mod tag_override;
 mod tenancy;

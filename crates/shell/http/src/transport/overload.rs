@@ -71,7 +71,9 @@ pub(crate) async fn is_local_cli(stream: &TcpStream) -> bool {
 fn is_nonblocking_cli_request(head: &str) -> bool {
     let mut lines = head.lines();
     let target = lines.next().unwrap_or_default();
-    let is_blocking = target.contains("index=") || target.contains("/v1/agent/monitor");
+    let is_blocking = ["index=", "/v1/agent/monitor", "/v1/agent/connect/proxy-config"]
+        .iter()
+        .any(|part| target.contains(part));
     !is_blocking && lines.any(|line| line.to_ascii_lowercase().starts_with(CLI_USER_AGENT))
 }
 

@@ -11,8 +11,8 @@ use crate::{cluster::Cluster, peers::start_peered_clusters};
 const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
 
 /// Metrics that this test does not trigger, because they need a DNS or TLS listener, an identity
-/// provider, an expired timer or a second agent.
-const NOT_EXERCISED: [&str; 19] = [
+/// provider, an expired timer, a second agent or an Envoy.
+const NOT_EXERCISED: [&str; 20] = [
     "acl.authmethod.delete",
     "acl.authmethod.upsert",
     "acl.bindingrule.delete",
@@ -32,6 +32,7 @@ const NOT_EXERCISED: [&str; 19] = [
     "rpc.request",
     "rpc.request_error",
     "session_ttl.invalidate",
+    "xds.server.streamStart",
 ];
 
 fn definitions() -> impl Iterator<Item = &'static Definition> {

@@ -1,0 +1,251 @@
+//! Calls keep working while the control plane changes or fails, and stop when a token is revoked.
+
+use product_tests::http;
+use product_tests::mesh::{
+    self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, Service, ServiceSpec, Traffic,
+};
+use product_tests::scratch::Scratch;
+use serde_json::{Value, json};
+
+use crate::backend::{HttpBackend, TcpBackend};
+use crate::call::{self, HttpCall, HttpConnection, TcpConnection, marker};
+
+const TCP: [(&str, Proxy); 2] = [("db-envoy", Proxy::Envoy), ("db-builtin", Proxy::BuiltIn)];
+const HTTP: [(&str, Proxy); 2] = [("api-envoy", Proxy::Envoy), ("api-builtin", Proxy::BuiltIn)];
+/// On a loaded machine, a restart can outlast the failure detection of the fast test timers.
+const SLOW_SUSPICION: &str = "gossip_lan { suspicion_mult = 60 }";
+
+fn status_path(proxy: &str) -> String {
+    format!("/v1/agent/connect/proxy-status/{proxy}")
+}
+
+/// Starts calls on new connections, and on one connection that is never reopened.
+fn start_traffic(port: u16, is_http: bool) -> [Traffic; 2] {
+    if !is_http {
+        let mut open = TcpConnection::open(port).unwrap();
+        return [Traffic::start(move || call::tcp(port)), Traffic::start(move || open.call())];
+    }
+    let mut open = HttpConnection::http1(port).unwrap();
+    let pooled = move || match open.send(&HttpCall::get("/"))? {
+        response if response.status == 200 => Ok(()),
+        response => Err(format!("{response:?}")),
+    };
+    [Traffic::start(move || call::http(port, "/")), Traffic::start(pooled)]
+}
+
+/// Rotates the root, and waits until each Envoy sidecar has a leaf from the new one.
+fn rotate_root(cluster: &MeshCluster, sidecars: &mut [(Service, RunningProxy)]) {
+    let config = json!({"PrivateKeyType": "ec", "PrivateKeyBits": 384});
+    let body = json!({"Provider": "consul", "Config": config});
+    cluster.request("PUT", "/v1/connect/ca/configuration", &body);
+    cluster.wait_for("/v1/agent/connect/ca/roots", |roots| !roots["Roots"][1].is_null());
+    for (service, sidecar) in sidecars {
+        // A request renews the leaf at once, instead of at a random time within 30 seconds.
+        let path = format!("/v1/agent/connect/ca/leaf/{}", service.name);
+        let is_cross_signed = |leaf: &Value| {
+            leaf["CertPEM"].as_str().is_some_and(|pem| pem.matches("BEGIN").count() > 1)
+        };
+        let leaf = cluster.wait_for(&path, is_cross_signed);
+        let serial = leaf["SerialNumber"].as_str().unwrap().replace(':', "");
+        let serial = format!("{}\"", serial.trim_start_matches('0'));
+        if sidecar.proxy == Proxy::Envoy {
+            sidecar.wait("it has the new leaf", |envoy| {
+                let certs = envoy.admin("/certs")?;
+                certs.contains(&serial).then_some(()).ok_or(certs)
+            });
+        }
+    }
+}
+
+/// Kills the agent of the proxies, starts it again, and waits until they have reconnected.
+fn restart_agent<'p>(cluster: &mut MeshCluster, proxies: impl Iterator<Item = &'p RunningProxy>) {
+    let node = cluster.node.clone();
+    cluster.datacenter.kill(&node);
+    cluster.datacenter.launch(&node);
+    for proxy in proxies {
+        let is_current = |status: &Value| {
+            status["Connected"] == true
+                && status["LastAcknowledgedAt"].is_string() == (proxy.proxy == Proxy::Envoy)
+        };
+        cluster.wait_for(&status_path(&proxy.id), is_current);
+    }
+}
+
+fn listener_updates(proxies: &[&RunningProxy]) -> Vec<u64> {
+    let envoys = proxies.iter().filter(|proxy| proxy.proxy == Proxy::Envoy);
+    envoys.map(|envoy| envoy.stat("listener_manager.listener_modified", "").unwrap()).collect()
+}
+
+#[test]
+fn no_call_fails_across_rotations_an_election_and_restarts() {
+    let scratch = Scratch::new("continuity").unwrap();
+    let east = ClusterSpec::new("east").with_acls().with_servers(3).with_client_agent();
+    let mut east = east.with_hcl(SLOW_SUSPICION).start(&scratch);
+    let mut west = ClusterSpec::new("west").with_acls().start(&scratch);
+    mesh::peer(&east, &west);
+    let gateways = Proxy::ALL
+        .map(|proxy| east.start_gateway(&GatewaySpec::mesh().id(&format!("{proxy:?}")), proxy));
+    let tcp = TCP.map(|(name, _)| TcpBackend::start(name));
+    let http = HTTP.map(|(name, _)| HttpBackend::start(name));
+    let names: Vec<&str> = TCP.iter().chain(&HTTP).map(|(name, _)| *name).collect();
+    let ports = tcp.iter().map(|backend| backend.port).chain(http.iter().map(|it| it.port));
+    let mut exported = Vec::new();
+    for ((name, proxy), port) in TCP.into_iter().chain(HTTP).zip(ports) {
+        east.set_protocol(name, if name.starts_with("api") { "http" } else { "tcp" });
+        east.allow(name, &["west/web"]);
+        // A probe, unlike a TTL check, has no result of its own that would survive a restart.
+        let check = json!({"TCP": format!("127.0.0.1:{port}"), "Interval": "1s"});
+        let service = east.register(ServiceSpec::new(name, port).field("Check", check));
+        let sidecar = east.start_sidecar(&service, proxy);
+        exported.push((service, sidecar));
+    }
+    east.export(&names, "west");
+    let mut callers = Proxy::ALL.map(|proxy| {
+        let spec = ServiceSpec::client("web").id(&format!("web-{proxy:?}"));
+        let add = |spec: ServiceSpec, name: &&str| spec.peer_upstream(name, "east");
+        let service = west.register(names.iter().fold(spec, add));
+        let sidecar = west.start_sidecar(&service, proxy);
+        (service, sidecar)
+    });
+    east.wait_for_passing("mesh-gateway", 2);
+    let mut traffic = Vec::new();
+    for name in &names {
+        west.wait_for_passing(&format!("east/{name}-sidecar-proxy"), 2);
+    }
+    for (name, (caller, _)) in
+        names.iter().flat_map(|name| callers.iter().map(move |it| (name, it)))
+    {
+        let (port, is_http) = (caller.upstream(name), name.starts_with("api"));
+        let attempt = || if is_http { call::http(port, "/") } else { call::tcp(port) };
+        mesh::wait("both gateways forward", || (0..10).try_for_each(|_| attempt().map(drop)));
+        let label = format!("{} to {name}", caller.id);
+        traffic.extend(start_traffic(port, is_http).map(|calls| (label.clone(), calls)));
+    }
+    let assert_no_failures = |event: &str| {
+        for (label, calls) in &traffic {
+            calls.wait_for_calls(2);
+            assert_eq!(calls.tally().first_error, None, "{label}, after {event}");
+        }
+    };
+    fn running(sidecars: &[(Service, RunningProxy)]) -> impl Iterator<Item = &RunningProxy> {
+        sidecars.iter().map(|(_, sidecar)| sidecar)
+    }
+    let before = listener_updates(
+        &running(&exported).chain(&gateways).chain(running(&callers)).collect::<Vec<_>>(),
+    );
+
+    names.iter().for_each(|name| east.allow(name, &["west/web", "unrelated"]));
+    exported[0].1.wait("it has the new intention", |envoy| {
+        envoy.admin("/config_dump")?.contains("unrelated").then_some(()).ok_or_else(String::new)
+    });
+    assert_no_failures("an intention change");
+    rotate_root(&east, &mut exported);
+    assert_no_failures("the exporter's root rotation");
+    rotate_root(&west, &mut callers);
+    assert_no_failures("the importer's root rotation");
+    let former_leader = east.datacenter.kill_leader();
+    east.datacenter.leader();
+    east.datacenter.launch(&former_leader);
+    assert_no_failures("an election");
+    restart_agent(&mut east, running(&exported).chain(&gateways));
+    assert_no_failures("a restart of the exporter's client agent");
+    restart_agent(&mut west, running(&callers));
+    west.wait_for("/v1/peering/east", |peering| peering["State"] == "ACTIVE");
+    assert_no_failures("a restart of the importer's server");
+
+    // Envoy ends the connections of a replaced listener only after ten minutes.
+    let all: Vec<_> = running(&exported).chain(&gateways).chain(running(&callers)).collect();
+    assert_eq!(listener_updates(&all), before);
+    all.iter().for_each(|proxy| proxy.assert_no_rejections());
+    drop(traffic);
+    for ((name, _), backend) in TCP.iter().zip(&tcp) {
+        east.allow(name, &["unrelated"]);
+        call::wait_for_tcp_denial(callers[0].0.upstream(name), backend);
+    }
+}
+
+/// Registers a sidecar's address again without checks, so that callers keep dialing it when it is
+/// unhealthy. A denial then comes from the sidecar itself.
+fn pin_instance(cluster: &MeshCluster, service: &Service) {
+    let proxy = json!({
+        "Kind": "connect-proxy", "Service": "pinned", "ID": format!("pinned-{}", service.id),
+        "Port": service.public_port, "Proxy": {"DestinationServiceName": service.name},
+    });
+    let node = json!({"Node": "external", "Address": "127.0.0.1", "Service": proxy});
+    cluster.request("PUT", "/v1/catalog/register", &node);
+}
+
+#[test]
+fn a_sidecar_with_a_revoked_token_denies_callers_and_is_not_healthy() {
+    let scratch = Scratch::new("revoked").unwrap();
+    let spec = ClusterSpec::new("dc").with_acls().with_client_agent().with_grpc_tls();
+    let mut cluster = spec.with_hcl(SLOW_SUSPICION).start(&scratch);
+    let names = ["deleted", "narrowed", "builtin", "offline"];
+    let backends = names.map(TcpBackend::start);
+    let api_backend = HttpBackend::start("api");
+    cluster.set_protocol("api", "http");
+    let mut web = ServiceSpec::client("web");
+    let ports = backends.iter().map(|backend| backend.port).chain([api_backend.port]);
+    let mut callees = Vec::new();
+    for (name, port) in names.into_iter().chain(["api"]).zip(ports) {
+        let service = cluster.register(ServiceSpec::new(name, port));
+        let proxy = if name == "builtin" { Proxy::BuiltIn } else { Proxy::Envoy };
+        let sidecar = cluster.start_sidecar(&service, proxy);
+        cluster.allow(name, &["web"]);
+        pin_instance(&cluster, &service);
+        web = web.upstream(name);
+        callees.push((service, sidecar));
+    }
+    let web = cluster.register(web);
+    let _web_sidecar = cluster.start_sidecar(&web, Proxy::Envoy);
+    names.iter().for_each(|name| call::wait_for_tcp(web.upstream(name), name));
+    call::wait_for_http(web.upstream("api"), "/", "api");
+    let token = |index: usize| callees[index].1.token.clone().unwrap();
+
+    // This registration can no longer be synced once its token is gone.
+    let (port, body) = (cluster.agent().spec.http_port, callees[0].0.registration.to_string());
+    let path = "/v1/agent/service/register";
+    let reply = http::request_with_token(Some(&token(0).secret), port, "PUT", path, &body);
+    assert_eq!(reply.unwrap().status, 200);
+    callees.iter().for_each(|(callee, _)| cluster.wait_for_passing(&callee.proxy_id, 1));
+
+    // The changes go to the server, so that the client agent's token cache does not see them.
+    let client_agent = std::mem::replace(&mut cluster.node, "dc-s1".to_owned());
+    [0, 2, 4].into_iter().for_each(|index| cluster.delete_token(&token(index)));
+    cluster.request("PUT", &format!("/v1/acl/token/{}", token(1).accessor), &json!({}));
+    cluster.node = client_agent.clone();
+    for index in 0..3 {
+        call::wait_for_tcp_denial(web.upstream(names[index]), &backends[index]);
+    }
+    let denied = mesh::wait("a request on a pooled connection is denied", || {
+        let path = format!("/{}", marker());
+        let status = HttpCall::get(&path).send(web.upstream("api"))?.status;
+        (status == 403).then_some(path).ok_or_else(|| status.to_string())
+    });
+    assert!(!api_backend.has_received(&denied));
+    for index in [0, 1, 2, 4] {
+        let proxy = &callees[index].0.proxy_id;
+        cluster.wait_for_passing(proxy, 0);
+        let status = cluster.get(&status_path(proxy));
+        assert!(status["Problem"].as_str().unwrap().contains("token was rejected"), "{status}");
+    }
+    assert_eq!(call::tcp(web.upstream("offline")).as_deref(), Ok("offline"));
+
+    cluster.datacenter.kill(&client_agent);
+    cluster.node = "dc-s1".to_owned();
+    cluster.delete_token(&token(3));
+    cluster.datacenter.launch(&client_agent);
+    cluster.node = client_agent;
+    call::wait_for_tcp_denial(web.upstream("offline"), &backends[3]);
+    for index in [1, 3] {
+        cluster.wait_for_passing(&callees[index].0.proxy_id, 0);
+    }
+
+    // The running Envoy recovers when its token regains the permission.
+    let identity = json!({"ServiceIdentities": [{"ServiceName": "narrowed"}]});
+    cluster.request("PUT", &format!("/v1/acl/token/{}", token(1).accessor), &identity);
+    call::wait_for_tcp(web.upstream("narrowed"), "narrowed");
+    cluster.wait_for_passing("narrowed-sidecar-proxy", 1);
+    let log = cluster.agent().process.log();
+    assert!((0..callees.len()).all(|index| !log.contains(&token(index).secret)));
+}
