@@ -44,6 +44,8 @@ pub(super) struct MeshState {
     /// Proxies with the status and output of their configuration check. A proxy stays broken for
     /// any length of time, so these do not expire.
     problems: Vec<(Id, Str, Str)>,
+    /// Proxies with the fingerprint of their token, which may be revoked while the agent is down.
+    tokens: Vec<(Id, Str)>,
     /// Checks with their proxy, its host, and the path on which it is already listening.
     exposed: Vec<(Id, Id, Str, ExposePath)>,
 }
@@ -98,6 +100,8 @@ impl MeshState {
             (from_id(check), Exposure { proxy: from_id(proxy), host, path })
         };
         state.exposed = self.exposed.into_iter().map(exposure).collect();
+        state.proxy_tokens =
+            self.tokens.into_iter().map(|(proxy, token)| (from_id(proxy), token)).collect();
         state.is_restoring = !state.exposed.is_empty();
     }
 
@@ -115,6 +119,7 @@ impl MeshState {
             let destination = (&id.namespace, &entry.row.proxy.destination_service_name);
             services.extend(by_name.remove(&destination).into_iter().flatten());
             services.insert(id);
+            this.tokens.extend(state.proxy_tokens.get(id).map(|token| (to_id(id), token.clone())));
             if let Some(check) = state.problem_check(id) {
                 this.problems.push((to_id(id), check.row.status.clone(), check.row.output.clone()));
             }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use model::{
-    CheckStatus, HealthCheck, NodeService,
+    CheckStatus, HealthCheck, NodeService, Str,
     agent::ScopedId,
     catalog::{CONNECT_PROXY, ExposePath, GATEWAY_KINDS},
 };
@@ -48,6 +48,20 @@ impl Local {
 
     pub(crate) fn has_proxy(&self, id: &ScopedId) -> bool {
         self.shared.with_registry(|state| state.proxy(id).is_some())
+    }
+
+    /// Records the fingerprint of the token with which a proxy has received its configuration.
+    pub(crate) fn set_proxy_token(&self, id: &ScopedId, token: &Str) {
+        self.shared.with_registry(|state| {
+            if state.proxy(id).is_some() && state.proxy_tokens.get(id) != Some(token) {
+                state.proxy_tokens.insert(id.clone(), token.clone());
+                state.bump_version();
+            }
+        });
+    }
+
+    pub(crate) fn is_proxy_token(&self, id: &ScopedId, token: &Str) -> bool {
+        self.shared.with_registry(|state| state.proxy_tokens.get(id) == Some(token))
     }
 
     /// Sets the proxy's configuration check, or removes it. Returns `true` if that changed it.

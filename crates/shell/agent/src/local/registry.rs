@@ -102,6 +102,8 @@ pub(super) struct Registry {
     pub(super) lacks_expose_ports: bool,
     /// A proxy's sender is dropped when its definition changes, which wakes only its own streams.
     pub(super) proxy_watchers: BTreeMap<ScopedId, watch::Sender<()>>,
+    /// Fingerprint of the token with which each proxy last received its configuration.
+    pub(super) proxy_tokens: BTreeMap<ScopedId, Str>,
     /// Broken proxies that are kept out of the catalog.
     pub(super) withdrawn: BTreeSet<ScopedId>,
     /// Incremented on every change that must be synced to the catalog.
@@ -126,6 +128,7 @@ impl Registry {
             is_restoring: false,
             lacks_expose_ports: false,
             proxy_watchers: BTreeMap::new(),
+            proxy_tokens: BTreeMap::new(),
             withdrawn: BTreeSet::new(),
             version: 1,
             deadlines_moved: false,
@@ -197,6 +200,7 @@ impl Registry {
         for service in &removal.services {
             self.services.remove(service);
             self.proxy_watchers.remove(service);
+            self.proxy_tokens.remove(service);
             self.withdrawn.remove(service);
             self.tag_overrides.remove(service);
             self.bump_version();

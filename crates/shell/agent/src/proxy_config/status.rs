@@ -72,8 +72,6 @@ struct Record {
     /// The stream that may write the record while it is connected. During a hot restart of Envoy,
     /// that is the newer one.
     stream: u64,
-    /// Fingerprint of that stream's token.
-    token: Str,
 }
 
 /// The handle through which one stream writes its proxy's status.
@@ -82,6 +80,7 @@ pub(super) struct Reporter {
     board: Arc<StatusBoard>,
     proxy: ScopedId,
     stream: u64,
+    /// Fingerprint of the stream's token.
     token: Str,
     software: String,
     is_authorized: bool,
@@ -186,8 +185,8 @@ impl Reporter {
             if !self.board.local.has_proxy(&self.proxy) {
                 records.by_proxy.remove(&self.proxy);
             }
-        } else if records.by_proxy.get(&self.proxy).is_some_and(|last| last.token == self.token) {
-            // This also covers a token that was revoked while the proxy was disconnected.
+        } else if self.board.local.is_proxy_token(&self.proxy, &self.token) {
+            // This also covers a token that was revoked while the proxy or the agent was away.
             self.set_problem(Some(Outcome::critical(format!(
                 "the proxy's token was rejected, so the proxy denies every caller: {error}; \
                  restart it with a token that has service:write on its service"
@@ -232,7 +231,8 @@ impl Reporter {
     }
 
     fn take_over(&self, record: &mut Record) {
-        (record.stream, record.token) = (self.stream, self.token.clone());
+        self.board.local.set_proxy_token(&self.proxy, &self.token);
+        record.stream = self.stream;
         record.status.software.clone_from(&self.software);
         record.status.warnings.clone_from(&self.warnings);
         (record.status.connected, record.status.connected_at) = (true, Some(now()));
