@@ -23,8 +23,6 @@ pub(crate) struct Chain {
     pub(crate) config: FilterChain,
     /// The local roots, and those of the peers whose callers the chain accepts.
     pub(crate) trust: Trust,
-    pub(crate) datacenter: Str,
-    pub(crate) partition: Str,
     pub(crate) stats: Arc<ListenerStats>,
     pub(crate) tls: Option<ServerTls>,
     pub(crate) http: Option<HttpRules>,
@@ -51,8 +49,6 @@ impl Chain {
         let is_same = |previous: &&Arc<Self>| {
             (&previous.config, &previous.trust, &previous.tls, &previous.closed)
                 == (config, &trust, &tls, &closed)
-                && previous.datacenter == plan.datacenter
-                && previous.partition == plan.tenancy.partition
         };
         if let Some(previous) = previous.filter(is_same) {
             return Arc::clone(previous);
@@ -61,8 +57,6 @@ impl Chain {
             config: config.clone(),
             http: HttpRules::new(config, &trust),
             trust,
-            datacenter: plan.datacenter.clone(),
-            partition: plan.tenancy.partition.clone(),
             stats: Arc::clone(stats),
             tls,
             closed,
