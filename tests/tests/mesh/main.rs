@@ -6,6 +6,7 @@
 mod backend;
 mod call;
 mod page;
+mod test_ca;
 mod tls_client;
 
 // One module for each topic.
@@ -19,5 +20,7 @@ mod edge;
 mod gateways;
 mod namespaces;
 mod sidecar;
+mod renderings;
+mod tls;
 mod traffic;
 mod transparent;

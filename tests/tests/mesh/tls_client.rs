@@ -29,11 +29,22 @@ impl TlsClient {
     /// Creates a client that presents the certificate of `service` and accepts any server.
     pub(crate) fn as_service(cluster: &MeshCluster, service: &str) -> Self {
         let leaf = cluster.get(&format!("/v1/agent/connect/ca/leaf/{service}"));
-        let pem = |field: &str| leaf[field].as_str().unwrap().as_bytes();
-        let chain = CertificateDer::pem_slice_iter(pem("CertPEM")).map(Result::unwrap).collect();
-        let key = PrivateKeyDer::from_pem_slice(pem("PrivateKeyPEM")).unwrap();
+        let pem = |field: &str| leaf[field].as_str().unwrap();
+        Self::with_certificate(pem("CertPEM"), pem("PrivateKeyPEM"))
+    }
+
+    /// Creates a client that presents a certificate and accepts any server.
+    pub(crate) fn with_certificate(chain_pem: &str, key_pem: &str) -> Self {
+        let chain = CertificateDer::pem_slice_iter(chain_pem.as_bytes());
+        let chain = chain.map(Result::unwrap).collect();
+        let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes()).unwrap();
         let config = pki::insecure::accept_any_server(builder()).with_client_auth_cert(chain, key);
         Self(Arc::new(config.unwrap()))
+    }
+
+    /// Creates a client without a certificate that accepts any server.
+    pub(crate) fn anonymous() -> Self {
+        Self(Arc::new(pki::insecure::accept_any_server(builder()).with_no_client_auth()))
     }
 
     /// Creates a client without a certificate that verifies servers by name and the cluster's CA.
