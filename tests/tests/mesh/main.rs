@@ -24,3 +24,4 @@ mod sidecar;
 mod tls;
 mod traffic;
 mod transparent;
+mod intentions;

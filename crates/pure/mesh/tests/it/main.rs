@@ -9,5 +9,6 @@ mod mesh_gateway;
 mod plans;
 mod sidecar;
 mod transparent;
+mod requests;
 mod upstreams;
 mod warnings;

@@ -92,8 +92,25 @@ async fn authorization_matches_shared_case_table() {
                 );
             }
         }
+        for case in group["requests"].as_array().into_iter().flatten() {
+            let source = source_param(case["caller"].as_str().unwrap()).unwrap();
+            let query = format!("source={source}&destination=db&explain{}", request_params(case));
+            let check = cluster.get(&format!("/v1/connect/intentions/check?{query}")).await.json();
+            assert_eq!(check["Allowed"], case["allowed"], "{case}: {check}");
+        }
         cluster.agent.shutdown().await;
     }
+}
+
+fn request_params(case: &Value) -> String {
+    let (method, path) = case["request"].as_str().unwrap().split_once(' ').unwrap();
+    let headers = case["headers"].as_array().into_iter().flatten();
+    let headers = headers.map(|header| ("header", header.as_str().unwrap()));
+    let param = |(name, value): (&str, &str)| {
+        let encoded: Vec<String> = value.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        format!("&{name}={}", encoded.concat())
+    };
+    [("method", method), ("path", path)].into_iter().chain(headers).map(param).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -112,6 +129,10 @@ async fn authorize_requires_service_certificate_uri() {
         (
             json!({"Target": "db", "ClientCertURI": "spiffe://x/agent/server/dc/dc1"}),
             "ClientCertURI not a valid Service identifier",
+        ),
+        (
+            json!({"Target": "db", "ClientCertURI": uri, "Request": {"Path": "admin"}}),
+            "invalid path \"admin\"; start it with / and percent-encode it",
         ),
         (json!({"Nope": 1}), "Request decode failed: json: unknown field \"Nope\""),
     ] {

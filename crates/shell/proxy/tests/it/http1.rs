@@ -1,0 +1,277 @@
+//! HTTP/1.1 forwarding, with every byte of both ends scripted.
+
+use std::time::Duration;
+
+use mesh::{
+    DefaultPolicy,
+    plan::{Authorization, ClientCertHeader, DownstreamTls, Plan},
+};
+use model::{config_entry::UpstreamLimits, intention::Service};
+use serde_json::json;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::{
+    http_fixture::{
+        HttpProxy, Script, app_cluster, chain, db_identity, header, http, route, static_cluster,
+    },
+    sidecar::{connect_tls, free_port},
+    wait::with_timeout,
+};
+
+const POST: &str = "POST / HTTP/1.1\nhost: db\ncontent-length: 4\n\nbody";
+const UPGRADE: &str = "connection: Upgrade\nupgrade: websocket\n";
+
+fn require_intention(plan: &mut Plan, allows: bool) {
+    let destination = Service::in_default_tenancy("db");
+    let default = DefaultPolicy::Explicit(allows);
+    let chain = chain(plan);
+    chain.authorization = Some(Authorization { destination, rules: Vec::new(), default });
+    chain.tls = Some(DownstreamTls::Mutual { identity: db_identity(), peers: [].into() });
+}
+
+async fn web(proxy: &HttpProxy) -> Script<impl AsyncRead + AsyncWrite + Unpin + use<>> {
+    let identity = proxy.home.identity("web");
+    Script::new(connect_tls(proxy.port, &identity, &proxy.home, "db").await.unwrap())
+}
+
+#[tokio::test]
+async fn streams_bodies_and_trailers_without_hop_by_hop_headers() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    let mut client = proxy.client().await;
+    client
+        .send(
+            "GET /a?b HTTP/1.1\nhost: db:81\nconnection: x-hop\nx-hop: 1\nte: trailers\n\
+             x-forwarded-client-cert: forged\ntrailer: x-sum\ntransfer-encoding: chunked\n\n3\none\n",
+        )
+        .await;
+    let mut server = proxy.server().await;
+    let head = server.head().await;
+    assert!(head.starts_with("GET /a?b HTTP/1.1\n"), "{head}");
+    let values = ["host", "x-hop", "connection", "x-forwarded-client-cert"].map(|n| header(&head, n));
+    assert_eq!(values, [Some("db:81"), None, None, None]);
+    assert_eq!(server.read_until("one\n").await, "3\none\n");
+    server
+        .send("HTTP/1.1 200 OK\nkeep-alive: 5\ntrailer: x-sum\ntransfer-encoding: chunked\n\n3\ntwo\n")
+        .await;
+    assert_eq!(header(&client.head().await, "keep-alive"), None);
+    assert_eq!(client.read_until("two\n").await, "3\ntwo\n");
+    client.send("0\nx-sum: 1\n\n").await;
+    assert_eq!(server.head().await, "0\nx-sum: 1\n\n");
+    server.send("0\nx-sum: 2\n\n").await;
+    assert_eq!(client.head().await, "0\nx-sum: 2\n\n");
+
+    client.get("/reused", "").await;
+    assert!(server.head().await.starts_with("GET /reused "));
+    server.send("HTTP/1.1 200 OK\ntransfer-encoding: chunked\n\n3\ncut\n").await;
+    client.read_until("cut\n").await;
+    drop(server);
+    assert_eq!(client.rest().await, "", "a truncated body must not get a final chunk");
+}
+
+#[tokio::test]
+async fn resends_on_stale_connection_only_if_safe() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    let mut client = proxy.client().await;
+    client.get("/", "").await;
+    let mut server = proxy.server().await;
+    server.head().await;
+    server.respond(200, "first").await;
+    assert_eq!(client.response().await, "200 first");
+
+    client.get("/", "").await;
+    server.head().await;
+    drop(server);
+    let mut server = proxy.server().await;
+    server.head().await;
+    server.respond(200, "second").await;
+    assert_eq!(client.response().await, "200 second");
+
+    client.send(POST).await;
+    // On a slow machine, the pooled connection is too old for a POST request.
+    let fresh = tokio::select! {
+        fresh = proxy.server() => Some(fresh),
+        true = server.has_data() => None,
+    };
+    fresh.unwrap_or(server).read_until("body").await;
+    assert!(client.response().await.ends_with("reset reason: connection termination"));
+}
+
+#[tokio::test]
+async fn retries_by_policy_while_body_is_buffered() {
+    let proxy = HttpProxy::start(|plan| route(plan).retry_on = vec!["5xx".into()]).await;
+    let mut client = proxy.client().await;
+    client.send(POST).await;
+    for status in [500, 502] {
+        let mut server = proxy.server().await;
+        server.read_until("\n\nbody").await;
+        server.send(&format!("HTTP/1.1 {status} X\nconnection: close\ncontent-length: 0\n\n")).await;
+    }
+    assert_eq!(client.response().await, "502 ", "one retry is the default");
+
+    let body = format!("{}!", "x".repeat(1 << 20));
+    let request = format!("POST / HTTP/1.1\nhost: db\ncontent-length: {}\n\n{body}", body.len());
+    tokio::join!(client.send(&request), async {
+        let mut server = proxy.server().await;
+        assert!(server.read_until("!").await.ends_with(&body));
+        server.respond(500, "not retried").await;
+    });
+    assert_eq!(client.response().await, "500 not retried");
+}
+
+#[tokio::test]
+async fn answers_like_envoy_when_it_cannot_forward() {
+    let mut proxy = HttpProxy::start(|plan| {
+        route(plan).matching.path_prefix = "/api".into();
+        route(plan).timeout = Some(Duration::from_millis(50));
+    })
+    .await;
+    let mut client = proxy.client().await;
+    let mut call = async |path: &str, headers: &str| {
+        client.get(path, headers).await;
+        client.response().await
+    };
+    assert_eq!(call("/api", "").await, "504 upstream request timeout");
+    assert_eq!(call("/other", "").await, "404 ");
+    assert!(call("/api", "host: second\n").await.starts_with("400 "));
+    let closed = free_port().await;
+    proxy
+        .update(|plan| {
+            route(plan).timeout = None;
+            *app_cluster(plan) = static_cluster(&[closed]);
+        })
+        .await;
+    assert!(call("/api", "").await.ends_with("reset reason: remote connection failure"));
+    proxy.update(|plan| *app_cluster(plan) = static_cluster(&[])).await;
+    assert_eq!(call("/api", "").await, "503 no healthy upstream");
+    assert_eq!(call("/api", &"x: y\n".repeat(100)).await, "431 ");
+}
+
+#[tokio::test]
+async fn idle_timeout_ends_stalled_response() {
+    let proxy =
+        HttpProxy::start(|plan| route(plan).idle_timeout = Some(Duration::from_secs(1))).await;
+    let mut client = proxy.client().await;
+    client.get("/", "").await;
+    let mut server = proxy.server().await;
+    server.head().await;
+    server.send("HTTP/1.1 200 OK\ncontent-length: 9\n\nhalf").await;
+    client.read_until("half").await;
+    assert_eq!([client.rest().await, server.rest().await], ["", ""]);
+}
+
+#[tokio::test]
+async fn applies_route_and_skips_unreachable_endpoint() {
+    let mut proxy = HttpProxy::start(|plan| {
+        let route = route(plan);
+        (route.matching.path_prefix, route.prefix_rewrite) = ("/v1/".into(), "/".into());
+        route.request_headers = serde_json::from_value(json!({"Set": {"x-in": "1"}})).unwrap();
+        route.response_headers = serde_json::from_value(json!({"Add": {"x-out": "2"}})).unwrap();
+    })
+    .await;
+    let ports = [free_port().await, proxy.app.local_addr().unwrap().port(), free_port().await];
+    proxy.update(|plan| *app_cluster(plan) = static_cluster(&ports)).await;
+    let mut client = proxy.client().await;
+    client.get("/v1/a?b", "x-in: 0\n").await;
+    let mut server = proxy.server().await;
+    let head = server.head().await;
+    assert!(head.starts_with("GET /a?b ") && header(&head, "x-in") == Some("1"), "{head}");
+    server.respond(200, "").await;
+    assert_eq!(header(&client.head().await, "x-out"), Some("2"));
+}
+
+#[tokio::test]
+async fn requests_wait_for_connection_up_to_limit() {
+    let limits = UpstreamLimits {
+        max_connections: Some(1),
+        max_pending_requests: Some(1),
+        ..UpstreamLimits::default()
+    };
+    let proxy = HttpProxy::start(|plan| app_cluster(plan).limits = Some(limits)).await;
+    let (mut first, mut a, mut b) = (proxy.client().await, proxy.client().await, proxy.client().await);
+    first.get("/", "").await;
+    let mut server = proxy.server().await;
+    server.head().await;
+    tokio::join!(a.get("/", ""), b.get("/", ""));
+    let (overflow, is_a) = tokio::select! {
+        response = a.response() => (response, true),
+        response = b.response() => (response, false),
+    };
+    assert!(overflow.ends_with("reset reason: overflow"), "{overflow}");
+    server.respond(200, "first").await;
+    if !server.has_data().await {
+        server = proxy.server().await;
+    }
+    server.head().await;
+    server.respond(200, "waited").await;
+    assert_eq!(if is_a { b } else { a }.response().await, "200 waited");
+}
+
+#[tokio::test]
+async fn writes_client_certificate_header_in_each_mode() {
+    let mut proxy = HttpProxy::start(|plan| require_intention(plan, true)).await;
+    let (db, web_uri) = (proxy.home.uri("db"), proxy.home.uri("web"));
+    let mut client = web(&proxy).await;
+    for (mode, start) in [
+        (ClientCertHeader::Sanitize, None),
+        (ClientCertHeader::SanitizeSet, Some(format!("By={db};Hash="))),
+        (ClientCertHeader::AppendForward, Some(format!("a,b,By={db};Hash="))),
+    ] {
+        proxy.update(|plan| http(plan).client_cert_header = mode).await;
+        client.get("/", "x-forwarded-client-cert: a\nx-forwarded-client-cert: b\n").await;
+        let mut server = proxy.server().await;
+        let head = server.head().await;
+        match (header(&head, "x-forwarded-client-cert"), start) {
+            (Some(value), Some(start)) => {
+                assert!(value.starts_with(&start) && value.ends_with(&web_uri), "{value}");
+            }
+            (value, start) => assert_eq!(value, start.as_deref()),
+        }
+        server.send("HTTP/1.1 200 OK\nconnection: close\ncontent-length: 0\n\n").await;
+        assert_eq!(client.response().await, "200 ");
+    }
+}
+
+#[tokio::test]
+async fn denial_applies_to_open_connections_streams_and_upgrades() {
+    let mut proxy = HttpProxy::start(|plan| require_intention(plan, true)).await;
+    let (mut idle, mut stream, mut socket) = (web(&proxy).await, web(&proxy).await, web(&proxy).await);
+    socket.send(&format!("GET / HTTP/1.1\nhost: db\n{UPGRADE}\nearly")).await;
+    let mut socket_server = proxy.server().await;
+    assert_eq!(header(&socket_server.head().await, "upgrade"), Some("websocket"));
+    socket_server.send(&format!("HTTP/1.1 101 Switching Protocols\n{UPGRADE}\nhello")).await;
+    assert!(socket.read_until("\n\nhello").await.starts_with("HTTP/1.1 101 "));
+    socket.send(" late").await;
+    assert_eq!(socket_server.read_until("late").await, "early late");
+
+    stream.get("/events", "").await;
+    let mut stream_server = proxy.server().await;
+    stream_server.head().await;
+    stream_server.send("HTTP/1.1 200 OK\ntransfer-encoding: chunked\n\n1\na\n").await;
+    stream.read_until("\na\n").await;
+    idle.get("/", "").await;
+    let mut pooled = proxy.server().await;
+    pooled.head().await;
+    pooled.respond(200, "").await;
+    assert_eq!(idle.response().await, "200 ");
+
+    proxy.update(|plan| require_intention(plan, false)).await;
+    idle.get("/", "").await;
+    assert_eq!(idle.response().await, "403 RBAC: access denied");
+    assert_eq!([socket.rest().await, stream.rest().await], ["", ""]);
+    drop(proxy);
+    assert_eq!(pooled.rest().await, "");
+}
+
+#[tokio::test]
+async fn shutdown_finishes_requests_and_closes_idle_connections() {
+    let mut proxy = HttpProxy::start(|_| {}).await;
+    let (mut idle, mut busy) = (proxy.client().await, proxy.client().await);
+    busy.get("/", "").await;
+    let mut server = proxy.server().await;
+    server.head().await;
+    proxy.stop = None;
+    assert_eq!(idle.rest().await, "");
+    server.respond(200, "finished").await;
+    assert_eq!(busy.response().await, "200 finished");
+    with_timeout("the proxy's exit", proxy.task).await.unwrap();
+}

@@ -1,0 +1,194 @@
+//! An in-process HTTP proxy, and scripted ends of its connections.
+
+use std::{sync::Arc, time::Duration};
+
+use mesh::{
+    BindAddress, HostPort, Trust,
+    plan::{
+        self, ChainMatch, Direction, Discovery, Endpoint, Endpoints, FilterChain, Forwarding, Health,
+        Http, Identity, Listener, Plan, Protocol, ProxyKind, Route, Update,
+    },
+};
+use model::intention::Service;
+use proxy::{PlanOnlyAuthority, Proxy};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
+    net::{TcpListener, TcpStream},
+    sync::mpsc,
+    task::JoinHandle,
+};
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use crate::{
+    cluster::{Cluster, now},
+    sidecar::{connect, free_port},
+    wait::with_timeout,
+};
+
+/// A proxy for `db`, whose only listener forwards HTTP to the cluster `app`.
+pub(crate) struct HttpProxy {
+    pub(crate) port: u16,
+    pub(crate) home: Cluster,
+    pub(crate) app: TcpListener,
+    pub(crate) stop: Option<DropGuard>,
+    pub(crate) task: JoinHandle<()>,
+    plan: Plan,
+    updates: mpsc::Sender<Update>,
+}
+
+pub(crate) fn db_identity() -> Identity {
+    Identity::Service(Service::in_default_tenancy("db"))
+}
+
+pub(crate) fn static_cluster(ports: &[u16]) -> plan::Cluster {
+    let endpoint = |port: &u16| Endpoint {
+        address: "127.0.0.1".into(),
+        port: *port,
+        weight: 1,
+        health: Health::Healthy,
+    };
+    let endpoints = Endpoints { endpoints: ports.iter().map(endpoint).collect(), error: None };
+    let cluster = plan::Cluster::new("app".into(), Discovery::Static(endpoints));
+    plan::Cluster { protocol: Protocol::Http, ..cluster }
+}
+
+pub(crate) fn chain(plan: &mut Plan) -> &mut FilterChain {
+    &mut plan.listeners[0].filter_chains[0]
+}
+
+pub(crate) fn http(plan: &mut Plan) -> &mut Http {
+    let Forwarding::Http(http) = &mut chain(plan).forwarding else { unreachable!() };
+    http
+}
+
+pub(crate) fn route(plan: &mut Plan) -> &mut Route {
+    &mut http(plan).virtual_hosts[0].routes[0]
+}
+
+pub(crate) fn app_cluster(plan: &mut Plan) -> &mut plan::Cluster {
+    plan.clusters.get_mut("app").unwrap()
+}
+
+impl HttpProxy {
+    pub(crate) async fn start(configure: impl FnOnce(&mut Plan)) -> Self {
+        let app = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (port, home) = (free_port().await, Cluster::new("home"));
+        let routes = vec![Route::to_cluster("app".into())];
+        let http = Http::new(Protocol::Http, "db".into(), "db".into(), routes);
+        let chain = FilterChain {
+            matching: ChainMatch::Any,
+            tls: None,
+            authorization: None,
+            stat_prefix: "db".into(),
+            max_connections: None,
+            forwarding: Forwarding::Http(Box::new(http)),
+        };
+        let listener = Listener {
+            name: "db".into(),
+            address: BindAddress::Tcp(HostPort { address: "127.0.0.1".into(), port }),
+            direction: Direction::Inbound,
+            filter_chains: vec![chain],
+            handshake_timeout: Duration::from_secs(60),
+            balances_connections: false,
+        };
+        let plan = Plan {
+            kind: ProxyKind::Sidecar,
+            service: "db".into(),
+            tenancy: Default::default(),
+            datacenter: "dc1".into(),
+            trust: Trust { local: home.bundle(""), ..Trust::default() },
+            tls: Default::default(),
+            listeners: vec![listener],
+            clusters: [("app".into(), static_cluster(&[app.local_addr().unwrap().port()]))].into(),
+            access_logs: Default::default(),
+            warnings: Vec::new(),
+        };
+        let ((updates, receiver), stop) = (mpsc::channel(1), CancellationToken::new());
+        let task = tokio::spawn(Proxy::new(receiver, PlanOnlyAuthority).run(stop.clone()));
+        let mut proxy = Self { port, home, app, stop: Some(stop.drop_guard()), task, plan, updates };
+        proxy.update(configure).await;
+        proxy
+    }
+
+    /// Changes the plan, and waits until the proxy has applied it.
+    pub(crate) async fn update(&mut self, change: impl FnOnce(&mut Plan)) {
+        change(&mut self.plan);
+        let leaf = self.home.issue_leaf(&self.home.uri("db"), now());
+        let leaf = Arc::new(plan::Leaf { chain_pem: leaf.chain_pem, key_pem: leaf.private_key });
+        let (plan, leaves) = (Some(Arc::new(self.plan.clone())), vec![(db_identity(), Some(leaf))]);
+        // The channel holds one update, so the third is accepted only after the first was applied.
+        for update in [Update { plan, leaves, ..Update::default() }, Update::default(), Update::default()] {
+            self.updates.send(update).await.unwrap();
+        }
+    }
+
+    pub(crate) async fn client(&self) -> Script<TcpStream> {
+        Script::new(connect(self.port).await)
+    }
+
+    /// Accepts the proxy's next connection to the application.
+    pub(crate) async fn server(&self) -> Script<TcpStream> {
+        Script::new(with_timeout("a connection", self.app.accept()).await.unwrap().0)
+    }
+}
+
+/// One end of an HTTP/1.1 connection. Its texts have `\n` where the wire has `\r\n`.
+pub(crate) struct Script<S>(BufReader<S>);
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Script<S> {
+    pub(crate) fn new(stream: S) -> Self {
+        Self(BufReader::new(stream))
+    }
+
+    pub(crate) async fn send(&mut self, text: &str) {
+        self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await.unwrap();
+        self.0.flush().await.unwrap();
+    }
+
+    pub(crate) async fn get(&mut self, path: &str, headers: &str) {
+        self.send(&format!("GET {path} HTTP/1.1\nhost: db\n{headers}\n")).await;
+    }
+
+    pub(crate) async fn respond(&mut self, status: u16, body: &str) {
+        self.send(&format!("HTTP/1.1 {status} X\ncontent-length: {}\n\n{body}", body.len())).await;
+    }
+
+    /// Waits for data, and returns `false` if the other end closes the connection instead.
+    pub(crate) async fn has_data(&mut self) -> bool {
+        with_timeout("data", self.0.fill_buf()).await.is_ok_and(|bytes| !bytes.is_empty())
+    }
+
+    /// Reads up to and including `end`.
+    pub(crate) async fn read_until(&mut self, end: &str) -> String {
+        let (end, mut bytes) = (end.replace('\n', "\r\n"), Vec::new());
+        while !bytes.ends_with(end.as_bytes()) {
+            let read = self.0.read_until(*end.as_bytes().last().unwrap(), &mut bytes);
+            let length = with_timeout(&end, read).await.unwrap();
+            assert_ne!(length, 0, "closed after {:?}", String::from_utf8_lossy(&bytes));
+        }
+        String::from_utf8(bytes).unwrap().replace("\r\n", "\n")
+    }
+
+    pub(crate) async fn head(&mut self) -> String {
+        self.read_until("\n\n").await
+    }
+
+    /// Reads a response with a `Content-Length`, and returns its status and body.
+    pub(crate) async fn response(&mut self) -> String {
+        let head = self.head().await;
+        let mut body = vec![0; header(&head, "content-length").unwrap().parse().unwrap()];
+        with_timeout("a body", self.0.read_exact(&mut body)).await.unwrap();
+        format!("{} {}", &head[9..12], String::from_utf8(body).unwrap())
+    }
+
+    /// Waits until the other end closes or resets the connection, and returns the unread text.
+    pub(crate) async fn rest(&mut self) -> String {
+        let mut rest = Vec::new();
+        let _ = with_timeout("the end", self.0.read_to_end(&mut rest)).await;
+        String::from_utf8(rest).unwrap()
+    }
+}
+
+pub(crate) fn header<'h>(head: &'h str, name: &str) -> Option<&'h str> {
+    head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+}
