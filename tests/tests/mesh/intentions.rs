@@ -133,7 +133,8 @@ impl Home {
         let key = Secret::new(leaf["PrivateKeyPEM"].as_str().unwrap().to_owned());
         let identity = ServiceIdentity::new(leaf["CertPEM"].as_str().unwrap(), &key).unwrap();
         let (domain, datacenter) = (&self.bundle.trust_domain, &self.cluster.name);
-        let services = DESTINATIONS.map(|(name, ..)| format!("ns/default/dc/{datacenter}/svc/{name}"));
+        let services =
+            DESTINATIONS.map(|(name, ..)| format!("ns/default/dc/{datacenter}/svc/{name}"));
         let paths = services.into_iter().chain([format!("gateway/mesh/dc/{datacenter}")]);
         let ids: Vec<_> = paths.map(|path| format!("spiffe://{domain}/{path}").into()).collect();
         identity.client_config(&self.bundle, &ids).unwrap()
@@ -230,7 +231,8 @@ impl Home {
 
     fn check_api(&self, case: &Value) {
         let mut body = json!({"Target": "db", "ClientCertURI": caller(case)});
-        if let Some((method, path)) = case["request"].as_str().and_then(|line| line.split_once(' ')) {
+        if let Some((method, path)) = case["request"].as_str().and_then(|line| line.split_once(' '))
+        {
             let mut headers = BTreeMap::<_, Vec<_>>::new();
             for (name, value) in header_lines(case).iter().filter_map(|line| line.split_once(':')) {
                 headers.entry(name.to_owned()).or_default().push(value.to_owned());
@@ -252,7 +254,8 @@ impl Home {
         };
         let mut command = self.cluster.command();
         command.args(["intention", "check"]);
-        if let Some((method, path)) = case["request"].as_str().and_then(|line| line.split_once(' ')) {
+        if let Some((method, path)) = case["request"].as_str().and_then(|line| line.split_once(' '))
+        {
             command.args(["-method", method, "-path", path]);
         }
         command.args(header_lines(case).iter().flat_map(|line| ["-header", line]));
@@ -271,13 +274,16 @@ impl Home {
             let Backend::Http(backend) = &way.destination.backend else { continue };
             let request = mesh::wait(&format!("{way} is allowed"), || {
                 let (marker, forged) = (marker(), format!("{XFCC}: URI=forged"));
-                let response = self.connect(uri, &way).and_then(|mut connection| {
-                    connection.request("GET /", &[&forged], &marker)
-                });
+                let response = self
+                    .connect(uri, &way)
+                    .and_then(|mut connection| connection.request("GET /", &[&forged], &marker));
                 backend.find(&marker).ok_or_else(|| format!("{response:?}"))
             });
             let (first, last) = request.headers[XFCC].split_once(',').unwrap();
-            assert!(last.contains(&format!("/svc/{};Hash=", way.destination.name)), "{way}: {last}");
+            assert!(
+                last.contains(&format!("/svc/{};Hash=", way.destination.name)),
+                "{way}: {last}"
+            );
             assert_eq!(first == "URI=forged", way.gateway.is_none(), "{way}: {first}");
             assert_eq!(last.contains("/gateway/mesh/"), way.gateway.is_some(), "{way}: {last}");
             let of_caller = if way.gateway.is_some() { first } else { last };
@@ -289,7 +295,8 @@ impl Home {
 
     fn check_denial_on_open_connections(&self, uri: &str) {
         let ways: Vec<Way<'_>> = self.ways(uri).filter(|way| way.destination.is_http()).collect();
-        let mut connections: Vec<_> = ways.iter().map(|way| self.connect(uri, way).unwrap()).collect();
+        let mut connections: Vec<_> =
+            ways.iter().map(|way| self.connect(uri, way).unwrap()).collect();
         for connection in &mut connections {
             assert!(connection.request("GET /", &[], "").unwrap().starts_with("200"));
         }
@@ -345,7 +352,8 @@ impl Connection {
         let has_host = headers.iter().any(|header| header.starts_with("host:"));
         let headers = headers.iter().copied().chain((!has_host).then_some("host: localhost"));
         let headers: String = headers.flat_map(|header| [header, "\r\n"]).collect();
-        let status = self.send(&format!("{line} HTTP/1.1\r\n{headers}x-marker: {marker}\r\n\r\n"))?;
+        let status =
+            self.send(&format!("{line} HTTP/1.1\r\n{headers}x-marker: {marker}\r\n\r\n"))?;
         let mut length = 0;
         while let Some((name, value)) = self.read_line()?.split_once(": ") {
             if name == "content-length" {

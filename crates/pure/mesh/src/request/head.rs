@@ -12,6 +12,14 @@ pub const MAX_HEAD_BYTES: usize = 60 * 1024;
 /// Maximum number of header fields. Equal to Envoy's default.
 const MAX_HEADERS: usize = 100;
 
+/// Headers whose repeated values Envoy joins with commas before any condition sees them.
+const JOINED_HEADERS: &str = "accept accept-encoding access-control-request-headers \
+    access-control-request-method access-control-request-private-network authentication \
+    authorization cache-control content-encoding content-type grpc-accept-encoding grpc-timeout \
+    if-match if-modified-since if-none-match if-range if-unmodified-since origin pragma referer \
+    user-agent via x-client-trace-id x-forwarded-for x-forwarded-host x-forwarded-port \
+    x-forwarded-proto x-request-id";
+
 pub const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 
 /// Reason that a request is answered before intentions and routes see it.
@@ -98,6 +106,11 @@ pub fn sanitize(head: &mut Parts, is_tls: bool) -> Result<(), Rejection> {
     }
     if accepts_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
+    }
+    if headers.len() > headers.keys_len() {
+        for name in JOINED_HEADERS.split(' ') {
+            join_values(headers, HeaderName::from_static(name), b",");
+        }
     }
     if head.version == Version::HTTP_2 {
         join_values(headers, COOKIE, b"; ");

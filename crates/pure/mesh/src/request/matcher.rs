@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use http::{HeaderName, HeaderValue, Method, header::HOST, request::Parts};
+use http::{HeaderName, Method, header::HOST, request::Parts};
 use model::Str;
 use syntax::pattern::{Compiler, Dialect, Pattern};
 
@@ -135,15 +135,6 @@ fn re2_problem(regex: &str) -> Option<&'static str> {
     None
 }
 
-/// The treatment of a header that a request has several times.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Repeated {
-    /// The header matches if one of its values does, as in Envoy's RBAC filter.
-    AnyValue,
-    /// The values are joined with commas, as in Envoy's router.
-    Joined,
-}
-
 #[derive(Clone, Debug)]
 enum Field {
     Header(HeaderName),
@@ -176,7 +167,8 @@ impl HeaderMatcher {
         Ok(Self { field, text, invert })
     }
 
-    fn matches(&self, head: &Parts, repeated: Repeated) -> bool {
+    /// Tests the values of a repeated header one by one; a single match suffices.
+    fn matches(&self, head: &Parts) -> bool {
         let is_match = match &self.field {
             Field::Method => Some(self.text.matches(head.method.as_str().as_bytes())),
             Field::Target => head
@@ -185,14 +177,9 @@ impl HeaderMatcher {
                 .map(|target| self.text.matches(target.as_str().as_bytes())),
             Field::Absent => None,
             Field::Header(name) => {
-                let all = head.headers.get_all(name);
-                let values = || all.iter().map(HeaderValue::as_bytes);
-                values().next().map(|_| match repeated {
-                    Repeated::Joined if values().nth(1).is_some() => {
-                        self.text.matches(&values().collect::<Vec<_>>().join(&b','))
-                    }
-                    _ => values().any(|value| self.text.matches(value)),
-                })
+                let mut values = head.headers.get_all(name).iter().peekable();
+                let is_present = values.peek().is_some();
+                is_present.then(|| values.any(|value| self.text.matches(value.as_bytes())))
             }
         };
         match is_match {
@@ -209,7 +196,6 @@ pub(super) struct Conditions {
     /// Applies to the path without the query.
     pub(super) path: TextMatcher,
     pub(super) headers: Vec<HeaderMatcher>,
-    pub(super) repeated: Repeated,
     /// Empty for any method.
     pub(super) methods: Vec<Str>,
 }
@@ -218,7 +204,7 @@ impl Conditions {
     pub(super) fn matches(&self, head: &Parts) -> bool {
         self.has_method(&head.method)
             && self.path.matches(head.uri.path().as_bytes())
-            && self.headers.iter().all(|header| header.matches(head, self.repeated))
+            && self.headers.iter().all(|header| header.matches(head))
     }
 
     fn has_method(&self, method: &Method) -> bool {

@@ -125,7 +125,8 @@ fn resolve(path: &str) -> Result<String, Rejection> {
         let start = resolved.len();
         resolved.push('/');
         push_segment(&mut resolved, segment.as_bytes())?;
-        let end = match resolved.get(start..) {
+        // Servlet containers ignore a segment's parameters, so `..;x` is a dot segment too.
+        let end = match resolved.get(start..).and_then(|segment| segment.split(';').next()) {
             Some("/.") => start,
             Some("/..") => resolved.get(..start).and_then(|parent| parent.rfind('/')).unwrap_or(0),
             _ => continue,
@@ -206,6 +207,7 @@ mod tests {
             ("/a/../b?c=/../%61", "/b?c=/../%61"),
             ("/a/./b/.", "/a/b/"),
             ("/../..", "/"),
+            ("/a/..;x/b/.;y/c;z", "/b/c;z"),
             ("/a//../b", "/a/b"),
             ("/a/%2e%2E/b", "/b"),
             ("/a\\..\\b", "/b"),

@@ -15,7 +15,7 @@ use syntax::pattern::Compiler;
 
 use super::{
     client_cert::forwarded_uri,
-    matcher::{Conditions, HeaderMatcher, Repeated, TextMatcher, TextSpec, compiler},
+    matcher::{Conditions, HeaderMatcher, TextMatcher, TextSpec, compiler},
 };
 use crate::{
     authorize::{Decision, DefaultPolicy, decide_any},
@@ -217,7 +217,7 @@ impl Permission {
         let methods = http.methods.clone();
         Ok(Self {
             allows: permission.action == Some(Action::Allow),
-            conditions: Conditions { path, headers, repeated: Repeated::AnyValue, methods },
+            conditions: Conditions { path, headers, methods },
         })
     }
 }

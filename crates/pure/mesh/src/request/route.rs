@@ -18,7 +18,7 @@ use model::{
 
 use super::{
     head::{Rejection, with_query},
-    matcher::{Conditions, HeaderMatcher, Repeated, TextMatcher, TextSpec, compiler},
+    matcher::{Conditions, HeaderMatcher, TextMatcher, TextSpec, compiler},
     retry::RetryPolicy,
 };
 use crate::plan::{Http, Route, VirtualHost};
@@ -276,7 +276,7 @@ impl RouteMatcher {
             }
         }
         let methods = matching.methods.clone();
-        let conditions = Conditions { path, headers, repeated: Repeated::Joined, methods };
+        let conditions = Conditions { path, headers, methods };
         Self { conditions, parameters, problem }
     }
 
@@ -350,7 +350,7 @@ mod tests {
             route("invalid", json!({"PathRegex": "(", "Methods": ["POST"]})),
             route("exact", json!({"PathExact": "/a", "Methods": ["PUT"]})),
             route("prefix", json!({"PathPrefix": "/B", "CaseInsensitive": true})),
-            route("header", json!({"Header": [{"Name": "X-V", "Exact": "1,2"}]})),
+            route("header", json!({"Header": [{"Name": "X-V", "Exact": "2"}]})),
             route("query", json!({"QueryParam": [{"Name": "v", "Regex": "[0-9]"}]})),
             route("flag", json!({"QueryParam": [{"Name": "debug", "Present": true}]})),
         ]));

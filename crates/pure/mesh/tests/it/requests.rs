@@ -36,14 +36,18 @@ fn requests_match_call_table() {
     let mut count = 0;
     for group in table["groups"].as_array().unwrap() {
         let policy = policy_with(group["entries"].as_array().unwrap());
-        let explicit = group["policy"].as_str().map(|name| DefaultPolicy::Explicit(name == "allow"));
+        let explicit =
+            group["policy"].as_str().map(|name| DefaultPolicy::Explicit(name == "allow"));
         let default = explicit.unwrap_or(DefaultPolicy::Implied(true));
         for case in group["requests"].as_array().into_iter().flatten() {
             let (uri, head) = (case["caller"].as_str().unwrap(), request(case).to_head().unwrap());
             let decision = policy.authorize_request(uri, head, default);
             let context = format!("{}: {case}: {decision:?}", group["name"]);
             assert_eq!(decision.allowed, case["allowed"], "{context}");
-            assert!(decision.reason.starts_with(case["reason"].as_str().unwrap_or("")), "{context}");
+            assert!(
+                decision.reason.starts_with(case["reason"].as_str().unwrap_or("")),
+                "{context}"
+            );
             count += 1;
         }
     }

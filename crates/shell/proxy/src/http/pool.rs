@@ -213,11 +213,7 @@ impl Pool {
         all.retain(|(shared, _)| {
             shared.get().is_none_or(|result| result.as_ref().is_ok_and(|open| !open.is_closed()))
         });
-        let has_capacity = |shared: &Arc<Multiplexed>| {
-            let open = shared.get().and_then(|result| result.as_ref().ok());
-            let announced = open.map_or(usize::MAX, http2::SendRequest::current_max_send_streams);
-            Arc::strong_count(shared) <= announced.clamp(1, MAX_STREAMS as usize)
-        };
+        let has_capacity = |shared: &Arc<_>| Arc::strong_count(shared) <= MAX_STREAMS as usize;
         if let Some((shared, since)) = all.iter_mut().find(|(shared, _)| has_capacity(shared)) {
             *since = Instant::now();
             return Arc::clone(shared);

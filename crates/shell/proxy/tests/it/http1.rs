@@ -47,7 +47,8 @@ async fn streams_bodies_and_trailers_without_hop_by_hop_headers() {
     let mut server = proxy.server().await;
     let head = server.head().await;
     assert!(head.starts_with("GET /a?b HTTP/1.1\n"), "{head}");
-    let values = ["host", "x-hop", "connection", "x-forwarded-client-cert"].map(|n| header(&head, n));
+    let values =
+        ["host", "x-hop", "connection", "x-forwarded-client-cert"].map(|n| header(&head, n));
     assert_eq!(values, [Some("db:81"), None, None, None]);
     assert_eq!(server.read_until("one\n").await, "3\none\n");
     server
@@ -104,7 +105,9 @@ async fn retries_by_policy_while_body_is_buffered() {
     for status in [500, 502] {
         let mut server = proxy.server().await;
         server.read_until("\n\nbody").await;
-        server.send(&format!("HTTP/1.1 {status} X\nconnection: close\ncontent-length: 0\n\n")).await;
+        server
+            .send(&format!("HTTP/1.1 {status} X\nconnection: close\ncontent-length: 0\n\n"))
+            .await;
     }
     assert_eq!(client.response().await, "502 ", "one retry is the default");
 
@@ -187,7 +190,8 @@ async fn requests_wait_for_connection_up_to_limit() {
         ..UpstreamLimits::default()
     };
     let proxy = HttpProxy::start(|plan| app_cluster(plan).limits = Some(limits)).await;
-    let (mut first, mut a, mut b) = (proxy.client().await, proxy.client().await, proxy.client().await);
+    let (mut first, mut a, mut b) =
+        (proxy.client().await, proxy.client().await, proxy.client().await);
     first.get("/", "").await;
     let mut server = proxy.server().await;
     server.head().await;
@@ -234,7 +238,8 @@ async fn writes_client_certificate_header_in_each_mode() {
 #[tokio::test]
 async fn denial_applies_to_open_connections_streams_and_upgrades() {
     let mut proxy = HttpProxy::start(|plan| require_intention(plan, true)).await;
-    let (mut idle, mut stream, mut socket) = (web(&proxy).await, web(&proxy).await, web(&proxy).await);
+    let (mut idle, mut stream, mut socket) =
+        (web(&proxy).await, web(&proxy).await, web(&proxy).await);
     socket.send(&format!("GET / HTTP/1.1\nhost: db\n{UPGRADE}\nearly")).await;
     let mut socket_server = proxy.server().await;
     assert_eq!(header(&socket_server.head().await, "upgrade"), Some("websocket"));

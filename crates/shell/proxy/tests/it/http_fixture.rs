@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use mesh::{
     BindAddress, HostPort, Trust,
     plan::{
-        self, ChainMatch, Direction, Discovery, Endpoint, Endpoints, FilterChain, Forwarding, Health,
-        Http, Identity, Listener, Plan, Protocol, ProxyKind, Route, Update,
+        self, ChainMatch, Direction, Discovery, Endpoint, Endpoints, FilterChain, Forwarding,
+        Health, Http, Identity, Listener, Plan, Protocol, ProxyKind, Route, Update,
     },
 };
 use model::intention::Service;
@@ -105,7 +105,8 @@ impl HttpProxy {
         };
         let ((updates, receiver), stop) = (mpsc::channel(1), CancellationToken::new());
         let task = tokio::spawn(Proxy::new(receiver, PlanOnlyAuthority).run(stop.clone()));
-        let mut proxy = Self { port, home, app, stop: Some(stop.drop_guard()), task, plan, updates };
+        let mut proxy =
+            Self { port, home, app, stop: Some(stop.drop_guard()), task, plan, updates };
         proxy.update(configure).await;
         proxy
     }
@@ -117,7 +118,9 @@ impl HttpProxy {
         let leaf = Arc::new(plan::Leaf { chain_pem: leaf.chain_pem, key_pem: leaf.private_key });
         let (plan, leaves) = (Some(Arc::new(self.plan.clone())), vec![(db_identity(), Some(leaf))]);
         // The channel holds one update, so the third is accepted only after the first was applied.
-        for update in [Update { plan, leaves, ..Update::default() }, Update::default(), Update::default()] {
+        for update in
+            [Update { plan, leaves, ..Update::default() }, Update::default(), Update::default()]
+        {
             self.updates.send(update).await.unwrap();
         }
     }
