@@ -185,7 +185,7 @@ fn proxy_plan<'a>(
     protocol: &'a str,
     other_targets: &'a [ChainTarget],
 ) -> ProxyPlan<'a> {
-    let target_health = model::CheckStatus::Passing;
+    let target_health = CheckStatus::Passing;
     ProxyPlan { service, identity, peer_name: "cluster-02", protocol, other_targets, target_health }
 }
 

@@ -88,6 +88,7 @@ fn a_change_without_effect_sends_nothing() {
         list: true,
         names: ["web".into(), "unknown".into()].into(),
         gateways: true,
+        proxies: true,
         bundle: true,
         list_names: ["web".into()].into(),
         membership_changed: Default::default(),
