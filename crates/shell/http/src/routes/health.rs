@@ -193,7 +193,8 @@ fn reject_sameness_groups(call: &Call) -> Result<(), HttpError> {
     match (group, call.peer()) {
         (None, _) => Ok(()),
         (Some(group), "") => Err(HttpError::internal(format!(
-            "sameness groups are not supported by this version: {group:?}"
+            "health queries by sameness group are not supported; query each member of {group:?} \
+             with ?peer= or ?partition="
         ))),
         (Some(_), _) => {
             Err(HttpError::bad_request("peer-name and sameness-group are mutually exclusive"))
