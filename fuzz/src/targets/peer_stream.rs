@@ -162,6 +162,7 @@ impl Driver {
             connect: true,
             suspended: false,
             server_addresses: |_| vec!["192.0.2.1:8503".to_owned()],
+            former_gateways: &[],
         };
         for _ in 0..count {
             let Some(frame) = self.link.poll_transmit(self.now, &exports) else { return };

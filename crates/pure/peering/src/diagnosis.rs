@@ -18,7 +18,7 @@ use state::{Reader, Store};
 use syntax::spelling::closest;
 
 pub use rejection::classify_rejection;
-pub use report::peering_command;
+pub use report::{NO_GATEWAY_WARNING, peering_command};
 
 use report::Report;
 
@@ -32,8 +32,8 @@ pub struct DiagnosisInput<'a> {
     pub probe: ConnectionProbe,
     /// Problems with the server addresses that this cluster puts in its peering tokens.
     pub address_problems: Vec<String>,
-    /// The reason why the stream does not use a mesh gateway, although it is configured to.
-    pub gateway_problem: Option<String>,
+    /// Set if the stream does not use a mesh gateway, although it is configured to.
+    pub gateway_problem: Option<Finding>,
     /// Peer name that the suggested commands assign to this cluster on the remote side. Equal to
     /// the local datacenter name.
     pub local_name: &'a str,
@@ -65,8 +65,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let exported = services::exported_service_health(&reader, input);
     let mut findings = connection_findings(input);
     let verdict = connection_verdict(&findings).unwrap_or_else(|| {
-        let bypassed = input.gateway_problem.clone();
-        findings.extend(bypassed.map(|reason| Finding::GatewayBypassed { reason }));
+        findings.extend(input.gateway_problem.clone());
         findings.extend(services::service_findings(&reader, input));
         findings.extend(mesh::mesh_findings(&reader, input));
         match findings.iter().all(is_informational) {
@@ -185,9 +184,7 @@ fn connection_findings(input: &DiagnosisInput<'_>) -> Vec<Finding> {
             [Finding::TokenUnused].into_iter().chain(address_problems()).collect()
         }
         (_, ConnectionProbe::AwaitingDialer) => {
-            let problem = input.gateway_problem.clone();
-            let problem = problem.map(|reason| Finding::UnusableAdvertisedAddresses { reason });
-            [Finding::DialerDisconnected].into_iter().chain(problem).collect()
+            [Finding::DialerDisconnected].into_iter().chain(input.gateway_problem.clone()).collect()
         }
     }
 }
@@ -206,7 +203,12 @@ fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
 /// Returns `true` if the finding describes a setup that may be intentional. Such a finding does not
 /// affect the verdict.
 const fn is_informational(finding: &Finding) -> bool {
-    matches!(finding, Finding::NoAllowingIntention { .. } | Finding::ChainsBypassed { .. })
+    matches!(
+        finding,
+        Finding::NoAllowingIntention { .. }
+            | Finding::ChainsBypassed { .. }
+            | Finding::NoMeshGateway
+    )
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ mod flatten;
 mod row;
 
 pub use flatten::flatten_namespace;
-use model::catalog::{CONNECT_PROXY, MESH_GATEWAY, SIDECAR_SUFFIX};
+use model::catalog::{CONNECT_PROXY, SIDECAR_SUFFIX};
 use model::mesh::discovery_chain::{TCP, is_http_like};
 
 use model::tenancy::DEFAULT;
@@ -87,7 +87,8 @@ impl ProxyPlan<'_> {
     }
 
     /// Returns the service name as it appears in the certificate that `endpoint` presents. It can
-    /// differ from the exported name in case, or be the target of a redirect.
+    /// differ in case from the exported name, because sidecars match their service
+    /// case-insensitively.
     fn certificate_name(&self, endpoint: &CheckServiceNode) -> ServiceName {
         let service = &endpoint.service;
         let name = match &*service.kind {
@@ -95,11 +96,7 @@ impl ProxyPlan<'_> {
             CONNECT_PROXY => &service.proxy.destination_service_name,
             _ => return self.service_name(),
         };
-        ServiceName {
-            name: name.clone(),
-            namespace: service.namespace.clone(),
-            ..self.service_name()
-        }
+        ServiceName { name: name.clone(), ..self.service_name() }
     }
 
     fn peer_meta(&self, endpoint: &CheckServiceNode) -> PeeringServiceMeta {
@@ -109,7 +106,7 @@ impl ProxyPlan<'_> {
         let main = self.identity.service_spiffe_id(&certificate_name, &self.identity.datacenter);
         let mut ids = vec![main, self.identity.gateway_spiffe_id()];
         // A mesh gateway terminates HTTP-like traffic, so the importer sees only its identity.
-        if !is_http_like(protocol) || &*endpoint.service.kind != MESH_GATEWAY {
+        if !is_http_like(protocol) {
             ids.extend(self.other_spiffe_ids(&name));
         }
         PeeringServiceMeta {

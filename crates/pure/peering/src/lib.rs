@@ -53,7 +53,8 @@ pub mod diagnosis;
 pub use backoff::Backoff;
 pub use code::Code;
 pub use diagnosis::{
-    ConnectionProbe, DiagnosisInput, diagnose, diagnose_unknown_peer, peering_command,
+    ConnectionProbe, DiagnosisInput, NO_GATEWAY_WARNING, diagnose, diagnose_unknown_peer,
+    peering_command,
 };
 pub use identity::{ClusterIdentity, ServiceName};
 pub use import::{ImportError, ImportRequest};

@@ -29,6 +29,8 @@ pub struct StoreExports<'s> {
     pub suspended: bool,
     /// Reads the `host:port` addresses of the local servers from the store.
     pub server_addresses: fn(&Store) -> Vec<String>,
+    /// Addresses of deregistered mesh gateways, which are advertised ahead of the servers'.
+    pub former_gateways: &'s [String],
 }
 
 impl StoreExports<'_> {
@@ -103,7 +105,7 @@ impl ExportSource for StoreExports<'_> {
     }
 
     fn server_addresses(&self) -> Vec<String> {
-        (self.server_addresses)(&self.store)
+        [self.former_gateways, &(self.server_addresses)(&self.store)].concat()
     }
 }
 
@@ -210,6 +212,7 @@ mod tests {
             connect: true,
             suspended: false,
             server_addresses: |_| Vec::new(),
+            former_gateways: &[],
         };
         assert_eq!(exports.services(), ["web".into()]);
         let requested = ["web", "default/team/secret"].map(Str::from).into();

@@ -1,8 +1,8 @@
 //! Reads from the store how a peer's mesh calls to an exported name are served.
 //!
 //! A mesh gateway applies the name's discovery chain, so all of its local targets count. Without a
-//! gateway the peer dials instances itself, and nothing can route, split or fail over. It then gets
-//! the service's own sidecars whatever the chain says; only a name without any is resolved.
+//! gateway the peer dials the service's own sidecars or terminating gateways, whatever the chain
+//! says.
 
 use model::{
     CheckServiceNode, CheckStatus, QualifiedName, Str, Tenancy,
@@ -44,7 +44,7 @@ impl Export<'_> {
             return self.through_gateways(route);
         }
         match self.reader.sidecars(self.partition, self.service) {
-            sidecars if sidecars.is_empty() => self.resolved_directly(route),
+            sidecars if sidecars.is_empty() => self.through_terminating_gateways(route),
             direct_endpoints => MeshRoute { direct_endpoints, ..route },
         }
     }
@@ -82,7 +82,7 @@ impl Export<'_> {
         route.target_health = CheckStatus::Critical;
         let Some(chain) = self.chain() else { return route };
         for target in self.local_targets(&chain) {
-            let instances = self.instances(target);
+            let instances = self.instances(&target_name(target), &target.subset);
             route.target_health = route.target_health.min(instances.health(&target.subset));
             // Names are case-insensitive in the catalog, but not in a certificate's URI.
             let mut names: Vec<&Str> = instances.sidecars.iter().map(certificate_name).collect();
@@ -94,19 +94,11 @@ impl Export<'_> {
         route
     }
 
-    fn resolved_directly(self, route: MeshRoute) -> MeshRoute {
-        let chain = self.chain();
-        let target = chain.as_ref().and_then(primary_target).filter(|it| self.is_local(it));
-        let Some(target) = target else { return route };
-        let TargetInstances { sidecars, terminating_gateways, terminated_health } =
-            self.instances(target);
-        if !sidecars.is_empty() {
-            return MeshRoute { direct_endpoints: sidecars, ..route };
-        }
+    fn through_terminating_gateways(self, route: MeshRoute) -> MeshRoute {
+        let instances = self.instances(self.service, &Subset::default());
         MeshRoute {
-            direct_endpoints: terminating_gateways,
-            other_targets: vec![identity(target, &target.service)],
-            target_health: terminated_health,
+            direct_endpoints: instances.terminating_gateways,
+            target_health: instances.terminated_health,
             ..route
         }
     }
@@ -122,15 +114,14 @@ impl Export<'_> {
             && *target.partition == *self.partition
     }
 
-    fn instances(self, target: &discovery_chain::ChainTarget) -> TargetInstances {
-        let (name, subset) = (target_name(target), &target.subset);
-        let terminating_gateways = terminating_gateways(self.reader, self.partition, &name);
+    fn instances(self, name: &QualifiedName, subset: &Subset) -> TargetInstances {
+        let terminating_gateways = terminating_gateways(self.reader, self.partition, name);
         let terminated = match terminating_gateways.is_empty() {
             true => Vec::new(),
-            false => in_subset(self.reader.exported_instances(self.partition, &name), subset),
+            false => in_subset(self.reader.exported_instances(self.partition, name), subset),
         };
         TargetInstances {
-            sidecars: in_subset(self.reader.sidecars(self.partition, &name), subset),
+            sidecars: in_subset(self.reader.sidecars(self.partition, name), subset),
             terminating_gateways,
             terminated_health: best_status(&terminated, subset),
         }

@@ -1,4 +1,7 @@
 //! Resolves the `exported-services` entry into the services and instances visible to each peer.
+//!
+//! Only a mesh gateway applies discovery chains to a peer's calls. While a partition has none, a
+//! resolver, router or splitter therefore adds no name to `*` and gives no access to its targets.
 
 mod affected;
 mod consumers;
@@ -24,7 +27,7 @@ pub use mesh::{MeshExport, export_chain, is_mesh_service, terminating_gateways};
 
 use self::{
     consumers::ConsumerResolver,
-    links::{chain_name, chain_names},
+    links::{chain_name, chain_names, has_mesh_gateway},
 };
 use crate::{
     Reader, Store,
@@ -95,8 +98,8 @@ impl Reader<'_> {
 
     /// Returns the sorted names of the services exported to `peer`. A service exported by exact
     /// name is listed even if it has no instances. `*` expands to all registered services except
-    /// proxies and gateways, and to the names that have a resolver, splitter or router. The
-    /// `consul` service is never exported.
+    /// proxies and gateways. With a mesh gateway, it also covers the names that have a resolver,
+    /// splitter or router. The `consul` service is never exported.
     pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
         collect_exports(self, partition, peer, |service| expand_names(self, partition, service))
     }
@@ -117,8 +120,10 @@ impl Reader<'_> {
                 .iter()
                 .filter(|name| [ALL_NAMESPACES, &name.namespace].contains(&&*service.namespace))
                 .filter_map(|name| {
-                    typical_service(self, partition, name)
-                        .or_else(|| chain_name(self, partition, name))
+                    typical_service(self, partition, name).or_else(|| {
+                        chain_name(self, partition, name)
+                            .filter(|_| has_mesh_gateway(self, partition))
+                    })
                 })
                 .collect(),
             name => {
@@ -234,10 +239,12 @@ fn expand_names(
     match &*service.name {
         "*" => {
             let mut names = typical_services(reader, partition, &service.namespace);
-            let mut seen: BTreeSet<QualifiedName> =
-                names.iter().map(QualifiedName::case_folded).collect();
-            let chains = chain_names(reader, partition, &service.namespace).into_iter();
-            names.extend(chains.filter(|name| seen.insert(name.case_folded())));
+            if has_mesh_gateway(reader, partition) {
+                let mut seen: BTreeSet<QualifiedName> =
+                    names.iter().map(QualifiedName::case_folded).collect();
+                let chains = chain_names(reader, partition, &service.namespace).into_iter();
+                names.extend(chains.filter(|name| seen.insert(name.case_folded())));
+            }
             names
         }
         name if name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME) => Vec::new(),

@@ -242,6 +242,7 @@ impl PeeringManager {
             connect: options.connect,
             suspended: is_export_paused(),
             server_addresses: peering_address_lister(options),
+            former_gateways: &[],
         }
     }
 

@@ -108,6 +108,8 @@ fn terminating_gateway_accepts_a_peer_under_the_exported_name() {
         "Kind": "service-resolver", "Name": "alias", "Redirect": {"Service": "spare"},
     }));
     export(&mut cluster, &["alias"], &["west"]);
+    let gateway = json!({"ID": "mesh", "Service": "mesh", "Kind": "mesh-gateway", "Port": 1});
+    cluster.register("node-2", &gateway, "passing");
     let found = plan(&cluster);
     let alias = chain(&found, "alias.default.default.west.external.home.consul");
     assert_eq!(clusters(alias), [local("v1.spare")]);

@@ -168,6 +168,9 @@ fn trusts_the_peers_of_every_exported_chain_that_reaches_the_service() {
     cluster.write_config_entry(
         &json!({"Kind": "service-resolver", "Name": "db", "Redirect": {"Service": "web"}}),
     );
+    assert_eq!(peers(&cluster), [""; 0], "only a mesh gateway follows the redirect");
+    let gateway = json!({"ID": "mesh", "Service": "mesh", "Kind": "mesh-gateway", "Port": 1});
+    cluster.register("node-2", &gateway, "passing");
     assert_eq!(peers(&cluster), ["east"]);
     cluster.export_db_to("west");
     assert_eq!(peers(&cluster), ["west"]);

@@ -109,6 +109,8 @@ pub enum Finding {
     NoAllowingIntention { services: Vec<Str> },
     /// The connection through the local mesh gateway at `address` failed.
     LocalGatewayFailed { address: Str, reason: String },
+    /// `PeerThroughMeshGateways` has no effect, because no mesh gateway is registered.
+    NoMeshGateway,
     /// `PeerThroughMeshGateways` is set, but the stream does not use a mesh gateway.
     GatewayBypassed { reason: String },
     /// Exported services are registered, but the peer cannot call them through the mesh.

@@ -51,7 +51,7 @@ fn call_problem(export: Export<'_>, gateways: &[CheckServiceNode]) -> Option<&'s
     } else if !instances.is_empty() && is_down(&instances) {
         None
     } else if endpoints.is_empty() && instances.is_empty() && export.is_rerouted() {
-        Some("a router or splitter needs a mesh gateway, and a redirect a target with a sidecar")
+        Some("only a mesh gateway applies its router, splitter or redirect, and none is registered")
     } else if endpoints.is_empty() || !is_in_mesh(export) {
         None
     } else {

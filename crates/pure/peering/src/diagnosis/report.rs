@@ -12,6 +12,7 @@ use model::{
 use super::{ReportContext, is_informational};
 
 pub use commands::peering_command;
+pub use connection::NO_GATEWAY_WARNING;
 
 /// Maximum number of services that a report lists by name. Further services are only counted.
 const MAX_NAMES: usize = 20;

@@ -207,8 +207,16 @@ fn find_denied_exports(
     exported: &InstancesByService,
 ) -> Option<Finding> {
     let peering = &input.row.peering;
-    let names = exported.keys().filter(|name| is_mesh_service(reader, &peering.partition, name));
-    let names: Vec<QualifiedName> = names.cloned().collect();
+    let (partition, datacenter) = (&*peering.partition, &Str::from(input.local_name));
+    let has_gateways = !reader.mesh_gateways(partition).is_empty();
+    let is_callable = |service: &&QualifiedName| match has_gateways {
+        true => is_mesh_service(reader, partition, service),
+        false => {
+            let export = Export { reader, datacenter, partition, service };
+            !export.route(false).direct_endpoints.is_empty()
+        }
+    };
+    let names: Vec<QualifiedName> = exported.keys().filter(is_callable).cloned().collect();
     if input.default_allow || names.is_empty() {
         return None;
     }
@@ -221,13 +229,10 @@ fn find_denied_exports(
         let tenancy = Tenancy { namespace, ..tenancy.clone() };
         intentions.for_destination(&Service { name, tenancy }).is_empty()
     };
-    let (partition, datacenter) = (&*peering.partition, &Str::from(input.local_name));
-    let has_gateways = !reader.mesh_gateways(partition).is_empty();
     // Intentions apply to the services that a call ends at.
     let is_denied = |service: &&QualifiedName| {
         let export = Export { reader, datacenter, partition, service };
-        let is_direct = !has_gateways && reader.has_proxy(partition, service);
-        let targets = export.target_names().filter(|_| !is_direct);
+        let targets = has_gateways.then(|| export.target_names()).flatten();
         targets.unwrap_or_else(|| vec![(*service).clone()]).into_iter().all(has_no_intention)
     };
     let services: Vec<Str> = names.iter().filter(is_denied).map(display_name).collect();

@@ -15,7 +15,7 @@ use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, Store, exports:
 use wire::{
     Message,
     peerstream::{
-        ExportedService, ReplicationMessage,
+        ExportedService, ExportedServiceList, ReplicationMessage,
         replication_message::{Payload, Request},
     },
 };
@@ -27,6 +27,8 @@ struct Cluster {
     store: Store,
     link: Link,
     proxies: std::collections::BTreeMap<String, ExportedService>,
+    /// The last exported service list.
+    listed: Vec<String>,
     /// Number of synthetic proxies that the last change made the link read.
     reads: usize,
 }
@@ -34,7 +36,8 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let (store, link) = (Store::default(), acceptor_link(0));
-        let mut cluster = Self { store, link, proxies: Default::default(), reads: 0 };
+        let mut cluster =
+            Self { store, link, proxies: Default::default(), listed: Vec::new(), reads: 0 };
         cluster.request(Request::default());
         cluster.apply(&json!({"RaiseApplyVersion": {"version": state::APPLY_VERSION}}));
         for peer in ["east", "west"] {
@@ -75,6 +78,7 @@ impl Cluster {
             connect: true,
             suspended: false,
             server_addresses: |_| Vec::new(),
+            former_gateways: &[],
         };
         let source = Counting(exports, Cell::new(0));
         while let Some(frame) = self.link.poll_transmit(0, &source) {
@@ -82,6 +86,9 @@ impl Cluster {
             if let Some(name) = response.resource_id.strip_suffix("-sidecar-proxy") {
                 let payload = ExportedService::decode(&*response.resource.unwrap().value);
                 self.proxies.insert(name.to_owned(), payload.unwrap());
+            } else if response.resource_url == Resource::ExportedServiceList.url() {
+                let list = ExportedServiceList::decode(&*response.resource.unwrap().value);
+                self.listed = list.unwrap().services;
             }
             self.request(Request { response_nonce: response.nonce, ..Request::default() });
         }
@@ -125,6 +132,13 @@ impl Cluster {
             "checks": [{
                 "Node": "n", "CheckID": id, "ServiceID": id, "Status": status, "Output": output,
             }],
+        }}));
+    }
+
+    fn deregister(&mut self, id: &str) {
+        self.apply(&json!({"Deregister": {
+            "scope": {"partition": "default", "peer": ""},
+            "node": "n", "namespace": "default", "service_id": id,
         }}));
     }
 
@@ -258,41 +272,100 @@ fn health_is_the_worse_of_the_gateway_and_the_best_target() {
 }
 
 #[test]
-fn without_a_gateway_own_sidecars_are_exported_and_only_virtual_names_are_resolved() {
+fn without_a_gateway_chains_neither_apply_nor_widen_access() {
     let mut cluster = Cluster::new();
-    cluster.write(&json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}));
+    cluster.write(&json!({
+        "Kind": "proxy-defaults", "Config": {"protocol": "http"}, "MeshGateway": {"Mode": "local"},
+    }));
     cluster.sidecar("a1", "api", "passing");
-    cluster.sidecar("b1", "beta", "passing");
+    cluster.sidecar("b1", "beta", "warning");
     let routes = json!([{"Destination": {"Service": "beta"}}]);
     for name in ["api", "routed"] {
         cluster.write(&json!({"Kind": "service-router", "Name": name, "Routes": routes}));
     }
-    cluster.export(&["api", "alias", "routed"], &json!({"Peer": "east"}));
-    assert_eq!(cluster.endpoints("api"), ["a1 passing http api"]);
-    assert!(cluster.endpoints("routed").is_empty() && cluster.endpoints("alias").is_empty());
     cluster.write(&resolver("alias", "Redirect", &json!({"Service": "beta"})));
-    cluster.sidecar("b1", "beta", "warning");
-    assert_eq!(cluster.endpoints("alias"), ["b1 warning http beta"]);
-    assert_eq!((cluster.consumers("beta"), cluster.consumers("x")), (vec!["east".into()], vec![]));
+    cluster.export(&["api", "alias", "routed"], &json!({"Peer": "east"}));
+    let assert_direct = |cluster: &Cluster| {
+        assert_eq!(cluster.endpoints("api"), ["a1 passing http api"]);
+        assert!(cluster.endpoints("routed").is_empty() && cluster.endpoints("alias").is_empty());
+        assert_eq!(cluster.consumers("api"), ["east"]);
+        assert!(cluster.consumers("beta").is_empty());
+    };
+    assert_direct(&cluster);
 
     cluster.gateway("mesh", "passing", "");
+    assert_eq!(cluster.endpoints("alias"), ["mesh warning http alias"]);
     assert_eq!(cluster.endpoints("routed"), ["mesh warning http routed"]);
+    assert_eq!((cluster.consumers("beta"), cluster.consumers("x")), (vec!["east".into()], vec![]));
     cluster.delete("service-router", "routed").unwrap();
     assert!(cluster.endpoints("routed").is_empty());
+    cluster.deregister("mesh");
+    assert_direct(&cluster);
 }
 
 #[test]
-fn wildcard_exports_virtual_names_but_never_a_way_to_the_servers() {
+fn chain_to_another_datacenter_gives_no_access_to_the_local_service() {
     let mut cluster = Cluster::new();
     cluster.gateway("mesh", "passing", "");
+    cluster.export(&["alias"], &json!({"Peer": "east"}));
+    for (datacenter, consumers) in [("dc1", 1), ("dc2", 0)] {
+        let redirect = json!({"Service": "db", "Datacenter": datacenter});
+        cluster.write(&resolver("alias", "Redirect", &redirect));
+        assert_eq!(cluster.consumers("db").len(), consumers, "{datacenter}");
+    }
+}
+
+/// Covers `peering/T-12` in `docs/internals/peering-tests.md`.
+#[test]
+fn wildcard_exports_virtual_names_through_a_gateway_but_never_the_servers() {
+    let mut cluster = Cluster::new();
     cluster.sidecar("d1", "db", "passing");
     cluster.write(&resolver("servers", "Redirect", &json!({"Service": "consul"})));
     cluster.export(&["*"], &json!({"Peer": "east"}));
     cluster.write(&resolver("alias", "Redirect", &json!({"Service": "db"})));
+    assert!(cluster.listed.is_empty() && cluster.proxies.is_empty());
+
+    cluster.gateway("mesh", "passing", "");
     assert_eq!(cluster.endpoints("alias"), ["mesh passing tcp alias db"]);
     assert!(cluster.endpoints("servers").is_empty() && cluster.consumers("consul").is_empty());
     let forwarded = Reader::new(&cluster.store).mesh_exports("default");
     assert_eq!(forwarded.iter().map(|it| &*it.service.name).collect::<Vec<_>>(), ["alias"]);
+    // An importer removes the proxy of a name that a later list omits.
+    cluster.register("w1", "web", &json!({}), ("passing", ""));
+    cluster.write(&resolver("late", "Redirect", &json!({"Service": "db"})));
+    assert_eq!(cluster.listed, ["alias", "late", "servers", "web"]);
+    assert_eq!(cluster.endpoints("alias"), ["mesh passing tcp alias db"]);
+
+    cluster.deregister("mesh");
+    assert_eq!(cluster.listed, ["web"]);
+    assert!(cluster.endpoints("alias").is_empty());
+}
+
+/// Covers `peering/I-18` in `docs/internals/peering-tests.md`.
+#[test]
+fn proxy_has_one_instance_for_each_gateway_or_else_for_each_sidecar() {
+    let mut cluster = Cluster::new();
+    let add_gateway = |cluster: &mut Cluster, id, status| {
+        cluster.register(id, "gateway", &json!({"Kind": "mesh-gateway"}), (status, ""));
+    };
+    cluster.sidecar("d1", "db", "passing");
+    cluster.sidecar("d2", "db", "critical");
+    cluster.export(&["db"], &json!({"Peer": "east"}));
+    let direct = ["d1 passing tcp db", "d2 critical tcp db"];
+    assert_eq!(cluster.endpoints("db"), direct);
+    add_gateway(&mut cluster, "g1", "passing");
+    assert_eq!(cluster.endpoints("db"), ["g1 passing tcp db"]);
+    add_gateway(&mut cluster, "g2", "critical");
+    add_gateway(&mut cluster, "g3", "passing");
+    let three = ["g1 passing tcp db", "g2 critical tcp db", "g3 passing tcp db"];
+    assert_eq!(cluster.endpoints("db"), three);
+    cluster.deregister("g1");
+    add_gateway(&mut cluster, "g4", "warning");
+    assert_eq!(cluster.endpoints("db"), [three[1], three[2], "g4 warning tcp db"]);
+    for id in ["g2", "g3", "g4"] {
+        cluster.deregister(id);
+    }
+    assert_eq!(cluster.endpoints("db"), direct);
 }
 
 #[test]
@@ -402,7 +475,7 @@ fn chains_try_the_members_of_a_group_in_order() {
 }
 
 #[test]
-fn group_entries_wait_for_every_server_to_support_them() {
+fn groups_and_routes_wait_for_every_server_to_support_them() {
     let since = |entry: &Value| {
         let entry = ConfigEntry::decode(entry).unwrap();
         Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }.since()
@@ -410,6 +483,7 @@ fn group_entries_wait_for_every_server_to_support_them() {
     let intentions = |field: &str| json!({"Kind": "service-intentions", "Sources": [{"Name": "web", field: "shops"}]});
     let entries = [intentions("Peer"), intentions("SamenessGroup"), group(&json!([]), false)];
     assert_eq!(entries.each_ref().map(since), [1, 6, 6]);
+    assert_eq!(Command::PeeringRoute { id: "e".into(), route: None }.since(), 6);
 }
 
 #[test]

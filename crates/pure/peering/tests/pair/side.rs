@@ -129,6 +129,7 @@ impl Side {
             connect: self.connect,
             suspended: false,
             server_addresses: |_| vec!["192.0.2.7:8503".to_owned()],
+            former_gateways: &[],
         }
     }
 

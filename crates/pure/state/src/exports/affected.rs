@@ -22,7 +22,7 @@ use crate::{
 /// be unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Affected {
-    /// `true` if a config entry changed that may change any peer's export list.
+    /// `true` if any peer's export list may have changed, through a config entry or a mesh gateway.
     pub export_list: bool,
     /// Lowercase names of the services whose entry in an export list may have changed. This happens
     /// when a service appears, disappears, changes case, gains its first proxy or loses its last
@@ -138,7 +138,11 @@ impl<'s> Changes<'s> {
                 self.affected.membership_changed.insert(folded(part(2), part(3)));
             }
             TableId::ServicesByDestination => self.add_name(part(2), part(3)),
-            TableId::ServicesByKind => self.add_kind(part(2), part(3), part(4)),
+            TableId::ServicesByKind => {
+                // The first and the last mesh gateway change the expansion of `*`.
+                self.affected.export_list |= part(2) == MESH_GATEWAY;
+                self.add_kind(part(2), part(3), part(4));
+            }
             TableId::Checks => {
                 if let Some(check) = self.store.checks.get(&touched.key) {
                     self.add_check(part(2), part(3), &check.service_id);

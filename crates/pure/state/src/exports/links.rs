@@ -3,13 +3,16 @@
 use std::collections::BTreeSet;
 
 use model::{
-    ConfigEntry, QualifiedName, Str, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, TERMINATING_GATEWAY},
+    ConfigEntry, QualifiedName, Scope, Str, Tenancy,
+    catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, TERMINATING_GATEWAY},
     mesh::{config_graph::ReverseLookup, discovery_chain::ServiceId},
     tenancy::namespace_matches,
 };
 
-use crate::{Key, Reader, Store, keys::config_prefix};
+use crate::{
+    Key, Reader, Store,
+    keys::{config_prefix, kind_prefix, service_key_from_kind_index},
+};
 
 /// Entry kinds that give a name a discovery chain.
 pub(super) const CHAIN_KINDS: [&str; 3] =
@@ -25,6 +28,21 @@ pub(super) fn service_id(partition: &str, service: &QualifiedName) -> ServiceId 
 
 pub(super) fn entry_name(entry: &ConfigEntry) -> QualifiedName {
     QualifiedName { namespace: entry.tenancy().namespace().clone(), name: entry.name().clone() }
+}
+
+/// Returns `true` if a mesh gateway is registered in the partition, healthy or not.
+pub(super) fn has_mesh_gateway(reader: &Reader<'_>, partition: &str) -> bool {
+    let prefix = kind_prefix(&Scope::local(partition), MESH_GATEWAY);
+    !reader.range(&reader.store.services_by_kind, &prefix).is_empty()
+}
+
+/// Returns the datacenter in which the partition's mesh gateways compile discovery chains, or `None`
+/// if there is no gateway. The store knows its datacenter only from the nodes.
+pub(super) fn gateway_datacenter(reader: &Reader<'_>, partition: &str) -> Option<Str> {
+    let prefix = kind_prefix(&Scope::local(partition), MESH_GATEWAY);
+    let (index, _) = *reader.range(&reader.store.services_by_kind, &prefix).first()?;
+    let node = service_key_from_kind_index(index)?.pick::<5>(&[0, 1, 2])?;
+    Some(reader.get(&reader.store.nodes, &node)?.datacenter.clone())
 }
 
 /// Returns the entries of `kind` in `partition` that send traffic directly to `service`. Records no

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use super::{
     consumers::ConsumerResolver,
     links::{
-        CHAIN_KINDS, add_referrers, chain_name, entry_name, service_id, terminating_entries,
-        watch_kinds,
+        CHAIN_KINDS, add_referrers, chain_name, entry_name, gateway_datacenter, service_id,
+        terminating_entries, watch_kinds,
     },
 };
 use crate::{Reader, ServiceQuery, keys::name_prefix};
@@ -54,9 +54,9 @@ impl Reader<'_> {
         exports.into_values().collect()
     }
 
-    /// Returns the exports through which peers reach `service`: its own, and those whose discovery
-    /// chains have it as a target. Names are in lowercase. The result does not depend on the
-    /// catalog.
+    /// Returns the exports through which peers reach `service`: its own and, if the partition has a
+    /// mesh gateway, those whose discovery chains have it as a target. Names are in lowercase. The
+    /// result does not depend on health checks.
     pub fn exports_reaching(&self, service: &ServiceId) -> Vec<MeshExport> {
         let partition = &*service.tenancy.partition;
         let Some(entry) = self.exported_services(partition) else { return Vec::new() };
@@ -71,8 +71,9 @@ impl Reader<'_> {
             let row = self.peering(partition, peer);
             row.is_some_and(|row| row.peering.name == *peer && row.peering.state.is_live())
         };
-        let is_service = |target: &ChainTarget| {
+        let is_service = |target: &ChainTarget, datacenter: &Str| {
             target.peer.is_empty()
+                && target.datacenter == *datacenter
                 && *target.partition == *partition
                 && target.namespace == own.namespace
                 && *target.service.to_lowercase() == *own.name
@@ -84,8 +85,11 @@ impl Reader<'_> {
             let mut peers: BTreeSet<Str> = members.map(|member| member.peer).collect();
             peers.retain(|peer| !peer.is_empty() && is_live(peer));
             let leads_to_service = || {
-                let chain = export_chain(self, partition, &candidate, &ANY_DATACENTER.into());
-                chain.is_some_and(|it| !reaches_consul(&it) && it.targets.values().any(is_service))
+                let Some(datacenter) = gateway_datacenter(self, partition) else { return false };
+                export_chain(self, partition, &candidate, &datacenter).is_some_and(|chain| {
+                    !reaches_consul(&chain)
+                        && chain.targets.values().any(|target| is_service(target, &datacenter))
+                })
             };
             if !peers.is_empty() && (candidate == own || leads_to_service()) {
                 exports.push(MeshExport { service: candidate, peers });

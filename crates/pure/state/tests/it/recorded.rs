@@ -1,8 +1,8 @@
 //! Format compatibility. `tests/data/release-<version>/` holds a log entry for each command and a
 //! snapshot, as each release wrote them; the current code must decode them to the same values.
 //!
-//! Before a release, `cargo test -p state --test it record -- --ignored` writes the files for its
-//! version. Directories of earlier releases are never rewritten.
+//! `cargo test -p state --test it record -- --ignored` adds the files that the current version
+//! lacks. It never rewrites a file, so a snapshot may precede the last commands of its directory.
 #![allow(clippy::disallowed_methods, reason = "recorded bytes are files")]
 
 use std::{
@@ -41,17 +41,16 @@ fn name(position: usize, command: &Command) -> String {
 #[ignore = "writes the bytes of a new release"]
 fn record() {
     let directory = current_release_dir();
-    if directory.is_dir() {
-        fs::remove_dir_all(&directory).unwrap();
-    }
     fs::create_dir_all(&directory).unwrap();
+    let add = |name: &str, bytes: Vec<u8>| {
+        if !directory.join(name).exists() {
+            fs::write(directory.join(name), bytes).unwrap();
+        }
+    };
     for (position, command) in samples::commands().into_iter().enumerate() {
-        let name = name(position, &command);
-        let bytes = samples::envelope(position, command).encode().unwrap();
-        fs::write(directory.join(name), bytes).unwrap();
+        add(&name(position, &command), samples::envelope(position, command).encode().unwrap());
     }
-    let snapshot = samples::store().write_snapshot().unwrap();
-    fs::write(directory.join("snapshot.msgpack"), snapshot).unwrap();
+    add("snapshot.msgpack", samples::store().write_snapshot().unwrap());
 }
 
 #[test]
@@ -114,15 +113,29 @@ fn snapshot_fields(store: &Store) -> Vec<(rmpv::Value, rmpv::Value)> {
     fields
 }
 
+/// Returns the number of samples that had been applied when the store's snapshot was written.
+fn samples_in(store: &Store) -> usize {
+    let mut counts = (0..=samples::commands().len()).rev();
+    counts.find(|count| samples::store_after(*count).index() == store.index()).unwrap()
+}
+
+#[test]
+fn snapshot_of_this_version_holds_the_result_of_every_command() {
+    let store = samples::store();
+    let read = Store::read_snapshot(&store.write_snapshot().unwrap()).unwrap();
+    assert!(snapshot_fields(&read) == snapshot_fields(&store));
+    assert_eq!(state::peering::pending_route_ids(&read), ["x".into()]);
+}
+
 /// Checks that each release's snapshot decodes to the same rows, Raft indexes, tombstones and
 /// cached replies.
 #[test]
 fn decodes_snapshot_of_every_release() {
-    let expected = snapshot_fields(&samples::store());
     for directory in release_dirs() {
         let path = directory.join("snapshot.msgpack");
         let read = Store::read_snapshot(&fs::read(&path).unwrap()).unwrap();
-        assert!(snapshot_fields(&read) == expected, "{}", path.display());
+        let expected = samples::store_after(samples_in(&read));
+        assert!(snapshot_fields(&read) == snapshot_fields(&expected), "{}", path.display());
     }
     let usage = samples::store().usage();
     let counts = [usage.nodes, usage.services, usage.kv_entries, usage.peerings];
@@ -135,8 +148,8 @@ fn retry_after_snapshot_uses_cached_reply() {
     let mut store =
         Store::read_snapshot(&fs::read(current_release_dir().join("snapshot.msgpack")).unwrap())
             .unwrap();
-    let next = store.index() + 1;
-    for (position, command) in samples::commands().into_iter().enumerate() {
+    let (next, count) = (store.index() + 1, samples_in(&store));
+    for (position, command) in samples::commands().into_iter().take(count).enumerate() {
         let again = store.apply(next + position as u64, &samples::envelope(position, command));
         assert_eq!(again.touched, []);
     }

@@ -310,8 +310,13 @@ pub(crate) fn envelope(position: usize, command: Command) -> Envelope {
 
 /// Returns a store with all samples applied.
 pub(crate) fn store() -> Store {
+    store_after(usize::MAX)
+}
+
+/// Returns a store with the first `count` samples applied.
+pub(crate) fn store_after(count: usize) -> Store {
     let mut store = Store::default();
-    for (position, command) in commands().into_iter().enumerate() {
+    for (position, command) in commands().into_iter().take(count).enumerate() {
         let name = command.name();
         let applied = store.apply(position as u64 + 2, &envelope(position, command));
         assert!(!matches!(applied.reply, Reply::Rejected(_)), "{name}: {:?}", applied.reply);

@@ -360,6 +360,7 @@ impl PeerStreamHandler {
             inbound,
             outbound: Some(outbound),
             changes,
+            gateways: Default::default(),
         };
         self.peerings.tasks.spawn(async move {
             pump.run().await;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use model::{CheckServiceNode, Scope, tenancy::default_name};
 use state::{ServiceQuery, Store};
 
-use super::gateways::{self, NO_GATEWAY_MESSAGE};
+use super::gateways;
 use crate::ServerOptions;
 
 /// Returns the function that lists the addresses advertised to peers: those of the servers, or of
@@ -70,48 +70,64 @@ fn server_address(server: &CheckServiceNode, port: &str) -> Option<String> {
 }
 
 /// Returns a warning if `addresses` are unreachable from other machines: either all are loopback
-/// addresses, or they include this server's address and no listener serves it.
+/// addresses, or they lead to an address of this server that no listener serves.
 pub(crate) fn reachability_warnings(
     options: &ServerOptions,
     store: &Store,
     addresses: &[String],
 ) -> Vec<String> {
-    let is_loopback = |address: &String| {
-        address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback())
+    let warning = match gateways::advertised_addresses(store) {
+        Some(_) => gateway_warning(options, addresses),
+        None => server_warning(options, addresses),
     };
-    if state::Reader::new(store).peers_through_gateways() {
-        return match addresses {
-            [] => vec![NO_GATEWAY_MESSAGE.to_owned()],
-            _ if addresses.iter().all(is_loopback) => vec![format!(
-                "the token contains only {}, which no other machine can reach; to peer with remote clusters, register the mesh gateways with -wan-address",
-                addresses.join(", ")
-            )],
-            _ => Vec::new(),
-        };
-    }
+    warning.into_iter().collect()
+}
+
+fn server_warning(options: &ServerOptions, addresses: &[String]) -> Option<String> {
     // Do not suggest `client_addr`, which would also expose the HTTP API to the network.
     let setting = if options.grpc_tls_port.is_some() { "grpc_tls" } else { "grpc" };
-    if addresses.iter().all(is_loopback) {
-        return vec![format!(
+    if are_loopback(addresses) {
+        return Some(format!(
             "the token contains only {}, which no other machine can reach; to peer with remote clusters, set bind_addr and addresses.{setting} to this machine's address, or pass reachable addresses with -server-external-addresses",
             addresses.join(", ")
-        )];
+        ));
     }
     let port = options.grpc_tls_port.or(options.grpc_port).unwrap_or_default();
-    let listeners: Vec<&SocketAddr> =
-        options.peering_listeners.iter().filter(|listener| listener.port() == port).collect();
     let local_address = SocketAddr::new(options.advertise_wan(), port);
-    let is_listed = addresses.contains(&local_address.to_string());
-    if !is_listed
-        || listeners.iter().any(|listener| is_reachable_via(listener.ip(), local_address.ip()))
-    {
-        return Vec::new();
+    let bound = listeners_unless_reachable(options, local_address)?;
+    addresses.contains(&local_address.to_string()).then(|| format!(
+        "the token contains {local_address}, but this server listens for peers only on {bound}; set addresses.{setting}, or pass reachable addresses with -server-external-addresses"
+    ))
+}
+
+fn gateway_warning(options: &ServerOptions, addresses: &[String]) -> Option<String> {
+    let Some(port) = options.grpc_tls_port else {
+        return Some("the mesh gateways forward peers to ports.grpc_tls, which is disabled on this server; enable it".to_owned());
+    };
+    let local_address = SocketAddr::new(options.advertise, port);
+    if let Some(bound) = listeners_unless_reachable(options, local_address) {
+        return Some(format!(
+            "the mesh gateways forward peers to {local_address}, but this server listens for them only on {bound}; set addresses.grpc_tls"
+        ));
     }
-    let bound: Vec<String> = listeners.iter().map(ToString::to_string).collect();
-    vec![format!(
-        "the token contains {local_address}, but this server listens for peers only on {}; set addresses.{setting}, or pass reachable addresses with -server-external-addresses",
-        if bound.is_empty() { "no address".to_owned() } else { bound.join(", ") }
-    )]
+    are_loopback(addresses).then(|| format!(
+        "the token contains only {}, which no other machine can reach; to peer with remote clusters, register the mesh gateways with -wan-address",
+        addresses.join(", ")
+    ))
+}
+
+fn are_loopback(addresses: &[String]) -> bool {
+    addresses.iter().all(|it| it.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback()))
+}
+
+/// Lists the peering listeners on the port of `dialed`, or returns `None` if it reaches one.
+fn listeners_unless_reachable(options: &ServerOptions, dialed: SocketAddr) -> Option<String> {
+    let listeners = || options.peering_listeners.iter().filter(|it| it.port() == dialed.port());
+    if listeners().any(|listener| is_reachable_via(listener.ip(), dialed.ip())) {
+        return None;
+    }
+    let bound: Vec<String> = listeners().map(ToString::to_string).collect();
+    Some(if bound.is_empty() { "no address".to_owned() } else { bound.join(", ") })
 }
 
 /// Returns `true` if dialing `address` from this machine reaches this server.

@@ -391,6 +391,7 @@ async fn run_dialed_stream(
         inbound: Box::pin(inbound),
         outbound: Some(outbound),
         changes,
+        gateways: Default::default(),
     };
     peerings.streams.set_dialed(&dial.id, target.clone());
     let mut running = std::pin::pin!(pump.run());

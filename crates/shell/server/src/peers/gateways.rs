@@ -2,10 +2,40 @@
 //! (docs/internals/peering-protocol.md, "Peering through mesh gateways").
 
 use model::{CheckServiceNode, CheckStatus, Str, peering::Finding, tenancy::DEFAULT};
+use peering::NO_GATEWAY_WARNING;
 use state::{Reader, Store};
 
-/// Consul's error, followed by the fix.
-pub(super) const NO_GATEWAY_MESSAGE: &str = "servers are configured to PeerThroughMeshGateways, but no mesh gateway instances are registered; start one with `consul connect proxy -gateway=mesh -register`, or unset Peering.PeerThroughMeshGateways in the mesh config entry";
+/// The gateway addresses that one stream has advertised.
+///
+/// Once the last gateway is deregistered, the stream advertises the servers. Its peer may have no
+/// route to them, so it also keeps the gateways' addresses, at which a replacement may appear.
+#[derive(Debug, Default)]
+pub(super) struct AdvertisedGateways {
+    /// Index of the store that was last read.
+    index: u64,
+    latest: Vec<String>,
+    is_missing: bool,
+}
+
+impl AdvertisedGateways {
+    /// Returns the addresses to advertise in addition to those in `store`.
+    pub(super) fn former(&mut self, store: &Store, peer: &str) -> &[String] {
+        if std::mem::replace(&mut self.index, store.index()) != store.index() {
+            let was_missing = std::mem::replace(&mut self.is_missing, is_missing(store));
+            if !self.is_missing {
+                self.latest = advertised_addresses(store).unwrap_or_default();
+            } else if !was_missing {
+                tracing::warn!(peer_name = %peer, "{NO_GATEWAY_WARNING}");
+            }
+        }
+        if self.is_missing { &self.latest } else { &[] }
+    }
+}
+
+/// Returns `true` if the servers should peer through mesh gateways, but none has an address.
+pub(super) fn is_missing(store: &Store) -> bool {
+    Reader::new(store).peers_through_gateways() && advertised_addresses(store).is_none()
+}
 
 /// Returns the default partition's mesh gateways, or `None` unless the servers peer through them.
 fn control_plane_gateways(store: &Store) -> Option<Vec<CheckServiceNode>> {
@@ -20,7 +50,7 @@ pub(super) fn advertised_addresses(store: &Store) -> Option<Vec<String>> {
     let mut addresses: Vec<String> = gateways.iter().filter_map(wan_address).collect();
     addresses.sort();
     addresses.dedup();
-    Some(addresses)
+    (!addresses.is_empty()).then_some(addresses)
 }
 
 /// Returns the addresses of the gateways to dial peers through, healthy ones first. Empty unless

@@ -26,17 +26,25 @@ pub(super) struct PendingRoute {
 }
 
 impl PendingRoutes {
+    /// Returns `None` during a rolling upgrade, while some server cannot apply the command.
     pub(super) async fn add(
         &self,
         replica: &Replica,
         streams: &Arc<StreamRegistry>,
         route: PeerRoute,
-    ) -> Result<PendingRoute, RpcError> {
+    ) -> Result<Option<PendingRoute>, RpcError> {
         let id = Str::from(Uuid::new_v4().to_string());
+        let command = Command::PeeringRoute { id: id.clone(), route: Some(route) };
+        if command.since() > replica.store().apply_version() {
+            tracing::warn!(
+                "exchanging the peering secret directly: mesh gateways can forward it only once all servers are upgraded"
+            );
+            return Ok(None);
+        }
         self.0.lock().insert(id.clone());
-        let held = PendingRoute { id: id.clone(), all: self.clone(), streams: Arc::clone(streams) };
-        replica.command(Command::PeeringRoute { id, route: Some(route) }).await?;
-        Ok(held)
+        let held = PendingRoute { id, all: self.clone(), streams: Arc::clone(streams) };
+        replica.command(command).await?;
+        Ok(Some(held))
     }
 
     /// Removes the stored routes that are not in use. Returns `true` on success.

@@ -20,7 +20,7 @@ use state::exports::Affected;
 use tonic::{Code, Status};
 use wire::peerstream::ReplicationMessage;
 
-use super::{PeeringManager, streams::Control};
+use super::{PeeringManager, gateways::AdvertisedGateways, streams::Control};
 use crate::RpcError;
 
 /// Capacity of the outbound frame queue.
@@ -69,6 +69,7 @@ pub(crate) struct Pump {
     pub(crate) outbound: Option<Outbound>,
     pub(crate) control: mpsc::Receiver<Control>,
     pub(crate) changes: Subscription,
+    pub(super) gateways: AdvertisedGateways,
 }
 
 impl Pump {
@@ -328,7 +329,8 @@ impl Pump {
                 // The transport is closed; the next read reports the error.
                 Err(TrySendError::Closed(())) => return Ok((false, false)),
             };
-            let exports = self.peerings.exports_to(&self.partition, &self.peer_name);
+            let mut exports = self.peerings.exports_to(&self.partition, &self.peer_name);
+            exports.former_gateways = self.gateways.former(&exports.store, &self.peer_name);
             match self.link.poll_transmit(self.peerings.replica.clock().millis(), &exports) {
                 Some(frame) => permit.send(Ok(frame)),
                 None => return Ok((sent, false)),

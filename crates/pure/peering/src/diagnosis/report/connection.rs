@@ -7,6 +7,9 @@ use syntax::shell::quoted;
 
 use super::{Report, ReportContext, join_names, pluralize};
 
+/// Warning for servers that should peer through mesh gateways, but have none.
+pub const NO_GATEWAY_WARNING: &str = "PeerThroughMeshGateways has no effect, because no mesh gateway is registered, so the servers peer directly; start one with `consul connect proxy -gateway=mesh -register`, or remove the setting from the mesh config entry";
+
 /// Merges the reports of several connection findings. The first non-empty summary becomes the
 /// summary of the result. Later summaries, which may concern other addresses, become detail lines.
 pub(super) fn merge_reports(reports: impl Iterator<Item = Report>) -> Report {
@@ -141,6 +144,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             Report::default().with_detail(format!("Unless external addresses were given, {reason}."))
         }
         Finding::LocalGatewayFailed { address, reason } => render_gateway_failure(address, reason, context),
+        Finding::NoMeshGateway => Report::default().with_detail(format!("Warning: {NO_GATEWAY_WARNING}.")),
         Finding::GatewayBypassed { reason } => {
             Report::new("the stream does not pass through a mesh gateway".to_owned())
                 .with_detail(format!("Reason: {reason}."))

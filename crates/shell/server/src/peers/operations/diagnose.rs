@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use model::{
     Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    peering::{Diagnosis, StoredPeering},
+    peering::{Diagnosis, Finding, StoredPeering},
 };
 use peering::{ConnectionProbe, DiagnosisInput, diagnose, diagnose_unknown_peer};
 use serde::{Deserialize, Serialize};
@@ -132,16 +132,17 @@ fn gateway_problem(
     peerings: &PeeringManager,
     store: &Store,
     row: &StoredPeering,
-) -> Option<String> {
-    if gateways::advertised_addresses(store)?.is_empty() {
-        return Some(gateways::NO_GATEWAY_MESSAGE.to_owned());
+) -> Option<Finding> {
+    if gateways::advertised_addresses(store).is_none() {
+        return gateways::is_missing(store).then_some(Finding::NoMeshGateway);
     }
     let direct = peerings.streams.dialed(&row.peering.id).filter(|it| !it.is_local_gateway)?;
     let reason = match row.gateway_route() {
         Some(_) => "it moves to a local mesh gateway as soon as one reaches the peer",
         None => "a gateway cannot route it, because the peer's token has no TLS server name",
     };
-    Some(format!("the stream was opened directly to {}; {reason}", direct.address))
+    let reason = format!("the stream was opened directly to {}; {reason}", direct.address);
+    Some(Finding::GatewayBypassed { reason })
 }
 
 /// Checks that the peer responds, and otherwise determines why the connection fails.

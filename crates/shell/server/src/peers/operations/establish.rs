@@ -14,7 +14,7 @@ use uuid::Uuid;
 use super::exchange::exchange_secret;
 use crate::{
     RpcError,
-    peers::{PeeringManager, gateways, streams::Control},
+    peers::{PeeringManager, gateways, pending_routes::PendingRoute, streams::Control},
 };
 
 /// A request to peer with the cluster that generated a token.
@@ -54,18 +54,8 @@ pub(crate) async fn establish(
     }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let peering = new_dialer_row(peer_name.clone(), partition.clone(), meta, &token);
-    let mut gateways = gateways::local_addresses(&peerings.replica.store());
-    // Held until the peering's row provides the same route.
-    let _route = match peering.gateway_route().filter(|_| !gateways.is_empty()) {
-        Some(route) => {
-            let PeeringManager { pending_routes, replica, streams, .. } = peerings;
-            Some(Box::pin(pending_routes.add(replica, streams, route)).await?)
-        }
-        None => {
-            gateways.clear();
-            None
-        }
-    };
+    // The route is held until the peering's row provides the same one.
+    let (gateways, _route) = Box::pin(route_through_gateways(peerings, &peering)).await?;
     let active = Box::pin(exchange_secret(peerings, &token, &gateways)).await?;
     let before = stored_peering(peerings, &partition, &peer_name);
     let peer_id = peering.peering.peer_id.clone();
@@ -80,6 +70,20 @@ pub(crate) async fn establish(
         peerings.streams.send_control(&before.peering.id, Control::Replaced);
     }
     Ok(())
+}
+
+/// Returns the local mesh gateways to exchange the secret through, and their route to the peer.
+async fn route_through_gateways(
+    peerings: &PeeringManager,
+    peering: &StoredPeering,
+) -> Result<(Vec<Str>, Option<PendingRoute>), RpcError> {
+    let PeeringManager { pending_routes, replica, streams, .. } = peerings;
+    let gateways = gateways::local_addresses(&replica.store());
+    let route = match peering.gateway_route().filter(|_| !gateways.is_empty()) {
+        Some(route) => pending_routes.add(replica, streams, route).await?,
+        None => None,
+    };
+    Ok((if route.is_some() { gateways } else { Vec::new() }, route))
 }
 
 /// Converts a retryable commit error into a non-retryable error. The peer accepts a peering token

@@ -9,9 +9,9 @@ use model::{
         is_server_address,
     },
 };
-use peering::identity::wire_tenancy_name;
+use peering::{NO_GATEWAY_WARNING, identity::wire_tenancy_name};
 use serde::{Deserialize, Serialize};
-use state::{Command, Reader, RequestId, query};
+use state::{Command, RequestId, query};
 use uuid::Uuid;
 
 use super::establish::clean_up_terminated;
@@ -20,7 +20,7 @@ use crate::{
     peers::{
         PeeringManager,
         addresses::{peering_address_lister, reachability_warnings},
-        gateways::NO_GATEWAY_MESSAGE,
+        gateways,
     },
 };
 
@@ -84,18 +84,20 @@ pub(crate) async fn generate_token(
     let store = peerings.replica.store();
     let server_addresses = peering_address_lister(options)(&store);
     if server_addresses.is_empty() {
-        let text = match Reader::new(&store).peers_through_gateways() {
-            true => NO_GATEWAY_MESSAGE,
-            false => "a grpc bind port must be specified in the configuration for all servers",
-        };
-        return Err(RpcError::InvalidRequest(text.into()));
+        return Err(RpcError::InvalidRequest(
+            "a grpc bind port must be specified in the configuration for all servers".into(),
+        ));
     }
 
     // Operator-supplied addresses are not checked, because they may belong to a proxy.
-    let warnings = match server_external_addresses.is_empty() {
+    let mut warnings = match server_external_addresses.is_empty() {
         true => reachability_warnings(options, &store, &server_addresses),
         false => Vec::new(),
     };
+    if gateways::is_missing(&store) {
+        tracing::warn!(%peer_name, "{NO_GATEWAY_WARNING}");
+        warnings.insert(0, NO_GATEWAY_WARNING.to_owned());
+    }
     Box::pin(clean_up_terminated(peerings, &partition, &peer_name)).await?;
     let command = Command::PeeringGenerate {
         peering: new_acceptor_row(&peer_name, &partition, meta),
