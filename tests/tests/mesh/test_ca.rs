@@ -30,6 +30,8 @@ impl TestCa {
     pub(crate) fn issue(&self, names: &[&str]) -> (String, String) {
         let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
         params.distinguished_name = DistinguishedName::new();
+        // Envoy's SPIFFE validator takes a certificate without key usages for a CA's.
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         for &name in names {
             let alternative = &mut params.subject_alt_names;
             match name.split_once('=') {

@@ -2,6 +2,7 @@
 //!
 //! The protobuf definitions are written by hand, so a wrong field number would show only here.
 
+use std::process::Command;
 use std::time::Duration;
 
 use mesh::plan::{
@@ -9,6 +10,7 @@ use mesh::plan::{
     FilterChain, Forwarding, Health, Plan, Protocol, Route, UpstreamTls, WeightedCluster,
 };
 use mesh::{ApplicationAddress, BindAddress};
+use product_tests::mesh::envoy;
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, from_value, json};
@@ -219,6 +221,12 @@ fn add_listeners(plan: &mut Plan, scratch: &Scratch) {
     listen(plan, "operator", vec![FilterChain { tls, ..chain("sds", tcp("local")) }]);
 }
 
+fn envoy_minor_version() -> u32 {
+    let output = Command::new(envoy::binary()).arg("--version").output().unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    text.split('/').nth(1).and_then(|version| version.split('.').nth(1)).unwrap().parse().unwrap()
+}
+
 /// Returns every variable that the renderer accepts in a format.
 fn all_variables() -> String {
     let source = include_str!("../../../../crates/pure/xds/src/render/format.rs");
@@ -231,10 +239,14 @@ fn all_variables() -> String {
         ("PLAIN_NEWER", ""),
         ("TIMES", "(%s)"),
         ("HEADERS", "(a?b):3"),
-        ("KEYS", "(consul:service):3"),
+        ("HEADERS_NEWER", "(:path)"),
+        ("KEYS", "(consul:service)"),
     ];
+    // An older Envoy, which `ENVOY_BINARY` may name, rejects the newer variables.
+    let is_recent = envoy_minor_version() >= 40;
     let variables = lists
         .into_iter()
+        .filter(|(name, _)| is_recent || !name.ends_with("_NEWER"))
         .flat_map(|(name, argument)| list(name).map(move |word| format!("%{word}{argument}%")));
     variables.collect::<String>()
         + "%GRPC_STATUS(NUMBER)% %FILTER_STATE(a:TYPED)% %UPSTREAM_FILTER_STATE(a)% %%"

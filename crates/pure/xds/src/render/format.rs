@@ -41,8 +41,10 @@ const TIMES: &str = "START_TIME START_TIME_LOCAL EMIT_TIME EMIT_TIME_LOCAL \
     DOWNSTREAM_PEER_CERT_V_END DOWNSTREAM_PEER_CERT_V_START UPSTREAM_PEER_CERT_V_END \
     UPSTREAM_PEER_CERT_V_START";
 /// Variables whose argument is a header name, optionally with `?` and an alternative.
-const HEADERS: &str = "REQ RESP TRAILER REQUEST_HEADER RESPONSE_HEADER RESPONSE_TRAILER";
-/// Variables whose argument is a key.
+const HEADERS: &str = "REQ RESP TRAILER";
+/// The names that versions after 1.36 also have for [`HEADERS`].
+const HEADERS_NEWER: &str = "REQUEST_HEADER RESPONSE_HEADER RESPONSE_TRAILER";
+/// Variables whose argument is a key. Envoy's versions differ in which of them take a length.
 const KEYS: &str = "CLUSTER_METADATA DYNAMIC_METADATA ENVIRONMENT UPSTREAM_METADATA";
 
 /// Returns the first part of `format` that is not a known variable with a valid argument.
@@ -74,16 +76,24 @@ fn skip_variable(text: &str) -> Option<&str> {
     let is_valid = match argument {
         None => !has_length && ([PLAIN, PLAIN_NEWER, TIMES, "GRPC_STATUS"].into_iter().any(is_in)),
         Some(argument) if argument.is_empty() || argument.contains(char::is_control) => false,
-        Some(argument) if is_in(HEADERS) => argument.matches('?').count() <= 1,
+        Some(argument) if is_in(HEADERS) || is_in(HEADERS_NEWER) => {
+            argument.splitn(2, '?').all(|name| is_token(name.strip_prefix(':').unwrap_or(name)))
+        }
         Some(argument) if is_in(TIMES) => !has_length && !has_newline_directive(argument),
         Some(argument) if is_in("FILTER_STATE UPSTREAM_FILTER_STATE") => {
             let (key, encoding) = argument.split_once(':').unwrap_or((argument, "PLAIN"));
             !key.is_empty() && matches!(encoding, "PLAIN" | "TYPED")
         }
         Some("CAMEL_STRING" | "SNAKE_STRING" | "NUMBER") if name == "GRPC_STATUS" => !has_length,
-        Some(_) => is_in(KEYS),
+        Some(_) => is_in(KEYS) && !has_length,
     };
     is_valid.then_some(rest)
+}
+
+/// Returns `true` if `name` is valid as the name of a header.
+pub(super) fn is_token(name: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
+    !name.is_empty() && name.bytes().all(is_allowed)
 }
 
 /// Returns `true` if a time format has `%n`, with or without flags.
@@ -108,6 +118,8 @@ mod tests {
             ("%PROTOCOL% %NOPE% %NEITHER%", "NOPE"),
             ("%REQ%", "REQ"),
             ("%REQ(a?b?c)%", "REQ(a?b?c)"),
+            ("%REQ(a b)%", "REQ(a b)"),
+            ("%CLUSTER_METADATA(a):3%", "CLUSTER_METADATA(a):3"),
             ("%PROTOCOL(x)%", "PROTOCOL(x)"),
             ("%PROTOCOL:3%", "PROTOCOL:3"),
             ("%START_TIME(%-n)%", "START_TIME("),

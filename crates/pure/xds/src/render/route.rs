@@ -11,7 +11,11 @@ use model::{
     config_entry::{HashPolicy, HeaderModifiers, HttpRouteMatch, RouteHeader, RouteParameter},
 };
 
-use super::{format::invalid_variable, matcher, output::Output};
+use super::{
+    format::{invalid_variable, is_token},
+    matcher,
+    output::Output,
+};
 use crate::{
     proto::{
         self, DataSource, HeaderValueOption, header_value_option::HeaderAppendAction,
@@ -196,10 +200,7 @@ fn is_one_line(text: &str) -> bool {
 
 /// Envoy protects `Host` and the pseudo-headers.
 fn is_modifiable(name: &str) -> bool {
-    let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
-    (1..=MAX_HEADER_BYTES).contains(&name.len())
-        && name.bytes().all(is_token)
-        && !name.eq_ignore_ascii_case("host")
+    is_token(name) && name.len() <= MAX_HEADER_BYTES && !name.eq_ignore_ascii_case("host")
 }
 
 /// Returns `matching` without the conditions that Envoy would reject.
