@@ -64,6 +64,15 @@ pub struct PlanQuery {
     pub datacenter: Str,
     /// Policy for connections that match no intention, from the agent's configuration.
     pub default: DefaultPolicy,
+    /// The agent's `enable_central_service_config`. If `false`, the registration is used as it is.
+    pub merges_central_config: bool,
+}
+
+impl PlanQuery {
+    /// Creates a query that merges central configuration into the registration.
+    pub const fn new(proxy: ProxyRef, datacenter: Str, default: DefaultPolicy) -> Self {
+        Self { proxy, datacenter, default, merges_central_config: true }
+    }
 }
 
 /// Reason that a proxy's plan cannot be built yet. The relevant rows are still watched, so a
@@ -131,6 +140,7 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let LocalProxy { node, service, .. } = &registered;
     let merged = merge_central_config(reader, service)
         .ok_or_else(|| not_registered((node.node.clone(), service.id.clone())))?;
+    let merged = if query.merges_central_config { merged } else { service.clone() };
     let mut proxy = LocalProxy { service: merged, ..registered.clone() };
     if matches!(query.proxy, ProxyRef::Inline(_)) {
         // Flags name every listener, so config entries add none.
@@ -152,6 +162,9 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
         .ok_or(PlanError::CaNotInitialized)?;
     builder.configure(&service.proxy, &proxy.service.proxy);
     add_listeners(&mut builder, &proxy);
+    if matches!(kind, ProxyKind::MeshGateway | ProxyKind::IngressGateway) {
+        builder.close_if_registration_is_unenforced();
+    }
     Ok(builder.plan)
 }
 

@@ -22,7 +22,7 @@ use crate::{
     },
     planner::{self, PlanError, PlanQuery, ProxyRef},
     rule::Rule,
-    sidecar::{ApplicationAddress, HostPort, Sidecar, UpstreamSpec, plan_accesses},
+    sidecar::{ApplicationAddress, BindAddress, HostPort, Sidecar, UpstreamSpec, plan_accesses},
     trust::Trust,
 };
 
@@ -170,6 +170,10 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
         }
         None => None,
     };
+    let (specs, on_sockets): (Vec<_>, Vec<_>) =
+        sidecar.upstreams.into_iter().partition(|spec| matches!(spec.listen, BindAddress::Tcp(_)));
+    let omitted = |spec| format!("upstream {spec} is omitted: a Unix socket needs a newer proxy");
+    warnings.extend(on_sockets.iter().map(omitted));
     let upstream = |spec: UpstreamSpec| match resolve(reader, plan, &spec) {
         Ok((peer, group)) => Upstream {
             spec: UpstreamSpec { peer, ..spec },
@@ -177,11 +181,13 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
             error: None,
         },
         Err(error) => {
-            let error = Some(released_error(error, &spec));
-            Upstream { spec, endpoint_groups: Vec::new(), error }
+            if released_error(error) != error {
+                warnings.push(format!("upstream {spec} cannot be called: {error}"));
+            }
+            Upstream { spec, endpoint_groups: Vec::new(), error: Some(released_error(error)) }
         }
     };
-    let upstreams = sidecar.upstreams.into_iter().map(upstream).collect();
+    let upstreams = specs.into_iter().map(upstream).collect();
     let (service, tenancy) = (sidecar.service, sidecar.tenancy);
     ReleasedPlan { service, tenancy, inbound, upstreams, trust, warnings }
 }
@@ -243,16 +249,12 @@ fn healthy_endpoints(
 }
 
 /// Replaces an error that the earlier proxy cannot decode, which would make it keep its old plan.
-const fn released_error(error: UpstreamError, spec: &UpstreamSpec) -> UpstreamError {
+const fn released_error(error: UpstreamError) -> UpstreamError {
     match error {
-        UpstreamError::UnknownQuery
-        | UpstreamError::FilteredByAcls
-        | UpstreamError::OtherDatacenter
-        | UpstreamError::UnknownPeer
+        UpstreamError::UnknownPeer
         | UpstreamError::MissingTrustBundle
-        | UpstreamError::TrustDomainConflict => error,
-        _ if spec.is_query => UpstreamError::EmptyQueryResult,
-        UpstreamError::Unhealthy => error,
+        | UpstreamError::TrustDomainConflict
+        | UpstreamError::Unhealthy => error,
         _ => UpstreamError::NoInstance,
     }
 }

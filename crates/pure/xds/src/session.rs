@@ -29,8 +29,7 @@ use crate::{
 const USERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for which a removal is deferred. It is longer, so that the order still holds.
 const REMOVALS_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after which an unanswered response makes the session [unresponsive](Progress).
-pub const ACK_TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The order in which types are offered. Extensions come first, because they carry denials.
 const SEND_ORDER: [ResourceType; 6] = [
@@ -43,8 +42,9 @@ const SEND_ORDER: [ResourceType; 6] = [
 ];
 
 /// The protocol state of one stream.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Session {
+    ack_timeout: Duration,
     /// Indexed by type; `None` until Envoy has sent a request for it.
     subscriptions: [Option<Box<Subscription>>; ResourceType::ALL.len()],
     last_nonce: u64,
@@ -77,7 +77,7 @@ pub enum Progress<'s> {
     Pending,
     /// A resource is still rejected. Listeners and extensions are reported before other types.
     Rejected(&'s Rejection),
-    /// A response of this type has been unanswered for [`ACK_TIMEOUT`].
+    /// A response of this type has been unanswered for [`Session::ack_timeout`].
     Unresponsive(ResourceType),
 }
 
@@ -90,7 +90,29 @@ pub enum Progress<'s> {
 )]
 pub struct TooManySubscriptions;
 
+impl Default for Session {
+    fn default() -> Self {
+        Self::new(DEFAULT_ACK_TIMEOUT)
+    }
+}
+
 impl Session {
+    pub fn new(ack_timeout: Duration) -> Self {
+        Self {
+            ack_timeout,
+            subscriptions: Default::default(),
+            last_nonce: 0,
+            users_held_until: None,
+            removals_held_until: None,
+        }
+    }
+
+    /// Returns the time after which an unanswered response makes the session
+    /// [unresponsive](Progress).
+    pub const fn ack_timeout(&self) -> Duration {
+        self.ack_timeout
+    }
+
     /// Processes a request. One for an unknown type is ignored, as the protocol requires.
     ///
     /// # Errors
@@ -156,7 +178,8 @@ impl Session {
     pub fn deadline(&self, now: Duration) -> Option<Duration> {
         let holds = [self.users_held_until, self.removals_held_until].into_iter().flatten();
         let timers = self.subscribed().flat_map(|(_, subscription)| {
-            let unresponsive_at = subscription.unanswered_since().map(|since| since + ACK_TIMEOUT);
+            let unresponsive_at =
+                subscription.unanswered_since().map(|since| since + self.ack_timeout);
             subscription.timers().chain(unresponsive_at)
         });
         holds.chain(timers).filter(|at| *at > now).min()
@@ -164,7 +187,7 @@ impl Session {
 
     pub fn progress(&self, now: Duration) -> Progress<'_> {
         let is_overdue = |subscription: &Subscription| {
-            subscription.unanswered_since().is_some_and(|since| now >= since + ACK_TIMEOUT)
+            subscription.unanswered_since().is_some_and(|since| now >= since + self.ack_timeout)
         };
         if let Some((kind, _)) = self.subscribed().find(|(_, one)| is_overdue(one)) {
             return Progress::Unresponsive(kind);

@@ -38,7 +38,7 @@ use self::stream::AdsStream;
 use crate::{
     agent_tokens::AgentTokens,
     local::Local,
-    net::connections::Connections,
+    net::{connections::Connections, grpc::GrpcClient},
     proxy_config::{ProxyConfigs, ProxySource},
 };
 
@@ -73,6 +73,8 @@ pub(crate) struct AdsContext {
     pub(crate) opening: Connections,
     pub(crate) is_connect_enabled: bool,
     pub(crate) has_acls: bool,
+    /// Time after which an Envoy that has not answered a response is reported.
+    pub(crate) ack_timeout: Duration,
     pub(crate) tasks: TaskTracker,
     pub(crate) stopping: CancellationToken,
 }
@@ -132,11 +134,18 @@ impl AdsContext {
             ));
         }
         let (metadata, extensions, mut requests) = request.into_parts();
+        let client = extensions.get::<GrpcClient>().filter(|client| !client.is_peering_tls);
+        // Peers and mesh gateways can reach that endpoint, and it asks for no client certificate.
+        let client = client.map(|client| client.ip).ok_or_else(|| {
+            Status::failed_precondition(
+                "xDS is not served with the peering certificate; set tls.grpc.cert_file in the \
+                 agent's configuration, or use ports.grpc",
+            )
+        })?;
         let token = metadata.get(TOKEN_KEY).map(|value| value.to_str()).transpose();
         let token = token.map_err(|_| Status::unauthenticated("the ACL token is not ASCII"))?;
         let token = token.filter(|token| !token.is_empty()).map(|token| Secret::new(token.into()));
         let is_unauthenticated = token.is_none() || !self.has_acls;
-        let client = extensions.get::<IpAddr>().copied();
         let mut first = self.first_request(client, &mut requests).await?;
         let proxy = node::identify(first.node.take(), self.local.node())
             .inspect_err(|status| tracing::warn!("xDS stream rejected: {}", status.message()))?;
@@ -152,7 +161,8 @@ impl AdsContext {
         let (sender, mut responses) = mpsc::channel(1);
         let (end, status) = oneshot::channel();
         let metrics = Arc::clone(&self.metrics);
-        let stream = AdsStream::new(proxy.id, watch, requests, sender, metrics, opened_at);
+        let stream =
+            AdsStream::new(proxy.id, watch, requests, sender, metrics, opened_at, self.ack_timeout);
         let context = Arc::clone(&self);
         self.tasks.spawn(async move {
             let StreamCounts { all, unauthenticated } = &*context.counts;
@@ -172,10 +182,9 @@ impl AdsContext {
 
     async fn first_request(
         &self,
-        client: Option<IpAddr>,
+        client: IpAddr,
         requests: &mut Streaming<DeltaDiscoveryRequest>,
     ) -> Result<DeltaDiscoveryRequest, Status> {
-        let client = client.unwrap_or(IpAddr::from([0; 4]));
         let _permit = self.opening.try_acquire(client, MAX_OPENING_STREAMS).ok_or_else(|| {
             Status::resource_exhausted("too many xDS streams are being opened from this address")
         })?;

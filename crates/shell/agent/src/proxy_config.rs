@@ -21,7 +21,10 @@ mod watch;
 use std::sync::Arc;
 
 use config::AgentConfig;
-use mesh::DefaultPolicy;
+use mesh::{
+    DefaultPolicy,
+    planner::{PlanQuery, ProxyRef},
+};
 use model::{Str, acl, agent::ScopedId};
 use server::ClusterClient;
 use tokio::sync::watch::Receiver;
@@ -42,12 +45,14 @@ pub struct ProxyConfigs {
 
 #[derive(Debug)]
 struct Shared {
+    cluster: ClusterClient,
     feeds: Arc<Feeds>,
     statuses: Arc<StatusBoard>,
     local: Local,
     config: Receiver<Arc<AgentConfig>>,
     datacenter: Str,
     acls_deny_by_default: bool,
+    merges_central_config: bool,
 }
 
 impl ProxyConfigs {
@@ -61,11 +66,12 @@ impl ProxyConfigs {
         stopping: CancellationToken,
     ) -> Self {
         let startup = Arc::clone(&config.borrow());
-        let sources = Arc::new(Sources::new(cluster, leaf_certs, startup.server));
+        let sources = Arc::new(Sources::new(cluster.clone(), leaf_certs, startup.server));
         let feeds = Feeds::new(stopping, move |feed| {
             tasks.spawn(Arc::clone(&sources).follow(feed));
         });
         let shared = Shared {
+            cluster,
             feeds,
             statuses: Arc::new(StatusBoard::new(local.clone())),
             local,
@@ -73,6 +79,7 @@ impl ProxyConfigs {
             datacenter: startup.node.datacenter.as_str().into(),
             acls_deny_by_default: startup.acl.enabled
                 && startup.acl.default_policy == acl::DefaultPolicy::Deny,
+            merges_central_config: startup.central_service_config,
         };
         Self { shared: Arc::new(shared) }
     }
@@ -83,6 +90,20 @@ impl ProxyConfigs {
         policy.map_or(DefaultPolicy::Implied(!self.shared.acls_deny_by_default), |policy| {
             DefaultPolicy::Explicit(policy.is_allow())
         })
+    }
+
+    /// Returns the query for a proxy's plan under the agent's current settings.
+    pub fn plan_query(&self, proxy: ProxyRef) -> PlanQuery {
+        PlanQuery {
+            proxy,
+            datacenter: self.shared.datacenter.clone(),
+            default: self.default_policy(),
+            merges_central_config: self.shared.merges_central_config,
+        }
+    }
+
+    pub fn has_connected_proxy(&self) -> bool {
+        self.shared.statuses.has_connected_proxy()
     }
 
     /// Returns the status of a local proxy. It is empty until the proxy connects.

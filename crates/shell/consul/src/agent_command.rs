@@ -220,6 +220,12 @@ async fn leave_if_safe(agent: &Agent) -> ShutdownMode {
         tracing::warn!(%error, "stopping without leaving the cluster");
         return ShutdownMode::Immediate;
     }
+    if agent.proxy_configs().has_connected_proxy() {
+        tracing::warn!(
+            "leaving the cluster takes this node's running proxies away from their callers; to \
+             restart without failed calls, set leave_on_terminate = false and send SIGTERM"
+        );
+    }
     ShutdownMode::Leave
 }
 

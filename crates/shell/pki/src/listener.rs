@@ -45,6 +45,7 @@ struct GrpcConfigs {
     peering: Arc<ServerConfig>,
     /// Configuration for all other server names.
     non_peering: Arc<ServerConfig>,
+    has_operator_identity: bool,
 }
 
 /// The active TLS configurations of the HTTPS and gRPC listeners. They can be replaced at runtime.
@@ -70,6 +71,7 @@ impl ListenerConfigs {
             grpc: Arc::new(GrpcConfigs {
                 peering: server_config(&peering_settings, certificate, &[tls::ALPN_H2])?,
                 non_peering: server_config(grpc, certificate, &[tls::ALPN_H2])?,
+                has_operator_identity: grpc.identity.is_some(),
             }),
         })
     }
@@ -99,6 +101,12 @@ impl ListenerTls {
         let current = self.current.load();
         let is_peer = server_name.is_some_and(|name| self.certificate.matches_server_name(name));
         Arc::clone(if is_peer { &current.grpc.peering } else { &current.grpc.non_peering })
+    }
+
+    /// Returns `true` if [`Self::grpc`] presents the cluster's certificate for `server_name`.
+    pub fn uses_peering_certificate(&self, server_name: Option<&str>) -> bool {
+        !self.current.load().grpc.has_operator_identity
+            || server_name.is_some_and(|name| self.certificate.matches_server_name(name))
     }
 }
 

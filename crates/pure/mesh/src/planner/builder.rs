@@ -20,8 +20,8 @@ use crate::{
     authorize::DefaultPolicy,
     inbound::{consumer_peers, local_trust, peer_bundle, rules_for},
     plan::{
-        Authorization, ClientCertHeader, Cluster, DownstreamTls, Identity, Listener, Plan,
-        ProxyKind, UpstreamError,
+        Authorization, ClientCertHeader, Cluster, DownstreamTls, Forwarding, Identity, Listener,
+        Plan, ProxyKind, UpstreamError,
     },
     sidecar::ServiceAccess,
 };
@@ -32,6 +32,8 @@ pub(super) struct Builder<'r> {
     pub(super) default: DefaultPolicy,
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
     pub(super) tracing_json: Option<Str>,
+    /// Set if the proxy's own registration has a protective Envoy extension.
+    unenforced_registration: Option<String>,
 }
 
 impl<'r> Builder<'r> {
@@ -56,24 +58,28 @@ impl<'r> Builder<'r> {
             access_logs: Default::default(),
             warnings: Vec::new(),
         };
-        Some(Self { reader, plan, default, tracing_json: None })
+        Some(Self { reader, plan, default, tracing_json: None, unenforced_registration: None })
     }
 
     /// Applies the settings of every kind of proxy. `merged` includes central configuration.
     pub(super) fn configure(&mut self, registered: &ConnectProxy, merged: &ConnectProxy) {
         self.plan.access_logs = merged.access_logs.clone();
         self.tracing_json = opaque::text(&merged.config, "envoy_listener_tracing_json");
-        for EnvoyExtension { name, .. } in &registered.envoy_extensions {
-            // The agent may have registered the proxy with the config entries' extensions.
-            if !merged.envoy_extensions.iter().any(|central| central.name == *name) {
-                self.warn(format!(
-                    "Envoy extension {name:?} has no effect in a registration, as in Consul"
-                ));
-            }
-        }
-        for extension in merged.envoy_extensions.iter().filter(|it| !it.is_protective()) {
-            let name = &extension.name;
+        let extensions = registered.envoy_extensions.iter().chain(&merged.envoy_extensions);
+        for EnvoyExtension { name, .. } in extensions.filter(|it| !it.is_protective()) {
             self.warn(format!("Envoy extension {name:?} has no effect: it is not supported"));
+        }
+        // Merging replaces a registration's extensions, which must not drop a protection.
+        let protective = registered.envoy_extensions.iter().find(|it| it.is_protective());
+        self.unenforced_registration =
+            protective.map(|it| unenforced_extension(it, "the proxy's registration"));
+    }
+
+    /// Closes every filter chain if the registration has a protective Envoy extension.
+    pub(super) fn close_if_registration_is_unenforced(&mut self) {
+        let Some(reason) = &self.unenforced_registration else { return };
+        for chain in self.plan.listeners.iter_mut().flat_map(|it| &mut it.filter_chains) {
+            chain.forwarding = Forwarding::Closed { reason: reason.clone() };
         }
     }
 
@@ -199,12 +205,10 @@ impl<'r> Builder<'r> {
         }
         let global = self.reader.proxy_defaults(&tenancy.partition).map(|it| &it.envoy_extensions);
         let own = self.reader.service_defaults(tenancy, name).map(|it| &it.envoy_extensions);
-        let extension = global.into_iter().chain(own).flatten().find(|it| it.is_protective())?;
-        Some(format!(
-            "Envoy extension {:?} is required or authorizes callers, and this version cannot \
-             apply it; remove it from service-defaults and proxy-defaults",
-            extension.name
-        ))
+        let extension = global.into_iter().chain(own).flatten().find(|it| it.is_protective());
+        let central =
+            extension.map(|it| unenforced_extension(it, "service-defaults and proxy-defaults"));
+        central.or_else(|| self.unenforced_registration.clone())
     }
 
     /// Returns the normalization of inbound requests, which is on by default.
@@ -224,4 +228,11 @@ impl<'r> Builder<'r> {
     fn mesh_http(&self) -> Option<&MeshHttp> {
         self.reader.mesh(&self.plan.tenancy.partition)?.http.as_ref()
     }
+}
+
+fn unenforced_extension(EnvoyExtension { name, .. }: &EnvoyExtension, origin: &str) -> String {
+    format!(
+        "Envoy extension {name:?} is required or authorizes callers, and this version cannot apply \
+         it; remove it from {origin}"
+    )
 }

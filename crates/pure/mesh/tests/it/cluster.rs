@@ -94,5 +94,5 @@ impl Cluster {
 pub(crate) fn plan_query(id: &str) -> PlanQuery {
     let proxy =
         ProxyRef::Registered { tenancy: Tenancy::default(), node: "node-1".into(), id: id.into() };
-    PlanQuery { proxy, datacenter: "dc1".into(), default: DefaultPolicy::Implied(true) }
+    PlanQuery::new(proxy, "dc1".into(), DefaultPolicy::Implied(true))
 }

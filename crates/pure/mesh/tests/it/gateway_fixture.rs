@@ -56,8 +56,7 @@ pub(crate) fn read_plan(reader: &Reader<'_>) -> Plan {
         node: "node-1".into(),
         id: "gw".into(),
     };
-    let query =
-        PlanQuery { proxy, datacenter: "dc1".into(), default: DefaultPolicy::Implied(true) };
+    let query = PlanQuery::new(proxy, "dc1".into(), DefaultPolicy::Implied(true));
     planner::plan(reader, &query).unwrap()
 }
 

@@ -7,6 +7,7 @@ mod edge_gateways;
 mod gateway_fixture;
 mod mesh_gateway;
 mod plans;
+mod registrations;
 mod requests;
 mod sidecar;
 mod transparent;

@@ -97,8 +97,7 @@ impl Cluster {
         self.register(service);
         let id = service["ID"].as_str().unwrap().into();
         let proxy = ProxyRef::Registered { tenancy: Tenancy::default(), node: "node".into(), id };
-        let query =
-            PlanQuery { proxy, datacenter: "dc1".into(), default: DefaultPolicy::Implied(true) };
+        let query = PlanQuery::new(proxy, "dc1".into(), DefaultPolicy::Implied(true));
         let renderer = render(&planner::plan(&Reader::new(&self.0), &query).unwrap());
         let names = |kind| renderer.resources().of(kind).keys().map(ToString::to_string);
         let listeners = names(ResourceType::Listener).map(|name| {

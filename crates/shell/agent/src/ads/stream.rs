@@ -14,7 +14,7 @@ use tokio::{
 };
 use tonic::{Status, Streaming};
 use xds::{
-    ACK_TIMEOUT, Progress, Receipt, Rejection, Renderer, ResourceType, Session,
+    Progress, Receipt, Rejection, Renderer, ResourceType, Session,
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
@@ -42,7 +42,7 @@ pub(super) struct AdsStream {
     renderer: Renderer,
     session: Session,
     plan_warnings: Vec<String>,
-    /// `true` once Envoy has accepted a whole configuration on this stream.
+    /// `true` once Envoy has accepted a whole configuration, on this stream or an earlier one.
     has_synced: bool,
     /// The last report, or `None` if an update has made it outdated.
     reported: Option<Report>,
@@ -63,6 +63,7 @@ impl AdsStream {
         responses: Sender<Box<DeltaDiscoveryResponse>>,
         metrics: Arc<Metrics>,
         opened_at: Instant,
+        ack_timeout: Duration,
     ) -> Box<Self> {
         Box::new(Self {
             proxy,
@@ -72,7 +73,7 @@ impl AdsStream {
             metrics,
             opened_at,
             renderer: Renderer::default(),
-            session: Session::default(),
+            session: Session::new(ack_timeout),
             plan_warnings: Vec::new(),
             has_synced: false,
             reported: None,
@@ -115,6 +116,8 @@ impl AdsStream {
 
     /// Serves the stream until the watch fails, and returns its error.
     async fn serve(&mut self, first: DeltaDiscoveryRequest) -> Result<StreamError, End> {
+        // A restart of the agent must not turn a warning into an outage.
+        self.has_synced = !first.initial_resource_versions.is_empty() && !self.watch.is_critical();
         self.receive(first)?;
         loop {
             let now = Instant::now();
@@ -250,7 +253,10 @@ impl AdsStream {
                 (Report::Synced, Delivery::Applied)
             }
             (Progress::Rejected(Rejection { kind, message }), _) => {
-                let output = format!("Envoy rejected a resource of type {kind:?}: {message}");
+                let output = format!(
+                    "Envoy rejected a resource of type {kind:?}, so the calls that need it fail or \
+                     follow its previous version: {message}"
+                );
                 // Envoy keeps the previous version. Unless that decides who may call, a mistake in
                 // a shared config entry must not take all of its users out of service.
                 let affects_callers =
@@ -263,8 +269,9 @@ impl AdsStream {
             }
             (Progress::Unresponsive(kind), _) => {
                 let outcome = Outcome::critical(format!(
-                    "Envoy has not acknowledged resources of type {kind:?} for {ACK_TIMEOUT:?}, so \
-                     its configuration may be outdated; check its log, or restart it"
+                    "Envoy has not acknowledged resources of type {kind:?} for {:?}, so its \
+                     configuration may be outdated; check its log, or restart it",
+                    self.session.ack_timeout()
                 ));
                 (Report::Unresponsive, Delivery::Failed(outcome))
             }

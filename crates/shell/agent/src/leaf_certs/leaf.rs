@@ -53,7 +53,7 @@ impl Leaf {
     }
 
     /// Returns the time at which to renew the certificate, normally at 60 to 90 % of its lifetime.
-    /// If `root`, the ID of the active root, is not the issuer, the renewal is due at most 30
+    /// If `root`, the ID of the active root, is not the issuer, the renewal is due 3 to 30
     /// seconds after `root_seen_at`. Returns `now` if the certificate is not yet valid, which
     /// happens when the clock is set back.
     pub(crate) fn renew_at(
@@ -68,8 +68,9 @@ impl Leaf {
         let lifetime = self.not_after.0.saturating_sub(self.not_before.0);
         let by_age =
             self.not_before.0.saturating_add(scale_nanos(lifetime, 0.6 + 0.3 * self.jitter));
-        let by_root =
-            root_seen_at.0.saturating_add(scale_nanos(ROTATION_SPREAD_NANOS, self.jitter));
+        // Without cross-signing, other proxies and peers must have the new root first.
+        let delay = scale_nanos(ROTATION_SPREAD_NANOS, 0.1 + 0.9 * self.jitter);
+        let by_root = root_seen_at.0.saturating_add(delay);
         Timestamp(if self.root_id == root { by_age } else { by_age.min(by_root) })
     }
 }
@@ -111,10 +112,9 @@ mod tests {
         };
         assert_eq!((hours(0.0, "old"), hours(1.0, "old")), (60, 90));
         assert_eq!((hours(0.0, "new"), hours(1.0, "new")), (10, 10));
-        assert_eq!(
-            leaf(1.0).renew_at("new", root_seen_at, root_seen_at).0 - root_seen_at.0,
-            ROTATION_SPREAD_NANOS
-        );
+        let delay =
+            |jitter| leaf(jitter).renew_at("new", root_seen_at, root_seen_at).0 - root_seen_at.0;
+        assert_eq!((delay(0.0), delay(1.0)), (3_000_000_000, ROTATION_SPREAD_NANOS));
         assert_eq!(
             leaf(0.0).renew_at("new", Timestamp(99 * NANOS_PER_HOUR), root_seen_at).0
                 / NANOS_PER_HOUR,

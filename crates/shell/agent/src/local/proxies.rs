@@ -74,6 +74,10 @@ impl Local {
         self.shared.with_registry(|state| Some(state.problem_check(id)?.row.output.to_string()))
     }
 
+    pub(crate) fn is_proxy_broken(&self, id: &ScopedId) -> bool {
+        self.shared.with_registry(|state| state.critical_problem(id).is_some())
+    }
+
     /// Runs the failing checks of a proxy, and those that go through it, without waiting for their
     /// intervals.
     pub(crate) fn check_proxy_now(&self, id: &ScopedId) {
@@ -97,6 +101,10 @@ impl Registry {
 
     pub(super) fn problem_check(&self, proxy: &ScopedId) -> Option<&CheckEntry> {
         self.checks.get(&problem_check_id(proxy)).filter(|entry| entry.definition.is_none())
+    }
+
+    fn critical_problem(&self, proxy: &ScopedId) -> Option<&CheckEntry> {
+        self.problem_check(proxy).filter(|it| *it.row.status == *CheckStatus::Critical.as_str())
     }
 
     pub(super) fn set_proxy_problem(
@@ -141,10 +149,8 @@ impl Registry {
     /// proxy. The removal needs only the agent's `node:write`.
     pub(super) fn withdraw_if_broken(&mut self, denied: &HealthCheck) {
         let proxy = ScopedId::from_check_service(denied);
-        let is_broken = self.problem_check(&proxy).is_some_and(|entry| {
-            entry.row.check_id == denied.check_id
-                && *entry.row.status == *CheckStatus::Critical.as_str()
-        });
+        let is_broken =
+            self.critical_problem(&proxy).is_some_and(|it| it.row.check_id == denied.check_id);
         if is_broken && self.withdrawn.insert(proxy.clone()) {
             tracing::warn!(%proxy, "removing the proxy from the catalog, because ACLs block the sync of its failing check; register it again with a valid token");
             self.bump_version();

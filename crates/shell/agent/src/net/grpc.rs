@@ -42,6 +42,14 @@ trait Transport: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Transport for S {}
 
+/// The request extension that describes a request's connection.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct GrpcClient {
+    pub(crate) ip: IpAddr,
+    /// `true` if the agent presented its peering certificate.
+    pub(crate) is_peering_tls: bool,
+}
+
 /// State shared by all gRPC connections.
 #[derive(Clone)]
 pub(crate) struct Grpc {
@@ -124,12 +132,17 @@ impl Grpc {
             return Ok(());
         };
         let stream = Rewound::new(first, stream);
+        let mut client = GrpcClient { ip: client, is_peering_tls: false };
         let stream: Box<dyn Transport> = if !tls_only && first != TLS_HANDSHAKE {
             Box::new(stream)
         } else {
             // Boxed, so that the handshake's state is freed once it has finished.
             match Box::pin(self.with_handshake_timeout(self.accept_tls(stream))).await? {
-                Some(stream) => Box::new(stream),
+                Some(stream) => {
+                    let server_name = stream.get_ref().1.server_name();
+                    client.is_peering_tls = self.tls.uses_peering_certificate(server_name);
+                    Box::new(stream)
+                }
                 None => return Ok(()),
             }
         };
@@ -158,7 +171,7 @@ impl Grpc {
     async fn serve_http2(
         &self,
         stream: Box<dyn Transport>,
-        client: IpAddr,
+        client: GrpcClient,
         permit: ConnectionPermit,
     ) -> io::Result<()> {
         let [interval, timeout] = self.keepalive;

@@ -137,6 +137,10 @@ impl Subscriber {
         self.id
     }
 
+    pub(super) const fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
     /// Returns a fingerprint of the token.
     pub(super) const fn token(&self) -> &Str {
         &self.token

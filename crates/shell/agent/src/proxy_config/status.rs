@@ -101,6 +101,10 @@ impl StatusBoard {
         ProxyStatus { problem: self.local.proxy_problem(proxy), ..status.unwrap_or_default() }
     }
 
+    pub(super) fn has_connected_proxy(&self) -> bool {
+        self.records.lock().by_proxy.values().any(|record| record.status.connected)
+    }
+
     pub(super) fn reporter(
         self: &Arc<Self>,
         proxy: ScopedId,
@@ -188,8 +192,9 @@ impl Reporter {
         } else if self.board.local.is_proxy_token(&self.proxy, &self.token) {
             // This also covers a token that was revoked while the proxy or the agent was away.
             self.set_problem(Some(Outcome::critical(format!(
-                "the proxy's token was rejected, so the proxy denies every caller: {error}; \
-                 restart it with a token that has service:write on its service"
+                "the proxy's token was rejected, so the proxy gets no updates, and denies every \
+                 caller that it authorizes: {error}; restart it with a token that has \
+                 service:write on its service"
             ))));
         }
         self.is_authorized = false;

@@ -8,6 +8,8 @@ use mesh::{
     planner::{PlanQuery, ProxyRef},
 };
 use model::{Caller, agent::ScopedId};
+use server::{ReadOptions, RpcError};
+use state::query::CaRootsGet;
 use tokio::{
     sync::watch::Receiver,
     time::{Instant, sleep_until},
@@ -69,6 +71,17 @@ impl ProxyConfigs {
             warn_at: None,
         }
     }
+
+    /// Returns an error if the servers do not know the token. A deregistered proxy has no plan
+    /// whose query would reveal that, yet it keeps admitting callers.
+    async fn revocation(&self, caller: &Caller) -> Option<StreamError> {
+        match self.shared.cluster.query(caller, &CaRootsGet, ReadOptions::default()).await {
+            Err(error @ RpcError::TokenNotFound { .. }) => {
+                Some(StreamError::UnknownToken(error.to_string()))
+            }
+            _ => None,
+        }
+    }
 }
 
 impl ConfigWatch {
@@ -102,6 +115,11 @@ impl ConfigWatch {
         }
     }
 
+    /// Returns `true` if the proxy's configuration check is critical.
+    pub(crate) fn is_critical(&self) -> bool {
+        matches!(&self.source, ProxySource::Local(id) if self.configs.shared.local.is_proxy_broken(id))
+    }
+
     pub(crate) fn record_acknowledgement(&self) {
         self.reporter.iter().for_each(Reporter::record_acknowledgement);
     }
@@ -114,9 +132,17 @@ impl ConfigWatch {
 
     async fn wait_for_update(&mut self) -> Result<Update, StreamError> {
         loop {
-            if std::mem::take(&mut self.is_query_outdated) {
-                let query = self.query()?;
-                self.assembly.set_query(query);
+            if self.is_query_outdated {
+                match self.query() {
+                    Ok(query) => self.assembly.set_query(query),
+                    Err(error) => {
+                        let caller = self.assembly.subscriber().caller();
+                        return Err(Box::pin(self.configs.revocation(caller))
+                            .await
+                            .unwrap_or(error));
+                    }
+                }
+                self.is_query_outdated = false;
             }
             let now = Instant::now();
             if let Some(update) = self.assembly.collect(now)? {
@@ -156,8 +182,7 @@ impl ConfigWatch {
                 ProxyRef::local(node, &found.service, found.exposed_checks)
             }
         };
-        let (datacenter, default) = (shared.datacenter.clone(), self.configs.default_policy());
-        Ok(PlanQuery { proxy, datacenter, default })
+        Ok(self.configs.plan_query(proxy))
     }
 
     /// Logs the missing part of a configuration that stays incomplete.

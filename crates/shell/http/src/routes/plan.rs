@@ -3,12 +3,12 @@
 
 use mesh::{
     Sidecar,
-    planner::{PlanError, PlanQuery, ProxyRef},
+    planner::{PlanError, ProxyRef},
     released::ReleasedPlanQuery,
 };
 use model::Tenancy;
 
-use super::{ca::require_connect, intentions::default_policy};
+use super::ca::require_connect;
 use crate::{
     call::{Call, read::ReadResult},
     error::HttpError,
@@ -40,8 +40,7 @@ pub(super) fn inline_proxy(call: &Call) -> Result<ProxyRef, HttpError> {
 
 async fn plan_reply(call: &Call, proxy: ProxyRef) -> Result<Reply, HttpError> {
     require_connect(call)?;
-    let datacenter = call.api.agent().local().node().datacenter.clone();
-    let query = ReleasedPlanQuery(PlanQuery { proxy, datacenter, default: default_policy(call) });
+    let query = ReleasedPlanQuery(call.api.agent().proxy_configs().plan_query(proxy));
     let ReadResult { result, meta } = call.read(&query).await?;
     let plan = result.value();
     if let Err(PlanError::Denied(access)) = plan {

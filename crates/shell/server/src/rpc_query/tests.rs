@@ -163,7 +163,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
         id: "web-sidecar-proxy".into(),
     };
     let (datacenter, default) = ("dc1".into(), mesh::DefaultPolicy::Explicit(false));
-    let plan = checker.check(mesh::planner::PlanQuery { proxy, datacenter, default });
+    let plan = checker.check(mesh::planner::PlanQuery::new(proxy, datacenter, default));
     checker.check(mesh::released::ReleasedPlanQuery(plan));
     checker.check(mesh::plan::EndpointsQuery::Servers);
 }

@@ -24,11 +24,7 @@ struct Fixture {
 fn plan_query(proxy: &str) -> PlanQuery {
     let (tenancy, node, id) = (Tenancy::default(), "n".into(), proxy.into());
     let default = DefaultPolicy::Explicit(false);
-    PlanQuery {
-        proxy: ProxyRef::Registered { tenancy, node, id },
-        datacenter: "dc1".into(),
-        default,
-    }
+    PlanQuery::new(ProxyRef::Registered { tenancy, node, id }, "dc1".into(), default)
 }
 
 fn query(service: &str) -> EndpointsQuery {
