@@ -140,11 +140,12 @@ impl Shared {
             let report = disk.ttl_states.remove(&id).map(|report| (report.status, report.output));
             let is_ttl = |d: &CheckDefinition| d.kind() == Some(model::agent::CheckKind::Ttl);
             let report = report.filter(|_| definition.as_ref().is_some_and(is_ttl));
-            let has_probe = |d: &CheckDefinition| {
-                !is_ttl(d) && d.kind() != Some(model::agent::CheckKind::Alias)
-            };
+            // A TTL check may have no report, or one that expired while no agent could take another.
+            let has_own_status =
+                |d: &CheckDefinition| d.kind() != Some(model::agent::CheckKind::Alias);
             let last_status = disk.last_statuses.remove(&id);
-            let last_status = last_status.filter(|_| definition.as_ref().is_some_and(has_probe));
+            let last_status =
+                last_status.filter(|_| definition.as_ref().is_some_and(has_own_status));
             let is_restored = last_status.is_some();
             let report = report.or_else(|| Some((last_status?, Str::default())));
             let generation = state.put_check(check, report, change_time);

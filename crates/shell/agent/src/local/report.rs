@@ -35,7 +35,9 @@ impl Sink for RegistrySink {
 
     fn exposed_at(&self, id: &ScopedId) -> Option<String> {
         self.0.upgrade()?.with_registry(|state| {
-            let Exposure { host, path, .. } = state.exposed.get(id)?;
+            let Exposure { proxy, host, path } = state.exposed.get(id)?;
+            // A proxy of an earlier release opens no stream, and no exposed listener.
+            state.proxy_tokens.get(proxy)?;
             Some(HostPort { address: host.clone(), port: path.listener_port }.to_string())
         })
     }

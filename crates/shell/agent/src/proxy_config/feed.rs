@@ -146,7 +146,8 @@ impl Subscriber {
         &self.token
     }
 
-    /// Subscribes to a topic, unless it is subscribed already. A new subscription counts as changed.
+    /// Subscribes to a topic, unless it is subscribed already. A new plan counts as changed;
+    /// the values of its parts are read with it.
     pub(super) fn subscribe(&mut self, topic: Topic) -> FeedId {
         let key = Arc::new((self.token.clone(), topic));
         let mut by_key = self.feeds.by_key.lock();
@@ -162,7 +163,8 @@ impl Subscriber {
                 subscribers: Mutex::default(),
             })
         }));
-        if feed.subscribers.lock().insert(self.id, Arc::clone(&self.inbox)).is_none() {
+        let previous = feed.subscribers.lock().insert(self.id, Arc::clone(&self.inbox));
+        if previous.is_none() && matches!(feed.topic(), Topic::Plan(_)) {
             self.inbox.changed.lock().insert(feed.id);
         }
         drop(by_key);

@@ -30,6 +30,9 @@ async fn only_checks_of_the_mesh_keep_their_status_and_run_at_once() {
     let sidecar = json!({"SidecarService": {}});
     let web = json!({"Name": "web", "Check": hanging_check("web", &listener), "Connect": sidecar});
     register(&local, web).await.unwrap();
+    let ttl = json!({"CheckID": "ttl", "TTL": "1h", "Status": "passing"});
+    let job = json!({"Name": "job", "Check": ttl, "Connect": {"SidecarService": {}}});
+    register(&local, job).await.unwrap();
     let plain = json!({"Name": "plain", "Check": hanging_check("plain", &listener)});
     register(&local, plain).await.unwrap();
     for check in ["web", "plain"] {
@@ -38,8 +41,8 @@ async fn only_checks_of_the_mesh_keep_their_status_and_run_at_once() {
     let local = restart(local, &dir).await;
     let checks = local.checks(DEFAULT);
     let alias = "service:web-sidecar-proxy:2";
-    let statuses = ["web", alias, "plain"].map(|check| status(&checks, check).0);
-    assert_eq!(statuses, ["passing", "passing", "critical"]);
+    let statuses = ["web", "ttl", alias, "plain"].map(|check| status(&checks, check).0);
+    assert_eq!(statuses, ["passing", "passing", "passing", "critical"]);
     with_timeout(listener.accept()).await.unwrap();
 
     assert_ne!(MeshState::load(dir.path(), unix_now()), MeshState::default());
