@@ -98,6 +98,23 @@ mod tests {
     }
 
     #[test]
+    fn no_name_may_spell_another_identity() {
+        let agent = "spiffe://c1.consul/agent/client/dc/dc1/id/n";
+        let smuggled = format!("*.ingress.x;URI={GATEWAY}");
+        for (uri, dns_name) in [
+            (INGRESS, GATEWAY),
+            (INGRESS, &smuggled),
+            (agent, GATEWAY),
+            (&format!("{INGRESS}?;URI={GATEWAY}"), "a.example"),
+            (&format!("{GATEWAY}#x"), "a.example"),
+        ] {
+            let csr = generate_ingress_csr(uri, &[dns_name.to_owned()]).unwrap();
+            let request = LeafCsr::from_pem(&csr.csr_pem);
+            assert!(matches!(request, Err(CsrError::AmbiguousName(_))), "{uri} {dns_name}");
+        }
+    }
+
+    #[test]
     fn ingress_gateway_gets_its_names_but_no_server_name() {
         let names = issue(INGRESS, &["*.ingress.consul", "shop.example"]).unwrap();
         assert_eq!(names[1..], ["DNSName(*.ingress.consul)", "DNSName(shop.example)"]);

@@ -80,6 +80,12 @@ pub enum CsrError {
     /// The CSR does not have exactly one URI SAN, or has an email SAN.
     #[error("the CSR must contain exactly one URI SAN and no email SAN")]
     InvalidSans,
+    /// A name could be read as a second identity.
+    #[error(
+        "the CSR's name {0:?} could pass for another identity; remove the query and fragment from \
+         a URI, and the characters / , ; \" from a DNS name"
+    )]
+    AmbiguousName(String),
     /// The URI is not a service identity.
     #[error("the CSR's URI {0:?} is not a service identity")]
     NotAService(String),
@@ -208,6 +214,13 @@ impl VerifiedCsr {
             }
         }
         let [uri] = uris[..] else { return Err(CsrError::InvalidSans) };
+        // Envoy matches intentions against DNS names too, and writes all names without quotes into
+        // `x-forwarded-client-cert`. The proxies of a Consul peer rely on the CA to prevent both.
+        let ambiguous = dns_names.iter().find(|name| name.contains(['/', ',', ';', '"']));
+        let ambiguous = ambiguous.map(String::as_str).or(uri.contains(['?', '#']).then_some(uri));
+        if let Some(name) = ambiguous {
+            return Err(CsrError::AmbiguousName(name.chars().take(255).collect()));
+        }
         let public_key_der = request.certification_request_info.subject_pki.raw.to_vec();
         Ok(Self { uri: uri.to_owned(), dns_names, addresses, public_key_der })
     }

@@ -99,8 +99,11 @@ fn dns_names(builder: &mut Builder<'_>, entry: &IngressGateway) -> Vec<Str> {
         names.insert(format!("{INGRESS_WILDCARD}{namespace}{datacenter}.consul"));
         names.extend(service.hosts.iter().map(|host| certified_name(host)));
     }
+    // One name that the CA rejects would cost the gateway its whole certificate.
     let (valid, invalid): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| {
-        is_server_name_pattern(name) && !is_reserved_for_servers(name, &datacenter, &domain)
+        is_server_name_pattern(name)
+            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"*-._".contains(&byte))
+            && !is_reserved_for_servers(name, &datacenter, &domain)
     });
     for name in invalid {
         builder.warn(format!(

@@ -179,7 +179,7 @@ fn ingress_tls_is_inherited_and_comes_from_the_mesh_ca_or_sds() {
     let cluster = ingress(
         json!({"TLS": {"Enabled": true, "TLSMinVersion": "TLSv1_2"}, "Listeners": [
             {"Port": 1, "Protocol": "http", "TLS": {"TLSMaxVersion": "TLSv1_3"},
-             "Services": [{"Name": "api", "Hosts": ["A.example:8443", "server.dc1.consul"]}]},
+             "Services": [{"Name": "api", "Hosts": ["A.example:8443", "server.dc1.consul", "a;b"]}]},
             {"Port": 2, "Protocol": "http", "TLS": {"SDS": {"ClusterName": "sds", "CertResource": "all"}},
              "Services": [
                 {"Name": "api", "Hosts": ["*.b.example"], "TLS": {"SDS": {"CertResource": "own"}}},
@@ -207,4 +207,5 @@ fn ingress_tls_is_inherited_and_comes_from_the_mesh_ca_or_sds() {
     let expected = DownstreamTls::Server { identity, parameters };
     assert_eq!(found.listeners[0].filter_chains[0].tls, Some(expected));
     assert!(warns(&found, "does not certify the host \"server.dc1.consul\""));
+    assert!(warns(&found, "does not certify the host \"a;b\""));
 }
