@@ -1,6 +1,8 @@
 //! `consul connect expose`: adds a service to an ingress gateway, and allows the gateway to call
 //! it.
 
+use std::fmt;
+
 use serde_json::{Map, Value, json};
 
 use crate::client::Client;
@@ -53,6 +55,13 @@ impl<'a> QualifiedName<'a> {
         }
     }
 
+    /// Fills in a missing partition and namespace, as the services of a config entry inherit them.
+    fn or_tenancy(self, partition: &'a str, namespace: &'a str) -> Self {
+        let or = |own: &'a str, other| if own.is_empty() { other } else { own };
+        let (partition, namespace) = (or(self.partition, partition), or(self.namespace, namespace));
+        Self { partition, namespace, ..self }
+    }
+
     fn to_fields(self) -> Map<String, Value> {
         let fields =
             [("Name", self.name), ("Namespace", self.namespace), ("Partition", self.partition)];
@@ -69,6 +78,13 @@ impl<'a> QualifiedName<'a> {
         service["Name"] == self.name
             && is_same(self.namespace, "Namespace")
             && is_same(self.partition, "Partition")
+    }
+}
+
+impl fmt::Display for QualifiedName<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parts = [self.partition, self.namespace, self.name].into_iter();
+        f.write_str(&parts.skip_while(|part| part.is_empty()).collect::<Vec<_>>().join("/"))
     }
 }
 
@@ -94,7 +110,8 @@ impl Subcommand for Expose {
         set.string(
             &mut self.service,
             "service",
-            "Service to expose, as [[PARTITION/]NAMESPACE/]NAME. Required.",
+            "Service to expose, as [[PARTITION/]NAMESPACE/]NAME. The partition and namespace \
+             default to the gateway's. Required.",
         );
         set.int(&mut self.port, "port", "Port of the gateway's listener. Required.");
         set.string(&mut self.protocol, "protocol", "Protocol: tcp, http, http2 or grpc.");
@@ -104,6 +121,7 @@ impl Subcommand for Expose {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let service = QualifiedName::parse(&self.service, "service")?;
         let gateway = QualifiedName::parse(&self.gateway, "ingress-gateway")?;
+        let service = service.or_tenancy(gateway.partition, gateway.namespace);
         if !(1..=i64::from(u16::MAX)).contains(&self.port) {
             return Err(Failure::new("-port is required, from 1 to 65535"));
         }
@@ -162,6 +180,8 @@ impl Expose {
         entry: &mut Map<String, Value>,
         service: QualifiedName<'_>,
     ) -> Result<bool, Failure> {
+        let [partition, namespace] = ["Partition", "Namespace"]
+            .map(|field| entry.get(field).and_then(Value::as_str).unwrap_or_default().to_owned());
         let new_listener = json!({"Port": self.port, "Protocol": self.protocol});
         let has_port = |listener: &Value| listener["Port"] == self.port;
         let (listener, _) = find_or_add(entry, "Listeners", has_port, new_listener)?;
@@ -173,7 +193,8 @@ impl Expose {
                 self.port
             )));
         }
-        let is_service = |listed: &Value| service.matches(listed);
+        let is_service =
+            |listed: &Value| service.or_tenancy(&partition, &namespace).matches(listed);
         let (listed, existed) =
             find_or_add(listener, "Services", is_service, service.to_fields().into())?;
         listed.insert("Hosts".to_owned(), json!(self.hosts));
@@ -188,13 +209,13 @@ impl Expose {
     ) -> Result<Report, Failure> {
         let path = "/v1/connect/intentions/exact";
         let [read, write] = [client.get(path), client.put(path)].map(|request| {
-            request.query("source", &*self.gateway).query("destination", &*self.service)
+            request.query("source", gateway.to_string()).query("destination", service.to_string())
         });
         let context = "Error looking up existing intention";
         let existing = read.send_optional().await.context(context)?;
         let existing = existing.map(|response| response.value()).transpose().context(context)?;
         let existing = existing.unwrap_or_default();
-        let pair = format!("{:?} -> {:?}", self.gateway, self.service);
+        let pair = format!("{:?} -> {:?}", gateway.to_string(), service.to_string());
         // Replacing HTTP permissions with an allow would open the paths that they deny.
         let has_permissions = existing["Permissions"].get(0).is_some();
         if existing["Action"] == "allow" || has_permissions {

@@ -182,6 +182,9 @@ impl GatewayFlags {
                 call.print_stderr(&text);
             }
         }
+        if is_registering && self.wan_address.starts_with(':') {
+            call.print_stderr("Warning: -wan-address has no effect without a host; give HOST:PORT");
+        }
         if self.expose_servers {
             call.print_stderr(
                 "Warning: -expose-servers has no effect, because WAN federation is not supported; \
