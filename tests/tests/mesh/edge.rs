@@ -207,14 +207,24 @@ fn ingress_gateway_serves_tcp_hosts_wildcards_and_tls() {
     assert!(client.connect(tls, "other.example").is_err());
     assert!(get(tls, "secure.example", "/").is_err());
 
-    let mut expose = east.command();
-    expose.args(["connect", "expose", "-ingress-gateway=edge", "-service=db"]);
-    expose.arg(format!("-port={exposed}")).env("CONSUL_HTTP_TOKEN", MANAGEMENT_TOKEN);
-    let output = expose.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let expose = |flags: &[&str]| {
+        let mut command = east.command();
+        command.args(["connect", "expose"]).args(flags).env("CONSUL_HTTP_TOKEN", MANAGEMENT_TOKEN);
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    };
+    expose(&["-ingress-gateway=edge", "-service=db", &format!("-port={exposed}")]);
     call::wait_for_tcp(exposed, "db");
     east.allow("db", &[]);
     call::wait_for_tcp_denial(exposed, &db);
+
+    // The listener and the intention name the same service, which is in the gateway's namespace.
+    east.request("PUT", "/v1/namespace", &json!({"Name": "team"}));
+    expose(&["-ingress-gateway=team/edge", "-service=db", "-port=1"]);
+    let entry = east.get("/v1/config/ingress-gateway/edge?ns=team");
+    assert_eq!(entry["Listeners"][0]["Services"][0]["Namespace"], "team");
+    let intention = east.get("/v1/connect/intentions/exact?source=team/edge&destination=team/db");
+    assert_eq!(intention["Action"], "allow");
 
     east.delete_config("ingress-gateway", "edge");
     mesh::wait_eq("the listeners are gone", true, || Ok(get(hosts, "api.example", "/").is_err()));

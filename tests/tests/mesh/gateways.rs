@@ -1,8 +1,12 @@
 //! Calls between peers through mesh gateways, in every mix of Envoy and the built-in proxy.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpStream};
+
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, Service, ServiceSpec, Traffic,
 };
+use product_tests::ports;
 use product_tests::scratch::Scratch;
 use serde_json::json;
 
@@ -103,6 +107,57 @@ impl Peers {
         }
     }
 
+    /// Asserts that no kind of sidecar reaches an export that allows only the local `web`.
+    fn deny_everything(&self) {
+        let allow = |source| {
+            TCP.iter().chain(&HTTP).for_each(|(name, _)| self.east.allow(name, &[source]));
+        };
+        allow("web");
+        for caller in &self.callers {
+            for (service, backend) in &self.tcp {
+                call::wait_for_tcp_denial(caller.upstream(&service.name), backend);
+            }
+            for (service, backend) in &self.http {
+                let denied = mesh::wait("a request is denied", || {
+                    let text = marker();
+                    let request = HttpCall::new("POST", "/").body(&text);
+                    let response = request.send(caller.upstream(&service.name))?;
+                    if response.status == 403 { Ok(text) } else { Err(format!("{response:?}")) }
+                });
+                assert!(!backend.has_received(&denied));
+            }
+        }
+        allow("west/web");
+        self.call_everything();
+    }
+
+    /// Asserts that only `mesh:write` in the gateway's own partition obtains its private key.
+    fn request_gateway_certificate(&self) {
+        self.east.request("PUT", "/v1/partition", &json!({"Name": "team"}));
+        let spare = json!({"Kind": "mesh-gateway", "Name": "mesh-gateway", "ID": "spare", "Port": ports::free_port(),
+            "Check": {"TTL": "1h"}});
+        self.east.request("PUT", "/v1/agent/service/register", &spare);
+        let everything = r#"mesh = "read"
+            service_prefix "" { policy = "write" }
+            node_prefix "" { policy = "write" }
+            namespace_prefix "" { policy = "write" }"#;
+        for (rules, is_granted) in [
+            (everything, false),
+            (r#"mesh = "read"  partition "team" { mesh = "write" }"#, false),
+            (r#"mesh = "write""#, true),
+        ] {
+            let token = self.east.create_token(&["mesh-gateway"], rules).secret;
+            let agent = (Ipv4Addr::LOCALHOST, self.east.agent().spec.http_port);
+            let mut stream = TcpStream::connect(agent).unwrap();
+            let path = "/v1/agent/connect/proxy-config/spare";
+            write!(stream, "GET {path} HTTP/1.0\r\nX-Consul-Token: {token}\r\n\r\n").unwrap();
+            let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
+            let update = lines.find(|line| line.contains("exported~")).unwrap();
+            assert_eq!(update.contains("PRIVATE KEY"), is_granted, "{rules}");
+        }
+        self.east.deregister("spare");
+    }
+
     /// Asserts that the gateway applies the exporter's router to a name without instances.
     fn call_virtual_name(&self) {
         for caller in &self.callers {
@@ -115,6 +170,10 @@ impl Peers {
         assert_eq!(slow.send(self.callers[0].upstream(VIRTUAL)).unwrap().status, 504);
     }
 
+    fn envoy_caller(&self) -> &RunningProxy {
+        &self.sidecars[self.sidecars.len() - 2]
+    }
+
     fn server_name(&self, service: &str, peer: &str) -> String {
         let domain = trust_domain(&self.east);
         format!("{service}.default.default.{peer}.external.{domain}").to_lowercase()
@@ -122,7 +181,7 @@ impl Peers {
 
     /// Asserts that the gateway forwards only exports, and only for callers with an intention.
     fn probe(&self, gateway: &RunningProxy) {
-        let ((db, backend), domain) = (&self.tcp[0], trust_domain(&self.east));
+        let ((db, _), domain) = (&self.tcp[0], trust_domain(&self.east));
         let web = TlsClient::as_service(&self.west, "web");
         let exported = self.server_name(&db.name, "west");
         assert_eq!(web.call(gateway.port, &exported).unwrap(), db.name);
@@ -136,8 +195,11 @@ impl Peers {
             assert!(web.connect(gateway.port, &name).is_err(), "{name} is forwarded");
         }
         let (intruder, text) = (TlsClient::as_service(&self.west, "intruder"), marker());
-        assert!(intruder.send(gateway.port, &exported, &text).is_err());
-        assert!(!backend.has_received(&text));
+        for (db, backend) in &self.tcp {
+            let exported = self.server_name(&db.name, "west");
+            assert!(intruder.send(gateway.port, &exported, &text).is_err());
+            assert!(!backend.has_received(&text));
+        }
         let claim = format!("spiffe://{}/ns/default/dc/west/svc/web", trust_domain(&self.west));
         let forged = format!("x-forwarded-client-cert: By=x;URI={claim}\r\nx-marker: {text}\r\n");
         for (api, backend) in &self.http {
@@ -178,20 +240,23 @@ impl Peers {
         for (service, _) in &self.tcp {
             assert_eq!(web.call(service.public_port, "127.0.0.1").unwrap(), service.name);
         }
+        let has_secret = |envoy: &RunningProxy, text: &str| {
+            Ok(envoy.admin("/config_dump?resource=dynamic_active_secrets")?.contains(text))
+        };
+        let exporter_trusts = || has_secret(&self.sidecars[0], &trust_domain(&self.west));
+        let importer_trusts = || has_secret(self.envoy_caller(), "roots/peer/east");
+        assert_eq!((exporter_trusts(), importer_trusts()), (Ok(true), Ok(true)));
         let port = self.callers[0].upstream(TCP[1].0);
         let mut unrelated = TcpConnection::open(port).unwrap();
         unrelated.call().unwrap();
         self.east.export(&[TCP[1].0], "west");
         wait_until_unreachable(&self.tcp[0]);
-        let peer_domain = trust_domain(&self.west);
-        mesh::wait_eq("Envoy trusts the peer no more", false, || {
-            Ok(self.sidecars[0]
-                .admin("/config_dump?resource=dynamic_active_secrets")?
-                .contains(&peer_domain))
-        });
+        self.west.wait_for_passing(&format!("east/{}-sidecar-proxy", TCP[0].0), 0);
+        mesh::wait_eq("the exporter's Envoy trusts the peer no more", false, exporter_trusts);
         assert_eq!(unrelated.call().unwrap(), TCP[1].0);
         self.east.request("DELETE", "/v1/peering/west", &json!(null));
         wait_until_unreachable(&self.tcp[1]);
+        mesh::wait_eq("the importer's Envoy trusts the peer no more", false, importer_trusts);
     }
 }
 
@@ -222,8 +287,13 @@ fn every_mix_of_proxies_calls_through_gateways() {
     east.wait_for_passing("mesh-gateway", 1);
     east.export(&exported_names(), "west");
     peers.call_everything();
+    peers.deny_everything();
     peers.call_virtual_name();
     peers.probe(&first);
+    peers.request_gateway_certificate();
+    let envoy_caller = peers.envoy_caller();
+    let cluster = format!("cluster.Db-Envoy.default.east.external.{}", trust_domain(east));
+    assert!(envoy_caller.stat(&cluster, ".upstream_cx_total").unwrap() > 0);
     for prefix in ["cluster.exported~", "tcp.mesh_gateway_local_peered.Db-Envoy.default."] {
         assert!(first.stat(prefix, "stream_cx_total").unwrap() > 0, "{prefix}");
     }
@@ -237,9 +307,14 @@ fn every_mix_of_proxies_calls_through_gateways() {
     west.wait_for_passing(&imported, 2);
     traffic.assert_no_failures();
 
+    // A replaced gateway changes only the callers' endpoints.
+    let cluster_changes = || envoy_caller.stat("cluster_manager.cluster_modified", "").unwrap();
+    let before = cluster_changes();
     remove_gateway(east, first);
     west.wait_for_passing(&imported, 1);
     peers.call_everything();
+    assert_eq!(cluster_changes(), before);
+    peers.deny_everything();
     peers.call_virtual_name();
     peers.probe(&second);
 
@@ -253,6 +328,10 @@ fn every_mix_of_proxies_calls_through_gateways() {
         }
         let gateway = west.start_gateway(&GatewaySpec::mesh().id(&format!("{proxy:?}")), proxy);
         peers.call_everything();
+        if proxy == Proxy::Envoy {
+            let cluster = format!("cluster.{}", peers.server_name(TCP[0].0, "west"));
+            assert!(gateway.stat(&cluster, ".upstream_cx_total").unwrap() > 0);
+        }
         remove_gateway(west, gateway);
     }
     west.delete_config("proxy-defaults", "global");
@@ -267,7 +346,6 @@ fn every_mix_of_proxies_calls_through_gateways() {
             "Address": "127.0.0.1", "Port": second.port, "TaggedAddresses": {"wan": wan},
         }),
     );
-    let envoy_caller = &peers.sidecars[peers.sidecars.len() - 2];
     mesh::wait_eq("Envoy has the host name", true, || {
         Ok(envoy_caller.admin("/clusters")?.contains("hostname::localhost"))
     });
@@ -279,6 +357,7 @@ fn every_mix_of_proxies_calls_through_gateways() {
 
 #[test]
 fn guide_runs_as_written() {
-    let commands = page::run(page::read("docs/guides/gateways.md"));
-    assert!(commands > 20, "only {commands} commands were run");
+    let walkthrough = page::read("docs/start/gateways.md");
+    let commands = page::run(walkthrough + &page::read("docs/guides/gateways.md"));
+    assert!(commands > 25, "only {commands} commands were run");
 }
