@@ -113,6 +113,7 @@ fn terminates_http_and_routes_a_virtual_name_within_the_cluster() {
     }));
     cluster.write_config_entry(&json!({"Kind": "service-router", "Name": "shop", "Routes": [
         {"Match": {"HTTP": {"PathPrefix": "/api"}}, "Destination": {"Service": "api"}},
+        {"Match": {"HTTP": {"PathPrefix": "/far"}}, "Destination": {"Service": "far"}},
     ]}));
     export(&mut cluster, &["shop"], &["west", "north"]);
     let found = plan(&cluster);
@@ -133,9 +134,7 @@ fn terminates_http_and_routes_a_virtual_name_within_the_cluster() {
     };
     assert_eq!(api.tls, Some(expected));
 
-    export(&mut cluster, &["*"], &["west"]);
-    let found = plan(&cluster);
-    let far = &found.clusters[clusters(chain(&found, &exported("far", "west")))[0]];
+    let far = &found.clusters[clusters(shop)[1]];
     assert_eq!(far.discovery, Discovery::Static(Endpoints::unavailable(UpstreamError::NotLocal)));
 }
 
