@@ -26,6 +26,8 @@ use crate::{
     trust::Trust,
 };
 
+const REQUIRES_JWT: &str = "An intention of the service requires a JWT, which is not supported";
+
 /// The intentions and trust bundles that govern connections to one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -37,7 +39,7 @@ pub struct InboundPolicy {
     /// Settings from the `mesh` config entry, which apply before intentions see a request.
     #[serde(default)]
     pub normalization: RequestNormalization,
-    /// `true` if an intention requires a JWT. The service's proxies then admit no request.
+    /// `true` if an intention requires a JWT. The service's proxies then admit no caller.
     #[serde(default)]
     pub requires_jwt: bool,
 }
@@ -52,17 +54,14 @@ impl InboundPolicy {
             .unwrap_or_default();
         let entries = reader.query_unfiltered(&IntentionsTo { services: vec![service.clone()] });
         let mut entries = entries.iter().filter_map(|entry| ServiceIntentions::of(entry));
-        let requires_jwt = entries.any(|entry| {
-            let permissions = entry.sources.iter().flat_map(|source| &source.permissions);
-            let mut all = entry.jwt.iter().chain(permissions.filter_map(|item| item.jwt.as_ref()));
-            all.any(|jwt| !jwt.providers.is_empty())
-        });
+        let requires_jwt = entries.any(|entry| !entry.jwt_providers().is_empty());
         Self { rules, trust, normalization, requires_jwt }
     }
 
     /// Authorizes a connection by the URI in the caller's certificate, as the proxies do.
     pub fn authorize(&self, uri: &str, default: DefaultPolicy) -> Decision {
         match &self.trust {
+            _ if self.requires_jwt => deny(REQUIRES_JWT.into()),
             Some(trust) => authorize(&self.rules, uri, trust, default),
             None => deny("the cluster has no certificate authority yet".into()),
         }
@@ -72,13 +71,13 @@ impl InboundPolicy {
     /// is denied regardless of intentions, because the service's proxies do not trust that peer's
     /// certificates.
     pub fn decide(&self, caller: &Caller, default: DefaultPolicy) -> Decision {
-        self.check_export(caller).map_or_else(deny, |()| decide(&self.rules, caller, default))
+        self.check_caller(caller).map_or_else(deny, |()| decide(&self.rules, caller, default))
     }
 
     /// Authorizes a request like [`Self::authorize`], evaluating L7 permissions.
     pub fn authorize_request(&self, uri: &str, head: Parts, default: DefaultPolicy) -> Decision {
         match self.trust.as_ref().map(|trust| trust.callers(uri)) {
-            Some(Ok(names)) => self.decide_for_names(&names, head, default),
+            Some(Ok(names)) if !self.requires_jwt => self.decide_for_names(&names, head, default),
             _ => self.authorize(uri, default),
         }
     }
@@ -86,7 +85,7 @@ impl InboundPolicy {
     /// Authorizes a request like [`Self::decide`], evaluating L7 permissions.
     pub fn decide_request(&self, caller: &Caller, head: Parts, default: DefaultPolicy) -> Decision {
         let names = std::slice::from_ref(caller);
-        self.check_export(caller)
+        self.check_caller(caller)
             .map_or_else(deny, |()| self.decide_for_names(names, head, default))
     }
 
@@ -96,18 +95,16 @@ impl InboundPolicy {
         mut head: Parts,
         default: DefaultPolicy,
     ) -> Decision {
-        if self.requires_jwt {
-            return deny(
-                "An intention of the service requires a JWT, which is not supported".into(),
-            );
-        }
         match Normalizer::new(&self.normalization).apply(&mut head) {
             Ok(()) => Access::new(&self.rules, names, default).decide(&head),
             Err(rejection) => deny(format!("The request is not forwarded: {rejection}")),
         }
     }
 
-    fn check_export(&self, caller: &Caller) -> Result<(), String> {
+    fn check_caller(&self, caller: &Caller) -> Result<(), String> {
+        if self.requires_jwt {
+            return Err(REQUIRES_JWT.into());
+        }
         let peer = &*caller.peer;
         let is_exported =
             |trust: &Trust| trust.callers.iter().any(|name| name.eq_ignore_ascii_case(peer));

@@ -36,6 +36,8 @@ pub enum IdentityError {
     /// The URI is invalid, or identifies an agent or a gateway.
     #[error("the certificate does not contain a service identity")]
     NotAService,
+    #[error("the certificate's URI has a query, a fragment, or an escaped letter, digit or -._~")]
+    NotCanonical,
     /// The trust domain belongs neither to the local cluster nor to a peer that is allowed to
     /// connect.
     #[error(
@@ -62,12 +64,15 @@ impl Trust {
     /// peering with the service's cluster, or a single `Caller` for a local service.
     ///
     /// # Errors
-    /// Fails if the URI is not a service identity, or if its trust domain is unknown or claimed by
-    /// unrelated peers.
+    /// Fails if the URI is not a service identity in canonical form, or if its trust domain is
+    /// unknown or claimed by unrelated peers.
     pub fn callers(&self, uri: &str) -> Result<Vec<Caller>, IdentityError> {
         let Some(SpiffeId::Service(id)) = SpiffeId::parse(uri) else {
             return Err(IdentityError::NotAService);
         };
+        if !is_canonical(uri) {
+            return Err(IdentityError::NotCanonical);
+        }
         let ServiceId { host, partition, namespace, name, .. } = id;
         if self.is_local(&host) {
             let service = Service { name, tenancy: Tenancy { partition, namespace } };
@@ -146,6 +151,16 @@ impl Trust {
     }
 }
 
+/// Returns `false` for other spellings of an ID, such as `%77eb` for `web`. Envoy matches IDs as
+/// text and so denies them.
+fn is_canonical(uri: &str) -> bool {
+    let is_needless = |escape: &str| {
+        let byte = escape.get(..2).and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
+    };
+    !uri.contains(['?', '#']) && !uri.split('%').skip(1).any(is_needless)
+}
+
 /// Returns the partition from which the peer exports its services.
 fn exported_partition(bundle: &TrustBundle) -> &str {
     if bundle.exported_partition.is_empty() { DEFAULT } else { &bundle.exported_partition }
@@ -194,6 +209,15 @@ mod tests {
     const HOME: &str = "spiffe://HOME.consul/ns/default/dc/dc1/svc/web";
     const EAST_WEB_URI: &str = "spiffe://east.consul/ns/default/dc/dc1/svc/web";
     const EAST_TEAM_WEB_URI: &str = "spiffe://east.consul/ap/team/ns/default/dc/dc1/svc/web";
+
+    #[test]
+    fn rejects_other_spellings_of_an_id() {
+        let callers = |name| caller_peers(&trust(&[]), &HOME.replace("web", name));
+        for name in ["%77eb", "a%2Db", "web?x", "web#x"] {
+            assert_eq!(callers(name), Err(IdentityError::NotCanonical), "{name}");
+        }
+        assert!(callers("a%2Fb%20%C3%A9%2577").is_ok());
+    }
 
     #[test]
     fn peer_cannot_claim_local_trust_domain() {

@@ -1,7 +1,7 @@
 //! Runs the requests in `calls.json` against the policy that the API evaluates.
 
 use mesh::{DefaultPolicy, InboundPolicy, request::RequestSpec};
-use model::intention::Service;
+use model::intention::{Caller, Service};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
@@ -55,7 +55,7 @@ fn requests_match_call_table() {
 }
 
 #[test]
-fn jwt_requirement_of_entry_denies_every_request() {
+fn jwt_requirement_of_entry_denies_every_call() {
     let provider = json!({
         "Kind": "jwt-provider", "Name": "sso", "Issuer": "sso",
         "JSONWebKeySet": {"Local": {"Filename": "keys.json"}},
@@ -64,10 +64,16 @@ fn jwt_requirement_of_entry_denies_every_request() {
         "Kind": "service-intentions", "Name": "db", "JWT": {"Providers": [{"Name": "sso"}]},
         "Sources": [{"Name": "web", "Action": "allow"}],
     });
-    let decision = policy_with([&provider, &intentions]).authorize_request(
-        "spiffe://home.consul/ns/default/dc/dc1/svc/web",
-        RequestSpec::default().to_head().unwrap(),
-        DefaultPolicy::Explicit(true),
-    );
-    assert!(!decision.allowed && decision.reason.contains("requires a JWT"), "{decision:?}");
+    let (policy, default) = (policy_with([&provider, &intentions]), DefaultPolicy::Explicit(true));
+    let uri = "spiffe://home.consul/ns/default/dc/dc1/svc/web";
+    let caller = Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
+    let head = || RequestSpec::default().to_head().unwrap();
+    for decision in [
+        policy.authorize(uri, default),
+        policy.authorize_request(uri, head(), default),
+        policy.decide(&caller, default),
+        policy.decide_request(&caller, head(), default),
+    ] {
+        assert!(!decision.allowed && decision.reason.contains("requires a JWT"), "{decision:?}");
+    }
 }
