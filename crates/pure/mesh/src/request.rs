@@ -16,6 +16,7 @@ mod client_cert;
 mod head;
 mod matcher;
 mod normalize;
+mod opaque;
 mod permission;
 mod retry;
 mod route;
@@ -24,7 +25,8 @@ pub use client_cert::{FORWARDED_CLIENT_CERT, ForwardedCert, forwarded_uri, forwa
 pub use head::{
     FORWARDED_PROTO, MAX_HEAD_BYTES, Rejection, RequestSpec, is_grpc, remove_hop_by_hop, sanitize,
 };
-pub use normalize::Normalizer;
+pub use normalize::{DOT_SEGMENT_PATTERN, Normalizer};
+pub use opaque::{Opening, opaque_cluster};
 pub use permission::{Access, Authorizer};
 pub use retry::{Outcome, RetryPolicy};
 pub use route::{Affinity, CompiledRoute, Destination, HeaderEdits, Router, route_problem};

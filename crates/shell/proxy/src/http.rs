@@ -8,11 +8,13 @@
 //! request of an open connection. The decisions themselves are made by [`mesh::request`].
 //!
 //! The proxy follows Envoy, except where that would break calls that work over TCP: a request has
-//! no timeout unless its route sets one, and upgrades are not limited to WebSocket.
+//! no timeout unless its route sets one and keeps its HTTP version, upgrades are not limited to
+//! WebSocket, and [`opaque`] relays other protocols where no rule needs requests.
 
 mod client;
 mod deadline;
 mod executor;
+mod opaque;
 mod reply;
 mod request_body;
 
@@ -32,14 +34,22 @@ use mesh::request::MAX_HEAD_BYTES;
 use rustls::pki_types::CertificateDer;
 use tokio::time::sleep;
 
-pub(crate) use self::pool::Pool;
 use self::{client::Client, exchange::Session, executor::Executor, pool::STREAM_WINDOW};
-use crate::{chain::ChainHandle, connection::ConnectionContext, dialer::Dialer, stream::Stream};
+pub(crate) use self::{opaque::Undetected, pool::Pool};
+use crate::{
+    chain::ChainHandle,
+    connection::{ConnectionContext, poll_when_woken},
+    dialer::Dialer,
+    stream::Stream,
+};
 
 /// Time after which a client's connection without requests is closed. Equal to Envoy's default.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Time in which a newly denied client's requests may finish before its connection is closed.
 const REVOCATION_GRACE: Duration = Duration::from_secs(1);
+/// Idle time after which a shutdown closes an HTTP/1.1 connection. The next request of a busier one
+/// could cross the close and fail, so that request's response closes it instead.
+const DRAIN_IDLE_TIME: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent requests on a client's HTTP/2 connection.
 const MAX_STREAMS: u32 = 1_024;
 /// Maximum size of the unforwarded request bodies of a client's HTTP/2 connection, in bytes.
@@ -94,16 +104,12 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
     });
     let mut connection =
         pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
-    let mut revoked = pin!(wait_for_revocation(session));
-    // Polling a token takes its lock, which a child token does not share with other connections.
-    let draining = connections.draining.child_token();
+    let mut revoked = pin!(poll_when_woken(wait_for_revocation(session)));
     tokio::select! {
         biased;
         result = connection.as_mut() => return log_end(result),
         () = revoked.as_mut() => return,
-        () = draining.cancelled() => {}
-        () = session.closing.notified() => {}
-        () = session.activity.wait_until_idle_for(IDLE_TIMEOUT) => {}
+        () = poll_when_woken(wait_for_closing(session)) => {}
     }
     connection.as_mut().graceful_shutdown();
     // A client that stalls in a request's head, or ignores GOAWAY, would keep the connection open.
@@ -112,6 +118,18 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         result = connection => log_end(result),
         () = revoked => {}
         () = session.activity.wait_until_idle_for(connections.limits.drain_timeout) => {}
+    }
+}
+
+/// Waits until the connection should accept no further request.
+async fn wait_for_closing(session: &Session) {
+    tokio::select! {
+        () = session.connections.draining.cancelled() => {}
+        () = session.closing.notified() => {}
+        () = session.activity.wait_until_idle_for(IDLE_TIMEOUT) => return,
+    }
+    if session.close_after_next_response() {
+        session.activity.wait_until_idle_for(DRAIN_IDLE_TIME).await;
     }
 }
 

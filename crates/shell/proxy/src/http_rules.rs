@@ -3,8 +3,9 @@
 use mesh::{
     Trust,
     plan::{ClientCertHeader, DownstreamTls, FilterChain, Forwarding},
-    request::{Authorizer, Normalizer, Router},
+    request::{Authorizer, Normalizer, Router, opaque_cluster},
 };
+use model::Str;
 
 #[derive(Debug)]
 pub(crate) struct HttpRules {
@@ -14,6 +15,8 @@ pub(crate) struct HttpRules {
     pub(crate) router: Router,
     pub(crate) client_cert_header: ClientCertHeader,
     pub(crate) is_tls: bool,
+    /// The destination of connections that do not carry HTTP; `None` if they are rejected.
+    pub(crate) opaque_cluster: Option<Str>,
 }
 
 impl HttpRules {
@@ -29,6 +32,7 @@ impl HttpRules {
             router: Router::new(http),
             client_cert_header: http.client_cert_header,
             is_tls: config.tls.is_some(),
+            opaque_cluster: opaque_cluster(config).cloned(),
         })
     }
 }

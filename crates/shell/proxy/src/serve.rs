@@ -27,7 +27,7 @@ use crate::{
     clients::{ClientLimiter, HandshakePermit},
     connection::{CloseReason, ConnectionContext, poll_when_woken},
     dialer::{Dialer, Upstream},
-    http::{self, HttpContext, Pool},
+    http::{self, HttpContext, Pool, Undetected},
     log_throttle::ThrottledLog,
     read_ahead::ReadAhead,
     relay::RelayError,
@@ -327,9 +327,19 @@ impl<A: Authority> Server<A> {
     }
 
     async fn forward_http(&self, downstream: Downstream, stats: &ListenerStats) {
-        let Downstream { stream, chain, certificates, uri, local_uri } = downstream;
+        let Downstream { mut stream, chain, certificates, uri, local_uri } = downstream;
         stats.forwarded.increment();
         let _open = stats.open.acquire(None);
+        let undetected = Undetected {
+            stream: &mut stream,
+            uri: uri.as_deref().unwrap_or_default(),
+            chain: chain.clone(),
+            dialer: &self.dialer,
+            connections: &self.connections,
+        };
+        if Box::pin(undetected.relay_unless_http()).await {
+            return;
+        }
         let is_http = |chain: &Chain| matches!(chain.config.forwarding, Forwarding::Http(_));
         // Requests in flight may finish; the handle already refuses new ones.
         let gone =

@@ -1,6 +1,7 @@
 //! A connection in either direction, with or without TLS.
 
 use std::{
+    future::poll_fn,
     io::{self, IoSlice},
     pin::Pin,
     sync::Arc,
@@ -11,6 +12,7 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
 
 use crate::{
+    buffer::Buffer,
     read_ahead::ReadAhead,
     socket::{PollTransmitted, ResetOnDrop, Socket},
     stats::Traffic,
@@ -20,7 +22,7 @@ use crate::{
 #[derive(Debug)]
 pub(crate) struct Stream {
     transport: Transport,
-    /// Bytes that were read from the socket to choose a filter chain, and are yet to be returned.
+    /// Bytes that were read to choose a filter chain or a protocol, and are yet to be returned.
     unread: Vec<u8>,
     traffic: Arc<Traffic>,
 }
@@ -62,6 +64,24 @@ macro_rules! either {
             }
         }
     };
+}
+
+impl Stream {
+    /// Adds to the bytes that [`Self::peeked`] returns. Returns `false` at the end of the stream.
+    pub(crate) async fn peek_more(&mut self) -> io::Result<bool> {
+        poll_fn(|cx| {
+            let mut bytes = Buffer::acquire();
+            let mut read = ReadBuf::new(&mut bytes);
+            ready!(either!(self, stream => stream.poll_read(cx, &mut read)))?;
+            self.unread.extend_from_slice(read.filled());
+            Poll::Ready(Ok(!read.filled().is_empty()))
+        })
+        .await
+    }
+
+    pub(crate) fn peeked(&self) -> &[u8] {
+        &self.unread
+    }
 }
 
 impl AsyncRead for Stream {

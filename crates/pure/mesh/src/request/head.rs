@@ -94,7 +94,10 @@ pub fn sanitize(head: &mut Parts, is_tls: bool) -> Result<(), Rejection> {
         return Err(Rejection::NoPath);
     }
     let headers = &mut head.headers;
-    if tokens(headers, &TRANSFER_ENCODING).any(|token| !token.eq_ignore_ascii_case("chunked")) {
+    let mut codings = headers.get_all(TRANSFER_ENCODING).iter().map(HeaderValue::as_bytes);
+    if codings.next().is_some_and(|coding| !coding.eq_ignore_ascii_case(b"chunked"))
+        || codings.next().is_some()
+    {
         return Err(Rejection::BadRequest("the only supported transfer coding is chunked"));
     }
     let upgrade = upgrade_protocol(head.version, headers);
@@ -171,7 +174,7 @@ fn upgrade_protocol(version: Version, headers: &HeaderMap) -> Option<HeaderValue
     let protocol = headers.get(UPGRADE)?;
     let carries_requests = |token: &str| {
         let token = token.to_ascii_lowercase();
-        ["h2", "http/", "tls"].iter().any(|prefix| token.starts_with(prefix))
+        token.contains("h2c") || ["h2", "http/", "tls"].iter().any(|it| token.starts_with(it))
     };
     let is_upgrade = version == Version::HTTP_11
         && protocol.to_str().is_ok()
@@ -295,7 +298,7 @@ mod tests {
             received(Version::HTTP_11, "/", &headers).unwrap()
         };
         assert_eq!(upgrade("SPDY/3.1"), "/ connection=upgrade host=db upgrade=SPDY/3.1");
-        for protocol in ["h2c", "websocket, H2C", "TLS/1.2"] {
+        for protocol in ["h2c", "websocket, H2C", "websocket h2c", "TLS/1.2"] {
             assert_eq!(upgrade(protocol), "/ host=db");
         }
     }

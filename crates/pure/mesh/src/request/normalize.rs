@@ -7,6 +7,9 @@ use model::config_entry::RequestNormalization;
 
 use super::head::{Rejection, is_grpc, with_query};
 
+/// The expression with which Envoy makes the check of [`has_dot_segment`].
+pub const DOT_SEGMENT_PATTERN: &str = r".*/\.\.?;.*";
+
 /// The compiled `RequestNormalization` of the `mesh` config entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Normalizer {
@@ -100,6 +103,12 @@ impl Normalizer {
     }
 }
 
+/// Returns `true` if a segment is `.` or `..` with parameters. Envoy leaves one where it was spelled
+/// as `%2e%2e;x` or `\..;x`, and a servlet container would resolve it after authorization.
+pub(super) fn has_dot_segment(path: &str) -> bool {
+    path.contains(';') && (path.contains("/.;") || path.contains("/..;"))
+}
+
 /// Decodes escaped slashes and backslashes. Returns `None` if there are none.
 fn unescape_slashes(path: &str) -> Option<String> {
     const ESCAPES: [(&str, &str); 4] = [("%2F", "/"), ("%2f", "/"), ("%5C", "\\"), ("%5c", "\\")];
@@ -120,13 +129,17 @@ const fn needs_escape(byte: u8) -> bool {
 /// Resolves dot segments, treats backslashes as slashes, and spells each character in one way.
 fn resolve(path: &str) -> Result<String, Rejection> {
     let mut resolved = String::with_capacity(path.len());
-    let mut segments = path.split(['/', '\\']).skip(1).peekable();
+    // Like Envoy, recognizes a dot segment's parameters before it decodes anything.
+    let segments = path.split('/').map(|segment| match segment.split_once(';') {
+        Some((dots @ ("." | ".."), _)) => dots,
+        _ => segment,
+    });
+    let mut segments = segments.flat_map(|segment| segment.split('\\')).skip(1).peekable();
     while let Some(segment) = segments.next() {
         let start = resolved.len();
         resolved.push('/');
         push_segment(&mut resolved, segment.as_bytes())?;
-        // Servlet containers ignore a segment's parameters, so `..;x` is a dot segment too.
-        let end = match resolved.get(start..).and_then(|segment| segment.split(';').next()) {
+        let end = match resolved.get(start..) {
             Some("/.") => start,
             Some("/..") => resolved.get(..start).and_then(|parent| parent.rfind('/')).unwrap_or(0),
             _ => continue,
@@ -186,6 +199,7 @@ fn forms_escape(text: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
+    use syntax::pattern::Pattern;
 
     use super::{super::head::request, *};
 
@@ -208,6 +222,8 @@ mod tests {
             ("/a/./b/.", "/a/b/"),
             ("/../..", "/"),
             ("/a/..;x/b/.;y/c;z", "/b/c;z"),
+            ("/a/%2e%2e;x/b\\..;y", "/a/..;x/b/..;y"),
+            ("/a/..;x\\b/c", "/c"),
             ("/a//../b", "/a/b"),
             ("/a/%2e%2E/b", "/b"),
             ("/a\\..\\b", "/b"),
@@ -265,7 +281,10 @@ mod tests {
         ) {
             let settings = RequestNormalization { merge_slashes, ..Default::default() };
             let once = normalized(&settings, &path).unwrap();
-            prop_assert_eq!(&normalized(&settings, &once).unwrap(), &once);
+            static PATTERN: std::sync::LazyLock<Pattern> =
+                std::sync::LazyLock::new(|| Pattern::new(DOT_SEGMENT_PATTERN).unwrap());
+            prop_assert_eq!(PATTERN.is_match(&once), has_dot_segment(&once));
+            prop_assert!(has_dot_segment(&once) || normalized(&settings, &once).unwrap() == once);
             let decoded = once.to_lowercase().replace("%2e", ".");
             prop_assert!(decoded.split(['/', '\\']).all(|segment| !matches!(segment, "." | "..")));
         }

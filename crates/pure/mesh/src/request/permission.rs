@@ -2,6 +2,7 @@
 //!
 //! The first rule that matches the caller applies. If it has permissions, the first one that
 //! matches the request decides. If none does, the default policy decides, and never a later rule.
+//! A path that the application may resolve further is denied before any permission sees it.
 
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use syntax::pattern::Compiler;
 use super::{
     client_cert::forwarded_uri,
     matcher::{Conditions, HeaderMatcher, TextMatcher, TextSpec, compiler},
+    normalize::has_dot_segment,
 };
 use crate::{
     authorize::{Decision, DefaultPolicy, decide_any},
@@ -144,6 +146,7 @@ impl Access {
     pub fn allows(&self, head: &Parts) -> bool {
         match &self.0 {
             Grant::Constant(decision) => decision.allowed,
+            Grant::ByRequest { .. } if has_dot_segment(head.uri.path()) => false,
             Grant::ByRequest { permissions, default, .. } => permissions
                 .iter()
                 .find(|permission| permission.conditions.matches(head))
@@ -158,6 +161,11 @@ impl Access {
             Grant::ByRequest { permissions, index, rule, .. } => (permissions, *index, rule),
         };
         let reason = match permissions.iter().position(|item| item.conditions.matches(head)) {
+            _ if has_dot_segment(head.uri.path()) => {
+                format!(
+                    "The path has a dot segment with parameters, denied by L7 intention: {rule}"
+                )
+            }
             Some(position) => format!("Matched Permissions[{position}] of L7 intention: {rule}"),
             None => {
                 format!("Matched no permission, so the default applies, in L7 intention: {rule}")

@@ -1,10 +1,18 @@
 //! One request and its response, from the checks on the request to the head of the response.
 
-use std::{future::poll_fn, pin::pin, sync::Arc, task::Poll};
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    task::Poll,
+};
 
 use http::{
     HeaderValue, Method, Request, Response, StatusCode, Version,
-    header::{CONTENT_LENGTH, EXPECT, SET_COOKIE, TRANSFER_ENCODING, UPGRADE},
+    header::{CONNECTION, CONTENT_LENGTH, EXPECT, SET_COOKIE, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
 };
 use http_body_util::{Either, Full};
@@ -48,6 +56,8 @@ pub(super) struct Session {
     pub(super) activity: Activity,
     /// Signals that the connection should close once its requests have finished.
     pub(super) closing: Notify,
+    has_served_http1: AtomicBool,
+    is_closing: AtomicBool,
     dialer: Arc<Dialer>,
     pool: Arc<Pool>,
     tunnel: Mutex<Option<Box<Tunnel>>>,
@@ -61,8 +71,26 @@ impl Session {
         pool: Arc<Pool>,
         connections: ConnectionContext,
     ) -> Self {
-        let (activity, closing, tunnel) = Default::default();
-        Self { client, chain, connections, activity, closing, dialer, pool, tunnel }
+        let (activity, closing, has_served_http1, is_closing, tunnel) = Default::default();
+        Self {
+            client,
+            chain,
+            connections,
+            activity,
+            closing,
+            has_served_http1,
+            is_closing,
+            dialer,
+            pool,
+            tunnel,
+        }
+    }
+
+    /// Adds `Connection: close` to further responses. Returns `false` unless the client uses HTTP/1.
+    pub(super) fn close_after_next_response(&self) -> bool {
+        let is_http1 = self.has_served_http1.load(Relaxed);
+        self.is_closing.store(is_http1, Relaxed);
+        is_http1
     }
 
     pub(super) fn take_tunnel(&self) -> Option<Box<Tunnel>> {
@@ -72,6 +100,9 @@ impl Session {
     pub(super) async fn respond(&self, request: Request<Incoming>) -> Response<ResponseBody> {
         let (mut head, body) = request.into_parts();
         let is_grpc = is_grpc(&head.headers);
+        if head.version != Version::HTTP_2 {
+            self.has_served_http1.store(true, Relaxed);
+        }
         let chain = self.chain.current();
         let result = match chain.as_ref().and_then(|chain| Some((chain, chain.http.as_ref()?))) {
             Some((chain, rules)) => match self.admit(chain, rules, &mut head) {
@@ -88,11 +119,15 @@ impl Session {
                 result.as_ref().map_or_else(|reply| reply.status_and_text().0, Response::status);
             chain.stats.count_response(status.as_u16());
         }
-        result.unwrap_or_else(|reply| {
+        let mut response = result.unwrap_or_else(|reply| {
             // Counts as activity, so that a client with only denied requests is not idle.
             drop(self.activity.begin());
             reply.to_response(is_grpc).map(|text| Either::Right(Full::new(text)))
-        })
+        });
+        if self.is_closing.load(Relaxed) && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
 
     /// Brings the request into the form in which it is forwarded, and authorizes that form.

@@ -1,4 +1,4 @@
-//! Delivery of a request to a cluster: choice of endpoint and HTTP version, and retries.
+//! Delivery of a request to a cluster: choice of endpoint and connection, and retries.
 //!
 //! A request is sent again in three cases. The first two need no retry policy, because the request
 //! cannot take effect twice.
@@ -17,10 +17,7 @@ use http::{
     uri::{Authority, Scheme},
 };
 use hyper::body::Incoming;
-use mesh::{
-    plan::{Discovery, Protocol},
-    request::{CompiledRoute, FORWARDED_PROTO, Outcome, is_grpc},
-};
+use mesh::request::{CompiledRoute, FORWARDED_PROTO, Outcome};
 use tokio::time::sleep;
 
 use super::{
@@ -90,7 +87,8 @@ impl Delivery<'_> {
     async fn attempt(&self) -> Result<(Response<Incoming>, Lease), Failure> {
         let mut resends = 0;
         loop {
-            let (mut lease, need) = self.lease(resends > 0).await.map_err(Failure::Dial)?;
+            let need = self.need(resends > 0);
+            let mut lease = self.lease(need).await.map_err(Failure::Dial)?;
             let request = self.request(&lease.target, need);
             let (is_unsent, error) = match lease.send(request).await {
                 Ok(response) => {
@@ -120,45 +118,34 @@ impl Delivery<'_> {
     }
 
     /// Obtains a connection, trying other endpoints if the first is unreachable.
-    async fn lease(&self, is_resend: bool) -> Result<(Lease, Need), DialError> {
+    async fn lease(&self, need: Need) -> Result<Lease, DialError> {
         let select = |tried: &[Target]| match self.hash {
             Some(hash) => self.dialer.select_by_hash(self.cluster, hash, tried),
             None => self.dialer.select(self.cluster, tried),
         };
         let (mut target, mut tried) = (select(&[])?, Vec::new());
         loop {
-            let need = self.need(&target, is_resend);
             let error = match self.pool.lease(self.dialer, &target, need).await {
                 Err(error @ DialError::Failed(_)) => error,
-                result => return result.map(|lease| (lease, need)),
+                result => return result,
             };
             tried.push(target);
             match select(&tried) {
                 Ok(next) if tried.len() < self.connections.limits.max_dial_attempts => {
-                    target = next
+                    target = next;
                 }
                 _ => return Err(error),
             }
         }
     }
 
-    /// Chooses the HTTP version. Proxies accept both, so an upgrade can always use HTTP/1.1, and
-    /// gRPC can use HTTP/2 even if its service declares `http`.
-    fn need(&self, target: &Target, is_resend: bool) -> Need {
-        let (config, head) = (target.config(), self.head);
-        let is_http2 = match config.protocol {
-            Protocol::Tcp | Protocol::Http => {
-                head.version == Version::HTTP_2 && is_grpc(&head.headers)
-            }
-            // As with Envoy, the application gets the version that the client used.
-            _ if matches!(config.discovery, Discovery::Application(_)) => {
-                head.version == Version::HTTP_2
-            }
-            Protocol::Http2 | Protocol::Grpc => true,
-        };
+    /// Keeps the client's HTTP version, whatever protocol the service declares. Proxies accept both
+    /// versions, and an application may speak only the one that its clients use.
+    fn need(&self, is_resend: bool) -> Need {
+        let head = self.head;
         if head.headers.contains_key(UPGRADE) {
             Need::Upgrade
-        } else if is_http2 {
+        } else if head.version == Version::HTTP_2 {
             Need::Http2
         } else if is_resend {
             Need::NewHttp1

@@ -2,37 +2,22 @@
 
 use std::time::Duration;
 
-use mesh::{
-    DefaultPolicy,
-    plan::{Authorization, ClientCertHeader, DownstreamTls, Plan},
-};
-use model::{config_entry::UpstreamLimits, intention::Service};
+use mesh::plan::ClientCertHeader;
+use model::config_entry::UpstreamLimits;
 use serde_json::json;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
 
 use crate::{
     http_fixture::{
-        HttpProxy, Script, app_cluster, chain, db_identity, header, http, route, static_cluster,
+        HttpProxy, Script, app_cluster, deny_admin, header, http, require_intention, route,
+        static_cluster,
     },
-    sidecar::{connect_tls, free_port},
+    sidecar::free_port,
     wait::with_timeout,
 };
 
 const POST: &str = "POST / HTTP/1.1\nhost: db\ncontent-length: 4\n\nbody";
 const UPGRADE: &str = "connection: Upgrade\nupgrade: websocket\n";
-
-fn require_intention(plan: &mut Plan, allows: bool) {
-    let destination = Service::in_default_tenancy("db");
-    let default = DefaultPolicy::Explicit(allows);
-    let chain = chain(plan);
-    chain.authorization = Some(Authorization { destination, rules: Vec::new(), default });
-    chain.tls = Some(DownstreamTls::Mutual { identity: db_identity(), peers: [].into() });
-}
-
-async fn web(proxy: &HttpProxy) -> Script<impl AsyncRead + AsyncWrite + Unpin + use<>> {
-    let identity = proxy.home.identity("web");
-    Script::new(connect_tls(proxy.port, &identity, &proxy.home, "db").await.unwrap())
-}
 
 #[tokio::test]
 async fn streams_bodies_and_trailers_without_hop_by_hop_headers() {
@@ -214,7 +199,7 @@ async fn requests_wait_for_connection_up_to_limit() {
 async fn writes_client_certificate_header_in_each_mode() {
     let mut proxy = HttpProxy::start(|plan| require_intention(plan, true)).await;
     let (db, web_uri) = (proxy.home.uri("db"), proxy.home.uri("web"));
-    let mut client = web(&proxy).await;
+    let mut client = proxy.web().await;
     for (mode, start) in [
         (ClientCertHeader::Sanitize, None),
         (ClientCertHeader::SanitizeSet, Some(format!("By={db};Hash="))),
@@ -239,7 +224,7 @@ async fn writes_client_certificate_header_in_each_mode() {
 async fn denial_applies_to_open_connections_streams_and_upgrades() {
     let mut proxy = HttpProxy::start(|plan| require_intention(plan, true)).await;
     let (mut idle, mut stream, mut socket) =
-        (web(&proxy).await, web(&proxy).await, web(&proxy).await);
+        (proxy.web().await, proxy.web().await, proxy.web().await);
     socket.send(&format!("GET / HTTP/1.1\nhost: db\n{UPGRADE}\nearly")).await;
     let mut socket_server = proxy.server().await;
     assert_eq!(header(&socket_server.head().await, "upgrade"), Some("websocket"));
@@ -268,15 +253,96 @@ async fn denial_applies_to_open_connections_streams_and_upgrades() {
 }
 
 #[tokio::test]
+async fn no_request_hides_behind_another() {
+    const HIDDEN: &str = "GET /admin HTTP/1.1\nhost: db\n\n";
+    let proxy = HttpProxy::start(|plan| {
+        require_intention(plan, true);
+        deny_admin(plan, "web");
+    })
+    .await;
+    let start = "POST / HTTP/1.1\nhost: db\n";
+    for framing in [
+        "content-length: 0\ncontent-length: 33\n\n",
+        "content-length: +33\n\n",
+        "content-length : 33\n\n",
+        "transfer-encoding: chunked, identity\n\n0\n\n",
+        "transfer-encoding: identity\ntransfer-encoding: chunked\n\n0\n\n",
+        "transfer-encoding: chunked\ntransfer-encoding: chunked\n\n0\n\n",
+        "transfer-encoding:\n chunked\n\n0\n\n",
+        "x-a: b\rcontent-length: 33\n\n",
+    ] {
+        let mut client = proxy.web().await;
+        client.send(&format!("{start}{framing}{HIDDEN}")).await;
+        assert!(client.head().await.starts_with("HTTP/1.1 400 "), "{framing:?}");
+    }
+    // The application's first connection belongs to the first of these, so none above reached it.
+    for (framing, forwarded) in [
+        ("content-length: 38\ntransfer-encoding: chunked\n\n0\n\n", "0\r\n\r\n"),
+        ("connection: content-length\ncontent-length: 2\n\nab", "ab"),
+        ("connection: transfer-encoding\ntransfer-encoding: chunked\n\n0\n\n", "0\r\n\r\n"),
+        ("connection: upgrade\nupgrade: websocket\n\n", ""),
+        ("connection: upgrade\nupgrade: h2c\n\n", ""),
+    ] {
+        let mut client = proxy.web().await;
+        client.send(&format!("{start}{framing}{HIDDEN}")).await;
+        let mut server = proxy.server().await;
+        let head = server.head().await;
+        let [length, coding] = ["content-length", "transfer-encoding"].map(|n| header(&head, n));
+        assert_eq!(length.is_none(), coding.is_some(), "{head}");
+        assert!(!head.contains("h2c"), "{head}");
+        let body = server.read_until(&forwarded.replace('\r', "")).await;
+        assert_eq!(body.len(), length.map_or(3, |length| length.parse().unwrap()), "{head}");
+        server.send("HTTP/1.1 200 OK\nconnection: close\ncontent-length: 0\n\n").await;
+        assert_eq!(client.response().await, "200 ");
+        if client.has_data().await {
+            assert_eq!(client.response().await, "403 RBAC: access denied");
+        }
+        assert_eq!(server.rest().await, "", "{framing:?}");
+    }
+}
+
+#[tokio::test]
+async fn pooled_connection_is_not_used_after_its_endpoint_is_removed() {
+    let mut proxy = HttpProxy::start(|_| {}).await;
+    let mut client = proxy.client().await;
+    client.get("/", "").await;
+    let mut old = proxy.server().await;
+    old.head().await;
+    old.respond(200, "old").await;
+    assert_eq!(client.response().await, "200 old");
+
+    let app = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let ports = [app.local_addr().unwrap().port()];
+    proxy.update(|plan| *app_cluster(plan) = static_cluster(&ports)).await;
+    client.get("/", "").await;
+    let mut new = Script::new(with_timeout("a connection", app.accept()).await.unwrap().0);
+    new.head().await;
+    new.respond(200, "new").await;
+    assert_eq!(client.response().await, "200 new");
+
+    proxy.update(|plan| *app_cluster(plan) = static_cluster(&[])).await;
+    client.get("/", "").await;
+    assert_eq!(client.response().await, "503 no healthy upstream");
+    drop(proxy);
+    assert_eq!([old.rest().await, new.rest().await], ["", ""]);
+}
+
+#[tokio::test]
 async fn shutdown_finishes_requests_and_closes_idle_connections() {
     let mut proxy = HttpProxy::start(|_| {}).await;
     let (mut idle, mut busy) = (proxy.client().await, proxy.client().await);
+    idle.get("/", "").await;
+    let mut server = proxy.server().await;
+    server.head().await;
+    server.send("HTTP/1.1 200 OK\nconnection: close\ncontent-length: 0\n\n").await;
+    assert_eq!(idle.response().await, "200 ");
     busy.get("/", "").await;
     let mut server = proxy.server().await;
     server.head().await;
     proxy.stop = None;
     assert_eq!(idle.rest().await, "");
     server.respond(200, "finished").await;
-    assert_eq!(busy.response().await, "200 finished");
+    assert_eq!(header(&busy.head().await, "connection"), Some("close"));
+    assert_eq!(busy.rest().await, "finished");
     with_timeout("the proxy's exit", proxy.task).await.unwrap();
 }

@@ -7,7 +7,7 @@ use mesh::plan::Protocol;
 use tokio::sync::mpsc;
 
 use crate::{
-    http_fixture::{HttpProxy, app_cluster, header, route},
+    http_fixture::{HttpProxy, app_cluster, route},
     sidecar::connect,
     wait::with_timeout,
 };
@@ -80,32 +80,29 @@ async fn grpc_streams_in_both_directions_even_if_service_declares_http() {
 }
 
 #[tokio::test]
-async fn translates_http2_to_http1() {
-    let proxy = HttpProxy::start(|_| {}).await;
-    let request = Request::put("http://db/a").header("cookie", "a=1").header("cookie", "b=2");
-    let (response, mut upload) =
-        client(&proxy).await.send_request(request.body(()).unwrap(), false).unwrap();
-    upload.send_data("body".into(), true).unwrap();
-    let mut server = proxy.server().await;
-    let text = server.read_until("\n\n4\nbody\n0\n\n").await;
-    assert!(text.starts_with("PUT /a HTTP/1.1\n"), "{text}");
-    assert_eq!([header(&text, "host"), header(&text, "cookie")], [Some("db"), Some("a=1; b=2")]);
-    server.respond(201, "done").await;
-    let mut response = response.await.unwrap();
-    assert_eq!(response.status(), 201);
-    assert_eq!(data(response.body_mut()).await, "done");
+async fn keeps_version_of_client_whatever_service_declares() {
+    let mut proxy = HttpProxy::start(|_| {}).await;
+    let request = Request::get("http://db/a").header("cookie", "a=1").header("cookie", "b=2");
+    let _call = client(&proxy).await.send_request(request.body(()).unwrap(), true).unwrap();
+    let (request, _responder) = next(&mut server(&proxy).await).await;
+    assert_eq!(request.headers()["cookie"], "a=1; b=2");
+
+    proxy.update(|plan| app_cluster(plan).protocol = Protocol::Grpc).await;
+    let mut client = proxy.client().await;
+    client.get("/b", "").await;
+    assert!(proxy.server().await.head().await.starts_with("GET /b HTTP/1.1\n"));
 }
 
 #[tokio::test]
 async fn resends_refused_request_with_its_body() {
-    let proxy = HttpProxy::start(|plan| app_cluster(plan).protocol = Protocol::Http2).await;
-    let mut client = proxy.client().await;
-    client.send("POST / HTTP/1.1\nhost: db\ncontent-length: 4\n\nbody").await;
+    let proxy = HttpProxy::start(|_| {}).await;
+    let (response, mut upload) = client(&proxy).await.send_request(grpc("/a"), false).unwrap();
+    upload.send_data("body".into(), true).unwrap();
     let (mut request, mut responder) = next(&mut server(&proxy).await).await;
     assert_eq!(data(request.body_mut()).await, "body");
     responder.send_reset(Reason::REFUSED_STREAM);
     let (mut request, mut responder) = next(&mut server(&proxy).await).await;
     assert_eq!(data(request.body_mut()).await, "body");
     responder.send_response(Response::new(()), true).unwrap();
-    assert_eq!(client.response().await, "200 ");
+    assert_eq!(with_timeout("a response", response).await.unwrap().status(), 200);
 }

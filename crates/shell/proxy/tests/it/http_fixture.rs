@@ -3,13 +3,14 @@
 use std::{sync::Arc, time::Duration};
 
 use mesh::{
-    BindAddress, HostPort, Trust,
+    BindAddress, DefaultPolicy, HostPort, Trust,
     plan::{
-        self, ChainMatch, Direction, Discovery, Endpoint, Endpoints, FilterChain, Forwarding,
-        Health, Http, Identity, Listener, Plan, Protocol, ProxyKind, Route, Update,
+        self, Authorization, ChainMatch, Direction, Discovery, DownstreamTls, Endpoint, Endpoints,
+        FilterChain, Forwarding, Health, Http, Identity, Listener, Plan, Protocol, ProxyKind,
+        Route, Update,
     },
 };
-use model::intention::Service;
+use model::{config_entry::RequestNormalization, intention::Service};
 use proxy::{PlanOnlyAuthority, Proxy};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
@@ -17,11 +18,12 @@ use tokio::{
     sync::mpsc,
     task::JoinHandle,
 };
+use tokio_rustls::client::TlsStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use crate::{
     cluster::{Cluster, now},
-    sidecar::{connect, free_port},
+    sidecar::{connect, connect_tls, free_port},
     wait::with_timeout,
 };
 
@@ -36,7 +38,7 @@ pub(crate) struct HttpProxy {
     updates: mpsc::Sender<Update>,
 }
 
-pub(crate) fn db_identity() -> Identity {
+fn db_identity() -> Identity {
     Identity::Service(Service::in_default_tenancy("db"))
 }
 
@@ -69,12 +71,39 @@ pub(crate) fn app_cluster(plan: &mut Plan) -> &mut plan::Cluster {
     plan.clusters.get_mut("app").unwrap()
 }
 
+/// Makes the listener an inbound one, whose default policy allows or denies every caller.
+pub(crate) fn require_intention(plan: &mut Plan, allows: bool) {
+    let destination = Service::in_default_tenancy("db");
+    let default = DefaultPolicy::Explicit(allows);
+    http(plan).client_cert_header = plan::ClientCertHeader::AppendForward;
+    let chain = chain(plan);
+    chain.authorization = Some(Authorization { destination, rules: Vec::new(), default });
+    chain.tls = Some(DownstreamTls::Mutual { identity: db_identity(), peers: [].into() });
+}
+
+/// Denies the paths under `/admin` to `source`.
+pub(crate) fn deny_admin(plan: &mut Plan, source: &str) {
+    let permissions = serde_json::json!([{"Action": "deny", "HTTP": {"PathPrefix": "/admin"}}]);
+    let entry = serde_json::json!({
+        "Kind": "service-intentions", "Name": "db",
+        "Sources": [{"Name": source, "Permissions": permissions}],
+    });
+    let mut entry = model::ConfigEntry::decode(&entry).unwrap();
+    entry.set_tenancy(&Default::default());
+    entry.normalize().unwrap();
+    let intentions = chain(plan).authorization.as_mut().unwrap();
+    intentions.rules = mesh::rules([&entry], &intentions.destination);
+}
+
 impl HttpProxy {
     pub(crate) async fn start(configure: impl FnOnce(&mut Plan)) -> Self {
         let app = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (port, home) = (free_port().await, Cluster::new("home"));
         let routes = vec![Route::to_cluster("app".into())];
-        let http = Http::new(Protocol::Http, "db".into(), "db".into(), routes);
+        let mut http = Http::new(Protocol::Http, "db".into(), "db".into(), routes);
+        // Without a setting that needs requests, an idle client would cause an upstream connection.
+        http.normalization =
+            Some(RequestNormalization { merge_slashes: true, ..Default::default() });
         let chain = FilterChain {
             matching: ChainMatch::Any,
             tls: None,
@@ -129,6 +158,15 @@ impl HttpProxy {
         Script::new(connect(self.port).await)
     }
 
+    pub(crate) async fn web(&self) -> Script<TlsStream<TcpStream>> {
+        self.tls_client(&self.home.uri("web")).await
+    }
+
+    pub(crate) async fn tls_client(&self, uri: &str) -> Script<TlsStream<TcpStream>> {
+        let identity = self.home.issue_leaf(uri, now()).identity();
+        Script::new(connect_tls(self.port, &identity, &self.home, "db").await.unwrap())
+    }
+
     /// Accepts the proxy's next connection to the application.
     pub(crate) async fn server(&self) -> Script<TcpStream> {
         Script::new(with_timeout("a connection", self.app.accept()).await.unwrap().0)
@@ -146,6 +184,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Script<S> {
     pub(crate) async fn send(&mut self, text: &str) {
         self.0.write_all(text.replace('\n', "\r\n").as_bytes()).await.unwrap();
         self.0.flush().await.unwrap();
+    }
+
+    pub(crate) async fn half_close(&mut self) {
+        self.0.shutdown().await.unwrap();
     }
 
     pub(crate) async fn get(&mut self, path: &str, headers: &str) {

@@ -11,6 +11,7 @@ mod gateway;
 mod http1;
 mod http2;
 mod http_fixture;
+mod http_opaque;
 mod sidecar;
 mod suspension;
 mod table;

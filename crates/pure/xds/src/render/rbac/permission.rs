@@ -1,5 +1,6 @@
 //! The L7 permissions of an intention as one RBAC permission.
 
+use mesh::request::DOT_SEGMENT_PATTERN;
 use model::config_entry::{Action, HeaderPermission, IntentionPermission};
 
 use crate::{
@@ -15,7 +16,7 @@ pub(super) const fn any() -> Permission {
 }
 
 /// Returns the requests that `permissions` allow, or `None` if there are none. The first matching
-/// permission decides, and `default_allows` if there is none.
+/// permission decides, and `default_allows` if there is none. A path with `..;` is never allowed.
 pub(super) fn allowed(
     permissions: &[IntentionPermission],
     default_allows: bool,
@@ -24,7 +25,10 @@ pub(super) fn allowed(
         (conditions(permission), permission.action == Some(Action::Allow))
     };
     let steps = permissions.iter().map(step).chain(default_allows.then(|| (any(), true)));
-    first_match(&steps.collect::<Vec<_>>())
+    let allowed = first_match(&steps.collect::<Vec<_>>())?;
+    let path = Some(matcher::string(matcher::regex(DOT_SEGMENT_PATTERN.into()), false));
+    let is_resolved = wrap(Rule::NotRule(Box::new(wrap(Rule::UrlPath(PathMatcher { path })))));
+    combine(Rule::AndRules, [allowed, is_resolved].into_iter())
 }
 
 /// Splits the list in halves. Nesting each step in the previous one would exceed protobuf's depth

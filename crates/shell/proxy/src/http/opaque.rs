@@ -1,0 +1,160 @@
+//! Detection and relaying of connections that do not carry HTTP, where no rule needs requests.
+//!
+//! The side that speaks first decides, and not a timer, so a slow HTTP client is still served as
+//! HTTP. The upstream is dialed only for a client that stays silent, and that connection is dropped
+//! if a request arrives after all.
+
+use std::{io, time::Duration};
+
+use mesh::request::Opening;
+use model::Str;
+use tokio::time::{sleep, timeout};
+
+use crate::{
+    chain::{Chain, ChainHandle},
+    connection::{CloseReason, ConnectionContext},
+    dialer::{Dialer, Upstream},
+    socket::ResetOnDrop,
+    stream::Stream,
+};
+
+/// Silence of a new client after which the upstream gets its chance to speak first.
+const SILENCE: Duration = Duration::from_millis(20);
+/// Time that a client has to finish a possible request line, and to send a request after the
+/// upstream proved unreachable.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// An accepted connection of an HTTP filter chain.
+#[derive(Debug)]
+pub(crate) struct Undetected<'c> {
+    pub(crate) stream: &'c mut Stream,
+    /// Empty without a client certificate.
+    pub(crate) uri: &'c str,
+    pub(crate) chain: ChainHandle,
+    pub(crate) dialer: &'c Dialer,
+    pub(crate) connections: &'c ConnectionContext,
+}
+
+enum Detected {
+    Http,
+    /// With the upstream connection, if it is already open.
+    Other(Option<Box<Upstream>>),
+    Unreachable,
+}
+
+impl Undetected<'_> {
+    /// Relays the connection to its end and returns `true`, unless it has to be served as HTTP. In
+    /// that case, none of its bytes is consumed.
+    pub(crate) async fn relay_unless_http(self) -> bool {
+        let Self { stream, uri, chain: mut handle, dialer, connections } = self;
+        let Some(cluster) = relay_cluster(&handle, uri) else { return false };
+        let detected = tokio::select! {
+            biased;
+            detected = detect(stream, dialer, &cluster) => detected,
+            () = connections.draining.cancelled() => return false,
+            () = wait_for_other_cluster(handle.clone(), uri, &cluster) => return false,
+        };
+        let upstream = match detected {
+            Detected::Http => return false,
+            Detected::Other(Some(upstream)) => Some(*upstream),
+            Detected::Other(None) => Box::pin(dialer.connect(&cluster)).await.ok(),
+            Detected::Unreachable => None,
+        };
+        let Some(chain) = handle.current().filter(|chain| may_relay(chain, uri)) else {
+            return false;
+        };
+        let Some(Upstream { stream: mut upstream, permit: _permit, .. }) = upstream else {
+            chain.stats.failed_connects.increment();
+            stream.enable_reset_on_drop();
+            return true;
+        };
+        // As with TCP, removing an upstream does not end the application's own connections.
+        let is_outbound = chain.config.tls.is_none();
+        let revoked = async {
+            while handle.configured().map_or(is_outbound, |chain| may_relay(&chain, uri)) {
+                handle.changed().await;
+            }
+        };
+        let reason = connections.proxy_connection(stream, &mut upstream, None, revoked).await;
+        if matches!(reason, CloseReason::Revoked) {
+            chain.stats.revoked.increment();
+            let client = if is_outbound { "the application" } else { uri };
+            connections.denials.warn(format_args!(
+                "closed connection from {client:?}: it does not carry HTTP, and is no longer \
+                 authorized or an HTTP rule now applies to it"
+            ));
+        }
+        true
+    }
+}
+
+/// Returns `true` if the client's bytes need no inspection, also after a change to TCP. An
+/// intention with permissions allows no connection, and none allows a mesh gateway's.
+fn may_relay(chain: &Chain, uri: &str) -> bool {
+    chain.http.as_ref().is_none_or(|rules| rules.opaque_cluster.is_some())
+        && chain.config.authorization.as_ref().is_none_or(|intentions| {
+            mesh::authorize(&intentions.rules, uri, &chain.trust, intentions.default).allowed
+        })
+}
+
+fn relay_cluster(handle: &ChainHandle, uri: &str) -> Option<Str> {
+    let chain = handle.current()?;
+    chain.http.as_ref()?.opaque_cluster.clone().filter(|_| may_relay(&chain, uri))
+}
+
+async fn wait_for_other_cluster(mut handle: ChainHandle, uri: &str, cluster: &Str) {
+    loop {
+        handle.changed().await;
+        if relay_cluster(&handle, uri).as_ref() != Some(cluster) {
+            return;
+        }
+    }
+}
+
+async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected {
+    let mut upstream = None;
+    let greeting = async {
+        sleep(SILENCE).await;
+        if let Ok(dialed) = Box::pin(dialer.connect(cluster)).await {
+            let server = &mut upstream.insert(Box::new(dialed)).stream;
+            if has_more(server.peek_more().await).is_some() {
+                return Some(Opening::of_server(server.peeked()));
+            }
+            upstream = None;
+        }
+        sleep(REQUEST_TIMEOUT).await;
+        None
+    };
+    let opening = tokio::select! {
+        biased;
+        first = client.peek_more() => Some(classify(client, first).await),
+        opening = greeting => opening,
+    };
+    match opening {
+        None => Detected::Unreachable,
+        Some(Opening::Http) => Detected::Http,
+        Some(Opening::Other | Opening::Incomplete) => Detected::Other(upstream),
+    }
+}
+
+/// Reads until the client's protocol is known. A failed connection is left to the HTTP server.
+async fn classify(client: &mut Stream, mut read: io::Result<bool>) -> Opening {
+    let complete = async {
+        loop {
+            match (has_more(read), Opening::of_client(client.peeked())) {
+                (None, _) => return Opening::Http,
+                (Some(true), Opening::Incomplete) => read = client.peek_more().await,
+                (Some(_), opening) => return opening,
+            }
+        }
+    };
+    timeout(REQUEST_TIMEOUT, complete).await.unwrap_or(Opening::Incomplete)
+}
+
+/// Returns `None` for a failed read. As in the relay, TLS may end without `close_notify`.
+fn has_more(read: io::Result<bool>) -> Option<bool> {
+    match read {
+        Ok(has_more) => Some(has_more),
+        Err(error) => (error.kind() == io::ErrorKind::UnexpectedEof).then_some(false),
+    }
+}

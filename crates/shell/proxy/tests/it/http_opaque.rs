@@ -1,0 +1,116 @@
+//! Other protocols on a listener that is declared as HTTP.
+
+use mesh::plan::{ClientCertHeader, Forwarding, Plan};
+
+use crate::http_fixture::{HttpProxy, chain, deny_admin, header, http, require_intention, route};
+
+const CONNECT: &str = "CONNECT db:443 HTTP/1.1\nhost: db:443\n\n";
+
+fn outbound(plan: &mut Plan) {
+    http(plan).normalization = None;
+}
+
+fn inbound(plan: &mut Plan) {
+    http(plan).normalization = Some(Default::default());
+    require_intention(plan, true);
+}
+
+/// Waits until the proxy has dialed the application for a client that has sent nothing.
+macro_rules! silent {
+    ($proxy:ident.$client:ident()) => {
+        ($proxy.$client().await, $proxy.server().await)
+    };
+}
+
+#[tokio::test]
+async fn relays_other_protocols_unchanged() {
+    let proxy = HttpProxy::start(inbound).await;
+    for start in
+        [CONNECT, "\x16\x03\x01", "GET http://a/ HTTP/1.1\nHost: a\n\n", "GET /key\n", "PING"]
+    {
+        let (mut client, mut server) = silent!(proxy.web());
+        client.send(start).await;
+        client.half_close().await;
+        assert_eq!(server.rest().await, start.replace('\n', "\r\n"));
+        server.send("reply").await;
+        server.half_close().await;
+        assert_eq!(client.rest().await, "reply");
+    }
+}
+
+#[tokio::test]
+async fn server_may_speak_first_but_slow_request_is_still_http() {
+    let proxy = HttpProxy::start(outbound).await;
+    let (mut client, mut server) = silent!(proxy.client());
+    server.send("220 ready\n").await;
+    assert_eq!(client.read_until("\n").await, "220 ready\n");
+    client.send("QUIT\n").await;
+    assert_eq!(server.read_until("\n").await, "QUIT\n");
+
+    let (mut client, mut unused) = silent!(proxy.client());
+    client.get("/", "x-forwarded-client-cert: forged\n").await;
+    assert_eq!(unused.rest().await, "");
+    assert_eq!(header(&proxy.server().await.head().await, "x-forwarded-client-cert"), None);
+}
+
+#[tokio::test]
+async fn new_rule_closes_relayed_connections_and_admits_no_more() {
+    let rules: [fn(&mut Plan); 6] = [
+        |plan| deny_admin(plan, "web"),
+        |plan| require_intention(plan, false),
+        |plan| route(plan).matching.path_prefix = "/api".into(),
+        |plan| route(plan).clusters.push(Default::default()),
+        |plan| http(plan).client_cert_header = ClientCertHeader::Sanitize,
+        |plan| http(plan).normalization.as_mut().unwrap().merge_slashes = true,
+    ];
+    for add_rule in rules {
+        let mut proxy = HttpProxy::start(inbound).await;
+        let (mut client, mut server) = silent!(proxy.web());
+        let (mut undecided, mut unused) = silent!(proxy.web());
+        proxy.update(|plan| deny_admin(plan, "other")).await;
+        client.send(CONNECT).await;
+        assert_eq!(server.head().await, CONNECT);
+
+        proxy.update(add_rule).await;
+        assert_eq!([client.rest().await, server.rest().await], ["", ""]);
+        for client in [&mut undecided, &mut proxy.web().await] {
+            client.send(CONNECT).await;
+            assert_eq!(client.response().await, "404 ");
+        }
+        assert_eq!(unused.rest().await, "");
+    }
+}
+
+#[tokio::test]
+async fn relayed_connection_survives_change_to_tcp() {
+    let mut proxy = HttpProxy::start(inbound).await;
+    let (mut client, mut server) = silent!(proxy.web());
+    client.send("one\n").await;
+    server.read_until("one\n").await;
+    let tcp = Forwarding::Tcp { cluster: "app".into(), idle_timeout: None };
+    proxy.update(|plan| chain(plan).forwarding = tcp).await;
+    client.send("two\n").await;
+    server.read_until("two\n").await;
+    let deny = mesh::DefaultPolicy::Explicit(false);
+    proxy.update(|plan| chain(plan).authorization.as_mut().unwrap().default = deny).await;
+    assert_eq!(server.rest().await, "");
+}
+
+#[tokio::test]
+async fn relays_neither_for_nor_as_a_mesh_gateway() {
+    let mut proxy = HttpProxy::start(inbound).await;
+    let mut gateway = proxy.tls_client("spiffe://home.consul/gateway/mesh/dc/dc1").await;
+    gateway.send(CONNECT).await;
+    assert_eq!(gateway.response().await, "404 ");
+
+    proxy
+        .update(|plan| {
+            http(plan).client_cert_header = ClientCertHeader::SanitizeSet;
+            chain(plan).authorization = None;
+        })
+        .await;
+    let mut client = proxy.web().await;
+    client.send("GET / HTTP/1.0\nx-forwarded-client-cert: forged\n\n").await;
+    let head = proxy.server().await.head().await;
+    assert!(head.starts_with("GET / HTTP/1.1\n") && !head.contains("forged"), "{head}");
+}
