@@ -10,7 +10,7 @@ use std::{
 
 use mesh::{
     ApplicationAddress, HostPort, choose, choose_by_hash,
-    plan::{self, Discovery, Endpoint, EndpointsQuery, Health, Plan, UpstreamError},
+    plan::{self, Discovery, Endpoint, EndpointsQuery, Plan, UpstreamError},
 };
 use model::Str;
 use parking_lot::Mutex;
@@ -71,6 +71,7 @@ impl Cluster {
             name: self.name.clone(),
             description: self.config.description.clone(),
             endpoints: self.endpoints.clone(),
+            tls_problem: self.tls.as_ref().and_then(ClientTls::problem).map(str::to_owned),
             stats: Arc::clone(&self.stats),
         }
     }
@@ -155,14 +156,6 @@ impl Target {
     /// Returns the IP address or host name, or `None` for a Unix socket.
     pub(crate) fn host(&self) -> Option<&str> {
         self.host_port().map(|address| &*address.address)
-    }
-
-    pub(crate) fn is_healthy(&self) -> bool {
-        self.cluster.endpoints.as_ref().is_none_or(|slot| {
-            let is_same =
-                |endpoint: &Endpoint| endpoint.health == Health::Healthy && self.is(endpoint);
-            slot.get().endpoints.iter().any(is_same)
-        })
     }
 
     /// Ejects the endpoint until the given time, or ends its ejection.

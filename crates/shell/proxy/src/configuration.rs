@@ -5,31 +5,30 @@
 //! connection, which follows its chain through a [`ChainHandle`](crate::chain::ChainHandle).
 
 use std::{
-    collections::{BTreeMap, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     sync::Arc,
 };
 
 use mesh::{
     BindAddress, builtin,
-    plan::{self, Direction, Identity, Leaf, Plan, Update},
+    plan::{self, ChainMatch, Direction, Identity, Leaf, Plan, Update},
 };
 use model::Str;
 use pki::ServiceIdentity;
 use tokio::sync::watch;
 
 use crate::{
-    authorizer::Authority,
     chain::ChainTable,
     cluster::{self, Slots},
-    listener::Listener,
+    listener::{Listener, Port},
     serve::{Incoming, Server},
     stats::{ListenerEntry, ListenerStats, Registry},
-    tls::{Leaves, NO_LEAF},
+    tls::{Leaves, NO_LEAF, NOT_A_DNS_NAME, is_dns_name},
 };
 
 #[derive(Debug)]
-pub(crate) struct Configuration<A> {
-    server: Arc<Server<A>>,
+pub(crate) struct Configuration {
+    server: Arc<Server>,
     plan: Option<Arc<Plan>>,
     slots: Slots,
     leaves: Leaves,
@@ -49,8 +48,8 @@ struct ListenerState {
     accept_loop: Option<Listener>,
 }
 
-impl<A: Authority> Configuration<A> {
-    pub(crate) fn new(server: Arc<Server<A>>) -> Self {
+impl Configuration {
+    pub(crate) fn new(server: Arc<Server>) -> Self {
         let (slots, leaves, listeners) = Default::default();
         Self { server, plan: None, slots, leaves, listeners, is_accepting: true }
     }
@@ -122,6 +121,7 @@ impl<A: Authority> Configuration<A> {
         dialer.set_clusters(Arc::new(both));
         let mut warnings = plan.warnings.clone();
         warnings.extend(builtin::unsupported(plan).iter().map(ToString::to_string));
+        warnings.extend(unreadable_server_names(plan));
         self.update_listeners(plan, &mut warnings).await;
         dialer.set_clusters(Arc::clone(&clusters));
 
@@ -209,7 +209,7 @@ impl ListenerState {
             && role(&self.name) == role(&listener.name)
     }
 
-    fn listen(&mut self, address: &BindAddress, server: &Arc<Server<impl Authority>>) {
+    fn listen(&mut self, address: &BindAddress, server: &Arc<Server>) {
         let description = match (self.direction, role(&self.name)) {
             (Direction::Inbound, "public_listener") => "inbound connections".to_owned(),
             (Direction::Outbound, upstream) => format!("connections to upstream {upstream}"),
@@ -225,15 +225,28 @@ impl ListenerState {
                 stats: Arc::clone(&stats),
             });
         };
-        self.accept_loop =
-            Some(Listener::start(&server.connections, address.clone(), description, on_accept));
+        let port = Port { address: address.clone(), description, stats: Arc::clone(&self.stats) };
+        self.accept_loop = Some(Listener::start(&server.connections, port, on_accept));
     }
 
     async fn close(&mut self) {
         if let Some(accept_loop) = self.accept_loop.take() {
             accept_loop.close().await;
+            *self.stats.bind_error.lock() = None;
         }
     }
+}
+
+/// Returns a warning for each server name that no ClientHello can match.
+fn unreadable_server_names(plan: &Plan) -> BTreeSet<String> {
+    let chains = plan.listeners.iter().flat_map(|listener| &listener.filter_chains);
+    let chains = chains.filter(|chain| builtin::closed_reason(plan, chain).is_none());
+    let names = chains.flat_map(|chain| match &chain.matching {
+        ChainMatch::ServerNames(names) => &names[..],
+        _ => &[],
+    });
+    let warning = |name| format!("server name {name:?} is not forwarded: {NOT_A_DNS_NAME}");
+    names.filter(|name| !is_dns_name(name)).map(warning).collect()
 }
 
 /// Returns a listener's name without its address.

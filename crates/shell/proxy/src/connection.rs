@@ -96,7 +96,7 @@ impl ConnectionContext {
             }
         };
         let close_reason = tokio::select! {
-            result = relay(downstream, upstream, &progress, self.limits.linger_timeout) => {
+            result = relay(downstream, upstream, &progress, &self.limits) => {
                 result.map_or_else(CloseReason::Failed, |()| CloseReason::Clean)
             }
             reason = poll_when_woken(interrupted) => reason,

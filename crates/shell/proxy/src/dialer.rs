@@ -17,6 +17,7 @@ use crate::{
     socket::Socket,
     stats::GaugeGuard,
     stream::Stream,
+    tls::NOT_A_DNS_NAME,
 };
 
 /// A place among the connections that a cluster's limit allows, released on drop.
@@ -166,17 +167,14 @@ impl Dialer {
                 "cannot connect to the application at {}: {reason}",
                 target.address
             )),
+            _ if target.cluster.tls.as_ref().is_some_and(|tls| !tls.sends_server_name()) => {
+                self.failures.warn(format_args!(
+                    "cannot reach {target}: {reason}; if that is a gateway, {NOT_A_DNS_NAME}"
+                ));
+            }
             _ => self.failures.warn(format_args!("cannot reach {target}: {reason}")),
         }
         Err(DialError::Failed(reason))
-    }
-
-    /// Returns `true` if a connection to `target` may carry further requests: its endpoint is still
-    /// healthy, and the cluster's settings, leaf certificate and roots are unchanged.
-    pub(crate) fn is_current(&self, target: &Target) -> bool {
-        let clusters = self.clusters.read();
-        clusters.get(target.name()).is_some_and(|cluster| Arc::ptr_eq(cluster, &target.cluster))
-            && target.is_healthy()
     }
 }
 

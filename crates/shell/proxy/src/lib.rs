@@ -80,7 +80,7 @@ mod configuration;
 
 mod run;
 
-pub use authorizer::{Authority, PlanOnlyAuthority};
+pub use authorizer::{Authority, PendingDecision, PlanOnlyAuthority};
 pub use limits::Limits;
 pub use run::Proxy;
 pub use stats::{CounterSnapshot, Counters, Status};

@@ -26,6 +26,8 @@ pub struct Limits {
     /// Maximum time spent flushing already received data to the other end after one end of a
     /// connection fails.
     pub linger_timeout: Duration,
+    /// Interval at which the end that has closed its half of a connection is checked for failure.
+    pub half_close_interval: Duration,
 }
 
 impl Default for Limits {
@@ -39,6 +41,7 @@ impl Default for Limits {
             max_dial_attempts: 5,
             drain_timeout: Duration::from_secs(10),
             linger_timeout: Duration::from_secs(600),
+            half_close_interval: Duration::from_secs(15),
         }
     }
 }

@@ -1,10 +1,10 @@
 //! Accept loops that retry on errors until stopped.
 
-use std::{fmt::Display, io, net::SocketAddr, time::Duration};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use mesh::{BindAddress, HostPort};
 use tokio::{
-    net::{TcpListener, TcpSocket, TcpStream, lookup_host},
+    net::{TcpListener, TcpSocket, lookup_host},
     task::JoinHandle,
     time::sleep,
 };
@@ -13,6 +13,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use crate::{
     connection::ConnectionContext,
     socket::{Socket, configure_tcp},
+    stats::ListenerStats,
     unix_listener::UnixSocketListener,
 };
 
@@ -26,7 +27,16 @@ const BACKLOG: u32 = i32::MAX.cast_unsigned();
 pub(crate) struct Listener {
     /// Guard that stops the accept loop when dropped.
     stop: DropGuard,
-    task: JoinHandle<()>,
+    task: JoinHandle<Option<()>>,
+}
+
+/// An address to listen on.
+#[derive(Debug)]
+pub(crate) struct Port {
+    pub(crate) address: BindAddress,
+    /// The traffic that the port is for, in messages.
+    pub(crate) description: String,
+    pub(crate) stats: Arc<ListenerStats>,
 }
 
 impl Listener {
@@ -34,43 +44,12 @@ impl Listener {
     /// succeeds.
     pub(crate) fn start(
         connections: &ConnectionContext,
-        addr: BindAddress,
-        description: String,
-        mut on_accept: impl FnMut(Socket, Option<SocketAddr>) + Send + 'static,
-    ) -> Self {
-        match addr {
-            BindAddress::Tcp(addr) => Self::spawn(connections, async move {
-                let on_accept = |stream, from| on_accept(Socket::Tcp(stream), Some(from));
-                listen(&addr, &description, on_accept).await;
-            }),
-            BindAddress::Unix { path, mode } => Self::spawn(connections, async move {
-                let file = bind_with_retry(&path, &description, || {
-                    UnixSocketListener::bind(&path, &mode, BACKLOG)
-                })
-                .await;
-                loop {
-                    match file.listener.accept().await {
-                        Ok((stream, _)) => on_accept(Socket::Unix(stream), None),
-                        Err(error) => handle_accept_error(&error, &path, &description).await,
-                    }
-                }
-            }),
-        }
-    }
-
-    fn spawn(
-        connections: &ConnectionContext,
-        listen: impl Future<Output = ()> + Send + 'static,
+        port: Port,
+        on_accept: impl FnMut(Socket, Option<SocketAddr>) + Send + 'static,
     ) -> Self {
         let stop = CancellationToken::new();
-        let stopped = stop.clone().cancelled_owned();
-        let task = connections.tasks.spawn(async move {
-            tokio::select! {
-                () = stopped => {}
-                () = listen => {}
-            }
-        });
-        Self { stop: stop.drop_guard(), task }
+        let listening = stop.clone().run_until_cancelled_owned(port.listen(on_accept));
+        Self { stop: stop.drop_guard(), task: connections.tasks.spawn(listening) }
     }
 
     /// Stops listening and waits until the address is released. Established connections stay open.
@@ -81,27 +60,68 @@ impl Listener {
     }
 }
 
-async fn listen(
-    addr: &HostPort,
-    description: &str,
-    mut on_accept: impl FnMut(TcpStream, SocketAddr),
-) {
-    let listener = bind_with_retry(addr, description, || bind_tcp(addr)).await;
-    loop {
-        match listener.accept().await {
-            Ok((stream, from)) => {
-                configure_tcp(&stream);
-                on_accept(stream, from);
+impl Port {
+    async fn listen(self, mut on_accept: impl FnMut(Socket, Option<SocketAddr>)) {
+        match &self.address {
+            BindAddress::Tcp(address) => {
+                let listener = self.bind_with_retry(|| bind_tcp(address)).await;
+                loop {
+                    match listener.accept().await {
+                        Ok((stream, from)) => {
+                            configure_tcp(&stream);
+                            on_accept(Socket::Tcp(stream), Some(from));
+                        }
+                        Err(error) => self.handle_accept_error(&error).await,
+                    }
+                }
             }
-            Err(error) => handle_accept_error(&error, addr, description).await,
+            BindAddress::Unix { path, mode } => {
+                let bind = || UnixSocketListener::bind(path, mode, BACKLOG);
+                let file = self.bind_with_retry(bind).await;
+                loop {
+                    match file.listener.accept().await {
+                        Ok((stream, _)) => on_accept(Socket::Unix(stream), None),
+                        Err(error) => self.handle_accept_error(&error).await,
+                    }
+                }
+            }
         }
     }
-}
 
-async fn handle_accept_error(error: &io::Error, addr: &impl Display, description: &str) {
-    if !is_connection_error(error) {
-        tracing::warn!("cannot accept connections for {description} on {addr}: {error}");
-        sleep(RETRY_DELAY).await;
+    async fn handle_accept_error(&self, error: &io::Error) {
+        let Self { address, description, .. } = self;
+        if !is_connection_error(error) {
+            tracing::warn!("cannot accept connections for {description} on {address}: {error}");
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Calls `attempt` until it binds a listener. An error is logged only if it differs from the
+    /// previous error, and stays in the proxy's status until then.
+    async fn bind_with_retry<L, F>(&self, attempt: impl Fn() -> F) -> L
+    where
+        F: Future<Output = io::Result<L>>,
+        L: Send,
+    {
+        let Self { address, description, stats } = self;
+        loop {
+            let text = match attempt().await {
+                Ok(listener) => {
+                    *stats.bind_error.lock() = None;
+                    tracing::info!("listening for {description} on {address}");
+                    return listener;
+                }
+                Err(error) => {
+                    format!(
+                        "failed to listen for {description} on {address}: {error}; trying again"
+                    )
+                }
+            };
+            if stats.bind_error.lock().replace(text.clone()).as_ref() != Some(&text) {
+                tracing::warn!("{text}");
+            }
+            sleep(RETRY_DELAY).await;
+        }
     }
 }
 
@@ -120,34 +140,6 @@ async fn bind_tcp(addr: &HostPort) -> io::Result<TcpListener> {
     result
 }
 
-/// Calls `attempt` until it binds a listener. An error is logged only if it differs from the
-/// previous error.
-async fn bind_with_retry<L, F>(addr: &impl Display, description: &str, attempt: impl Fn() -> F) -> L
-where
-    F: Future<Output = io::Result<L>>,
-    L: Send,
-{
-    let mut last_error = None;
-    loop {
-        match attempt().await {
-            Ok(listener) => {
-                tracing::info!("listening for {description} on {addr}");
-                return listener;
-            }
-            Err(error) => {
-                let text = error.to_string();
-                if last_error.as_ref() != Some(&text) {
-                    tracing::warn!(
-                        "failed to listen for {description} on {addr}: {text}; trying again"
-                    );
-                    last_error = Some(text);
-                }
-                sleep(RETRY_DELAY).await;
-            }
-        }
-    }
-}
-
 /// Returns `true` if an accept error affects only that connection, not the listener.
 fn is_connection_error(error: &io::Error) -> bool {
     use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset};
@@ -156,6 +148,8 @@ fn is_connection_error(error: &io::Error) -> bool {
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
+    use tokio::net::TcpStream;
+
     use super::*;
 
     #[tokio::test]

@@ -75,7 +75,7 @@ const MEMBERSHIP_METRICS: &[Metric<ClusterEntry>] = &[
 impl Counters {
     /// Serializes the statistics of every listener and cluster.
     pub fn prometheus(&self) -> String {
-        let registry = self.registry();
+        let (registry, status) = (self.registry(), self.status());
         let proxy = label("local_cluster", &registry.service);
         let listeners = registry.listeners.iter().map(|entry| {
             // Envoy replaces the colons of an address.
@@ -98,7 +98,10 @@ impl Counters {
         page.table(MEMBERSHIP_METRICS, &clusters);
         let name = "consul_proxy_warnings";
         page.header(name, GAUGE, "Settings that have no effect, or that close a listener.");
-        page.sample(name, &proxy, registry.warnings.len() as u64);
+        page.sample(name, &proxy, status.warnings.len() as u64);
+        let name = "envoy_control_plane_connected_state";
+        page.header(name, GAUGE, "1 while the proxy receives updates from its agent.");
+        page.sample(name, &proxy, status.config_error.is_none().into());
         page.0
     }
 }

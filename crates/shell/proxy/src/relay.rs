@@ -5,15 +5,16 @@ use std::{
     io,
     pin::Pin,
     task::{Context, Poll, ready},
-    time::Duration,
 };
 
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    time::timeout,
+    time::{Instant, Interval, interval_at, timeout},
 };
 
-use crate::{buffer::Buffer, socket::PollTransmitted, stats::Counter};
+use crate::{
+    buffer::Buffer, limits::Limits, socket::PollTransmitted, stats::Counter, stream::Stream,
+};
 
 /// An error that terminated a relayed connection.
 #[derive(Debug)]
@@ -59,31 +60,51 @@ struct Direction {
 }
 
 /// Relays data in both directions until both streams reach EOF. A stream that has closed its write
-/// half keeps receiving data. `progress` counts the relayed bytes.
+/// half keeps receiving data, for as long as its remote end exists. `progress` counts the relayed
+/// bytes.
 ///
 /// # Errors
-/// Fails if either stream fails. Before returning, spends at most `linger` on delivering the failed
-/// stream's remaining data to the other stream. The caller must then reset the other stream, so
-/// that its remote end does not mistake the truncated data for a complete stream.
-pub(crate) async fn relay<D, U>(
-    downstream: &mut D,
-    upstream: &mut U,
+/// Fails if either stream fails. Before returning, spends at most [`Limits::linger_timeout`] on
+/// delivering the failed stream's remaining data to the other stream. The caller must then reset
+/// the other stream, so that its remote end does not mistake the truncated data for a complete
+/// stream.
+pub(crate) async fn relay(
+    downstream: &mut Stream,
+    upstream: &mut Stream,
     progress: &Counter,
-    linger: Duration,
-) -> Result<(), RelayError>
-where
-    D: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
-    U: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
-{
+    limits: &Limits,
+) -> Result<(), RelayError> {
     let (mut to_upstream, mut to_downstream) = (Direction::default(), Direction::default());
-    let failure = poll_fn(|cx| match to_upstream.poll(cx, downstream, upstream, progress) {
-        Poll::Ready(Err(CopyError::Sender(error))) => Poll::Ready(Some((error, true))),
-        Poll::Ready(Err(CopyError::Receiver(error))) => Poll::Ready(Some((error, false))),
-        first => match ready!(to_downstream.poll(cx, upstream, downstream, progress)) {
-            Err(CopyError::Sender(error)) => Poll::Ready(Some((error, false))),
-            Err(CopyError::Receiver(error)) => Poll::Ready(Some((error, true))),
-            Ok(()) => first.map(|_| None),
-        },
+    let mut checks: Option<Interval> = None;
+    let failure = poll_fn(|cx| {
+        let sent = match to_upstream.poll(cx, downstream, upstream, progress) {
+            Poll::Ready(Err(CopyError::Sender(error))) => return Poll::Ready(Some((error, true))),
+            Poll::Ready(Err(CopyError::Receiver(error))) => {
+                return Poll::Ready(Some((error, false)));
+            }
+            sent => sent.is_ready(),
+        };
+        let closed = match to_downstream.poll(cx, upstream, downstream, progress) {
+            Poll::Ready(Err(CopyError::Sender(error))) => return Poll::Ready(Some((error, false))),
+            Poll::Ready(Err(CopyError::Receiver(error))) => {
+                return Poll::Ready(Some((error, true)));
+            }
+            Poll::Ready(Ok(())) if sent => return Poll::Ready(None),
+            Poll::Ready(Ok(())) => &*upstream,
+            Poll::Pending if sent => &*downstream,
+            Poll::Pending => return Poll::Pending,
+        };
+        // Nothing reads a stream after its EOF, so without these checks a silent client could keep
+        // both sockets open after the other end has gone. All of that end's data has been
+        // forwarded, which makes the close a clean one.
+        let period = limits.half_close_interval;
+        let checks = checks.get_or_insert_with(|| interval_at(Instant::now() + period, period));
+        loop {
+            ready!(checks.poll_tick(cx));
+            if closed.has_failed() {
+                return Poll::Ready(None);
+            }
+        }
     });
     let Some((error, downstream_failed)) = failure.await else { return Ok(()) };
     let rest = async {
@@ -92,7 +113,7 @@ where
             false => to_downstream.deliver_remaining(upstream, downstream, progress).await,
         }
     };
-    let _ = timeout(linger, rest).await;
+    let _ = timeout(limits.linger_timeout, rest).await;
     Err(RelayError { error, received_data: to_downstream.has_read })
 }
 
@@ -101,11 +122,7 @@ impl Direction {
     ///
     /// Data arriving from `to` is discarded in the meantime, because its remote end may not start
     /// reading until it has finished writing.
-    async fn deliver_remaining<R, W>(&mut self, from: &mut R, to: &mut W, counter: &Counter)
-    where
-        R: AsyncRead + Unpin,
-        W: AsyncRead + AsyncWrite + PollTransmitted + Unpin,
-    {
+    async fn deliver_remaining(&mut self, from: &mut Stream, to: &mut Stream, counter: &Counter) {
         self.sender_failed = true;
         let mut is_discarding = true;
         poll_fn(|cx| {
@@ -127,17 +144,13 @@ impl Direction {
         .await;
     }
 
-    fn poll<R, W>(
+    fn poll(
         &mut self,
         cx: &mut Context<'_>,
-        from: &mut R,
-        to: &mut W,
+        from: &mut Stream,
+        to: &mut Stream,
         counter: &Counter,
-    ) -> Poll<Result<(), CopyError>>
-    where
-        R: AsyncRead + Unpin,
-        W: AsyncWrite + PollTransmitted + Unpin,
-    {
+    ) -> Poll<Result<(), CopyError>> {
         let (mut from, mut to) = (Pin::new(from), Pin::new(to));
         loop {
             match self.state {

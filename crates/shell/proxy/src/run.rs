@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 
+use futures_util::future::BoxFuture;
 use mesh::plan::Update;
 use tokio::{
     sync::{mpsc, watch},
@@ -16,17 +17,18 @@ use crate::{
 
 /// A configured proxy, started with [`Proxy::run`].
 #[derive(Debug)]
-pub struct Proxy<A> {
+pub struct Proxy {
     updates: mpsc::Receiver<Update>,
-    authority: A,
+    authority: Box<dyn Authority>,
     limits: Limits,
     counters: Arc<Counters>,
     suspension: Suspension,
 }
 
-impl<A: Authority> Proxy<A> {
+impl Proxy {
     /// Creates a proxy with the default limits. It listens once it has received a plan.
-    pub fn new(updates: mpsc::Receiver<Update>, authority: A) -> Self {
+    pub fn new(updates: mpsc::Receiver<Update>, authority: impl Authority) -> Self {
+        let authority = Box::new(authority);
         let (limits, suspension) = (Limits::default(), Suspension::never());
         Self { updates, authority, limits, counters: Arc::default(), suspension }
     }
@@ -55,7 +57,14 @@ impl<A: Authority> Proxy<A> {
 
     /// Runs until `stop` is cancelled, then stops accepting and gives open connections
     /// [`Limits::drain_timeout`] to finish. All sockets are closed on return.
-    pub async fn run(self, stop: CancellationToken) {
+    // A future's code is generated in the crate that polls or boxes it. The box keeps the data path
+    // out of the caller's crate, which may be optimized for size.
+    #[inline(never)]
+    pub fn run(self, stop: CancellationToken) -> BoxFuture<'static, ()> {
+        Box::pin(self.run_until(stop))
+    }
+
+    async fn run_until(self, stop: CancellationToken) {
         let Self { mut updates, authority, limits, counters, suspension: mut requested } = self;
         let (tasks, force_close) = (TaskTracker::new(), CancellationToken::new());
         // The guard terminates all connections if this future is dropped before it completes.

@@ -42,8 +42,8 @@ const MAX_PLAN_LAG: Duration = Duration::from_secs(90);
 
 /// The state that the connections of all listeners share.
 #[derive(Debug)]
-pub(crate) struct Server<A> {
-    authority: A,
+pub(crate) struct Server {
+    authority: Box<dyn Authority>,
     pub(crate) connections: ConnectionContext,
     pub(crate) dialer: Arc<Dialer>,
     pool: Arc<Pool>,
@@ -87,8 +87,8 @@ impl From<io::Error> for SetupFailure {
     }
 }
 
-impl<A: Authority> Server<A> {
-    pub(crate) fn new(authority: A, connections: ConnectionContext) -> Arc<Self> {
+impl Server {
+    pub(crate) fn new(authority: Box<dyn Authority>, connections: ConnectionContext) -> Arc<Self> {
         Arc::new(Self {
             authority,
             dialer: Arc::new(Dialer::new(connections.clone())),
@@ -250,7 +250,7 @@ impl<A: Authority> Server<A> {
         let destination = downstream.chain.configured().and_then(|chain| tcp_destination(&chain));
         let mut decision = None;
         if let Some(destination) = &destination {
-            let request = Box::pin(self.authority.authorize(destination, uri));
+            let request = self.authority.authorize(destination, uri);
             let limit = self.connections.limits.authorize_timeout;
             decision = timeout(limit, request).await.ok().flatten();
         }
@@ -368,7 +368,7 @@ fn unmatched_reason(key: &ChainKey, has_read_hello: bool) -> String {
             "the server name {name:?} is not forwarded: check that the service is exported to the \
              caller's cluster"
         ),
-        None if has_read_hello => "the client sent no TLS server name (SNI)".to_owned(),
+        None if has_read_hello => "the client sent no valid TLS server name (SNI)".to_owned(),
         None => "the listener does not accept connections from this address".to_owned(),
     }
 }

@@ -11,7 +11,7 @@ use std::{
 use mesh::plan::Direction;
 use model::Str;
 use parking_lot::Mutex;
-use tokio::time::sleep;
+use tokio::{sync::watch, time::sleep};
 
 use crate::endpoints::EndpointsSlot;
 
@@ -106,6 +106,8 @@ pub(crate) struct ListenerStats {
     pub(crate) unmatched: Counter,
     pub(crate) overflows: Counter,
     pub(crate) failed_connects: Counter,
+    /// Set while the listener's address cannot be bound.
+    pub(crate) bind_error: Mutex<Option<String>>,
 }
 
 impl ListenerStats {
@@ -154,6 +156,7 @@ pub(crate) struct ClusterEntry {
     pub(crate) name: Str,
     pub(crate) description: Str,
     pub(crate) endpoints: Option<Arc<EndpointsSlot>>,
+    pub(crate) tls_problem: Option<String>,
     pub(crate) stats: Arc<ClusterStats>,
 }
 
@@ -171,6 +174,9 @@ pub(crate) struct Registry {
 pub struct Counters {
     registry: Mutex<Arc<Registry>>,
     pub(crate) is_suspended: AtomicBool,
+    config_error: watch::Sender<Option<String>>,
+    /// Warnings that do not come from the plan.
+    warnings: Mutex<Vec<String>>,
 }
 
 /// Totals over all listeners and clusters. A gateway's listeners count as inbound.
@@ -212,11 +218,13 @@ pub struct CounterSnapshot {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     pub is_suspended: bool,
+    /// The reason that the proxy receives no updates.
+    pub config_error: Option<String>,
     /// Names of the listeners whose port is closed. The warnings give the reasons.
     pub closed_listeners: Vec<Str>,
     /// Settings that have no effect, or that close a listener.
     pub warnings: Vec<String>,
-    /// Clusters without a healthy endpoint, with the reason.
+    /// Clusters that cannot be called, with the reason.
     pub unavailable: Vec<String>,
 }
 
@@ -259,18 +267,45 @@ impl Counters {
         total
     }
 
+    /// Sets or clears [`Status::config_error`].
+    pub fn set_config_error(&self, error: Option<String>) {
+        self.config_error.send_replace(error);
+    }
+
+    /// Waits until there is no [`Status::config_error`].
+    pub async fn wait_until_configured(&self) {
+        // The channel cannot close, because `self` holds its sender.
+        let _ = self.config_error.subscribe().wait_for(Option::is_none).await;
+    }
+
+    /// Logs a warning, and lists it in the status from now on.
+    pub fn add_warning(&self, warning: String) {
+        tracing::warn!("{warning}");
+        self.warnings.lock().push(warning);
+    }
+
     pub fn status(&self) -> Status {
         let registry = self.registry();
         let unavailable = registry.clusters.iter().filter_map(|cluster| {
-            let error = cluster.endpoints.as_ref()?.get().error?;
-            Some(format!("cannot reach {}: {error}", cluster.description))
+            let error = cluster.endpoints.as_ref().and_then(|slot| slot.get().error);
+            let error = error.map(|error| error.to_string());
+            let reason = error.or_else(|| cluster.tls_problem.clone())?;
+            Some(format!("cannot reach {}: {reason}", cluster.description))
         });
-        let closed = registry.listeners.iter().filter(|listener| !listener.is_usable);
-        Status {
+        let mut status = Status {
             is_suspended: self.is_suspended.load(Relaxed),
-            closed_listeners: closed.map(|listener| listener.name.clone()).collect(),
-            warnings: registry.warnings.clone(),
+            config_error: self.config_error.borrow().clone(),
+            closed_listeners: Vec::new(),
+            warnings: [&registry.warnings[..], &self.warnings.lock()].concat(),
             unavailable: unavailable.collect(),
+        };
+        for listener in &registry.listeners {
+            let bind_error = listener.stats.bind_error.lock().clone();
+            if !listener.is_usable || bind_error.is_some() {
+                status.closed_listeners.push(listener.name.clone());
+            }
+            status.warnings.extend(bind_error);
         }
+        status
     }
 }

@@ -43,6 +43,15 @@ impl Stream {
         Self { transport, unread: Vec::new(), traffic: Arc::clone(traffic) }
     }
 
+    /// Returns `true` if the kernel has seen the connection fail. Consumes that error.
+    pub(crate) fn has_failed(&self) -> bool {
+        let error = match self.socket() {
+            Socket::Tcp(stream) => stream.take_error(),
+            Socket::Unix(stream) => stream.take_error(),
+        };
+        !matches!(error, Ok(None))
+    }
+
     fn socket(&self) -> &Socket {
         match &self.transport {
             Transport::Plain(socket) => socket,

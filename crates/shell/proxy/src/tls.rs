@@ -14,15 +14,25 @@ use mesh::{
 };
 use model::{Str, peering::TrustBundle};
 use pki::{ServiceIdentity, TlsOptions};
-use rustls::{ClientConfig, ServerConfig, pki_types::ServerName};
+use rustls::{
+    ClientConfig, ServerConfig,
+    pki_types::{DnsName, ServerName},
+};
 
 const H2: &[u8] = b"h2";
 const HTTP_1: &[u8] = b"http/1.1";
 pub(crate) const NO_LEAF: &str = "the proxy has no leaf certificate: its token needs service:write \
     on the service, or mesh:write for a mesh gateway; see also the agent's log";
+pub(crate) const NOT_A_DNS_NAME: &str = "the built-in proxy supports only server names that are \
+    DNS names; name the service with at most 63 letters, digits, - and _";
 
 /// The leaf certificates that the proxy has obtained.
 pub(crate) type Leaves = HashMap<Identity, ServiceIdentity>;
+
+/// Returns `true` if rustls can send and receive `name` as a server name.
+pub(crate) fn is_dns_name(name: &str) -> bool {
+    DnsName::try_from(name).is_ok()
+}
 
 /// A configuration, or the reason that it cannot be built. It takes no part in comparisons.
 #[derive(Debug)]
@@ -120,6 +130,16 @@ impl ClientTls {
         let parameters = plan.tls.outgoing.clone().unwrap_or_default();
         let options = TlsOptions { parameters, ..TlsOptions::default() };
         Self { credentials, sni: sni.clone(), spiffe_ids, options, built: Built::new() }
+    }
+
+    /// Returns the reason that no connection can be made.
+    pub(crate) fn problem(&self) -> Option<&str> {
+        self.credentials.as_ref().err().map(String::as_str)
+    }
+
+    /// Returns `false` if the handshake carries no server name, which only a gateway requires.
+    pub(crate) fn sends_server_name(&self) -> bool {
+        is_dns_name(&self.sni)
     }
 
     pub(crate) fn server_name(&self) -> ServerName<'static> {

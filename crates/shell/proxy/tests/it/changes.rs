@@ -7,7 +7,7 @@ use std::sync::{
 
 use mesh::{Decision, DefaultPolicy};
 use model::intention::Service;
-use proxy::{Authority, Limits};
+use proxy::{Authority, Limits, PendingDecision};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// A fake control plane that can allow, deny or hang.
-#[derive(Clone, Default)]
+#[derive(Clone, Debug, Default)]
 struct FakeAuthority {
     requests: Arc<AtomicUsize>,
     allows: Arc<AtomicBool>,
@@ -29,12 +29,17 @@ struct FakeAuthority {
 }
 
 impl Authority for FakeAuthority {
-    async fn authorize(&self, _: &Service, _: &str) -> Option<Decision> {
+    fn authorize(&self, _: &Service, _: &str) -> PendingDecision<'_> {
         self.requests.fetch_add(1, SeqCst);
         if self.hangs.load(SeqCst) {
-            std::future::pending::<()>().await;
+            return Box::pin(std::future::pending());
         }
-        Some(Decision { allowed: self.allows.load(SeqCst), reason: "control".into(), rule: None })
+        let allowed = self.allows.load(SeqCst);
+        Box::pin(std::future::ready(Some(Decision {
+            allowed,
+            reason: "control".into(),
+            rule: None,
+        })))
     }
 }
 

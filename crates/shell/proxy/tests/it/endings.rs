@@ -83,11 +83,16 @@ async fn retries_bind_until_address_is_free() {
     let occupant = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = occupant.local_addr().unwrap().port();
     let plan = allow_all_plan("db", &home, port, backend.port);
-    let _db = Sidecar::start(plan, home.leaf("db"));
+    let db = Sidecar::start(plan, home.leaf("db"));
+    let warning = || async { db.counters.status().warnings.pop() };
+    let warning = crate::wait::poll_until("the status reports the failure", warning).await;
+    assert!(warning.starts_with("failed to listen for inbound connections on 127."), "{warning}");
+    assert_eq!(db.counters.status().closed_listeners.len(), 1);
     drop(occupant);
     let web = home.identity("web");
     let response = crate::wait::poll_until("a response", || async {
         crate::sidecar::send_hello(port, &web, &home).await.ok()
     });
     assert_eq!(response.await, "hello");
+    assert_eq!(db.counters.status(), proxy::Status::default());
 }

@@ -122,6 +122,52 @@ async fn closes_and_counts_unknown_missing_and_stalled_server_names() {
 }
 
 #[tokio::test]
+async fn silent_client_is_released_once_its_half_closed_upstream_is_gone() {
+    let (home, port) = (Cluster::new("home"), free_port().await);
+    let sidecar = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut plan = gateway_plan(&home, port);
+    export(&mut plan, "db", Discovery::Static(endpoints(&[sidecar.local_addr().unwrap().port()])));
+    let limits = Limits { half_close_interval: Duration::from_millis(1), ..Limits::default() };
+    let gateway = Sidecar::start_with(plan, home.leaf("unused"), PlanOnlyAuthority, limits);
+    let config = home.identity("web").client_config(&home.bundle(""), &[home.uri("db").into()]);
+    let mut hello = Vec::new();
+    let mut tls = rustls::ClientConnection::new(config.unwrap(), pki::sni("db")).unwrap();
+    tls.write_tls(&mut hello).unwrap();
+    let mut client = connect(port).await;
+    client.write_all(&hello).await.unwrap();
+    let (mut upstream, _) = with_timeout("a connection", sidecar.accept()).await.unwrap();
+    let mut forwarded = vec![0; hello.len()];
+    upstream.read_exact(&mut forwarded).await.unwrap();
+    assert_eq!(forwarded, hello);
+
+    upstream.shutdown().await.unwrap();
+    assert_eq!(with_timeout("EOF", client.read(&mut [0])).await.unwrap(), 0);
+    for byte in 0..100 {
+        client.write_u8(byte).await.unwrap();
+        assert_eq!(with_timeout("a byte", upstream.read_u8()).await.unwrap(), byte);
+    }
+    upstream.set_zero_linger().unwrap();
+    drop(upstream);
+    let is_closed = || async { (gateway.counters.read().open == 0).then_some(()) };
+    poll_until("the gateway has closed both sockets", is_closed).await;
+}
+
+#[tokio::test]
+async fn reports_a_server_name_that_it_cannot_read() {
+    let (home, port) = (Cluster::new("home"), free_port().await);
+    let gateway = Sidecar::start(gateway_plan(&home, port), home.leaf("unused"));
+    let names = ["my_db.consul", "my:db.consul"];
+    let add = |plan: &mut Plan| {
+        for name in names {
+            export(plan, name, Discovery::Static(endpoints(&[1])));
+        }
+    };
+    gateway.update_plan(add).await;
+    let warnings = gateway.counters.status().warnings;
+    assert!(matches!(&warnings[..], [only] if only.contains(names[1])), "{warnings:?}");
+}
+
+#[tokio::test]
 async fn withdrawn_export_ends_only_its_own_connections() {
     let (home, port) = (Cluster::new("home"), free_port().await);
     let (db, _db) = start_service(&home, "db", "").await;

@@ -8,7 +8,8 @@ use crate::{
     backend::{Backend, assert_echo},
     cluster::Cluster,
     sidecar::{
-        LOCAL_APP, Sidecar, allow_all_plan, connect_tls, free_port, public_chain, send_hello,
+        LOCAL_APP, Sidecar, add_upstream, allow_all_plan, connect_tls, free_port, public_chain,
+        send_hello,
     },
     wait::with_timeout,
 };
@@ -73,7 +74,8 @@ async fn other_settings_warn_and_calls_continue() {
 #[tokio::test]
 async fn missing_leaf_closes_the_port_and_an_invalid_one_is_ignored() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let plan = allow_all_plan("db", &home, port, backend.port);
+    let mut plan = allow_all_plan("db", &home, port, backend.port);
+    add_upstream(&mut plan, "api", "", free_port().await, &home.uri("api"), &[1]);
     let leaves = plan.identities().into_iter().map(|identity| (identity.clone(), None)).collect();
     let (db, web) = (Sidecar::start(plan, home.leaf("db")), home.identity("web"));
     let mut invalid = home.leaf("db");
@@ -83,6 +85,7 @@ async fn missing_leaf_closes_the_port_and_an_invalid_one_is_ignored() {
     db.apply(Update { leaves, ..Update::default() }).await;
     assert!(!is_listening(port).await);
     assert!(db.counters.status().warnings[0].contains("no leaf certificate"));
+    assert!(db.counters.status().unavailable[0].contains("api: the proxy has no leaf"));
     db.set_leaf(home.leaf("db")).await;
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
 }

@@ -2,7 +2,7 @@
 
 use mesh::Decision;
 use model::intention::Service;
-use proxy::Authority;
+use proxy::{Authority, PendingDecision};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -42,11 +42,13 @@ impl AgentAuthority {
 }
 
 impl Authority for AgentAuthority {
-    async fn authorize(&self, destination: &Service, uri: &str) -> Option<Decision> {
+    fn authorize(&self, destination: &Service, uri: &str) -> PendingDecision<'_> {
         let (reply, decision) = oneshot::channel();
         let (destination, uri) = (destination.clone(), uri.to_owned());
-        self.0.send(AuthorizeRequest { destination, uri, reply }).await.ok()?;
-        decision.await.ok()?
+        Box::pin(async move {
+            self.0.send(AuthorizeRequest { destination, uri, reply }).await.ok()?;
+            decision.await.ok()?
+        })
     }
 }
 

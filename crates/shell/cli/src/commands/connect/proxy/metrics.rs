@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use http::StatusCode;
 use mesh::HostPort;
+use mesh::builtin::Unsupported;
 use proxy::{Counters, Status};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use super::agent_client::{AgentClient, ClientFactory};
+use super::agent_client::{AgentClient, ClientFactory, is_auth_error};
 use super::from_flags::parse_optional_address;
 use super::session::ProxySource;
 use super::web_server::{self, Page};
@@ -19,6 +20,16 @@ use crate::client::ClientError;
 use crate::report::{Failure, ResultExt};
 
 const CONFIG_KEY: &str = "envoy_prometheus_bind_addr";
+/// Settings of Envoy's bootstrap that the built-in proxy has no equivalent of.
+const ENVOY_KEYS: [&str; 7] = [
+    "envoy_dogstatsd_url",
+    "envoy_extra_static_listeners_json",
+    "envoy_extra_stats_sinks_json",
+    "envoy_ready_bind_addr",
+    "envoy_stats_bind_addr",
+    "envoy_statsd_url",
+    "envoy_tracing_json",
+];
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// Serves on the flag's address, or else on the one in the proxy's registration. Returns only if
@@ -30,20 +41,28 @@ pub(super) async fn serve(
     connect: ClientFactory<'_>,
     counters: Arc<Counters>,
 ) -> Result<(), Failure> {
-    let listener = match (flag, source) {
-        (Some(addr), _) => {
-            Some(bind(addr).await.context(&format!("Error listening on -prometheus-addr {addr}"))?)
+    let client = AgentClient::new(connect)?;
+    let config = async {
+        match source {
+            ProxySource::Registered(id) => read_config(client, id, &counters).await,
+            ProxySource::Flags(_) => Value::Null,
         }
-        (None, ProxySource::Registered(id)) => {
-            bind_configured(AgentClient::new(connect)?, id).await.unwrap_or_else(|reason| {
-                tracing::warn!("{CONFIG_KEY} has no effect: {reason}; set -prometheus-addr");
-                None
-            })
-        }
-        (None, ProxySource::Flags(_)) => None,
     };
-    let Some(listener) = listener else { return pending().await };
-    match web_server::serve(listener, move |uri| ready(page(uri.path(), &counters))).await {}
+    let serve = |listener| {
+        let counters = Arc::clone(&counters);
+        web_server::serve(listener, move |uri| ready(page(uri.path(), &counters)))
+    };
+    if let Some(addr) = flag {
+        let listener = bind(addr).await;
+        let listener = listener.context(&format!("Error listening on -prometheus-addr {addr}"))?;
+        match tokio::join!(serve(listener), config).0 {}
+    }
+    match bind_configured(&config.await).await {
+        Ok(Some(listener)) => match serve(listener).await {},
+        Ok(None) => {}
+        Err(reason) => tracing::warn!("{CONFIG_KEY} has no effect: {reason}; set -prometheus-addr"),
+    }
+    pending().await
 }
 
 async fn bind(addr: &HostPort) -> std::io::Result<TcpListener> {
@@ -52,21 +71,30 @@ async fn bind(addr: &HostPort) -> std::io::Result<TcpListener> {
     Ok(listener)
 }
 
-/// Reads the address once, as Envoy's bootstrap does.
-async fn bind_configured(
-    mut client: AgentClient<'_>,
-    id: &str,
-) -> Result<Option<TcpListener>, String> {
+/// Reads `Proxy.Config` once, as Envoy's bootstrap does, and reports the keys that have no effect.
+async fn read_config(mut client: AgentClient<'_>, id: &str, counters: &Counters) -> Value {
     let path = format!("/v1/agent/service/{id}");
-    let service = loop {
+    let mut service = loop {
+        counters.wait_until_configured().await;
         match client.send(|client| client.get(&path)).await.and_then(|response| response.value()) {
             Ok(service) => break service,
-            Err(error @ ClientError::Decode(_)) => return Err(error.to_string()),
+            Err(error) if is_auth_error(&error) || matches!(error, ClientError::Decode(_)) => {
+                tracing::info!("cannot read {CONFIG_KEY} from the proxy's registration: {error}");
+                return Value::Null;
+            }
             // The configuration stream reports the same errors.
             Err(_) => sleep(RETRY_DELAY).await,
         }
     };
-    let text = service["Proxy"]["Config"][CONFIG_KEY].as_str().unwrap_or_default();
+    let config = service.pointer_mut("/Proxy/Config").map(Value::take).unwrap_or_default();
+    for key in ENVOY_KEYS.into_iter().filter(|key| config.get(key).is_some()) {
+        counters.add_warning(Unsupported::Ignored { setting: key.to_owned() }.to_string());
+    }
+    config
+}
+
+async fn bind_configured(config: &Value) -> Result<Option<TcpListener>, String> {
+    let text = config[CONFIG_KEY].as_str().unwrap_or_default();
     let addr = parse_optional_address(text, "0.0.0.0").map_err(|error| error.to_string())?;
     let Some(addr) = addr else { return Ok(None) };
     bind(&addr).await.map(Some).map_err(|error| format!("failed to listen on {addr}: {error}"))
@@ -81,9 +109,10 @@ fn page(path: &str, counters: &Counters) -> Page {
 }
 
 fn status(counters: &Counters) -> Value {
-    let Status { is_suspended, closed_listeners, warnings, unavailable } = counters.status();
+    let Status { is_suspended, config_error, closed_listeners, warnings, unavailable } =
+        counters.status();
     json!({
-        "Suspended": is_suspended, "ClosedListeners": closed_listeners,
-        "Warnings": warnings, "Unavailable": unavailable,
+        "Suspended": is_suspended, "ConfigError": config_error.unwrap_or_default(),
+        "ClosedListeners": closed_listeners, "Warnings": warnings, "Unavailable": unavailable,
     })
 }

@@ -2,6 +2,7 @@
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use mesh::Sidecar;
 use mesh::plan::{FilterChain, Forwarding, Plan, Update};
@@ -18,6 +19,9 @@ use crate::report::{Failure, ResultExt};
 use crate::system::interrupt::Interrupt;
 
 const CONFIG_PATH: &str = "/v1/agent/connect/proxy-config";
+/// Minimum time for which a deregistered proxy goes on admitting HTTP requests, so that callers
+/// learn of the deregistration before their requests fail.
+const DEREGISTRATION_GRACE: Duration = Duration::from_secs(2);
 
 /// Source of the proxy's configuration.
 #[derive(Debug)]
@@ -29,7 +33,7 @@ pub(super) enum ProxySource {
 }
 
 pub(super) struct Session<'s> {
-    proxy: Proxy<AgentAuthority>,
+    proxy: Proxy,
     updates: mpsc::Sender<Update>,
     requests: Mutex<mpsc::Receiver<AuthorizeRequest>>,
     token_status: &'s TokenStatus,
@@ -51,6 +55,7 @@ impl<'s> Session<'s> {
         let (updates, receiver) = mpsc::channel(1);
         let (agent, requests) = AgentAuthority::new();
         let proxy = Proxy::new(receiver, agent).with_suspension(token_status.subscribe());
+        proxy.counters().set_config_error(Some("waiting for the first configuration".to_owned()));
         Self { proxy, updates, requests, token_status }
     }
 
@@ -73,7 +78,7 @@ impl<'s> Session<'s> {
             ProxySource::Registered(id) => (format!("{CONFIG_PATH}/{id}"), None),
             ProxySource::Flags(sidecar) => (CONFIG_PATH.into(), serde_json::to_value(sidecar).ok()),
         };
-        let watch = ConfigWatch::new(client()?, path, body);
+        let watch = ConfigWatch::new(client()?, path, body, proxy.counters());
         let [a, b, c, d] = [client()?, client()?, client()?, client()?]
             .map(|client| serve_requests(client, &requests, token_status));
         let workers = (threads.get() > 1).then(|| {
@@ -115,6 +120,7 @@ impl<'s> Session<'s> {
 /// Passes each update to the proxy, and suspends the proxy while the agent rejects its token.
 async fn follow(mut watch: ConfigWatch<'_>, updates: &mpsc::Sender<Update>, token: &TokenStatus) {
     let mut plan: Option<Arc<Plan>> = None;
+    let mut deregistered_at: Option<Instant> = None;
     loop {
         let event = tokio::select! {
             // Poll `recheck` first, so that an update from before the token was rejected cannot
@@ -129,6 +135,7 @@ async fn follow(mut watch: ConfigWatch<'_>, updates: &mpsc::Sender<Update>, toke
         // Sending fails only if the proxy has stopped, which ends the session.
         match event {
             Event::Update(update) => {
+                deregistered_at = None;
                 if let Some(next) = &update.plan {
                     if plan.as_ref().is_none_or(|plan| plan.service != next.service) {
                         tracing::info!("running as the proxy for {}", next.service);
@@ -140,8 +147,12 @@ async fn follow(mut watch: ConfigWatch<'_>, updates: &mpsc::Sender<Update>, toke
                 token.resume();
             }
             Event::TokenRejected => token.suspend(),
+            // This event repeats with each attempt to reconnect.
             Event::NotRegistered => {
-                let Some(plan) = plan.take() else { continue };
+                let elapsed = deregistered_at.get_or_insert_with(Instant::now).elapsed();
+                let Some(plan) = plan.take_if(|_| elapsed >= DEREGISTRATION_GRACE) else {
+                    continue;
+                };
                 let plan = Some(Arc::new(without_http_intentions(Arc::unwrap_or_clone(plan))));
                 let _ = updates.send(Update { plan, ..Update::default() }).await;
             }

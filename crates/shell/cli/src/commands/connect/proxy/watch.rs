@@ -1,9 +1,11 @@
 //! Follows the agent's stream of proxy configuration, reconnecting for as long as the agent is
 //! unreachable.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::plan::{Message, StreamError, Update};
+use proxy::Counters;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
@@ -39,12 +41,18 @@ pub(super) struct ConfigWatch<'c> {
     /// Delay before the next attempt.
     backoff: Duration,
     last_error: LastError,
+    counters: Arc<Counters>,
 }
 
 impl<'c> ConfigWatch<'c> {
-    pub(super) fn new(client: AgentClient<'c>, path: String, body: Option<Value>) -> Self {
+    pub(super) fn new(
+        client: AgentClient<'c>,
+        path: String,
+        body: Option<Value>,
+        counters: Arc<Counters>,
+    ) -> Self {
         let (backoff, last_error) = Default::default();
-        Self { client, path, body, stream: None, has_update: false, backoff, last_error }
+        Self { client, path, body, stream: None, has_update: false, backoff, last_error, counters }
     }
 
     /// Closes the stream, so that the next update is complete and proves that the token is valid.
@@ -62,6 +70,7 @@ impl<'c> ConfigWatch<'c> {
                     if self.last_error.clear() {
                         tracing::info!("reconnected to the agent; following its configuration");
                     }
+                    self.counters.set_config_error(None);
                     return Event::Update(update);
                 }
                 // The token may have been rotated, so the next request decides.
@@ -97,6 +106,7 @@ impl<'c> ConfigWatch<'c> {
     fn record(&mut self, error: &ClientError) {
         if let Some(line) = self.last_error.record(error) {
             tracing::warn!("failed to read the proxy's configuration; retrying: {line}");
+            self.counters.set_config_error(Some(line));
         }
         let max = match error {
             ClientError::Transport { .. } | ClientError::Status { code: 503, .. } => {
