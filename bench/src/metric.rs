@@ -303,6 +303,13 @@ pub const METRICS: &[Metric] = &[
         Goal::AtLeast(1.0),
     ),
     metric(Case::Gateways, "inbound_rss", "inbound HTTP, memory, MB", Goal::AtMost(1.0 / 3.0)),
+    metric(Case::Gateways, "change_cpu", "2,000 exports, one health change, CPU, µs", Goal::None),
+    metric(
+        Case::Gateways,
+        "change_growth",
+        "2,000 exports, one health change, CPU relative to 5 exports",
+        Goal::AtMostAbsolute(2.0),
+    ),
     metric(Case::Xds, "memory", "1,000 xDS streams, memory, kB per proxy", Goal::AtMost(1.0 / 3.0)),
     metric(
         Case::Xds,
