@@ -1,7 +1,7 @@
 //! Runs a test in network and mount namespaces of its own, in which it may change routes, packet
 //! filters and mounts without affecting the machine.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::{print_notice, programs};
@@ -13,22 +13,48 @@ const OUTER_NAMESPACE_ENV: &str = "PRODUCT_TESTS_OUTER_NAMESPACE";
 const PROGRAMS: [(&str, &str); 3] =
     [("ip", "iproute2"), ("iptables", "iptables"), ("unshare", "util-linux")];
 
-/// Installs the missing programs if this is root on Debian.
+/// Flags of `unshare` for a test that may change packet filters and mounts.
+const ROOT_FLAGS: [&str; 2] = ["--net", "--mount"];
+
+/// Directories that only root has in its `PATH`.
+const ROOT_DIRS: [&str; 2] = ["/usr/sbin", "/sbin"];
+
+/// Installs the missing programs if this is root on Debian, and checks that [`isolate`] works.
 pub fn prepare() -> Result<(), String> {
-    let missing = PROGRAMS.iter().filter(|(program, _)| !programs::is_installed(program));
-    programs::install_as_root(&missing.map(|(_, package)| *package).collect::<Vec<_>>())
+    programs::install_as_root(&missing_packages())?;
+    check_isolation()
+}
+
+fn missing_packages() -> Vec<&'static str> {
+    let is_installed = |program: &str| {
+        programs::is_installed(program)
+            || ROOT_DIRS.iter().any(|dir| Path::new(dir).join(program).is_file())
+    };
+    let missing = PROGRAMS.iter().filter(|(program, _)| !is_installed(program));
+    missing.map(|(_, package)| *package).collect()
+}
+
+fn check_isolation() -> Result<(), String> {
+    let missing = missing_packages().join(" ");
+    if !missing.is_empty() {
+        return Err(format!("the transparent proxy tests need these packages: {missing}"));
+    }
+    probe(&ROOT_FLAGS, "ip link set lo up && iptables -t nat -S").map_err(|cause| {
+        format!("the transparent proxy tests need root, to use iptables in a namespace: {cause}")
+    })
 }
 
 /// Runs the calling test again in a new process and new namespaces, where `body` is called with
-/// only the loopback interface up. Prints a notice instead if the machine does not allow this.
+/// only the loopback interface up. If the machine does not allow this, fails in CI and prints a
+/// notice elsewhere.
 pub fn isolate(body: impl FnOnce()) {
-    const FLAGS: [&str; 2] = ["--net", "--mount"];
     if is_isolated() {
         return body();
     }
-    match probe(&FLAGS, "ip link set lo up && iptables -t nat -S") {
-        Ok(()) => run_again(&FLAGS),
-        Err(_) => print_notice("skipped: network namespaces need root, unshare, ip and iptables"),
+    match check_isolation() {
+        Ok(()) => run_again(&ROOT_FLAGS),
+        Err(cause) if std::env::var_os("CI").is_some_and(|ci| ci == "true") => panic!("{cause}"),
+        Err(cause) => print_notice(&format!("skipped: {cause}")),
     }
 }
 
@@ -62,8 +88,7 @@ fn is_isolated() -> bool {
 }
 
 fn unshare(flags: &[&str]) -> Command {
-    // `ip` is in a directory that only root has in its `PATH`.
-    let path = format!("{}:/usr/sbin:/sbin", std::env::var("PATH").unwrap_or_default());
+    let path = format!("{}:{}", std::env::var("PATH").unwrap_or_default(), ROOT_DIRS.join(":"));
     let mut command = Command::new("unshare");
     command.args(flags).arg("--").env("PATH", path);
     command

@@ -12,8 +12,8 @@ use crate::plan::{
     ProxyKind, UpstreamTls,
 };
 
-pub const TRANSPARENT_PROXY: &str = "the built-in proxy cannot handle redirected connections \
-    (transparent mode); list the upstreams, or use `consul connect envoy`";
+pub const TRANSPARENT_PROXY: &str = "the built-in proxy ignores transparent mode, and serves only \
+    the upstreams that have a port or a socket; list them, or use `consul connect envoy`";
 pub const TLS_FROM_FILES: &str =
     "the built-in proxy cannot originate TLS from a CAFile; use `consul connect envoy`";
 pub const INGRESS_GATEWAY: &str =
@@ -62,11 +62,18 @@ pub fn unsupported(plan: &Plan) -> BTreeSet<Unsupported> {
         ignored.extend(listener.balances_connections.then(|| "exact_balance".to_owned()));
     }
     for cluster in plan.clusters.values() {
-        if let Some(reason) = cluster.tls.as_ref().and_then(|tls| upstream_tls_problem(plan, tls)) {
+        if let Some(UpstreamTls::Files { .. }) = cluster.tls {
             let subject = format!("upstream {}", cluster.description);
-            found.insert(Unsupported::Closed { subject, reason });
+            found.insert(Unsupported::Closed { subject, reason: TLS_FROM_FILES.to_owned() });
         }
         ignored.extend(ignored_cluster_settings(cluster));
+    }
+    for (direction, tls) in [("Incoming", &plan.tls.incoming), ("Outgoing", &plan.tls.outgoing)] {
+        ignored.extend(
+            tls.as_ref().is_some_and(is_outdated).then(|| {
+                format!("TLS.{direction} of the mesh entry, which allows only outdated TLS")
+            }),
+        );
     }
     ignored.extend(plan.access_logs.enabled.then(|| "AccessLogs".to_owned()));
     found.extend(ignored.into_iter().map(|setting| Unsupported::Ignored { setting }));
@@ -94,7 +101,7 @@ pub fn closed_reason(plan: &Plan, chain: &FilterChain) -> Option<String> {
         return Some(TRANSPARENT_PROXY.to_owned());
     }
     match chain.tls.as_ref()? {
-        DownstreamTls::Mutual { .. } => tls_problem(plan.tls.incoming.as_ref()?, "Incoming"),
+        DownstreamTls::Mutual { .. } => None,
         DownstreamTls::Server { .. } | DownstreamTls::Sds { .. } => Some(INGRESS_GATEWAY.into()),
     }
 }
@@ -106,24 +113,23 @@ pub fn is_usable(plan: &Plan, listener: &Listener) -> bool {
     chains.is_empty() || chains.iter().any(|chain| closed_reason(plan, chain).is_none())
 }
 
-/// Returns the reason that the built-in proxy cannot connect with `tls`.
-pub fn upstream_tls_problem(plan: &Plan, tls: &UpstreamTls) -> Option<String> {
-    match tls {
-        UpstreamTls::Mutual { .. } => tls_problem(plan.tls.outgoing.as_ref()?, "Outgoing"),
-        UpstreamTls::Files { .. } => Some(TLS_FROM_FILES.to_owned()),
+/// Returns the TLS parameters that the built-in proxy applies in one direction. Upper limits that
+/// leave it no cipher suite are dropped, which can only strengthen the encryption.
+pub fn tls_parameters(configured: Option<&MeshDirectionalTls>) -> MeshDirectionalTls {
+    match configured {
+        Some(configured) if !is_outdated(configured) => configured.clone(),
+        _ => MeshDirectionalTls::default(),
     }
 }
 
-fn tls_problem(parameters: &MeshDirectionalTls, direction: &str) -> Option<String> {
+fn is_outdated(parameters: &MeshDirectionalTls) -> bool {
     let suites = &parameters.cipher_suites;
     let is_supported = |suite: &str| suite.starts_with("TLS_ECDHE_") && !suite.contains("_CBC_");
-    let has_suite = suites.is_empty() || suites.iter().any(|suite| is_supported(suite));
-    let cause = match &*parameters.tls_max_version {
-        "TLSv1_0" | "TLSv1_1" => "TLS versions before 1.2; raise TLSMaxVersion",
-        "TLSv1_2" if !has_suite => "cipher suites without ECDHE and GCM or ChaCha20; add one",
-        _ => return None,
-    };
-    Some(format!("the built-in proxy does not support {cause} in the mesh entry's TLS.{direction}"))
+    match &*parameters.tls_max_version {
+        "TLSv1_0" | "TLSv1_1" => true,
+        "TLSv1_2" => !suites.is_empty() && !suites.iter().any(|suite| is_supported(suite)),
+        _ => false,
+    }
 }
 
 fn ignored_http_settings(http: &Http) -> impl Iterator<Item = &'static str> {

@@ -66,12 +66,27 @@ pub struct PlanQuery {
     pub default: DefaultPolicy,
     /// The agent's `enable_central_service_config`. If `false`, the registration is used as it is.
     pub merges_central_config: bool,
+    pub implementation: Implementation,
+}
+
+/// The program that runs a plan. The built-in proxy has its own default timeouts, and keeps calling
+/// its upstreams where a setting that it cannot follow would otherwise cut them off.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Implementation {
+    Envoy,
+    BuiltIn,
 }
 
 impl PlanQuery {
-    /// Creates a query that merges central configuration into the registration.
+    /// Creates a query for Envoy that merges central configuration into the registration.
     pub const fn new(proxy: ProxyRef, datacenter: Str, default: DefaultPolicy) -> Self {
-        Self { proxy, datacenter, default, merges_central_config: true }
+        Self {
+            proxy,
+            datacenter,
+            default,
+            merges_central_config: true,
+            implementation: Implementation::Envoy,
+        }
     }
 }
 
@@ -143,8 +158,10 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let merged = if query.merges_central_config { merged } else { service.clone() };
     let mut proxy = LocalProxy { service: merged, ..registered.clone() };
     if matches!(query.proxy, ProxyRef::Inline(_)) {
-        // Flags name every listener, so config entries add none.
-        proxy.service.proxy.expose = Default::default();
+        // Flags name every listener, so config entries neither add nor move one.
+        let merged = &mut proxy.service.proxy;
+        merged.expose = Default::default();
+        merged.config.retain(|key, _| key != "bind_address" && key != "bind_port");
     }
     let own = Service { name: proxy.service_name().clone(), tenancy: proxy.tenancy() };
     let access = ServiceAccess::write(&own.tenancy, &own.name);
@@ -158,8 +175,10 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
         INGRESS_GATEWAY => (ProxyKind::IngressGateway, ingress_gateway::plan),
         _ => return Err(PlanError::UnsupportedKind(service.kind.clone())),
     };
-    let mut builder = Builder::new(reader, kind, own, &query.datacenter, query.default)
-        .ok_or(PlanError::CaNotInitialized)?;
+    let is_built_in = query.implementation == Implementation::BuiltIn;
+    let mut builder =
+        Builder::new(reader, kind, own, &query.datacenter, query.default, is_built_in)
+            .ok_or(PlanError::CaNotInitialized)?;
     builder.configure(&service.proxy, &proxy.service.proxy);
     add_listeners(&mut builder, &proxy);
     if matches!(kind, ProxyKind::MeshGateway | ProxyKind::IngressGateway) {

@@ -20,7 +20,7 @@ use crate::{
         Cluster, Direction, Discovery, DownstreamTls, Forwarding, Health, Plan, UpstreamError,
         UpstreamTls,
     },
-    planner::{self, PlanError, PlanQuery, ProxyRef},
+    planner::{self, Implementation, PlanError, PlanQuery, ProxyRef},
     rule::Rule,
     sidecar::{ApplicationAddress, BindAddress, HostPort, Sidecar, UpstreamSpec, plan_accesses},
     trust::Trust,
@@ -124,7 +124,8 @@ impl ReleasedPlanQuery {
         if let Some(access) = missing {
             return Err(PlanError::Denied(access));
         }
-        Ok(project(reader, &planner::plan(reader, &self.0)?, sidecar))
+        let query = PlanQuery { implementation: Implementation::BuiltIn, ..self.0.clone() };
+        Ok(project(reader, &planner::plan(reader, &query)?, sidecar))
     }
 
     fn sidecar(&self, reader: &Reader<'_>) -> Result<Sidecar, PlanError> {

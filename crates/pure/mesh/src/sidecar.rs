@@ -89,7 +89,7 @@ pub struct UpstreamSpec {
     pub connect_timeout: Duration,
 }
 
-const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
+pub(crate) const APPLICATION_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 

@@ -23,6 +23,7 @@ use futures_util::{
     future::BoxFuture,
     stream::{BoxStream, poll_fn},
 };
+use mesh::planner::Implementation;
 use metrics::Metrics;
 use model::Secret;
 use tokio::{
@@ -155,7 +156,12 @@ impl AdsContext {
                 async { while !self.local.has_proxy(id) && changes.changed().await.is_ok() {} };
             self.stopping.run_until_cancelled(timeout(REGISTRATION_TIMEOUT, registered)).await;
         }
-        let watch = self.configs.watch(self.tokens.caller(token), proxy.source, proxy.software);
+        let watch = self.configs.watch(
+            self.tokens.caller(token),
+            proxy.source,
+            Implementation::Envoy,
+            proxy.software,
+        );
 
         // One response waits at most. The others are built when the client has read it.
         let (sender, mut responses) = mpsc::channel(1);

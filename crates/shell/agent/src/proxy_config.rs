@@ -95,10 +95,8 @@ impl ProxyConfigs {
     /// Returns the query for a proxy's plan under the agent's current settings.
     pub fn plan_query(&self, proxy: ProxyRef) -> PlanQuery {
         PlanQuery {
-            proxy,
-            datacenter: self.shared.datacenter.clone(),
-            default: self.default_policy(),
             merges_central_config: self.shared.merges_central_config,
+            ..PlanQuery::new(proxy, self.shared.datacenter.clone(), self.default_policy())
         }
     }
 

@@ -68,7 +68,7 @@ impl ServerTls {
     pub(crate) fn new(plan: &Plan, chain: &FilterChain, leaves: &Leaves) -> Option<Self> {
         let Some(DownstreamTls::Mutual { identity, peers }) = &chain.tls else { return None };
         let (leaf, clients) = (leaves.get(identity), plan.trust_for(peers));
-        let parameters = plan.tls.incoming.clone().unwrap_or_default();
+        let parameters = builtin::tls_parameters(plan.tls.incoming.as_ref());
         let alpn = match &chain.forwarding {
             Forwarding::Http(http) if http.protocol == Protocol::Http => &[HTTP_1, H2][..],
             Forwarding::Http(_) => &[H2, HTTP_1],
@@ -125,9 +125,8 @@ impl ClientTls {
             }
             UpstreamTls::Files { sni, .. } => (Err(builtin::TLS_FROM_FILES), sni, Vec::new()),
         };
-        let credentials = builtin::upstream_tls_problem(plan, tls)
-            .map_or_else(|| credentials.map_err(str::to_owned), Err);
-        let parameters = plan.tls.outgoing.clone().unwrap_or_default();
+        let credentials = credentials.map_err(str::to_owned);
+        let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());
         let options = TlsOptions { parameters, ..TlsOptions::default() };
         Self { credentials, sni: sni.clone(), spiffe_ids, options, built: Built::new() }
     }

@@ -71,14 +71,17 @@ pub enum UpstreamTls {
 }
 
 impl Cluster {
-    /// Creates a TCP cluster without TLS, and with Consul's default connect timeout.
+    /// The default of Consul's Envoy clusters and discovery chains.
+    pub const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+
+    /// Creates a TCP cluster without TLS.
     pub const fn new(description: Str, discovery: Discovery) -> Self {
         Self {
             description,
             discovery,
             protocol: Protocol::Tcp,
             tls: None,
-            connect_timeout: Duration::from_secs(5),
+            connect_timeout: Self::DEFAULT_CONNECT_TIMEOUT,
             load_balancer: None,
             limits: None,
             passive_health_check: None,

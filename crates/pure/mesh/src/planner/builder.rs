@@ -30,6 +30,8 @@ pub(super) struct Builder<'r> {
     pub(super) reader: &'r Reader<'r>,
     pub(super) plan: Plan,
     pub(super) default: DefaultPolicy,
+    /// Set for a sidecar that the built-in proxy runs.
+    pub(super) is_built_in_sidecar: bool,
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
     pub(super) tracing_json: Option<Str>,
     /// Set if the proxy's own registration has a protective Envoy extension.
@@ -44,6 +46,7 @@ impl<'r> Builder<'r> {
         Service { name, tenancy }: Service,
         datacenter: &Str,
         default: DefaultPolicy,
+        is_built_in: bool,
     ) -> Option<Self> {
         let tls = reader.mesh(&tenancy.partition).and_then(|mesh| mesh.tls.clone());
         let plan = Plan {
@@ -58,13 +61,23 @@ impl<'r> Builder<'r> {
             access_logs: Default::default(),
             warnings: Vec::new(),
         };
-        Some(Self { reader, plan, default, tracing_json: None, unenforced_registration: None })
+        Some(Self {
+            reader,
+            plan,
+            default,
+            is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
+            tracing_json: None,
+            unenforced_registration: None,
+        })
     }
 
     /// Applies the settings of every kind of proxy. `merged` includes central configuration.
     pub(super) fn configure(&mut self, registered: &ConnectProxy, merged: &ConnectProxy) {
         self.plan.access_logs = merged.access_logs.clone();
         self.tracing_json = opaque::text(&merged.config, "envoy_listener_tracing_json");
+        if merged.config.contains_key("xds_fetch_timeout_ms") {
+            self.warn("xds_fetch_timeout_ms has no effect: it is not supported".to_owned());
+        }
         let extensions = registered.envoy_extensions.iter().chain(&merged.envoy_extensions);
         for EnvoyExtension { name, .. } in extensions.filter(|it| !it.is_protective()) {
             self.warn(format!("Envoy extension {name:?} has no effect: it is not supported"));
@@ -87,6 +100,11 @@ impl<'r> Builder<'r> {
         if !self.plan.warnings.contains(&warning) {
             self.plan.warnings.push(warning);
         }
+    }
+
+    /// Returns `true` if the sidecar takes redirected connections.
+    pub(super) fn is_transparent(&self, proxy: &ConnectProxy) -> bool {
+        &*proxy.mode == "transparent" && !self.is_built_in_sidecar
     }
 
     pub(super) fn service(&self) -> Service {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use model::{
     Str, Tenancy,
-    config_entry::{LoadBalancer, RouteDestination},
+    config_entry::{Entries, LoadBalancer, RouteDestination, ServiceResolver},
     mesh::discovery_chain::{
         Chain, ChainError, ChainNode, ChainRequest, ChainResolver, ChainSplit, ChainTarget,
         Overrides, ServiceId,
@@ -16,7 +16,7 @@ use super::{
     clusters::{Import, NamedCluster, UpstreamOptions},
 };
 use crate::{
-    plan::{Forwarding, Http, Identity, Protocol, Route, UpstreamError, WeightedCluster},
+    plan::{Cluster, Forwarding, Http, Identity, Protocol, Route, UpstreamError, WeightedCluster},
     request::route_problem,
 };
 
@@ -128,26 +128,71 @@ impl Builder<'_> {
         let protocol = Protocol::from_name(&chain.protocol);
         let target = chain.targets.get(&resolver.target)?;
         let fallbacks = resolver.failover.iter().flat_map(|failover| &failover.targets);
-        let fallbacks: Vec<&ChainTarget> = fallbacks
+        let fallbacks = fallbacks
             .filter_map(|id| chain.targets.get(id))
-            .filter(|target| !options.is_local_only || self.is_in_partition(target))
-            .collect();
-        let mut cluster_for = |target: &ChainTarget| {
-            let mut named = self.target_cluster(target, options);
-            let timeout = resolver.connect_timeout.to_std().filter(|it| !it.is_zero());
-            named.cluster.connect_timeout = timeout.unwrap_or(named.cluster.connect_timeout);
+            .filter(|target| !options.is_local_only || self.is_in_partition(target));
+        let targets: Vec<&ChainTarget> = std::iter::once(target).chain(fallbacks).collect();
+        let mut clusters: Vec<NamedCluster> =
+            targets.iter().map(|target| self.target_cluster(target, options)).collect();
+        clusters.extend(self.replace_other_datacenters(chain, &targets, options));
+        let connect_timeout = self.configured_connect_timeout(resolver, target);
+        let mut clusters = clusters.into_iter().map(|mut named| {
+            named.cluster.connect_timeout =
+                connect_timeout.unwrap_or(named.cluster.connect_timeout);
             named.cluster.load_balancer = load_balancer.clone();
             named.configured(protocol, &options.settings)
-        };
-        let mut primary = cluster_for(target);
-        let fallbacks = fallbacks.into_iter().map(|target| cluster_for(target).cluster).collect();
+        });
+        let mut primary = clusters.next()?;
+        let fallbacks = clusters.map(|named| named.cluster).collect();
         let (prefix, hash) = (options.prefix, &chain.customization_hash);
         let separator = if hash.is_empty() { "" } else { "~" };
         primary.name = format!("{prefix}{hash}{separator}{}", primary.name);
-        // The exporter's timeouts limit a request to a peer, unless the importer sets its own.
-        let unset = (!target.peer.is_empty()).then_some(Duration::ZERO);
+        // The exporter's timeouts limit a request to a peer, unless the importer sets its own. A
+        // route has one timeout for all targets, so the local ones are limited by their sidecars.
+        let unset = targets.iter().any(|target| !target.peer.is_empty()).then_some(Duration::ZERO);
         let timeout = route_timeout(resolver.request_timeout.0).or(unset);
         Some(Resolved { cluster: self.add_failover(primary, fallbacks), timeout })
+    }
+
+    /// Returns a resolver node's connect timeout, unless it is the default of every chain.
+    fn configured_connect_timeout(
+        &self,
+        resolver: &ChainResolver,
+        target: &ChainTarget,
+    ) -> Option<Duration> {
+        let timeout = resolver.connect_timeout.to_std().filter(|it| !it.is_zero())?;
+        let is_written = || {
+            let entry = self.reader.entry_as::<ServiceResolver>(&tenancy(target), &target.service);
+            entry.is_some_and(|entry| entry.connect_timeout == resolver.connect_timeout)
+        };
+        (timeout != Cluster::DEFAULT_CONNECT_TIMEOUT || is_written()).then_some(timeout)
+    }
+
+    /// Warns of targets in other datacenters, which cannot be called. If there is no other target,
+    /// returns the cluster that the built-in proxy calls instead: the chain's own service.
+    fn replace_other_datacenters(
+        &mut self,
+        chain: &Chain,
+        targets: &[&ChainTarget],
+        options: &ChainOptions,
+    ) -> Option<NamedCluster> {
+        let first = targets.iter().find(|target| self.is_in_other_datacenter(target))?;
+        let is_replaced = self.is_built_in_sidecar
+            && targets.iter().all(|target| self.is_in_other_datacenter(target));
+        let (name, datacenter) = (&chain.service_name, &first.datacenter);
+        let effect =
+            if is_replaced { "go to its local instances instead of" } else { "cannot reach" };
+        self.warn(format!(
+            "calls to {name:?} {effect} datacenter {datacenter:?}: peer the clusters and use Peer \
+             in the service-resolver"
+        ));
+        let own =
+            Tenancy { partition: chain.partition.clone(), namespace: chain.namespace.clone() };
+        is_replaced.then(|| self.local_cluster(options.identity.as_ref(), (&own, name), None, None))
+    }
+
+    fn is_in_other_datacenter(&self, target: &ChainTarget) -> bool {
+        target.peer.is_empty() && target.datacenter != self.plan.datacenter
     }
 
     fn is_in_partition(&self, target: &ChainTarget) -> bool {
@@ -158,13 +203,12 @@ impl Builder<'_> {
 
     fn target_cluster(&mut self, target: &ChainTarget, options: &ChainOptions) -> NamedCluster {
         let ChainTarget { service, service_subset, peer, .. } = target;
-        let tenancy =
-            Tenancy { partition: target.partition.clone(), namespace: target.namespace.clone() };
+        let tenancy = tenancy(target);
         let unavailable = |error| {
             let name = if target.name.is_empty() { &target.id } else { &target.name };
             NamedCluster::unavailable(name.to_string(), &target.id, error)
         };
-        if peer.is_empty() && target.datacenter != self.plan.datacenter {
+        if self.is_in_other_datacenter(target) {
             return unavailable(UpstreamError::OtherDatacenter);
         }
         if options.is_local_only && !self.is_in_partition(target) {
@@ -183,6 +227,10 @@ impl Builder<'_> {
             &Import { tenancy: &tenancy, name: service, peer, gateway_mode },
         )
     }
+}
+
+fn tenancy(target: &ChainTarget) -> Tenancy {
+    Tenancy { partition: target.partition.clone(), namespace: target.namespace.clone() }
 }
 
 /// Returns a route for all requests to the splitter or resolver node `key`.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::{
     Scope, Str, Tenancy,
-    catalog::PeerMeta,
+    catalog::{MESH_GATEWAY, PeerMeta},
     config_entry::{PassiveHealthCheck, Subset, UpstreamLimits},
     connect::service_sni,
 };
@@ -17,6 +17,7 @@ use crate::{
         Cluster, Discovery, Endpoints, EndpointsQuery, Identity, Protocol, UpstreamError,
         UpstreamTls,
     },
+    sidecar::CONNECT_TIMEOUT,
 };
 
 /// The settings that an upstream applies to all of its clusters.
@@ -90,7 +91,7 @@ impl Builder<'_> {
             sni: sni.unwrap_or(&cluster_name).to_ascii_lowercase().into(),
             spiffe_ids: vec![service_uri(&id).into()],
         });
-        let cluster = Cluster { tls, ..Cluster::new(description.into(), Discovery::Query(query)) };
+        let cluster = Cluster { tls, ..self.query_cluster(&description, query) };
         NamedCluster { name: cluster_name, cluster }
     }
 
@@ -128,9 +129,9 @@ impl Builder<'_> {
             return NamedCluster::unavailable(cluster_name, &description, error);
         };
         let (namespace, name) = (namespace.clone(), name.clone());
-        let query = match gateway_mode {
-            "local" => EndpointsQuery::LocalGateways { scope, namespace, name },
-            _ => {
+        let query = match gateway_mode == "local" && self.check_local_gateway(partition) {
+            true => EndpointsQuery::LocalGateways { scope, namespace, name },
+            false => {
                 let filter = Str::default();
                 EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
             }
@@ -144,9 +145,31 @@ impl Builder<'_> {
         let cluster = Cluster {
             protocol: Protocol::from_name(&protocol),
             tls: Some(tls),
-            ..Cluster::new(description.into(), Discovery::Query(query))
+            ..self.query_cluster(&description, query)
         };
         NamedCluster { name: cluster_name, cluster }
+    }
+
+    fn query_cluster(&self, description: &str, query: EndpointsQuery) -> Cluster {
+        let mut cluster = Cluster::new(description.into(), Discovery::Query(query));
+        if self.is_built_in_sidecar {
+            cluster.connect_timeout = CONNECT_TIMEOUT;
+        }
+        cluster
+    }
+
+    /// Returns `true` if the partition has a mesh gateway, and warns otherwise. A gateway that is
+    /// unhealthy, or hidden from the token, is no reason to bypass it.
+    fn check_local_gateway(&mut self, partition: &Str) -> bool {
+        let exists = self.reader.has_instance_of_kind(&Scope::local(partition), MESH_GATEWAY);
+        if !exists {
+            self.warn(
+                "calls to peers bypass the local mesh gateway, because none is registered; run \
+                 one, or set the mesh gateway mode to \"remote\""
+                    .to_owned(),
+            );
+        }
+        exists
     }
 
     /// Adds `primary` under its name. With `fallbacks`, that name goes to a failover cluster over

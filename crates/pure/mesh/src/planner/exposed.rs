@@ -55,10 +55,10 @@ fn add_path(
         });
     let cluster = match is_local_app {
         true => LOCAL_APP.into(),
-        false => builder.add_cluster(
-            &format!("exposed_cluster_{local_path_port}"),
-            application(proxy, local_path_port, protocol),
-        ),
+        false => {
+            let cluster = application(builder, proxy, local_path_port, protocol);
+            builder.add_cluster(&format!("exposed_cluster_{local_path_port}"), cluster)
+        }
     };
     let mut route = Route::to_cluster(cluster);
     route.matching.path_exact = path.clone();

@@ -14,7 +14,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use state::Reader;
 
-use crate::sidecar::{ApplicationAddress, BindAddress, CONNECT_TIMEOUT, Sidecar, UpstreamSpec};
+use crate::sidecar::{
+    APPLICATION_TIMEOUT, ApplicationAddress, BindAddress, CONNECT_TIMEOUT, HANDSHAKE_TIMEOUT,
+    Sidecar, UpstreamSpec,
+};
 
 /// The proxy to build a plan for.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -107,10 +110,13 @@ impl From<&Sidecar> for LocalProxy {
             }
             ApplicationAddress::Unix(path) => proxy.local_service_socket_path = path.clone(),
         }
-        proxy.config.extend([
-            ("local_connect_timeout_ms".to_owned(), millis(sidecar.application_timeout)),
-            ("handshake_timeout_ms".to_owned(), millis(sidecar.handshake_timeout)),
-        ]);
+        // A default must not override central configuration.
+        for (key, timeout, default) in [
+            ("local_connect_timeout_ms", sidecar.application_timeout, APPLICATION_TIMEOUT),
+            ("handshake_timeout_ms", sidecar.handshake_timeout, HANDSHAKE_TIMEOUT),
+        ] {
+            proxy.config.extend((timeout != default).then(|| (key.to_owned(), millis(timeout))));
+        }
         let node = Node {
             id: Str::default(),
             node: Str::default(),

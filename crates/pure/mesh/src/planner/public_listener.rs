@@ -19,7 +19,7 @@ use crate::{
         ChainMatch, Cluster, Direction, Discovery, FilterChain, Forwarding, Listener, Protocol,
         Route,
     },
-    sidecar::{ApplicationAddress, BindAddress, HANDSHAKE_TIMEOUT, HostPort},
+    sidecar::{APPLICATION_TIMEOUT, ApplicationAddress, BindAddress, HANDSHAKE_TIMEOUT, HostPort},
 };
 
 const NAME: &str = "public_listener";
@@ -41,7 +41,7 @@ pub(super) fn add(builder: &mut Builder<'_>, sidecar: &LocalProxy) {
         max_connections: Some(max.into()),
         ..UpstreamLimits::default()
     });
-    let application = application(proxy, proxy.local_service_port, protocol(proxy));
+    let application = application(builder, proxy, proxy.local_service_port, protocol(proxy));
     builder.add_cluster(LOCAL_APP, Cluster { limits, ..application });
 
     let service = builder.service();
@@ -94,7 +94,12 @@ pub(super) fn bind_address(sidecar: &LocalProxy, port: u16) -> BindAddress {
 }
 
 /// Returns the cluster of the application's `port`, or of its Unix socket if it has one.
-pub(super) fn application(proxy: &ConnectProxy, port: u16, protocol: Protocol) -> Cluster {
+pub(super) fn application(
+    builder: &Builder<'_>,
+    proxy: &ConnectProxy,
+    port: u16,
+    protocol: Protocol,
+) -> Cluster {
     let address = match (&*proxy.local_service_socket_path, &*proxy.local_service_address) {
         ("", "") => ApplicationAddress::Tcp(HostPort { address: "127.0.0.1".into(), port }),
         ("", address) => ApplicationAddress::Tcp(HostPort { address: address.into(), port }),
@@ -102,7 +107,8 @@ pub(super) fn application(proxy: &ConnectProxy, port: u16, protocol: Protocol) -
     };
     let description = format!("the application at {address}").into();
     let cluster = Cluster::new(description, Discovery::Application(address));
-    let timeout = opaque::positive_millis(&proxy.config, "local_connect_timeout_ms");
+    let timeout = opaque::positive_millis(&proxy.config, "local_connect_timeout_ms")
+        .or_else(|| builder.is_built_in_sidecar.then_some(APPLICATION_TIMEOUT));
     Cluster { protocol, connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
 }
 
@@ -130,9 +136,9 @@ fn permissive_chain(builder: &mut Builder<'_>, proxy: &ConnectProxy) -> Option<F
     if !settings.is_permissive() {
         return None;
     }
-    if &*proxy.mode != "transparent" || proxy.local_service_port == 0 {
+    if !builder.is_transparent(proxy) || proxy.local_service_port == 0 {
         builder.warn(
-            "MutualTLSMode=permissive has no effect: it requires Mode=transparent and a \
+            "MutualTLSMode=permissive has no effect: it requires Envoy, Mode=transparent and a \
              local_service_port"
                 .to_owned(),
         );

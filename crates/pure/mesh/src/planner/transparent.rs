@@ -26,6 +26,7 @@ use super::{
     upstreams::{Destination, Planned, bind_address, filter_chain, is_query},
 };
 use crate::{
+    builtin::TRANSPARENT_PROXY,
     inbound::rules_for,
     plan::{
         ChainMatch, Cluster, Direction, Discovery, FilterChain, Forwarding, Http, Listener,
@@ -59,7 +60,10 @@ struct Outbound {
 }
 
 pub(super) fn add(builder: &mut Builder<'_>, proxy: &ConnectProxy) {
-    if &*proxy.mode != "transparent" {
+    if !builder.is_transparent(proxy) {
+        if &*proxy.mode == "transparent" {
+            builder.warn(TRANSPARENT_PROXY.to_owned());
+        }
         return;
     }
     let mut outbound = Outbound::default();

@@ -48,7 +48,7 @@ pub(super) fn add(builder: &mut Builder<'_>, proxy: &ConnectProxy) {
     for upstream in proxy.upstreams.iter().filter(|upstream| !upstream.centrally_configured) {
         let mut destination = Destination::new(upstream, proxy, &builder.plan.tenancy);
         let Some(address) = bind_address(upstream) else {
-            if &*proxy.mode != "transparent" || is_query(upstream) {
+            if !builder.is_transparent(proxy) || is_query(upstream) {
                 builder.warn(format!(
                     "upstream {:?} is ignored: set local_bind_port or local_bind_socket_path",
                     upstream.destination_name
@@ -151,7 +151,13 @@ impl<'u> Destination<'u> {
             Err(error) => {
                 let mut id = builder.service_id(&self.tenancy, name);
                 id.datacenter = datacenter;
-                let cluster = NamedCluster::unavailable(service_sni(&id), &self.id, *error);
+                let cluster = match *error {
+                    UpstreamError::InvalidChain if builder.is_built_in_sidecar => {
+                        let service = (&self.tenancy, name);
+                        builder.local_cluster(Some(&builder.identity()), service, None, None)
+                    }
+                    error => NamedCluster::unavailable(service_sni(&id), &self.id, error),
+                };
                 let cluster = cluster.configured(self.protocol(), &options);
                 let route = Route::to_cluster(builder.add_failover(cluster, Vec::new()));
                 builder.forwarding(self.protocol(), &self.id, vec![route])
@@ -223,7 +229,11 @@ impl<'u> Destination<'u> {
         };
         let service = ServiceId { tenancy: self.tenancy.clone(), name: name.clone() };
         builder.compile(&service, overrides).map_err(|error| {
-            builder.warn(format!("upstream {:?} cannot be called: {error}", self.id));
+            let effect = match builder.is_built_in_sidecar {
+                true => "is called without its router, splitter and resolver",
+                false => "cannot be called",
+            };
+            builder.warn(format!("upstream {:?} {effect}: {error}", self.id));
             UpstreamError::InvalidChain
         })
     }

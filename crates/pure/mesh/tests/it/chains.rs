@@ -118,6 +118,14 @@ fn route_to_a_peer_has_no_timeout_unless_the_importer_sets_one() {
     let timeout = |cluster: &Cluster| routes(chain(&plan(cluster), "db:"))[0].timeout;
     assert_eq!(timeout(&cluster), None);
 
+    let mut resolver = json!({"Failover": {"*": {"Targets": [{"Peer": "east"}]}}});
+    write(&mut cluster, "service-resolver", "db", resolver.clone());
+    assert_eq!(timeout(&cluster), Some(Duration::ZERO));
+    resolver["RequestTimeout"] = json!("7s");
+    write(&mut cluster, "service-resolver", "db", resolver);
+    assert_eq!(timeout(&cluster), Some(Duration::from_secs(7)));
+    write(&mut cluster, "service-resolver", "db", json!({}));
+
     let redirect = json!({"Redirect": {"Service": "db", "Peer": "east"}});
     write(&mut cluster, "service-resolver", "db-east", redirect);
     let splits = json!({"Splits": [{"Weight": 50}, {"Weight": 50, "Service": "db-east"}]});
@@ -172,4 +180,5 @@ fn targets_keep_their_tenancy_and_external_sni() {
     assert_eq!(cluster_names(chain(&plan, "p/n/a.b:127.0.0.1:2")), [name]);
     assert_eq!(tls(&plan, name), ["", name, "spiffe://home.consul/ap/p/ns/n/dc/dc1/svc/a.b"]);
     assert_eq!(ports(&cluster, "far:"), Err(UpstreamError::OtherDatacenter));
+    assert!(plan.warnings[0].starts_with("calls to \"far\" cannot reach datacenter \"dc2\""));
 }

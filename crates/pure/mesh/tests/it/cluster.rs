@@ -25,6 +25,7 @@ fn root(name: &str) -> Value {
 impl Cluster {
     pub(crate) fn new() -> Self {
         let mut cluster = Self { store: Store::default() };
+        cluster.apply(&json!({"RaiseApplyVersion": {"version": state::APPLY_VERSION}}));
         cluster.apply(&json!({"CaInitialise": {
             "cluster_id": "home", "roots": [root("home root")], "private_key": "none",
         }}));

@@ -155,6 +155,8 @@ fn trusts_the_peers_of_every_exported_chain_that_reaches_the_service() {
     let mut cluster = with_proxy(json!({}));
     cluster.add_peer("east", "east.consul");
     cluster.add_peer("west", "west.consul");
+    // Only an HTTP export may gain a target.
+    set_global_protocol(&mut cluster, "http");
     let peers = |cluster: &Cluster| {
         let plan = plan(cluster);
         let Some(DownstreamTls::Mutual { peers, .. }) = &chain(&plan, "public").tls else {
@@ -215,6 +217,7 @@ fn flags_name_every_listener_of_an_unregistered_proxy() {
     cluster.write_config_entry(&json!({
         "Kind": "proxy-defaults", "Name": "global", "Mode": "transparent",
         "Expose": {"Paths": [{"Path": "/up", "ListenerPort": 1, "LocalPathPort": 2}]},
+        "Config": {"bind_address": "0.0.0.0", "bind_port": 3, "local_connect_timeout_ms": 4},
     }));
     let loopback = |port| HostPort { address: "127.0.0.1".into(), port };
     let mut flags = Sidecar {
@@ -234,6 +237,7 @@ fn flags_name_every_listener_of_an_unregistered_proxy() {
     assert_eq!(listener_names(&plan), ["public_listener:127.0.0.1:7", "db:127.0.0.1:9191"]);
     assert_eq!(plan.listeners[0].handshake_timeout, flags.handshake_timeout);
     assert_eq!(plan.clusters["local_app"].discovery, Discovery::Application(flags.application));
+    assert_eq!(plan.clusters["local_app"].connect_timeout.as_millis(), 4);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use mesh::{
         Discovery, Endpoints, FilterChain, Forwarding, Health, Http, Plan, Route, UpstreamError,
         UpstreamTls,
     },
-    planner::{self, PlanError},
+    planner::{self, Implementation, PlanError, PlanQuery},
 };
 use model::acl::{Authorizer, DefaultPolicy, Rules};
 use serde_json::{Value, json};
@@ -81,6 +81,13 @@ pub(crate) fn set_global_protocol(cluster: &mut Cluster, protocol: &str) {
 
 pub(crate) fn plan(cluster: &Cluster) -> Plan {
     let plan = planner::plan(&cluster.reader(), &plan_query(WEB)).unwrap();
+    assert_consistent(&plan);
+    plan
+}
+
+pub(crate) fn built_in_plan(cluster: &Cluster) -> Plan {
+    let query = PlanQuery { implementation: Implementation::BuiltIn, ..plan_query(WEB) };
+    let plan = planner::plan(&cluster.reader(), &query).unwrap();
     assert_consistent(&plan);
     plan
 }

@@ -10,7 +10,10 @@ use mesh::{
 use serde_json::{Value, json};
 use state::Reader;
 
-use crate::{cluster::Cluster, sidecar::*};
+use crate::{
+    cluster::{Cluster, plan_query},
+    sidecar::*,
+};
 
 const WEB_WRITE: &str = r#"service "web" { policy = "write" }"#;
 const SERVICES_READ: &str = r#"service_prefix "" { policy = "read" }"#;
@@ -129,13 +132,26 @@ fn local_mode_uses_local_gateways_while_the_import_is_healthy() {
     );
     let epoch = cluster.add_peer("east", "east.consul");
     import(&mut cluster, epoch, &[imported_db("tcp", "passing")]);
-    assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::NoLocalGateway));
+    assert_eq!(ports(&cluster, "db?"), Ok(vec![9]), "no gateway is registered");
+    assert!(plan(&cluster).warnings[0].starts_with("calls to peers bypass the local mesh gateway"));
     let gateway = json!({
         "ID": "g", "Service": "g", "Kind": "mesh-gateway", "Port": 8443,
         "TaggedAddresses": {"wan": {"Address": "192.0.2.7", "Port": 443}},
     });
+    let index = |cluster: &Cluster| {
+        let reader = cluster.reader();
+        mesh::planner::plan(&reader, &plan_query(WEB)).unwrap();
+        reader.finish().0
+    };
+    let without_gateway = index(&cluster);
+    cluster.register("node-2", &gateway, "critical");
+    let with_gateway = index(&cluster);
+    assert!(with_gateway > without_gateway && plan(&cluster).warnings.is_empty());
+    assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::NoLocalGateway));
     cluster.register("node-2", &gateway, "passing");
+    assert_eq!(index(&cluster), with_gateway);
     assert_eq!(ports(&cluster, "db?"), Ok(vec![8443]));
+    assert_eq!(ports_with(&cluster, &[WEB_WRITE], "db?"), Err(UpstreamError::FilteredByAcls));
     assert_eq!(tls(&plan(&cluster), EAST_DB)[..2], ["east", "db.sni"]);
     import(&mut cluster, epoch, &[imported_db("tcp", "critical")]);
     assert_eq!(ports(&cluster, "db?"), Err(UpstreamError::Unhealthy));

@@ -28,7 +28,7 @@ fn config_entry_warns_of_ignored_settings() {
         ("service-intentions", jwt, "no connections until you remove JWT,"),
         ("service-defaults", extension("builtin/ext-authz"), "you remove EnvoyExtensions,"),
         ("proxy-defaults", extension("builtin/lua"), "but no proxy applies EnvoyExtensions"),
-        ("service-resolver", failover(json!({"Datacenter": "dc2"})), "another datacenter fail"),
+        ("service-resolver", failover(json!({"Datacenter": "dc2"})), "calls another datacenter"),
         ("proxy-defaults", json!({"Mode": "transparent"}), "only Envoy applies Mode,"),
         ("service-splitter", header("%HOSTNAME%"), "only Envoy applies Splits.RequestHeaders,"),
         (
@@ -36,7 +36,8 @@ fn config_entry_warns_of_ignored_settings() {
             upstream("PassiveHealthCheck", json!({"MaxFailures": 3})),
             "only Envoy applies UpstreamConfig.Overrides.PassiveHealthCheck,",
         ),
-        ("mesh", tls("TLSv1_1"), "only Envoy supports TLS.Incoming,"),
+        ("mesh", tls("TLSv1_1"), "only Envoy applies TLS.Incoming,"),
+        ("mesh", json!({"ValidateClusters": true}), "no proxy applies ValidateClusters"),
         ("mesh", tls("TLSv1_2"), ""),
         ("service-splitter", header("web"), ""),
         ("service-resolver", failover(json!({"Peer": "east"})), ""),

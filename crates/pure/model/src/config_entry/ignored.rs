@@ -34,6 +34,7 @@ const PROXIES: &[Setting] = &[
 const PROXY_DEFAULTS: &[Setting] = &[
     ("Config.envoy_public_listener_json", is_set, ClosesListener),
     ("Config.envoy_local_cluster_json", is_set, Ignored),
+    ("Config.xds_fetch_timeout_ms", is_set, Ignored),
     ("FailoverPolicy", orders_by_locality, Ignored),
     ("Config.balance_inbound_connections", is_set, NeedsEnvoy),
     ("AccessLogs.Enabled", is_set, NeedsEnvoy),
@@ -69,8 +70,9 @@ const SPLITTER: &[Setting] = &[
     ("Splits.ResponseHeaders", has_variable, NeedsEnvoy),
 ];
 const MESH: &[Setting] = &[
-    ("TLS.Incoming", is_outdated_tls, ClosesBuiltIn),
-    ("TLS.Outgoing", is_outdated_tls, ClosesBuiltIn),
+    ("ValidateClusters", is_set, Ignored),
+    ("TLS.Incoming", is_outdated_tls, NeedsEnvoy),
+    ("TLS.Outgoing", is_outdated_tls, NeedsEnvoy),
     ("TransparentProxy.MeshDestinationsOnly", is_set, NeedsEnvoy),
 ];
 const TERMINATING_GATEWAY: &[Setting] = &[("Services.CAFile", is_set, ClosesBuiltIn)];
@@ -85,7 +87,7 @@ impl Effect {
                  this version cannot enforce"
             ),
             NamesDatacenter => format!(
-                "calls to another datacenter fail, so peer the clusters and use Peer instead of \
+                "no proxy calls another datacenter, so peer the clusters and use Peer instead of \
                  {list}"
             ),
             ClosesBuiltIn => {

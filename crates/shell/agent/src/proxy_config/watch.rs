@@ -5,7 +5,7 @@ use std::{future::pending, sync::Arc, time::Duration};
 use config::AgentConfig;
 use mesh::{
     plan::{StreamError, Update},
-    planner::{PlanQuery, ProxyRef},
+    planner::{Implementation, PlanQuery, ProxyRef},
 };
 use model::{Caller, agent::ScopedId};
 use server::{ReadOptions, RpcError};
@@ -39,6 +39,7 @@ pub enum ProxySource {
 pub struct ConfigWatch {
     configs: ProxyConfigs,
     source: ProxySource,
+    implementation: Implementation,
     assembly: Assembly,
     /// Set if the query must be derived again from the registration and the agent's settings.
     is_query_outdated: bool,
@@ -51,7 +52,13 @@ pub struct ConfigWatch {
 
 impl ProxyConfigs {
     /// Starts to watch a proxy. `software` names its program and version, for the status.
-    pub fn watch(&self, caller: Caller, source: ProxySource, software: String) -> ConfigWatch {
+    pub fn watch(
+        &self,
+        caller: Caller,
+        source: ProxySource,
+        implementation: Implementation,
+        software: String,
+    ) -> ConfigWatch {
         let subscriber = self.shared.feeds.subscriber(caller);
         let reporter = match &source {
             ProxySource::Local(id) => {
@@ -63,6 +70,7 @@ impl ProxyConfigs {
         ConfigWatch {
             configs: self.clone(),
             source,
+            implementation,
             assembly: Assembly::new(subscriber),
             is_query_outdated: true,
             registration: None,
@@ -182,7 +190,7 @@ impl ConfigWatch {
                 ProxyRef::local(node, &found.service, found.exposed_checks)
             }
         };
-        Ok(self.configs.plan_query(proxy))
+        Ok(PlanQuery { implementation: self.implementation, ..self.configs.plan_query(proxy) })
     }
 
     /// Logs the missing part of a configuration that stays incomplete.

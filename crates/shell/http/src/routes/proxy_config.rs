@@ -13,6 +13,7 @@ use hyper::body::Frame;
 use mesh::{
     builtin::{self, Unsupported},
     plan::{Message, StreamError, Update},
+    planner::Implementation,
 };
 use model::{
     Tenancy,
@@ -70,7 +71,12 @@ fn proxy_id(call: &Call) -> Result<ScopedId, HttpError> {
 async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpError> {
     require_connect(call)?;
     let agent = call.api.agent();
-    let watch = agent.proxy_configs().watch(call.caller.clone(), source, "built-in".into());
+    let watch = agent.proxy_configs().watch(
+        call.caller.clone(),
+        source,
+        Implementation::BuiltIn,
+        "built-in".into(),
+    );
     let stopping = agent.stopping().clone();
     let mut stream = ConfigStream { watch, stopping, delivery: Delivery::Applied };
     let first = match stream.next(FIRST_MESSAGE_TIMEOUT).await {

@@ -23,13 +23,9 @@ async fn protective_settings_close_the_port_and_its_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let original = allow_all_plan("db", &home, port, backend.port);
     let (db, web) = (Sidecar::start(original.clone(), home.leaf("db")), home.identity("web"));
-    let cases: [(&str, fn(&mut Plan)); 4] = [
+    let cases: [(&str, fn(&mut Plan)); 3] = [
         ("remove the JWT", |plan| {
             public_chain(plan).forwarding = Forwarding::Closed { reason: "remove the JWT".into() };
-        }),
-        ("raise TLSMaxVersion", |plan| {
-            let tls_max_version = "TLSv1_1".into();
-            plan.tls.incoming = Some(MeshDirectionalTls { tls_max_version, ..Default::default() });
         }),
         ("transparent mode", |plan| {
             let matching = ChainMatch::Destination { addresses: Vec::new(), port: Some(80) };
@@ -58,16 +54,20 @@ async fn other_settings_warn_and_calls_continue() {
     db.update_plan(|plan| {
         plan.warnings.push("from the planner".into());
         plan.access_logs.enabled = true;
+        let tls_max_version = "TLSv1_1".into();
+        plan.tls.incoming = Some(MeshDirectionalTls { tls_max_version, ..Default::default() });
         let balancer = LoadBalancer { policy: "least_request".into(), ..LoadBalancer::default() };
         plan.clusters.get_mut(LOCAL_APP).unwrap().load_balancer = Some(balancer);
     })
     .await;
     let warnings = db.counters.status().warnings;
-    assert_eq!(warnings.len(), 3, "{warnings:?}");
-    for (warning, setting) in warnings.iter().zip(["planner", "AccessLogs", "least_request"]) {
+    assert_eq!(warnings.len(), 4, "{warnings:?}");
+    for (warning, setting) in
+        warnings.iter().zip(["planner", "AccessLogs", "TLS.Incoming", "least_request"])
+    {
         assert!(warning.contains(setting), "{warning}");
     }
-    assert!(db.counters.prometheus().contains("consul_proxy_warnings{local_cluster=\"db\"} 3\n"));
+    assert!(db.counters.prometheus().contains("consul_proxy_warnings{local_cluster=\"db\"} 4\n"));
     assert_eq!(send_hello(port, &home.identity("web"), &home).await.unwrap(), "hello");
 }
 
