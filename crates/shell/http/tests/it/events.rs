@@ -29,7 +29,8 @@ async fn event_is_delivered_only_if_filters_match() {
         listed.json().as_array().unwrap().iter().map(|event| event["Name"].clone()).collect();
     assert_eq!(names, ["deploy", "restart"]);
     let by_name = cluster.get("/v1/event/list?name=deploy").await;
-    assert_eq!(by_name.json()[0]["LTime"], 2);
+    // The new leader's own event may take the first Lamport time.
+    assert!(matches!(by_name.json()[0]["LTime"].as_u64(), Some(1 | 2)));
     let folded = u128::from_str_radix(&id.replace('-', ""), 16).unwrap();
     assert_eq!(by_name.index(), (folded >> 64) as u64 ^ folded as u64);
     cluster.agent.shutdown().await;
