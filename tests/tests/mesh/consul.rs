@@ -30,7 +30,10 @@ impl Side {
         cluster.set_protocol("api", "http");
         let db = cluster.register(ServiceSpec::new("db", db_backend.port));
         let api = cluster.register(ServiceSpec::new("api", api_backend.port));
-        let upstream = |name: &str, mode: &str| json!({"DestinationName": name, "DestinationPeer": peer, "MeshGateway": {"Mode": mode}});
+        let upstream = |name: &str, mode: &str| {
+            let mode = json!({"Mode": mode});
+            json!({"DestinationName": name, "DestinationPeer": peer, "MeshGateway": mode})
+        };
         let web = ServiceSpec::client("web").upstream_with("db", upstream("db", "local"));
         let web = cluster.register(web.upstream_with("api", upstream("api", "remote")));
         let gateway = cluster.start_gateway(&GatewaySpec::mesh(), proxy);
@@ -89,7 +92,8 @@ fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
     }
     call::wait_for_tcp(theirs.web.upstream("db"), "ours-db");
     for (caller, callee) in [(&ours, &theirs), (&theirs, &ours)] {
-        callee.cluster.allow("db", &[]);
+        let source = json!({"Name": "web", "Peer": caller.cluster.name, "Action": "deny"});
+        callee.cluster.set_intentions("db", &json!([source]));
         call::wait_for_tcp_denial(caller.web.upstream("db"), &callee.db_backend);
     }
     ours.sidecars.iter().chain([&ours.gateway]).for_each(RunningProxy::assert_no_rejections);

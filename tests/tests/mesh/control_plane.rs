@@ -1,4 +1,5 @@
-//! Peering's own connections through mesh gateways, and the health of imported services.
+//! Peering's own connections through mesh gateways, and the health, protocol and discovery chains of
+//! imported services.
 
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec,
@@ -6,8 +7,8 @@ use product_tests::mesh::{
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-use crate::backend::TcpBackend;
-use crate::call;
+use crate::backend::{HttpBackend, TcpBackend};
+use crate::call::{self, HttpCall, marker};
 
 pub(crate) fn peer_through_gateways(cluster: &MeshCluster) {
     cluster.write_config(&json!({"Kind": "mesh", "Peering": {"PeerThroughMeshGateways": true}}));
@@ -46,6 +47,60 @@ fn wait_for_replication(exporter: &MeshCluster, importer: &MeshCluster, service:
     importer.wait_for_passing(&format!("{}/{service}", exporter.name), 1);
 }
 
+/// Covers `peering/I-26` in `docs/internals/peering-tests.md`.
+#[test]
+fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
+    const WARNING: &str = "PeerThroughMeshGateways has no effect";
+    let scratch = Scratch::new("mesh-no-gateway").unwrap();
+    let [east, west] = ["east", "west"].map(|name| ClusterSpec::new(name).start(&scratch));
+    peer_through_gateways(&east);
+    peer_through_gateways(&west);
+    let output = east.agent().cli(&["peering", "generate-token", "-name", "west"]).unwrap();
+    let warnings = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && warnings.contains(WARNING), "{output:?}");
+    assert!(warnings.contains("no other machine can reach"), "{warnings}");
+    mesh::peer(&east, &west);
+    for (cluster, peer) in [(&east, "west"), (&west, "east")] {
+        wait_for_doctor(cluster, peer, "OK", WARNING);
+        assert!(cluster.agent().process.log().contains(WARNING));
+    }
+
+    let web = ServiceSpec::client("web").peer_upstream("local", "east");
+    let web = west.register(web.peer_upstream("remote", "east"));
+    let _caller = west.start_sidecar(&web, Proxy::BuiltIn);
+    east.export(&["local", "remote"], "west");
+    let _sidecars = ["local", "remote"].map(|mode| {
+        let gateway = json!({"Mode": mode});
+        east.write_config(
+            &json!({"Kind": "service-defaults", "Name": mode, "MeshGateway": gateway}),
+        );
+        east.allow(mode, &["west/web"]);
+        let service = east.register(ServiceSpec::new(mode, TcpBackend::start(mode).port));
+        let sidecar = east.start_sidecar(&service, Proxy::BuiltIn);
+        call::wait_for_tcp(web.upstream(mode), mode);
+        sidecar
+    });
+
+    // A peer without a route to the servers must still find a gateway that comes back.
+    let addresses = || Ok(west.get("/v1/peering/east")["PeerServerAddresses"].clone());
+    let server = format!("127.0.0.1:{}", east.agent().spec.grpc_tls_port);
+    let (gateway, wan) = start_gateway(&east, Proxy::BuiltIn);
+    mesh::wait_eq("the gateway is advertised", json!([wan]), addresses);
+    remove_gateway(&east, gateway);
+    mesh::wait_eq("both are advertised", json!([wan, server]), addresses);
+    east.delete_config("mesh", "mesh");
+    mesh::wait_eq("the server is advertised", json!([server]), addresses);
+
+    // With a gateway on its side only, the dialer moves the stream there.
+    let _gateway = start_gateway(&west, Proxy::BuiltIn);
+    mesh::wait_eq("the dialer reconnects", true, || {
+        Ok(west.agent().process.log().contains("through a local mesh gateway"))
+    });
+    wait_for_doctor(&west, "east", "OK", "");
+    wait_for_replication(&west, &east, "cache");
+}
+
+/// Covers `peering/I-26` in `docs/internals/peering-tests.md`.
 #[test]
 fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
     let scratch = Scratch::new("mesh-control-plane").unwrap();
@@ -54,10 +109,6 @@ fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
     let west = ClusterSpec::new("west").start(&scratch);
     peer_through_gateways(&east);
     peer_through_gateways(&west);
-    let request = json!({"PeerName": "west"}).to_string();
-    let error = east.agent().request_json("POST", "/v1/peering/token", &request).unwrap_err();
-    assert!(error.contains("no mesh gateway instances are registered; start one"), "{error}");
-
     let (east_envoy, east_envoy_wan) = start_gateway(&east, Proxy::Envoy);
     let (west_builtin, _) = start_gateway(&west, Proxy::BuiltIn);
     mesh::peer(&east, &west);
@@ -108,6 +159,7 @@ fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
     wait_for_doctor(&west, "east", "BROKEN", &summary);
 }
 
+/// Covers `peering/I-17` in `docs/internals/peering-tests.md`.
 #[test]
 fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     let scratch = Scratch::new("mesh-imported-health").unwrap();
@@ -115,14 +167,17 @@ fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     mesh::peer(&east, &west);
     let backend = TcpBackend::start("db");
     let db = east.register(ServiceSpec::new("db", backend.port));
+    let spare = east.register(ServiceSpec::new("spare", TcpBackend::start("spare").port));
     let web = west.register(ServiceSpec::client("web").peer_upstream("orders", "east"));
-    let _sidecars =
-        [east.start_sidecar(&db, Proxy::BuiltIn), west.start_sidecar(&web, Proxy::BuiltIn)];
+    let _sidecars = [(&east, &db), (&east, &spare), (&west, &web)]
+        .map(|(cluster, service)| cluster.start_sidecar(service, Proxy::BuiltIn));
     let set_member = |peer: &str| {
         let members = json!([{"Peer": peer}]);
         east.write_config(&json!({"Kind": "sameness-group", "Name": "shops", "Members": members}));
     };
     set_member("west");
+    let failover = json!({"*": {"Targets": [{"Service": "spare"}]}});
+    east.write_config(&json!({"Kind": "service-resolver", "Name": "db", "Failover": failover}));
     east.write_config(
         &json!({"Kind": "service-resolver", "Name": "orders", "Redirect": {"Service": "db"}}),
     );
@@ -131,14 +186,15 @@ fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     ]}));
     let source = json!({"Name": "web", "SamenessGroup": "shops", "Action": "allow"});
     east.set_intentions("db", &json!([source]));
+    east.set_intentions("spare", &json!([source]));
     assert_eq!(east.get("/v1/connect/intentions")[0]["SourceSamenessGroup"], "shops");
     let wait_for_import = |port: u16, status: &str| {
         west.wait_for("/v1/health/connect/orders?peer=east", |rows| {
             rows[0]["Service"]["Port"] == port && rows[0]["Checks"][0]["Status"] == status
         });
     };
-    wait_for_import(db.public_port, "passing");
-    call::wait_for_tcp(web.upstream("orders"), "db");
+    wait_for_doctor(&east, "west", "CONNECTED, BUT", "orders: only a mesh gateway applies");
+    assert_eq!(west.get("/v1/health/connect/orders?peer=east"), json!([]));
 
     let gateway = east.start_gateway(&GatewaySpec::mesh(), Proxy::BuiltIn);
     let port = gateway.port;
@@ -146,6 +202,8 @@ fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     call::wait_for_tcp(web.upstream("orders"), "db");
     wait_for_doctor(&east, "west", "OK", "");
     east.set_check(&db, "fail");
+    call::wait_for_tcp(web.upstream("orders"), "spare");
+    east.set_check(&spare, "fail");
     wait_for_import(port, "critical");
     wait_for_doctor(&east, "west", "CONNECTED, BUT", "orders: no sidecar or terminating gateway");
     wait_for_doctor(&west, "east", "CONNECTED, BUT", "orders: the mesh gateways or sidecars are");
@@ -159,4 +217,47 @@ fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     drop(gateway);
     wait_for_import(port, "critical");
     wait_for_doctor(&east, "west", "CONNECTED, BUT", "orders: no mesh gateway is healthy");
+}
+
+/// Covers `peering/I-16` in `docs/internals/peering-tests.md`.
+#[test]
+fn calls_follow_a_change_of_the_exported_protocol() {
+    let scratch = Scratch::new("mesh-protocol-change").unwrap();
+    let [east, west] = ["east", "west"].map(|name| ClusterSpec::new(name).start(&scratch));
+    mesh::peer(&east, &west);
+    let backend = HttpBackend::start("api");
+    let api = east.register(ServiceSpec::new("api", backend.port));
+    let mut proxies = vec![
+        east.start_sidecar(&api, Proxy::BuiltIn),
+        east.start_gateway(&GatewaySpec::mesh(), Proxy::Envoy),
+    ];
+    let ports = Proxy::ALL.map(|proxy| {
+        let web = ServiceSpec::client("web").id(&format!("web-{proxy:?}"));
+        let web = west.register(web.peer_upstream("api", "east"));
+        proxies.push(west.start_sidecar(&web, proxy));
+        web.upstream("api")
+    });
+    east.export(&["api"], "west");
+    east.allow("api", &["west/web"]);
+    for protocol in ["tcp", "http", "grpc", "tcp"] {
+        east.set_protocol("api", protocol);
+        west.wait_for("/v1/health/connect/api?peer=east", |rows| {
+            rows[0]["Service"]["Connect"]["PeerMeta"]["Protocol"] == protocol
+        });
+        for port in ports {
+            // Only proxies that parse HTTP add the header.
+            mesh::wait_eq(&format!("a {protocol} call arrives"), protocol != "tcp", || {
+                let path = format!("/{}", marker());
+                let response = match protocol {
+                    "grpc" => HttpCall::grpc(&path).send_http2(port)?,
+                    _ => HttpCall::get(&path).send(port)?,
+                };
+                let request = backend.find(&path).filter(|_| response.body == "api");
+                let request = request.ok_or_else(|| format!("{response:?}"))?;
+                assert!(request.is_http2 || protocol != "grpc");
+                Ok(request.headers.contains_key("x-forwarded-client-cert"))
+            });
+        }
+    }
+    proxies.iter().for_each(RunningProxy::assert_no_rejections);
 }

@@ -3,7 +3,7 @@
 use std::{cell::Cell, collections::BTreeSet, sync::Arc};
 
 use model::{
-    CheckServiceNode, ConfigEntry, Str, Tenancy,
+    CheckServiceNode, ConfigEntry, Namespace, Str, Tenancy,
     intention::{Service, iter_intentions},
     mesh::discovery_chain::{ChainNode, ServiceId},
 };
@@ -100,9 +100,14 @@ impl Cluster {
     }
 
     fn try_write(&mut self, entry: &Value) -> Result<(), String> {
+        self.try_write_in(Tenancy::default(), entry)
+    }
+
+    fn try_write_in(&mut self, tenancy: Tenancy, entry: &Value) -> Result<(), String> {
         let mut entry = ConfigEntry::decode(entry).unwrap();
+        entry.set_tenancy(&tenancy);
         entry.normalize().unwrap();
-        self.try_apply(Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None })
+        self.try_apply(Command::ConfigPut { tenancy, entry, cas: None })
     }
 
     fn write(&mut self, entry: &Value) {
@@ -304,15 +309,24 @@ fn without_a_gateway_chains_neither_apply_nor_widen_access() {
 }
 
 #[test]
-fn chain_to_another_datacenter_gives_no_access_to_the_local_service() {
+fn wildcard_reaches_another_namespace_only_through_a_gateway_and_in_this_datacenter() {
     let mut cluster = Cluster::new();
-    cluster.gateway("mesh", "passing", "");
-    cluster.export(&["alias"], &json!({"Peer": "east"}));
-    for (datacenter, consumers) in [("dc1", 1), ("dc2", 0)] {
+    let namespace = Namespace { name: "team".into(), ..Namespace::builtin("default") };
+    cluster.try_apply(Command::NamespacePut { namespace, create: true }).unwrap();
+    let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
+    cluster.write(&json!({"Kind": "proxy-defaults", "Config": {"protocol": "http"}}));
+    let routes = json!([{"Destination": {"Service": "alias", "Namespace": "team"}}]);
+    cluster.write(&json!({"Kind": "service-router", "Name": "routed", "Routes": routes}));
+    cluster.export(&["*"], &json!({"Peer": "east"}));
+    let is_reached = |cluster: &mut Cluster, datacenter: &str| {
         let redirect = json!({"Service": "db", "Datacenter": datacenter});
-        cluster.write(&resolver("alias", "Redirect", &redirect));
-        assert_eq!(cluster.consumers("db").len(), consumers, "{datacenter}");
-    }
+        cluster.try_write_in(team.clone(), &resolver("alias", "Redirect", &redirect)).unwrap();
+        let db = ServiceId { tenancy: team.clone(), name: "db".into() };
+        !Reader::new(&cluster.store).consumer_peers(&db).is_empty()
+    };
+    assert!(!is_reached(&mut cluster, ""));
+    cluster.gateway("mesh", "passing", "");
+    assert_eq!(["", "dc1", "dc2"].map(|dc| is_reached(&mut cluster, dc)), [true, true, false]);
 }
 
 /// Covers `peering/T-12` in `docs/internals/peering-tests.md`.
@@ -321,8 +335,8 @@ fn wildcard_exports_virtual_names_through_a_gateway_but_never_the_servers() {
     let mut cluster = Cluster::new();
     cluster.sidecar("d1", "db", "passing");
     cluster.write(&resolver("servers", "Redirect", &json!({"Service": "consul"})));
-    cluster.export(&["*"], &json!({"Peer": "east"}));
     cluster.write(&resolver("alias", "Redirect", &json!({"Service": "db"})));
+    cluster.export(&["*"], &json!({"Peer": "east"}));
     assert!(cluster.listed.is_empty() && cluster.proxies.is_empty());
 
     cluster.gateway("mesh", "passing", "");
@@ -332,7 +346,7 @@ fn wildcard_exports_virtual_names_through_a_gateway_but_never_the_servers() {
     assert_eq!(forwarded.iter().map(|it| &*it.service.name).collect::<Vec<_>>(), ["alias"]);
     // An importer removes the proxy of a name that a later list omits.
     cluster.register("w1", "web", &json!({}), ("passing", ""));
-    cluster.write(&resolver("late", "Redirect", &json!({"Service": "db"})));
+    cluster.write(&resolver("late", "ConnectTimeout", &json!("1s")));
     assert_eq!(cluster.listed, ["alias", "late", "servers", "web"]);
     assert_eq!(cluster.endpoints("alias"), ["mesh passing tcp alias db"]);
 

@@ -71,16 +71,12 @@ impl Subcommand for GenerateToken {
         let context = format!("Error generating peering token for {name}");
         let response = client.post("/v1/peering/token").json(&body).send_ok().await;
         let response = response.context(&context)?;
-        let warning = response.header("x-consul-warning").map(|text| format!("Warning: {text}"));
         let body_json: Value = response.value().context(&context)?;
         let token = body_json.get("PeeringToken").and_then(Value::as_str).unwrap_or_default();
         let report = match format {
             Format::Pretty => Report::text(token),
             Format::Json => Report::json(&json!({ "PeeringToken": token }), Layout::Compact),
         };
-        Ok(match warning {
-            Some(warning) => report.notice(warning),
-            None => report,
-        })
+        Ok(report.warnings(response.warnings()))
     }
 }
