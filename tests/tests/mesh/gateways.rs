@@ -3,6 +3,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
+use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, Service, ServiceSpec, Traffic,
 };
@@ -22,6 +23,8 @@ const HTTP2: [(&str, Proxy, &str); 2] =
     [("rpc", Proxy::Envoy, "grpc"), ("feed", Proxy::BuiltIn, "http2")];
 /// A name without instances, whose router leads to both HTTP services.
 const VIRTUAL: &str = "shop";
+const READ_ALL: &str =
+    r#"service_prefix "" { policy = "read" }  node_prefix "" { policy = "read" }"#;
 
 /// `east` exports services, and `west` calls them as `web`, once with each kind of sidecar.
 struct Peers {
@@ -49,7 +52,13 @@ impl Peers {
             east.set_protocol(name, protocol);
             east.allow(name, &["west/web"]);
             let service = east.register(ServiceSpec::new(name, port));
-            sidecars.push(east.start_sidecar(&service, proxy));
+            // A service identity cannot have capitals.
+            let token = east.create_token(
+                &[],
+                &format!("service {name:?} {{ policy = \"write\" }}\n{READ_ALL}"),
+            );
+            let (id, flags) = (&service.proxy_id, ["-proxy-id", &service.proxy_id]);
+            sidecars.push(east.start_proxy(id, service.public_port, proxy, &flags, Some(token)));
             service
         };
         let tcp = TCP.map(|(name, proxy)| {
@@ -149,10 +158,11 @@ impl Peers {
             let token = self.east.create_token(&["mesh-gateway"], rules).secret;
             let agent = (Ipv4Addr::LOCALHOST, self.east.agent().spec.http_port);
             let mut stream = TcpStream::connect(agent).unwrap();
+            stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
             let path = "/v1/agent/connect/proxy-config/spare";
             write!(stream, "GET {path} HTTP/1.0\r\nX-Consul-Token: {token}\r\n\r\n").unwrap();
             let mut lines = BufReader::new(stream).lines().map(Result::unwrap);
-            let update = lines.find(|line| line.contains("exported~")).unwrap();
+            let update = lines.find(|line| line.contains("exported~")).expect(rules);
             assert_eq!(update.contains("PRIVATE KEY"), is_granted, "{rules}");
         }
         self.east.deregister("spare");
@@ -318,15 +328,22 @@ fn every_mix_of_proxies_calls_through_gateways() {
     peers.call_virtual_name();
     peers.probe(&second);
 
-    // In local mode nothing is called until the importer has a gateway of its own.
+    // In local mode calls depend on the importer's own gateway.
     let local =
         json!({"Kind": "proxy-defaults", "Name": "global", "MeshGateway": {"Mode": "local"}});
     west.write_config(&local);
     for proxy in Proxy::ALL {
+        let gateway = west.start_gateway(&GatewaySpec::mesh().id(&format!("{proxy:?}")), proxy);
+        west.wait_for_passing("mesh-gateway", 1);
+        let maintenance = |is_enabled: bool| {
+            let path = format!("/v1/agent/service/maintenance/{}?enable={is_enabled}", gateway.id);
+            west.request("PUT", &path, &json!(null));
+        };
+        maintenance(true);
         for caller in &peers.callers {
             call::wait_for_tcp_denial(caller.upstream(TCP[0].0), &peers.tcp[0].1);
         }
-        let gateway = west.start_gateway(&GatewaySpec::mesh().id(&format!("{proxy:?}")), proxy);
+        maintenance(false);
         peers.call_everything();
         if proxy == Proxy::Envoy {
             let cluster = format!("cluster.{}", peers.server_name(TCP[0].0, "west"));

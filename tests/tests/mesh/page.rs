@@ -1,4 +1,4 @@
-//! Runs the commands of a page of the manual, with Envoy in the `PATH`.
+//! Runs the commands of a page of the manual, with Envoy in the `PATH` if they use it.
 
 use product_tests::binary::{self, Build};
 use product_tests::mesh::envoy;
@@ -13,11 +13,13 @@ pub(crate) fn read(path: &str) -> String {
 
 /// Asserts that every command produces the output shown, and returns the number of commands.
 pub(crate) fn run(page: String) -> usize {
+    let runs_envoy = |line: &str| line.contains("consul connect envoy") && !line.contains('`');
+    let envoy = page.lines().any(runs_envoy).then(envoy::binary);
     let settings = Settings {
         page,
         consul: binary::path(Build::Plain).unwrap(),
         serve_http: format!("'{}'", env!("CARGO_BIN_EXE_serve-http")),
-        envoy: Some(envoy::binary()),
+        envoy,
         seed: Random::fresh_seed(),
         env: Vec::new(),
         keep_running: false,

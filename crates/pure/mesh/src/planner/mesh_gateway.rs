@@ -19,7 +19,7 @@ use model::{
     },
     config_entry::{Entries, UpstreamLimits},
     connect::peered_sni,
-    mesh::discovery_chain::{Overrides, ServiceId},
+    mesh::discovery_chain::{Chain, Overrides, ServiceId},
     peering::PeerRoute,
     tenancy::DEFAULT,
 };
@@ -104,32 +104,21 @@ fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut Named
     if peers.is_empty() {
         return;
     }
-    let tenancy =
-        Tenancy { partition: partition.clone(), namespace: export.service.namespace.clone() };
+    let tenancy = Tenancy { partition, namespace: export.service.namespace.clone() };
     let id = ServiceId { tenancy, name: export.service.name.clone() };
     let chain = match builder.compile(&id, Overrides::default()) {
         Ok(chain) => chain,
         Err(error) => return builder.warn(format!("export {id} is not forwarded: {error}")),
     };
-    let identity = Protocol::from_name(&chain.protocol).is_http();
-    let identity = identity.then_some(Identity::MeshGateway { partition });
-    if identity.is_some() && !allows(builder, Resource::Mesh, Write) {
-        builder.warn(
-            "exported HTTP services cannot be called: the gateway's token needs mesh:write"
-                .to_owned(),
-        );
-    }
-    let options = ChainOptions {
-        identity: identity.clone(),
-        prefix: "exported~",
-        route_name: names::qualified(&id.tenancy, &id.name).into(),
-        is_local_only: true,
-        settings: UpstreamOptions { limits: limits(builder), ..UpstreamOptions::default() },
+    let (identity, forwarding) = match check_permissions(builder, &id, &chain) {
+        Ok(identity) => (identity.clone(), add_forwarding(builder, &id, &chain, identity)),
+        // A closed chain shows in the gateway's health, and so in the health that peers import.
+        Err(needed) => {
+            let reason =
+                format!("export {id} is not forwarded: the gateway's token needs {needed}");
+            (None, Forwarding::Closed { reason })
+        }
     };
-    let mut forwarding = builder.add_chain(&chain, &options);
-    if let Forwarding::Http(http) = &mut forwarding {
-        http.client_cert_header = ClientCertHeader::SanitizeSet;
-    }
     let prefix = gateway::stat_prefix(builder, "mesh_gateway_local_peered.", &id.tenancy, &id.name);
     for peer in peers {
         let domain = &builder.plan.trust.local.trust_domain;
@@ -138,6 +127,55 @@ fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut Named
         chain.tls = identity.clone().map(|identity| builder.mutual_tls(identity, [peer]));
         chains.add(builder, &server_name, chain);
     }
+}
+
+/// Returns the identity with which the gateway terminates an export's TLS, if it does. The error is
+/// a permission without which no call can succeed.
+fn check_permissions(
+    builder: &mut Builder<'_>,
+    id: &ServiceId,
+    chain: &Chain,
+) -> Result<Option<Identity>, &'static str> {
+    const READ: &str = "service:read on the services behind it, also in other namespaces";
+    let partition = &id.tenancy.partition;
+    let local =
+        chain.targets.values().filter(|it| it.peer.is_empty() && it.partition == *partition);
+    let (readable, hidden): (Vec<_>, Vec<_>) = local.partition(|target| {
+        let tenancy = Tenancy { partition: partition.clone(), namespace: target.namespace.clone() };
+        builder.may_read(&tenancy, &target.service)
+    });
+    match (readable.is_empty(), hidden.is_empty()) {
+        (_, true) => {}
+        (true, false) => return Err(READ),
+        (false, false) => builder
+            .warn(format!("some calls to export {id} fail: the gateway's token needs {READ}")),
+    }
+    if !Protocol::from_name(&chain.protocol).is_http() {
+        return Ok(None);
+    }
+    let identity = Identity::MeshGateway { partition: partition.clone() };
+    allows(builder, Resource::Mesh, Write).then_some(Some(identity)).ok_or("mesh:write")
+}
+
+/// Adds the clusters of an export, and returns the forwarding to them.
+fn add_forwarding(
+    builder: &mut Builder<'_>,
+    id: &ServiceId,
+    chain: &Chain,
+    identity: Option<Identity>,
+) -> Forwarding {
+    let options = ChainOptions {
+        identity,
+        prefix: "exported~",
+        route_name: names::qualified(&id.tenancy, &id.name).into(),
+        is_local_only: true,
+        settings: UpstreamOptions { limits: limits(builder), ..UpstreamOptions::default() },
+    };
+    let mut forwarding = builder.add_chain(chain, &options);
+    if let Forwarding::Http(http) = &mut forwarding {
+        http.client_cert_header = ClientCertHeader::SanitizeSet;
+    }
+    forwarding
 }
 
 /// Adds a cluster for each imported service, which sidecars in `local` mode reach.

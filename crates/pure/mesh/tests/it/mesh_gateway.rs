@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mesh::plan::{
-    ClientCertHeader, Discovery, DownstreamTls, Endpoints, EndpointsQuery, Identity, Plan,
-    UpstreamError, UpstreamTls,
+    ClientCertHeader, Discovery, DownstreamTls, Endpoints, EndpointsQuery, Forwarding, Identity,
+    Plan, UpstreamError, UpstreamTls,
 };
 use serde_json::{Value, json};
 use state::{Envelope, FORMAT, RequestId};
@@ -190,11 +190,27 @@ fn each_missing_permission_is_reported() {
     export(&mut cluster, &["api"], &["west"]);
     let found = plan_with_rules(&cluster, "");
     assert!(found.listeners.is_empty() && found.clusters.is_empty() && warns(&found, "mesh:read"));
-    let found = plan_with_rules(&cluster, "mesh = \"read\"");
-    assert!(warns(&found, "mesh:write") && warns(&found, "peering:read"));
+    let is_closed = |plan: &Plan, needed: &str| {
+        let forwarding = &chain(plan, &exported("api", "west")).forwarding;
+        matches!(forwarding, Forwarding::Closed { reason } if reason.contains(needed))
+            && plan.identities().is_empty()
+    };
+    assert!(is_closed(&plan_with_rules(&cluster, "mesh = \"write\""), "service:read"));
+    let with_api = |cluster: &Cluster, rules: &str| {
+        plan_with_rules(cluster, &format!("service \"api\" {{ policy = \"read\" }}\n{rules}"))
+    };
+    let found = with_api(&cluster, "mesh = \"read\"");
+    assert!(is_closed(&found, "mesh:write") && warns(&found, "peering:read"));
     assert!(!found.clusters.contains_key(PEER_SERVERS));
-    let found = plan_with_rules(&cluster, "mesh = \"write\"\npeering = \"read\"");
+    let found = with_api(&cluster, "mesh = \"write\"\npeering = \"read\"");
     assert_eq!((found.warnings.len(), &found), (0, &plan(&cluster)));
+
+    set_protocol(&mut cluster, "spare", "grpc");
+    cluster.write_config_entry(&json!({
+        "Kind": "service-resolver", "Name": "api", "Failover": {"*": {"Service": "spare"}},
+    }));
+    let found = with_api(&cluster, "mesh = \"write\"");
+    assert!(!is_closed(&found, "") && warns(&found, "some calls to export"));
 }
 
 #[test]
