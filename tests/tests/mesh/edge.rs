@@ -1,4 +1,4 @@
-//! Terminating and ingress gateways, with real Envoy.
+//! Terminating and ingress gateways.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
@@ -130,12 +130,30 @@ fn terminating_gateway_serves_local_callers_and_peers() {
         assert_eq!(call::tcp(web.upstream("billing"))?, "billing");
         Ok(gateway.stat("cluster.exported~billing.", ".upstream_cx_total")? > 0)
     });
-    east.allow("*", &["shop", "web"]);
-    call::wait_for_tcp_denial(web.upstream("billing"), &billing);
-    mesh::wait_eq("the peer is denied", 403, || {
-        Ok(HttpCall::get("/").send(web.upstream("ledger"))?.status)
-    });
+    let deny_peer = || {
+        east.allow("*", &["shop", "web"]);
+        call::wait_for_tcp_denial(web.upstream("billing"), &billing);
+        let denied = mesh::wait("the peer is denied", || {
+            let text = marker();
+            let response = HttpCall::get(&format!("/{text}")).send(web.upstream("ledger"))?;
+            if response.status == 403 { Ok(text) } else { Err(format!("{response:?}")) }
+        });
+        assert!(!ledger[0].has_received(&denied));
+    };
+    deny_peer();
     egress.assert_no_rejections();
+
+    // The built-in proxy takes over, and serves all but the services with a `CAFile`.
+    east.deregister(&egress.id);
+    drop(egress);
+    let _egress = east.start_gateway(&spec.id("built-in"), Proxy::BuiltIn);
+    east.allow("*", &["shop", "west/web"]);
+    for caller in [&shop, &web] {
+        call::wait_for_tcp(caller.upstream("billing"), "billing");
+        call::wait_for_http(caller.upstream("ledger"), "/v2", "v2");
+    }
+    assert!(call::tcp(shop.upstream("vault")).is_err());
+    deny_peer();
     gateway.assert_no_rejections();
 }
 

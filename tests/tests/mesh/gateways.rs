@@ -220,6 +220,24 @@ impl Peers {
         }
     }
 
+    /// Asserts that the gateway closes connections for a TCP and an HTTP name while they are not
+    /// exported, even if the peer keeps dialing it.
+    fn interrupt_exports(&self, gateway: &RunningProxy) {
+        let (web, withdrawn) = (TlsClient::as_service(&self.west, "web"), [TCP[0].0, HTTP[0].0]);
+        let wait_until_forwarded = |expected: bool| {
+            for name in withdrawn.map(|name| self.server_name(name, "west")) {
+                mesh::wait_eq(&name, expected, || Ok(web.connect(gateway.port, &name).is_ok()));
+            }
+        };
+        let mut others = exported_names();
+        others.retain(|name| !withdrawn.contains(name));
+        self.east.export(&others, "west");
+        wait_until_forwarded(false);
+        self.east.export(&exported_names(), "west");
+        wait_until_forwarded(true);
+        self.call_everything();
+    }
+
     /// Starts new connections without a pause, from each kind of sidecar to each kind.
     fn start_traffic(&self) -> Traffic {
         let ports = |services: [(&str, Proxy); 2]| -> Vec<u16> {
@@ -301,6 +319,7 @@ fn every_mix_of_proxies_calls_through_gateways() {
     peers.call_virtual_name();
     peers.probe(&first);
     peers.request_gateway_certificate();
+    peers.interrupt_exports(&first);
     let envoy_caller = peers.envoy_caller();
     let cluster = format!("cluster.Db-Envoy.default.east.external.{}", trust_domain(east));
     assert!(envoy_caller.stat(&cluster, ".upstream_cx_total").unwrap() > 0);
