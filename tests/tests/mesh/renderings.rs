@@ -5,6 +5,7 @@ mod plans;
 mod variants;
 
 use std::io::{BufRead, BufReader, Read, Write};
+use std::time::Duration;
 
 use mesh::plan::{
     ChainMatch, ClientCertHeader, Cluster, Discovery, EndpointsQuery, FilterChain, Forwarding,
@@ -21,7 +22,7 @@ use self::plans::*;
 use crate::backend::{HttpBackend, TcpBackend};
 use crate::call::{self, marker};
 use crate::test_ca::{TestCa, service_uri};
-use crate::tls_client::TlsClient;
+use crate::tls_client::{TlsClient, assert_ends, stall};
 
 /// An open TLS connection.
 struct Connection(BufReader<Box<dyn Stream>>);
@@ -151,9 +152,12 @@ fn no_certificate_field_or_header_forges_a_caller() {
     for uri in [&spy, &format!("spiffe://{EAST}/gateway/mesh/dc/dc1")] {
         assert_eq!(mesh.outcomes(&mesh.east.client(&[uri]), &header), denied, "{uri}");
     }
-    for name in ["connect_authz.rbac.denied", "http.public_listener.rbac.denied"] {
-        assert!(mesh.envoy.proxy.stats().unwrap()[name] > 0, "{name}");
-    }
+    // Intentions count under Consul's names, although they are extensions.
+    let stats = mesh.envoy.proxy.stats().unwrap();
+    let counts = ["connect_authz", "http.public_listener"].map(|prefix| {
+        ["allowed", "denied"].map(|outcome| stats.get(&format!("{prefix}.rbac.{outcome}")).copied())
+    });
+    assert_eq!(counts, [[Some(3), Some(5)], [Some(5), Some(10)]]);
 }
 
 #[test]
@@ -176,12 +180,18 @@ fn open_connections_survive_changes_and_requests_follow_denials() {
         }
         mesh.apply();
     };
+    let port = mesh.tcp_port;
+    let served_leaf = |client: &TlsClient| {
+        Ok(client.connect(port, "api")?.conn.peer_certificates().unwrap()[0].clone())
+    };
+    let old_leaf: Result<_, String> = served_leaf(&web);
     mesh.home = home;
     let allow_all = json!([{"Name": "*", "Peer": "east", "Action": "allow"}]);
     set_intentions(&mut mesh, allow_all.clone());
     let new = east.client(&[&service_uri(EAST, "new")]);
     wait_eq("the new root is trusted", (true, 200, 200), || Ok(mesh.outcomes(&new, "")));
     assert_eq!(mesh.outcomes(&web, ""), (false, 0, 0));
+    assert_ne!(served_leaf(&new).unwrap(), old_leaf.unwrap());
     assert_eq!((&*tcp.send("b\n"), pooled.status("/", "")), ("tcp:b\n", 200));
 
     // Envoy would reject this expression, and then keep allowing the caller.
@@ -193,6 +203,7 @@ fn open_connections_survive_changes_and_requests_follow_denials() {
     wait_eq("the pooled connection is allowed", 200, || Ok(pooled.status("/", "")));
     mesh.envoy.change(xds::Renderer::deny_all);
     wait_eq("all callers are denied", (false, 403, 403), || Ok(mesh.outcomes(&new, "")));
+    // Envoy decides about a TCP connection only once.
     assert_eq!(tcp.send("c\n"), "tcp:c\n");
     let stat = |name| mesh.envoy.proxy.stats().unwrap()[name];
     assert_eq!(stat("listener_manager.listener_modified"), 0);
@@ -210,6 +221,58 @@ fn open_connections_survive_changes_and_requests_follow_denials() {
     wait_eq("only TCP calls pass", (true, 0), || {
         Ok(mesh.outcomes(&new, "")).map(|all| (all.0, all.1))
     });
+}
+
+#[test]
+fn gateway_forwards_only_its_server_names_and_other_names_keep_their_connections() {
+    let scratch = Scratch::new("names").unwrap();
+    let (home, east) = (TestCa::new("home"), TestCa::new("east"));
+    let backend = TcpBackend::start("api");
+    let mut plan = empty_plan(&home, &east);
+    let named = |names: &[&str]| {
+        let matching = ChainMatch::ServerNames(names.iter().map(|&name| name.into()).collect());
+        vec![FilterChain { matching, ..chain("export", tcp("sidecar")) }]
+    };
+    let port = listen(&mut plan, "gateway", named(&["api", "old"]));
+    plan.listeners[0].handshake_timeout = Duration::from_secs(2);
+    let sidecar = FilterChain { tls: mutual(api()), ..chain("sidecar", tcp("app")) };
+    let sidecar = listen(&mut plan, "sidecar", vec![sidecar]);
+    plan.clusters.extend([
+        ("sidecar".into(), application(sidecar)),
+        ("app".into(), application(backend.port)),
+    ]);
+    let mut envoy = Envoy::start_with(&scratch, &update(&plan, &home), &["--drain-time-s", "1"]);
+
+    // The second is the start of a ClientHello that announces 512 bytes.
+    let stalled = [stall(port, b""), stall(port, b"\x16\x03\x01\x02\x00\x01")];
+    let web = east.client(&[&service_uri(EAST, "web")]);
+    let open = |name| {
+        let stream = wait("the gateway forwards the name", || web.connect(port, name));
+        let mut connection = Connection(BufReader::new(Box::new(stream)));
+        assert_eq!(connection.send("a\n"), "api:a\n");
+        connection
+    };
+    let assert_closed = |name| {
+        let line = marker();
+        assert!(web.send(port, name, &line).is_err() && !backend.has_received(&line), "{name}");
+    };
+    let (mut kept, mut withdrawn) = (open("api"), open("old"));
+    // For an IP address, the client sends no server name.
+    ["new", "x.api", "127.0.0.1"].into_iter().for_each(assert_closed);
+
+    plan.listeners[0].filter_chains = named(&["api", "new"]);
+    envoy.apply(&update(&plan, &home));
+    wait_eq("the withdrawn name's connection is closed", "", || Ok(withdrawn.send("b\n")));
+    assert_closed("old");
+    open("new");
+    assert_eq!(kept.send("c\n"), "api:c\n");
+    stalled.into_iter().for_each(assert_ends);
+
+    plan.listeners[0].filter_chains.clear();
+    envoy.apply(&update(&plan, &home));
+    wait("the last name is withdrawn", || web.call(port, "api").err().ok_or_else(String::new));
+    // The gateway's TCP check still passes.
+    assert_ends(stall(port, b""));
 }
 
 #[test]
@@ -231,6 +294,8 @@ fn outbound_calls_fail_over_and_a_missing_leaf_blocks_nothing_else() {
         ("wrong-name", verified(server, api(), "", &service_uri(HOME, "db"))),
         ("wrong-roots", verified(server, api(), "east", &uri)),
         ("no-leaf", verified(near.port, unsigned, "", &uri)),
+        ("past-peer", of(Discovery::Failover(vec!["unreachable".into(), "far".into()]))),
+        ("unreachable", verified(dead, api(), "east", &uri)),
         ("query", of(Discovery::Query(EndpointsQuery::Servers))),
         ("near", application(near.port)),
         (
@@ -262,6 +327,10 @@ fn outbound_calls_fail_over_and_a_missing_leaf_blocks_nothing_else() {
         assert!(call::TcpConnection::open(port).unwrap().send(&line).is_err());
         assert!(!near.has_received(&line));
     }
+    // Failures eject the last gateway of a peer only if another cluster can take its calls.
+    call::wait_for_tcp(ports[5], "far");
+    assert!((0..10).all(|_| call::tcp(ports[3]).is_err()));
+    assert_eq!(envoy.proxy.stat("cluster.wrong-roots.", ".upstream_cx_none_healthy"), Ok(0));
     assert_eq!(envoy.proxy.stat("", "init_fetch_timeout"), Ok(0));
     for (address, health, expected) in [
         ("127.0.0.1", Health::Healthy, "near"),

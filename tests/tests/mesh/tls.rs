@@ -1,7 +1,5 @@
 //! Hostile TLS clients and trust bundles, against both kinds of sidecar.
 
-use std::io::{ErrorKind, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 
 use hyper_util::rt::TokioIo;
@@ -26,7 +24,7 @@ use wire_grpc::PeerStreamServiceClient;
 use crate::backend::TcpBackend;
 use crate::call::marker;
 use crate::test_ca::{TestCa, service_uri};
-use crate::tls_client::{TlsClient, trust_domain};
+use crate::tls_client::{TlsClient, assert_ends, stall, trust_domain};
 
 const PEER_DOMAIN: &str = "beta.consul";
 const BROKEN_CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
@@ -107,14 +105,6 @@ impl MockPeer {
     }
 }
 
-/// Opens a connection that sends `start` and then nothing.
-fn stall(port: u16, start: &[u8]) -> TcpStream {
-    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    stream.write_all(start).unwrap();
-    stream.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
-    stream
-}
-
 #[test]
 fn sidecars_accept_each_trust_domain_only_from_its_own_roots() {
     let scratch = Scratch::new("tls").unwrap();
@@ -179,8 +169,5 @@ fn sidecars_accept_each_trust_domain_only_from_its_own_roots() {
         assert_rejected("a replaced root", &peered, sidecar.port);
         sidecar.assert_no_rejections();
     }
-    for mut stream in stalled {
-        let end = stream.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
-        assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
-    }
+    stalled.into_iter().for_each(assert_ends);
 }

@@ -1,6 +1,6 @@
 //! Direct TLS connections to a proxy's listener, with a chosen server name and client certificate.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +23,20 @@ fn builder() -> rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier> {
 
 pub(crate) fn trust_domain(cluster: &MeshCluster) -> String {
     cluster.get("/v1/connect/ca/roots")["TrustDomain"].as_str().unwrap().to_owned()
+}
+
+/// Opens a connection that sends `start` and then nothing.
+pub(crate) fn stall(port: u16, start: &[u8]) -> TcpStream {
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    stream.write_all(start).unwrap();
+    stream.set_read_timeout(Some(READ_TIMEOUT)).unwrap();
+    stream
+}
+
+/// Waits until the proxy closes the connection.
+pub(crate) fn assert_ends(mut stream: TcpStream) {
+    let end = stream.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
+    assert!(matches!(end, Ok(_) | Err(ErrorKind::ConnectionReset)), "{end:?}");
 }
 
 impl TlsClient {

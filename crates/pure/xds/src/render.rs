@@ -100,10 +100,17 @@ impl Renderer {
     fn render_all(&mut self) -> Changes {
         let Some(plan) = self.plan.clone() else { return Changes::new() };
         self.clusters_by_query.clear();
+        self.inputs.with_fallback.clear();
         for (name, cluster) in &plan.clusters {
-            if let Discovery::Query(query) = &cluster.discovery {
-                let names = self.clusters_by_query.entry(query.clone());
-                names.or_insert_with(|| Vec::with_capacity(1)).push(name.clone());
+            match &cluster.discovery {
+                Discovery::Query(query) => {
+                    let names = self.clusters_by_query.entry(query.clone());
+                    names.or_insert_with(|| Vec::with_capacity(1)).push(name.clone());
+                }
+                Discovery::Failover(members) => {
+                    self.inputs.with_fallback.extend(members.iter().rev().skip(1).cloned());
+                }
+                _ => {}
             }
         }
         let identities = plan.identities();

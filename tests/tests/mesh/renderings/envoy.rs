@@ -58,6 +58,11 @@ pub(super) struct Envoy {
 impl Envoy {
     /// Starts Envoy, and waits until it has accepted `update` and serves its listeners.
     pub(super) fn start(scratch: &Scratch, update: &Update) -> Self {
+        Self::start_with(scratch, update, &[])
+    }
+
+    /// Like [`Self::start`], with additional flags.
+    pub(super) fn start_with(scratch: &Scratch, update: &Update, flags: &[&str]) -> Self {
         let mut renderer = Renderer::default();
         renderer.apply(update);
         let (session, started) = (Session::default(), Instant::now());
@@ -82,7 +87,7 @@ impl Envoy {
         });
         let bootstrap = scratch.write("envoy.json", &bootstrap(xds_port, admin_port).to_string());
         let mut command = Command::new(envoy::binary());
-        command.arg("--config-path").arg(bootstrap.unwrap());
+        command.arg("--config-path").arg(bootstrap.unwrap()).args(flags);
         command.args(["--concurrency", "1", "--disable-hot-restart", "--log-level", "warn"]);
         command.args(["--reject-unknown-dynamic-fields", "--file-flush-interval-msec", "100"]);
         let proxy = RunningProxy {

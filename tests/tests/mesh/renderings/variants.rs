@@ -224,7 +224,8 @@ fn add_listeners(plan: &mut Plan, scratch: &Scratch) {
 fn envoy_minor_version() -> u32 {
     let output = Command::new(envoy::binary()).arg("--version").output().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    text.split('/').nth(1).and_then(|version| version.split('.').nth(1)).unwrap().parse().unwrap()
+    let (_, version) = text.rsplit_once("/1.").unwrap();
+    version.split('.').next().unwrap().parse().unwrap()
 }
 
 /// Returns every variable that the renderer accepts in a format.

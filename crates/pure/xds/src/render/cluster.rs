@@ -67,6 +67,8 @@ pub(super) fn render(
     }
     let mut children = Vec::new();
     let mut balance = |endpoints: &[Endpoint]| {
+        let has_fallback = inputs.with_fallback.contains(name);
+        message.outlier_detection = Some(outlier_detection(cluster, has_fallback));
         if let Some(assignment) = set_endpoints(&mut message, cluster, endpoints) {
             output.add(ResourceType::Endpoints, name, &assignment);
             children = vec![name.clone()];
@@ -98,7 +100,6 @@ fn set_endpoints(
     if let Some(balancer) = &cluster.load_balancer {
         set_load_balancer(message, balancer);
     }
-    message.outlier_detection = Some(outlier_detection(cluster));
     // Otherwise Envoy calls unhealthy endpoints once they are the majority.
     let healthy_panic_threshold = Some(proto::Percent { value: 0.0 });
     message.common_lb_config = Some(proto::CommonLbConfig { healthy_panic_threshold });
@@ -212,8 +213,10 @@ fn circuit_breakers(limits: &UpstreamLimits) -> proto::CircuitBreakers {
     proto::CircuitBreakers { thresholds: vec![thresholds] }
 }
 
-fn outlier_detection(cluster: &Cluster) -> proto::OutlierDetection {
-    // As in Consul, all gateways of a peer may be ejected, so that a failover cluster takes over.
+fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDetection {
+    // No check sees the path to a peer, so its gateways are ejected by their failures. Ejecting the
+    // last one starts a failover, but without a fallback it would fail all calls for 30 seconds.
+    let peer_percent = if has_fallback { 100 } else { 50 };
     let is_peer =
         matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_empty());
     let check = cluster.passive_health_check.clone().unwrap_or_default();
@@ -225,7 +228,7 @@ fn outlier_detection(cluster: &Cluster) -> proto::OutlierDetection {
         interval: positive(check.interval.to_std()),
         base_ejection_time: positive(check.base_ejection_time.and_then(|time| time.to_std())),
         max_ejection_percent: percent(check.max_ejection_percent)
-            .or_else(|| is_peer.then_some(100)),
+            .or_else(|| is_peer.then_some(peer_percent)),
         enforcing_consecutive_5xx: percent(check.enforcing_consecutive_5xx),
     }
 }

@@ -18,11 +18,11 @@ const CALLER_METADATA: [&str; 5] =
 const LAST_SERVICE_ID: &str =
     r".*URI=spiffe://([^/]+)(?:/ap/([^/]+))?/ns/([^/]+)/dc/([^/]+)/svc/([^/;,]+).*";
 
-/// Returns the connection manager. `rbac` is the HTTP filter that enforces intentions.
+/// Returns the connection manager. `rbac` has the HTTP filters that enforce intentions, if any.
 pub(super) fn filter(
     http: &Http,
     stat_prefix: String,
-    rbac: Option<Filter>,
+    rbac: Vec<Filter>,
     logs: &AccessLogs,
     output: &mut Output,
 ) -> Filter {
@@ -42,13 +42,13 @@ pub(super) fn filter(
         set_normalization(&mut manager, normalization);
     }
     let mut request_rules = Vec::new();
-    if rbac.is_some() && logs.reads_caller_metadata() {
+    if !rbac.is_empty() && logs.reads_caller_metadata() {
         request_rules.extend(CALLER_METADATA.iter().zip(1..).map(caller_metadata));
     }
     let everything =
         ClientCertDetails { subject: Some(true), cert: true, chain: true, dns: true, uri: true };
     let (forwarding, details) = match http.client_cert_header {
-        ClientCertHeader::Sanitize if rbac.is_none() => (ForwardClientCertDetails::Sanitize, None),
+        ClientCertHeader::Sanitize if rbac.is_empty() => (ForwardClientCertDetails::Sanitize, None),
         ClientCertHeader::Sanitize => {
             // The manager would remove the header before the RBAC filter could read it.
             request_rules.push(remove_client_cert_header());

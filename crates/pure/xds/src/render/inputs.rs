@@ -1,14 +1,20 @@
-//! The parts of a proxy's configuration that change without a new plan.
+//! The parts of a proxy's configuration that are not in its plan, or that are derived from it.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use mesh::plan::{Endpoints, EndpointsQuery, Identity, Leaf, Update};
+use model::Str;
 
 #[derive(Debug, Default)]
 pub(super) struct Inputs {
     pub(super) endpoints: BTreeMap<EndpointsQuery, Arc<Endpoints>>,
     /// Omits the leaves that could not be obtained.
     pub(super) leaves: BTreeMap<Identity, Arc<Leaf>>,
+    /// The members of failover clusters that have a later member.
+    pub(super) with_fallback: BTreeSet<Str>,
     pub(super) denies_all: bool,
 }
 

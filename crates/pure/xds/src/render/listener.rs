@@ -196,8 +196,8 @@ impl<'a> ListenerRenderer<'a> {
         }))
     }
 
-    fn authorization(&mut self, chain: &FilterChain, layer: Layer) -> Option<Filter> {
-        let authorization = chain.authorization.as_ref()?;
+    fn authorization(&mut self, chain: &FilterChain, layer: Layer) -> Vec<Filter> {
+        let Some(authorization) = &chain.authorization else { return Vec::new() };
         let rules = match &chain.tls {
             Some(DownstreamTls::Mutual { peers, .. }) if !self.denies_all => {
                 rbac::rules(authorization, &self.plan.trust_for(peers), layer, self.output)
@@ -205,7 +205,7 @@ impl<'a> ListenerRenderer<'a> {
             _ => proto::Rbac::default(),
         };
         let destination = secrets::service_path(&authorization.destination);
-        Some(rbac::filter(&destination, rules, layer, self.output))
+        rbac::filters(&destination, rules, layer, self.output)
     }
 }
 

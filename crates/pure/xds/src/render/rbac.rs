@@ -6,6 +6,7 @@
 //! intention. A caller that no policy names, such as one from an unknown trust domain, is denied.
 
 mod caller;
+mod enforcement;
 mod permission;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,8 +18,8 @@ use self::caller::{Callers, Pattern};
 use super::output::Output;
 use crate::{
     proto::{
-        Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, NetworkRbac, Policy, Rbac,
-        TypedExtensionConfig,
+        Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, NetworkRbac, Permission,
+        Policy, Principal, Rbac, TypedExtensionConfig,
     },
     resource::ResourceType,
 };
@@ -58,14 +59,20 @@ impl Layer {
                 Any::pack("envoy.extensions.filters.network.rbac.v3.RBAC", &config)
             }
             Self::Http => {
-                Any::pack("envoy.extensions.filters.http.rbac.v3.RBAC", &HttpRbac { rules })
+                let config = HttpRbac { rules: None, shadow_rules: rules };
+                Any::pack(enforcement::HTTP_FILTER_TYPE, &config)
             }
         }
     }
 }
 
-/// Adds the rules as an extension, and returns a filter that follows its changes.
-pub(super) fn filter(destination: &str, rules: Rbac, layer: Layer, output: &mut Output) -> Filter {
+/// Adds the rules as an extension, and returns the filters that enforce its current version.
+pub(super) fn filters(
+    destination: &str,
+    rules: Rbac,
+    layer: Layer,
+    output: &mut Output,
+) -> Vec<Filter> {
     let (base, config) = (format!("{}{destination}", layer.prefix()), layer.pack(rules));
     let name = output.add_shared(ResourceType::Extension, &base, |name| TypedExtensionConfig {
         name: name.into(),
@@ -77,10 +84,12 @@ pub(super) fn filter(destination: &str, rules: Rbac, layer: Layer, output: &mut 
         default_config: Some(layer.pack(Rbac::default())),
         type_urls: vec![config.type_url],
     };
-    Filter { name: name.to_string(), typed_config: None, config_discovery: Some(source) }
+    let discovered =
+        Filter { name: name.to_string(), typed_config: None, config_discovery: Some(source) };
+    [discovered].into_iter().chain((layer == Layer::Http).then(enforcement::filter)).collect()
 }
 
-/// Adds an extension that denies everything, if [`filter`] could have given `name`.
+/// Adds an extension that denies everything, if [`filters`] could have given `name`.
 pub(super) fn add_denial(name: &str, output: &mut Output) {
     let layers = [Layer::Network, Layer::Http];
     if let Some(layer) = layers.into_iter().find(|layer| name.starts_with(layer.prefix())) {
@@ -137,7 +146,7 @@ pub(super) fn rules(
                 {
                     let principals = vec![callers.principal_except(pattern, &exceptions())];
                     let name = format!("consul-intentions-layer7-{}", policies.len());
-                    policies.insert(name, Policy { permissions: vec![permission], principals });
+                    policies.insert(name, policy(permission, principals));
                 }
                 restricted.push(pattern);
             }
@@ -146,10 +155,13 @@ pub(super) fn rules(
     let mut principals = callers.principals(&allowed);
     principals.append(&mut allowed_with_exceptions);
     if !principals.is_empty() {
-        let policy = Policy { permissions: vec![permission::any()], principals };
-        policies.insert("consul-intentions-layer4".into(), policy);
+        policies.insert("consul-intentions-layer4".into(), policy(permission::any(), principals));
     }
     Rbac { policies }
+}
+
+fn policy(permission: Permission, principals: Vec<Principal>) -> Policy {
+    Policy { permissions: vec![permission], principals, condition: None }
 }
 
 fn verdict<'a>(rule: &'a Rule, layer: Layer, output: &mut Output) -> Verdict<'a> {

@@ -164,8 +164,11 @@ pub(crate) fn rbac(renderer: &Renderer) -> proto::Rbac {
     let names: Vec<_> = renderer.resources().of(ResourceType::Extension).keys().collect();
     let [name] = names[..] else { panic!("{names:?}") };
     let extension: proto::TypedExtensionConfig = decode(renderer, ResourceType::Extension, name);
-    // Both RBAC filters have their rules in the same field.
-    unpack::<proto::HttpRbac>(extension.typed_config.as_ref()).rules.unwrap()
+    let config = extension.typed_config.as_ref();
+    match name.starts_with("intentions/http/") {
+        true => unpack::<proto::HttpRbac>(config).shadow_rules.unwrap(),
+        false => unpack::<proto::NetworkRbac>(config).rules.unwrap(),
+    }
 }
 
 pub(crate) fn describe(changes: &Changes) -> Vec<String> {

@@ -61,6 +61,7 @@ impl Filter {
             Identifier::AndIds(set) => non_empty(&set.ids).all(check),
             Identifier::OrIds(set) => non_empty(&set.ids).any(check),
             Identifier::NotId(inner) => !check(inner),
+            Identifier::Any(any) => *any,
             Identifier::Authenticated(id) => self.matches(id.principal_name.as_ref().unwrap(), uri),
             Identifier::Header(header) => self.has_header(header, head),
         }
