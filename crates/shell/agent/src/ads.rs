@@ -26,6 +26,7 @@ use futures_util::{
 use mesh::planner::Implementation;
 use metrics::Metrics;
 use model::Secret;
+use server::ThrottledLog;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout},
@@ -74,6 +75,9 @@ pub(crate) struct AdsContext {
     pub(crate) opening: Connections,
     pub(crate) is_connect_enabled: bool,
     pub(crate) has_acls: bool,
+    pub(crate) is_server: bool,
+    /// Limits the warnings about streams, because Envoy reconnects every second or two.
+    pub(crate) warnings: ThrottledLog,
     /// Time after which an Envoy that has not answered a response is reported.
     pub(crate) ack_timeout: Duration,
     pub(crate) tasks: TaskTracker,
@@ -135,8 +139,10 @@ impl AdsContext {
             ));
         }
         let (metadata, extensions, mut requests) = request.into_parts();
-        let client = extensions.get::<GrpcClient>().filter(|client| !client.is_peering_tls);
-        // Peers and mesh gateways can reach that endpoint, and it asks for no client certificate.
+        let client = extensions.get::<GrpcClient>();
+        // Peers reach that endpoint, also through mesh gateways, and need no client certificate. On
+        // a client agent, the cluster's certificate is the one from `auto_encrypt`.
+        let client = client.filter(|client| !(self.is_server && client.has_cluster_certificate));
         let client = client.map(|client| client.ip).ok_or_else(|| {
             Status::failed_precondition(
                 "xDS is not served with the peering certificate; set tls.grpc.cert_file in the \
@@ -148,8 +154,9 @@ impl AdsContext {
         let token = token.filter(|token| !token.is_empty()).map(|token| Secret::new(token.into()));
         let is_unauthenticated = token.is_none() || !self.has_acls;
         let mut first = self.first_request(client, &mut requests).await?;
-        let proxy = node::identify(first.node.take(), self.local.node())
-            .inspect_err(|status| tracing::warn!("xDS stream rejected: {}", status.message()))?;
+        let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
+            self.warn(&format!("xDS stream rejected: {}", status.message()))
+        })?;
         if let ProxySource::Local(id) = &proxy.source {
             let mut changes = self.local.subscribe();
             let registered =
@@ -167,6 +174,7 @@ impl AdsContext {
         let (sender, mut responses) = mpsc::channel(1);
         let (end, status) = oneshot::channel();
         let metrics = Arc::clone(&self.metrics);
+        let id = proxy.id.clone();
         let stream =
             AdsStream::new(proxy.id, watch, requests, sender, metrics, opened_at, self.ack_timeout);
         let context = Arc::clone(&self);
@@ -177,6 +185,9 @@ impl AdsContext {
             counters().for_each(|counter| _ = counter.fetch_add(1, Relaxed));
             let ended = context.stopping.run_until_cancelled(Box::pin(stream.run(first))).await;
             counters().for_each(|counter| _ = counter.fetch_sub(1, Relaxed));
+            if let Some(Some(status)) = &ended {
+                context.warn(&format!("xDS stream of proxy {id} ended: {}", status.message()));
+            }
             let stopping = || Some(Status::unavailable("the agent is shutting down"));
             // The client may have disconnected.
             let _ = end.send(ended.unwrap_or_else(stopping));
@@ -184,6 +195,12 @@ impl AdsContext {
         let responses = poll_fn(move |cx| responses.poll_recv(cx)).map(|response| Ok(*response));
         let status = status.into_stream().filter_map(|status| async { status.ok()?.map(Err) });
         Ok(Response::new(responses.chain(status).boxed()))
+    }
+
+    fn warn(&self, message: &str) {
+        if self.warnings.is_due(message) {
+            tracing::warn!("{message}");
+        }
     }
 
     async fn first_request(

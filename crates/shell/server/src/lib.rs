@@ -97,6 +97,7 @@ pub use rpc_query::{MAX_BATCH_QUERIES, QueryRequest, QueryResponse, RpcQuery, To
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
 pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};
+pub use throttled_log::ThrottledLog;
 
 #[cfg(test)]
 mod forwarding_tests;

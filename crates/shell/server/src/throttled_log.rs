@@ -11,13 +11,13 @@ const MAX_MESSAGES: usize = 256;
 
 /// The messages that were logged recently.
 #[derive(Debug, Default)]
-pub(crate) struct ThrottledLog {
+pub struct ThrottledLog {
     logged: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl ThrottledLog {
     /// Returns `true` if `message` should be logged now.
-    pub(crate) fn is_due(&self, message: &str) -> bool {
+    pub fn is_due(&self, message: &str) -> bool {
         let (mut logged, now) = (self.logged.lock(), rt::now());
         logged.retain(|_, at| now.saturating_duration_since(*at) < REPEAT_INTERVAL);
         let is_due = logged.len() < MAX_MESSAGES && !logged.contains_key(message);

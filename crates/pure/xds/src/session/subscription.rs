@@ -27,7 +27,7 @@ const NAME_OVERHEAD: usize = 64;
 const COALESCE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval at which rejected resources are offered again. The cause may be outside the
 /// configuration, such as a port that is in use.
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(10);
+pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of unanswered responses that are tracked separately.
 pub(super) const MAX_IN_FLIGHT: usize = 8;
 const MAX_MESSAGE_BYTES: usize = 1_024;

@@ -12,7 +12,7 @@ use tokio::{
     sync::mpsc::Sender,
     time::{Instant, sleep_until, timeout_at},
 };
-use tonic::{Status, Streaming};
+use tonic::{Code, Status, Streaming};
 use xds::{
     Progress, Receipt, Rejection, Renderer, ResourceType, Session,
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
@@ -106,7 +106,6 @@ impl AdsStream {
                 error
             }
         };
-        tracing::warn!(proxy = %self.proxy, "xDS stream ended: {error}");
         Some(match error {
             StreamError::Denied(text) => Status::permission_denied(text),
             StreamError::UnknownToken(text) => Status::unauthenticated(text),
@@ -129,7 +128,12 @@ impl AdsStream {
                     Ok(update) => self.apply(&update),
                     Err(error) => return Ok(error),
                 },
-                request = self.requests.message() => self.receive(request?.ok_or(None)?)?,
+                request = self.requests.message() => match request {
+                    Ok(Some(request)) => self.receive(request)?,
+                    // A request that is too large is the one failure that the client can hear of.
+                    Err(status) if status.code() == Code::OutOfRange => return Err(Some(status)),
+                    Ok(None) | Err(_) => return Err(None),
+                },
                 () = writable(&self.responses, is_blocked) => {}
                 () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => {}
             }
@@ -213,10 +217,7 @@ impl AdsStream {
             Ok(Some(Receipt::Rejected(Rejection { kind, message }))) => {
                 self.watch.record_rejection(format!("{kind:?}"), message);
             }
-            Err(error) => {
-                tracing::warn!(proxy = %self.proxy, "xDS stream ended: {error}");
-                return Err(Status::resource_exhausted(error.to_string()));
-            }
+            Err(error) => return Err(Status::resource_exhausted(error.to_string())),
         }
         Ok(())
     }

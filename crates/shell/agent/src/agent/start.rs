@@ -201,6 +201,8 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
         opening: Connections::default(),
         is_connect_enabled: shared.startup_config.connect.enabled,
         has_acls: shared.startup_config.acl.enabled,
+        is_server: shared.startup_config.server,
+        warnings: server::ThrottledLog::default(),
         ack_timeout: shared.startup_config.performance.grpc_keepalive_timeout,
         tasks: shared.tasks.clone(),
         stopping: shared.stopping.clone(),

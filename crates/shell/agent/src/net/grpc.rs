@@ -46,8 +46,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Transport for S {}
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GrpcClient {
     pub(crate) ip: IpAddr,
-    /// `true` if the agent presented its peering certificate.
-    pub(crate) is_peering_tls: bool,
+    /// `true` if the agent presented its certificate from the cluster's CA.
+    pub(crate) has_cluster_certificate: bool,
 }
 
 /// State shared by all gRPC connections.
@@ -132,7 +132,7 @@ impl Grpc {
             return Ok(());
         };
         let stream = Rewound::new(first, stream);
-        let mut client = GrpcClient { ip: client, is_peering_tls: false };
+        let mut client = GrpcClient { ip: client, has_cluster_certificate: false };
         let stream: Box<dyn Transport> = if !tls_only && first != TLS_HANDSHAKE {
             Box::new(stream)
         } else {
@@ -140,7 +140,7 @@ impl Grpc {
             match Box::pin(self.with_handshake_timeout(self.accept_tls(stream))).await? {
                 Some(stream) => {
                     let server_name = stream.get_ref().1.server_name();
-                    client.is_peering_tls = self.tls.uses_peering_certificate(server_name);
+                    client.has_cluster_certificate = self.tls.uses_peering_certificate(server_name);
                     Box::new(stream)
                 }
                 None => return Ok(()),
