@@ -242,7 +242,10 @@ impl Drop for RunningProxy {
         if std::thread::panicking() {
             // Envoy lists its extensions at startup, and logs the rest at this level too.
             let text = self.log();
-            let lines: Vec<&str> = text.lines().filter(|line| !line.contains("][info][")).collect();
+            let mut lines: Vec<&str> =
+                text.lines().filter(|line| !line.contains("][info][")).collect();
+            // Envoy repeats a line, apart from its time, for each attempt to reconnect.
+            lines.dedup_by_key(|line| line.split_once(']').map_or(*line, |(_, rest)| rest));
             let tail = log::tail(&lines.join("\n"), 15);
             print_notice(&format!(
                 "--- log of {} ({:?}):\n{tail}",

@@ -2,25 +2,30 @@
 //! configuration does not work.
 
 use std::net::{Ipv4Addr, TcpListener};
+use std::sync::Arc;
 
 use hyper::http::uri::PathAndQuery;
+use hyper_util::rt::TokioIo;
+use product_tests::agent::{self, Role};
+use product_tests::binary::{self, Build};
 use product_tests::cluster::WAIT_TIMEOUT;
-use product_tests::mesh::{ClusterSpec, MANAGEMENT_TOKEN, MeshCluster, Proxy, ServiceSpec};
-use product_tests::ports;
+use product_tests::mesh::{self, ClusterSpec, MANAGEMENT_TOKEN, MeshCluster, Proxy, ServiceSpec};
 use product_tests::scratch::Scratch;
+use product_tests::{http, ports};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
+use tokio_rustls::{TlsConnector, rustls};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
-use xds::ResourceType::{self, Cluster, Extension, Listener};
+use xds::ResourceType::{self, Cluster, Extension, Listener, Secret};
 use xds::proto::{
     self, BuildVersion, DeltaDiscoveryRequest, DeltaDiscoveryResponse, Node, SemanticVersion,
 };
 
 use crate::backend::{HttpBackend, TcpBackend};
-use crate::call;
+use crate::{call, tls_client};
 
 const PATH: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
@@ -35,9 +40,45 @@ fn request(kind: ResourceType) -> DeltaDiscoveryRequest {
     DeltaDiscoveryRequest { type_url: kind.type_url().into(), ..Default::default() }
 }
 
+async fn connect(address: &str) -> Channel {
+    Endpoint::from_shared(address.to_owned()).unwrap().connect().await.unwrap()
+}
+
+/// Connects to a loopback port with this SNI, and accepts any certificate.
+async fn connect_tls(port: u16, server_name: &str) -> Channel {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = rustls::ClientConfig::builder_with_provider(provider);
+    let builder = builder.with_safe_default_protocol_versions().unwrap();
+    let config = Arc::new(pki::insecure::accept_any_server(builder).with_no_client_auth());
+    let name = rustls::pki_types::ServerName::try_from(server_name.to_owned()).unwrap();
+    let connector = tower::service_fn(move |_| {
+        let (tls, name) = (TlsConnector::from(Arc::clone(&config)), name.clone());
+        async move {
+            let socket = tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
+            tls.connect(name, socket).await.map(TokioIo::new)
+        }
+    });
+    Endpoint::from_static("http://localhost").connect_with_connector(connector).await.unwrap()
+}
+
 impl Client {
     /// Opens a stream as Envoy 1.`minor_number`, and subscribes to clusters.
-    fn open(address: &str, id: &str, token: &str, minor_number: u32) -> Result<Self, Status> {
+    fn open(
+        channel: impl Future<Output = Channel>,
+        id: &str,
+        token: &str,
+        minor_number: u32,
+    ) -> Result<Self, Status> {
+        Self::resume(channel, id, token, minor_number, request(Cluster))
+    }
+
+    fn resume(
+        channel: impl Future<Output = Channel>,
+        id: &str,
+        token: &str,
+        minor_number: u32,
+        first: DeltaDiscoveryRequest,
+    ) -> Result<Self, Status> {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
         let version = Some(SemanticVersion { major_number: 1, minor_number, patch: 0 });
@@ -48,12 +89,11 @@ impl Client {
             ..Node::default()
         };
         let (requests, receiver) = mpsc::channel(64);
-        requests.try_send(DeltaDiscoveryRequest { node: Some(node), ..request(Cluster) }).unwrap();
+        requests.try_send(DeltaDiscoveryRequest { node: Some(node), ..first }).unwrap();
         let mut stream = tonic::Request::new(ReceiverStream::new(receiver));
         stream.metadata_mut().insert("x-consul-token", token.parse().unwrap());
         let response = runtime.block_on(async {
-            let channel = Endpoint::from_shared(address.to_owned()).unwrap().connect().await;
-            let mut grpc = tonic::client::Grpc::new(channel.unwrap());
+            let mut grpc = tonic::client::Grpc::new(channel.await);
             grpc.ready().await.unwrap();
             let codec = tonic_prost::ProstCodec::default();
             grpc.streaming(stream, PathAndQuery::from_static(PATH), codec).await
@@ -102,7 +142,9 @@ fn wait_for_problem(cluster: &MeshCluster, proxy: &str, text: &str) -> Value {
     };
     let path = format!("/v1/health/checks/{proxy}");
     let status = find(&cluster.wait_for(&path, |checks| find(checks).is_some())).unwrap();
-    assert!(cluster.agent().process.log().contains(text), "the log lacks {text:?}");
+    mesh::wait_eq(&format!("the log has {text:?}"), true, || {
+        Ok(cluster.agent().process.log().contains(text))
+    });
     status
 }
 
@@ -113,16 +155,16 @@ fn a_proxy_that_does_not_apply_its_configuration_is_not_healthy() {
     let port = ports::free_port();
     let hcl = format!(
         "addresses {{ grpc = \"{address}\" }}\n\
+         performance {{ grpc_keepalive_timeout = \"5s\" }}\n\
          ports {{ expose_min_port = {port}  expose_max_port = {port} }}"
     );
     let cluster = ClusterSpec::new("dc").with_acls().with_hcl(&hcl).start(&scratch);
-    let open = |id: &str, token: &str, minor| Client::open(&address, id, token, minor);
+    let open = |id: &str, token: &str, minor| Client::open(connect(&address), id, token, minor);
     let [silent, picky] =
         ["silent", "picky"].map(|name| cluster.register(ServiceSpec::client(name)));
 
     let token = cluster.create_token(&["silent"], "");
     let mut mute = open(&silent.proxy_id, &token.secret, 28).unwrap();
-    mute.send(request(Listener));
 
     let end = |opened: Result<Client, Status>| opened.and_then(|mut it| it.next()).unwrap_err();
     let unknown = "00000000-1111-2222-3333-444444444444";
@@ -142,6 +184,10 @@ fn a_proxy_that_does_not_apply_its_configuration_is_not_healthy() {
         let status = end(open(id, token, minor));
         assert!(status.code() == code && status.message().contains(text), "{status}");
     }
+    let path = format!("/v1/agent/connect/proxy-config/{}", picky.proxy_id);
+    let port = cluster.agent().spec.http_port;
+    let reply = http::request_with_token(Some(&token.secret), port, "GET", &path, "").unwrap();
+    assert_eq!(reply.status, 403, "{}", reply.body);
     let status_path = format!("/v1/agent/connect/proxy-status/{}", picky.proxy_id);
     assert_eq!(cluster.get(&status_path)["Problem"], Value::Null, "a denied stream has no effect");
 
@@ -163,7 +209,15 @@ fn a_proxy_that_does_not_apply_its_configuration_is_not_healthy() {
         gauges.as_array().unwrap().iter().find(is_streams).unwrap()["Value"].as_u64() >= Some(2)
     );
 
+    // The agent has issued both certificates, but a stream gets only its own.
+    let names = ["picky", "silent"].map(|name| format!("leaf/service/default/default/{name}"));
+    let wanted = names.iter().cloned().chain(["*".to_owned()]).collect();
+    mute.send(DeltaDiscoveryRequest { resource_names_subscribe: wanted, ..request(Secret) });
+    let secrets = mute.find(Secret, "PRIVATE KEY").resources;
+    assert_eq!(Vec::from_iter(secrets.iter().map(|secret| &secret.name)), [&names[1]]);
+
     // A client that never acknowledges still gets its listener, and every change of intentions.
+    mute.send(request(Listener));
     let listeners = mute.find(Listener, "public_listener");
     let encoded = &listeners.resources[0].resource.as_ref().unwrap().value;
     // In protobuf, a short string follows its length.
@@ -204,7 +258,7 @@ fn real_envoy_recovers_from_a_rejected_listener(cluster: &MeshCluster, address: 
         json!({"DestinationName": "db", "LocalBindPort": occupied.local_addr().unwrap().port()});
     let url = format!("http://127.0.0.1:{}/up", health.port);
     let spec = ServiceSpec::new("db", backend.port)
-        .field("Check", json!({"CheckID": "up", "HTTP": url, "Interval": "1h"}))
+        .field("Check", json!({"CheckID": "up", "HTTP": url, "Interval": "1s"}))
         .proxy("Expose", json!({"Checks": true}))
         .upstream_with("db", upstream);
     cluster.allow("db", &["db"]);
@@ -212,11 +266,12 @@ fn real_envoy_recovers_from_a_rejected_listener(cluster: &MeshCluster, address: 
     let _envoy = cluster.start_sidecar_with(&db, Proxy::Envoy, &["-grpc-addr", address]);
     assert_eq!(wait_for_problem(cluster, &db.proxy_id, "already in use"), "critical");
     drop(occupied);
-    // The hourly check passes only because the acknowledgement triggers it.
     cluster.wait_for_passing(&db.proxy_id, 1);
     call::wait_for_tcp(db.upstream("db"), "db");
     let port = cluster.get("/v1/agent/checks")["up"]["ExposedPort"].clone();
-    assert_eq!(health.find("/up").unwrap().headers["host"], format!("127.0.0.1:{port}"));
+    mesh::wait_eq("the check goes through Envoy", format!("127.0.0.1:{port}"), || {
+        Ok(health.find("/up").ok_or("no request")?.headers["host"].clone())
+    });
 
     let mut custom = db.registration.clone();
     custom["Connect"]["SidecarService"]["Proxy"]["Config"] =
@@ -227,4 +282,83 @@ fn real_envoy_recovers_from_a_rejected_listener(cluster: &MeshCluster, address: 
         plan["Inbound"].is_null()
     });
     assert!(released["Warnings"].to_string().contains("closed"), "{released}");
+}
+
+#[test]
+fn a_rejected_cluster_is_critical_only_in_the_first_configuration() {
+    let scratch = Scratch::new("ads-cluster").unwrap();
+    let cluster = ClusterSpec::new("dc").start(&scratch);
+    let address = format!("http://127.0.0.1:{}", cluster.agent().spec.grpc_port.unwrap());
+    let proxy = cluster.register(ServiceSpec::client("web")).proxy_id;
+    // An Envoy that reconnects lists the versions that it runs.
+    let reject = |is_running: bool, message: &str| {
+        let versions = is_running.then(|| ("local_app".to_owned(), "old".to_owned()));
+        let initial_resource_versions = versions.into_iter().collect();
+        let first = DeltaDiscoveryRequest { initial_resource_versions, ..request(Cluster) };
+        let mut client = Client::resume(connect(&address), &proxy, "", 40, first).unwrap();
+        let clusters = client.find(Cluster, "local_app");
+        client.answer(clusters, Some(message));
+        wait_for_problem(&cluster, &proxy, message)
+    };
+    assert_eq!(reject(true, "after a working configuration"), "warning");
+    assert_eq!(reject(true, "after a reconnection"), "warning");
+    assert_eq!(reject(false, "after a restart of Envoy"), "critical");
+    assert_eq!(reject(true, "after another reconnection"), "critical");
+}
+
+#[test]
+fn xds_is_not_served_to_peers() {
+    let scratch = Scratch::new("ads-peers").unwrap();
+    for args in ["tls ca create", "tls cert create -server -dc bare"] {
+        let mut command = agent::consul_command(&binary::path(Build::Plain).unwrap());
+        let output = command.args(args.split(' ')).current_dir(scratch.dir()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    let server = r#"auto_encrypt { allow_tls = true }
+        tls { internal_rpc {
+            ca_file = "consul-agent-ca.pem"
+            cert_file = "bare-server-consul-0.pem"
+            key_file = "bare-server-consul-0-key.pem"
+        } }"#;
+    let mut bare = ClusterSpec::new("bare").with_hcl(server).start(&scratch);
+    let with_certificate = ClusterSpec::new("own").with_grpc_tls().start(&scratch);
+    let first_response = |cluster: &MeshCluster, server_name: &str| {
+        let proxy = cluster.register(ServiceSpec::client("web")).proxy_id;
+        let channel = connect_tls(cluster.agent().spec.grpc_tls_port, server_name);
+        let response = Client::open(channel, &proxy, "", 40).and_then(|mut it| it.next());
+        response.map(drop).map_err(|status| status.code())
+    };
+    for cluster in [&bare, &with_certificate] {
+        // The peering certificate is ready once a token can be generated.
+        let body = json!({"PeerName": "peer"}).to_string();
+        mesh::wait("it can peer", || {
+            cluster.agent().request_json("POST", "/v1/peering/token", &body)
+        });
+        let name = format!("server.{}.peering.{}", cluster.name, tls_client::trust_domain(cluster));
+        assert_eq!(first_response(cluster, &name), Err(Code::FailedPrecondition));
+    }
+    assert_eq!(first_response(&bare, "localhost"), Err(Code::FailedPrecondition));
+    assert_eq!(first_response(&with_certificate, "localhost"), Ok(()));
+
+    let client = r#"auto_encrypt { tls = true }
+        tls { defaults { ca_file = "consul-agent-ca.pem" } }"#;
+    client.clone_into(&mut bare.datacenter.define("auto", Role::Client).extra_hcl);
+    bare.datacenter.launch("auto");
+    bare.datacenter.leader();
+    "auto".clone_into(&mut bare.node);
+    assert_eq!(first_response(&bare, "localhost"), Ok(()));
+}
+
+#[test]
+fn central_configuration_is_not_merged_if_the_agent_disables_it() {
+    let scratch = Scratch::new("ads-central").unwrap();
+    let cluster = ClusterSpec::new("dc").with_hcl("enable_central_service_config = false");
+    let cluster = cluster.start(&scratch);
+    let config = json!({"bind_port": 7});
+    cluster.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": config}));
+    let web = cluster.register(ServiceSpec::client("web"));
+    let address = format!("http://127.0.0.1:{}", cluster.agent().spec.grpc_port.unwrap());
+    let client = Client::resume(connect(&address), &web.proxy_id, "", 40, request(Listener));
+    let listeners = client.unwrap().find(Listener, "public_listener").resources;
+    assert_eq!(listeners[0].name, format!("public_listener:127.0.0.1:{}", web.public_port));
 }

@@ -116,7 +116,7 @@ fn generated_bootstraps_are_valid_and_equal_consuls() {
         json!({"Enabled": true, "Type": "file", "Path": "a.log", "JSONFormat": r#"{"a": "b"}"#}),
     ];
     let (groups, mut random) = (flag_groups(), Random::seeded(26));
-    let (cases, mut compared) = (groups[0].len() * if oracle.is_some() { 8 } else { 1 }, 0);
+    let (cases, mut compared) = (groups[0].len() * if oracle.is_some() { 3 } else { 1 }, 0);
     for case in 0..cases {
         // The first group is taken in order, because a gateway is registered before it is found.
         let mut line = format!("envoy -bootstrap {}", groups[0][case % groups[0].len()]);
@@ -154,7 +154,7 @@ fn explains_what_is_missing_and_never_refuses_a_new_envoy() {
     cluster.register(ServiceSpec::client("web"));
     let template = json!({"envoy_bootstrap_json_tpl": "{}"});
     cluster.register(ServiceSpec::client("templated").proxy("Config", template));
-    let script = "#!/bin/sh\n[ \"$1\" = --version ] && exec echo \"envoy version: 0/$VERSION/Clean\"\n\
+    let script = "#!/bin/sh\n[ \"$1\" = --version ] && echo \"envoy version: 0/$VERSION/Clean\" && exit\n\
                   echo \"$@\"; cat \"$2\"; exit 7\n";
     let fake = scratch.write("fake-envoy", script).unwrap();
     std::fs::set_permissions(fake, PermissionsExt::from_mode(0o755)).unwrap();

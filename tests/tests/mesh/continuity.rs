@@ -1,5 +1,6 @@
 //! Calls keep working while the control plane changes or fails, and stop when a token is revoked.
 
+use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::http;
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, Service, ServiceSpec, Traffic,
@@ -57,10 +58,18 @@ fn rotate_root(cluster: &MeshCluster, sidecars: &mut [(Service, RunningProxy)]) 
     }
 }
 
-/// Kills the agent of the proxies, starts it again, and waits until they have reconnected.
-fn restart_agent<'p>(cluster: &mut MeshCluster, proxies: impl Iterator<Item = &'p RunningProxy>) {
+/// Stops the agent of the proxies with a signal, starts it again, and waits until they have
+/// reconnected.
+fn restart_agent<'p>(
+    cluster: &mut MeshCluster,
+    signal: &str,
+    proxies: impl Iterator<Item = &'p RunningProxy>,
+) {
     let node = cluster.node.clone();
-    cluster.datacenter.kill(&node);
+    let mut agent = cluster.datacenter.take(&node);
+    agent.process.send_signal(signal).unwrap();
+    agent.process.wait(WAIT_TIMEOUT).unwrap();
+    drop(agent);
     cluster.datacenter.launch(&node);
     for proxy in proxies {
         let is_current = |status: &Value| {
@@ -80,7 +89,8 @@ fn listener_updates(proxies: &[&RunningProxy]) -> Vec<u64> {
 fn no_call_fails_across_rotations_an_election_and_restarts() {
     let scratch = Scratch::new("continuity").unwrap();
     let east = ClusterSpec::new("east").with_acls().with_servers(3).with_client_agent();
-    let mut east = east.with_hcl(SLOW_SUSPICION).start(&scratch);
+    let mut east =
+        east.with_hcl(SLOW_SUSPICION).with_hcl("leave_on_terminate = false").start(&scratch);
     let mut west = ClusterSpec::new("west").with_acls().start(&scratch);
     mesh::peer(&east, &west);
     let gateways = Proxy::ALL
@@ -147,9 +157,11 @@ fn no_call_fails_across_rotations_an_election_and_restarts() {
     east.datacenter.leader();
     east.datacenter.launch(&former_leader);
     assert_no_failures("an election");
-    restart_agent(&mut east, running(&exported).chain(&gateways));
-    assert_no_failures("a restart of the exporter's client agent");
-    restart_agent(&mut west, running(&callers));
+    for signal in ["KILL", "TERM"] {
+        restart_agent(&mut east, signal, running(&exported).chain(&gateways));
+        assert_no_failures(&format!("SIG{signal} and a restart of the exporter's client agent"));
+    }
+    restart_agent(&mut west, "KILL", running(&callers));
     west.wait_for("/v1/peering/east", |peering| peering["State"] == "ACTIVE");
     assert_no_failures("a restart of the importer's server");
 
@@ -241,11 +253,23 @@ fn a_sidecar_with_a_revoked_token_denies_callers_and_is_not_healthy() {
         cluster.wait_for_passing(&callees[index].0.proxy_id, 0);
     }
 
+    cluster.wait_for_passing(&web.proxy_id, 1);
+
     // The running Envoy recovers when its token regains the permission.
     let identity = json!({"ServiceIdentities": [{"ServiceName": "narrowed"}]});
     cluster.request("PUT", &format!("/v1/acl/token/{}", token(1).accessor), &identity);
     call::wait_for_tcp(web.upstream("narrowed"), "narrowed");
     cluster.wait_for_passing("narrowed-sidecar-proxy", 1);
+
+    // A deregistered sidecar keeps serving, but only while its token is valid.
+    cluster.deregister("narrowed");
+    cluster.wait_for_passing("narrowed-sidecar-proxy", 0);
+    mesh::wait_eq("the stream has ended", true, || {
+        Ok(cluster.agent().process.log().contains("\"narrowed-sidecar-proxy\" is not registered"))
+    });
+    call::wait_for_tcp(web.upstream("narrowed"), "narrowed");
+    cluster.delete_token(&token(1));
+    call::wait_for_tcp_denial(web.upstream("narrowed"), &backends[1]);
     let log = cluster.agent().process.log();
     assert!((0..callees.len()).all(|index| !log.contains(&token(index).secret)));
 }
