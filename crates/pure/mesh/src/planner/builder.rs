@@ -248,7 +248,10 @@ impl<'r> Builder<'r> {
     }
 }
 
-fn unenforced_extension(EnvoyExtension { name, .. }: &EnvoyExtension, origin: &str) -> String {
+pub(super) fn unenforced_extension(
+    EnvoyExtension { name, .. }: &EnvoyExtension,
+    origin: &str,
+) -> String {
     format!(
         "Envoy extension {name:?} is required or authorizes callers, and this version cannot apply \
          it; remove it from {origin}"

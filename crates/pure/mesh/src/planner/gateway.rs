@@ -7,7 +7,7 @@ use model::{NodeService, Str, Tenancy, catalog::VIRTUAL_IP_TAG};
 use serde_json::Value;
 
 use super::{
-    builder::Builder,
+    builder::{Builder, unenforced_extension},
     names,
     opaque::{self, Config},
     public_listener::handshake_timeout,
@@ -104,11 +104,7 @@ pub(super) fn add_listener(
         builder.warn(format!("{key} has no effect: it is not supported"));
     }
     if let Some(extension) = service.proxy.envoy_extensions.iter().find(|it| it.is_protective()) {
-        let reason = format!(
-            "Envoy extension {:?} is required or authorizes callers, and this version cannot \
-             apply it; remove it from service-defaults and proxy-defaults",
-            extension.name
-        );
+        let reason = unenforced_extension(extension, "service-defaults and proxy-defaults");
         for chain in &mut filter_chains {
             chain.forwarding = Forwarding::Closed { reason: reason.clone() };
         }
