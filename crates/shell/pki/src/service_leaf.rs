@@ -217,7 +217,8 @@ impl VerifiedCsr {
         // Envoy matches intentions against DNS names too, and writes all names without quotes into
         // `x-forwarded-client-cert`. The proxies of a Consul peer rely on the CA to prevent both.
         let ambiguous = dns_names.iter().find(|name| name.contains(['/', ',', ';', '"']));
-        let ambiguous = ambiguous.map(String::as_str).or(uri.contains(['?', '#']).then_some(uri));
+        let ambiguous =
+            ambiguous.map(String::as_str).or_else(|| uri.contains(['?', '#']).then_some(uri));
         if let Some(name) = ambiguous {
             return Err(CsrError::AmbiguousName(name.chars().take(255).collect()));
         }

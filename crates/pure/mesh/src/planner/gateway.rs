@@ -1,7 +1,10 @@
 //! The parts that all kinds of gateway have in common: bind addresses, settings and filter chains
 //! that are selected by server name.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    net::IpAddr,
+};
 
 use model::{NodeService, Str, Tenancy, catalog::VIRTUAL_IP_TAG};
 use serde_json::Value;
@@ -85,7 +88,7 @@ fn flag(config: &Config, name: &str) -> bool {
 
 /// Returns the members of an object. HCL turns a block into a list of objects.
 fn object(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
-    let blocks = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    let blocks = value.as_array().map_or_else(|| std::slice::from_ref(value), Vec::as_slice);
     blocks.iter().filter_map(Value::as_object).flatten()
 }
 
@@ -168,11 +171,10 @@ impl NamedChains {
                  characters, and no *; rename the service",
                 name.escape_debug().to_string()
             ));
-        } else if self.0.contains_key(&name) {
-            builder.warn(format!("two destinations claim {name:?}; only the first is forwarded"));
+        } else if let Entry::Vacant(entry) = self.0.entry(name.clone()) {
+            entry.insert(FilterChain { matching: ChainMatch::ServerNames(vec![name]), ..chain });
         } else {
-            let matching = ChainMatch::ServerNames(vec![name.clone()]);
-            self.0.insert(name, FilterChain { matching, ..chain });
+            builder.warn(format!("two destinations claim {name:?}; only the first is forwarded"));
         }
     }
 

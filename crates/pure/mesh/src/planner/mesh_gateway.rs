@@ -198,7 +198,7 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
             };
             let sni = sni.to_ascii_lowercase();
             if sni.ends_with(&suffix) && gateway::is_exact_server_name(&sni) {
-                services.entry(sni).or_insert((instance.namespace.clone(), name));
+                services.entry(sni).or_insert_with(|| (instance.namespace.clone(), name));
             } else {
                 rejected.insert(name);
             }

@@ -84,5 +84,5 @@ async fn renew_due_certificates(
         next = next.min(due(&slot).map_or(i64::MAX, |due| due.0));
     }
     let nanos = u64::try_from(next.saturating_sub(now().0)).unwrap_or_default();
-    failure.map_or(Ok(Duration::from_nanos(nanos)), Err)
+    failure.map_or_else(|| Ok(Duration::from_nanos(nanos)), Err)
 }
