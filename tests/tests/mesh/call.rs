@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,6 +14,7 @@ use hyper::client::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use product_tests::mesh;
 use tokio::runtime::Runtime;
+use tokio_rustls::{TlsConnector, rustls::ClientConfig};
 
 use crate::backend::{TcpBackend, header_map};
 
@@ -173,6 +174,22 @@ impl HttpConnection {
         run(async {
             let stream = connect(port).await?;
             let (sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
+            tokio::spawn(connection);
+            Ok(Self::Http2(sender))
+        })
+    }
+
+    pub(crate) fn http2_over_tls(
+        port: u16,
+        config: Arc<ClientConfig>,
+        server_name: &str,
+    ) -> Result<Self, String> {
+        run(async {
+            let socket = connect(port).await?.into_inner();
+            socket.set_nodelay(true)?;
+            let stream = TlsConnector::from(config).connect(pki::sni(server_name), socket).await?;
+            let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
+            let (sender, connection) = handshake.await?;
             tokio::spawn(connection);
             Ok(Self::Http2(sender))
         })

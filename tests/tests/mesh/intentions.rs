@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -20,7 +20,7 @@ use serde_json::{Value, json};
 use tokio_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
 
 use crate::backend::{HttpBackend, TcpBackend};
-use crate::call::marker;
+use crate::call::{self, HttpCall, HttpConnection, HttpResponse, TcpConnection, marker};
 
 const CASES_JSON: &str = include_str!("../../../crates/pure/mesh/tests/data/calls.json");
 const XFCC: &str = "x-forwarded-client-cert";
@@ -37,6 +37,7 @@ struct Home {
 
 struct Destination {
     name: &'static str,
+    protocol: &'static str,
     backend: Backend,
     sidecar: RunningProxy,
 }
@@ -50,15 +51,30 @@ enum Backend {
 struct Way<'h> {
     destination: &'h Destination,
     gateway: Option<&'h RunningProxy>,
+    transport: Transport,
 }
 
-struct Connection(BufReader<StreamOwned<ClientConnection, TcpStream>>);
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Transport {
+    Tcp,
+    Http1,
+    Http2,
+    Grpc,
+}
 
-const DESTINATIONS: [(&str, bool, Proxy); 4] = [
-    ("db", true, Proxy::Envoy),
-    ("db-builtin", true, Proxy::BuiltIn),
-    ("tcp-envoy", false, Proxy::Envoy),
-    ("tcp-builtin", false, Proxy::BuiltIn),
+enum Connection {
+    Raw(Box<BufReader<StreamOwned<ClientConnection, TcpStream>>>),
+    Http2 { sender: HttpConnection, is_grpc: bool },
+}
+
+const DENIED: &str = "403 RBAC: access denied";
+const DESTINATIONS: [(&str, &str, Proxy); 6] = [
+    ("db", "http", Proxy::Envoy),
+    ("db-builtin", "http", Proxy::BuiltIn),
+    ("grpc-envoy", "grpc", Proxy::Envoy),
+    ("grpc-builtin", "grpc", Proxy::BuiltIn),
+    ("tcp-envoy", "tcp", Proxy::Envoy),
+    ("tcp-builtin", "tcp", Proxy::BuiltIn),
 ];
 
 #[test]
@@ -93,10 +109,46 @@ fn api_cli_envoy_and_built_in_proxy_agree_on_call_table() {
             let east_web = format!("spiffe://{east}/ns/default/dc/dc1/svc/web");
             home.check_client_cert_header(&east_web);
             home.check_denial_on_open_connections(&east_web);
+            home.check_denial_of_new_connections(&east_web);
         }
         let sidecars = home.destinations.iter().map(|destination| &destination.sidecar);
         sidecars.chain(&home.gateways).for_each(RunningProxy::assert_no_rejections);
     }
+}
+
+#[test]
+fn built_in_sidecars_relay_other_protocols_until_a_permission_applies() {
+    let scratch = Scratch::new("other-protocols").unwrap();
+    let cluster = ClusterSpec::new("dc1").start(&scratch);
+    cluster.write_config(
+        &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}}),
+    );
+    let (backend, greeter) = (TcpBackend::start("db"), TcpListener::bind("127.0.0.1:0").unwrap());
+    let services = [
+        ServiceSpec::new("db", backend.port),
+        ServiceSpec::new("mail", greeter.local_addr().unwrap().port()),
+        ServiceSpec::client("web").upstream("db").upstream("mail"),
+    ];
+    std::thread::spawn(move || {
+        greeter.incoming().flatten().for_each(|mut client| drop(client.write_all(b"220 ready")));
+    });
+    let services = services.map(|spec| cluster.register(spec));
+    let _proxies = services.each_ref().map(|it| cluster.start_sidecar(it, Proxy::BuiltIn));
+    let [db, mail] = ["db", "mail"].map(|name| services[2].upstream(name));
+    mesh::wait_eq("the greeting arrives", "220 ready", || {
+        let client = TcpStream::connect((Ipv4Addr::LOCALHOST, mail));
+        client.and_then(io::read_to_string).map_err(|e| e.to_string())
+    });
+    call::wait_for_tcp(db, "db");
+    let mut open = TcpConnection::open(db).unwrap();
+    assert_eq!(open.send("CONNECT db:443 HTTP/1.1\r").as_deref(), Ok("db"));
+
+    let permissions = json!([{"Action": "deny", "HTTP": {"PathPrefix": "/admin"}}]);
+    cluster.set_intentions("db", &json!([{"Name": "web", "Permissions": permissions}]));
+    mesh::wait("the connection is closed", || open.call().map_or(Ok(()), Err));
+    let line = format!("CONNECT db:443 HTTP/1.1\r\nhost: {}\r\n\r", marker());
+    assert!(TcpConnection::open(db).unwrap().send(&line).unwrap_err().contains("404"));
+    assert!(!backend.has_received("host:"));
 }
 
 impl Home {
@@ -105,16 +157,16 @@ impl Home {
         let spec = ClusterSpec::new(&format!("home-{}", policy.unwrap_or("unset")));
         let cluster = spec.with_hcl(&hcl.unwrap_or_default()).start(scratch);
         others.iter().take(2).for_each(|other| mesh::peer(&cluster, other));
-        let start = |(name, is_http, proxy): (&'static str, bool, Proxy)| {
-            cluster.set_protocol(name, if is_http { "http" } else { "tcp" });
-            let backend = match is_http {
-                true => Backend::Http(HttpBackend::start(name)),
-                false => Backend::Tcp(TcpBackend::start(name)),
+        let start = |(name, protocol, proxy): (&'static str, &'static str, Proxy)| {
+            cluster.set_protocol(name, protocol);
+            let backend = match protocol {
+                "tcp" => Backend::Tcp(TcpBackend::start(name)),
+                _ => Backend::Http(HttpBackend::start(name)),
             };
             let (Backend::Http(HttpBackend { port, .. }) | Backend::Tcp(TcpBackend { port, .. })) =
                 &backend;
             let service = cluster.register(ServiceSpec::new(name, *port));
-            Destination { name, backend, sidecar: cluster.start_sidecar(&service, proxy) }
+            Destination { name, protocol, backend, sidecar: cluster.start_sidecar(&service, proxy) }
         };
         let destinations = DESTINATIONS.map(start).into();
         cluster.export(&DESTINATIONS.map(|(name, ..)| name), "east");
@@ -163,13 +215,14 @@ impl Home {
             let ways = self.ways(caller(case)).filter(|way| applies(way.destination));
             calls.extend(ways.map(|way| (case, way)));
         }
-        // The first pass waits for the proxies, and may see the previous group's intentions.
-        for (case, way) in &calls {
-            mesh::wait(&format!("{}: {way}: {case}", group["name"]), || self.check(case, way));
-        }
-        for (case, way) in &calls {
-            assert_eq!(self.check(case, way), Ok(()), "{}: {way}: {case}", group["name"]);
-        }
+        // One pass must succeed as a whole, because a proxy may still have older intentions.
+        mesh::wait(&format!("the proxies agree that {}", group["name"]), || {
+            let failure = |(case, way): &(&Value, Way<'_>)| {
+                self.check(case, way).err().map(|error| format!("\n{way}: {case}: {error}"))
+            };
+            let failures: String = calls.iter().filter_map(failure).take(12).collect();
+            if failures.is_empty() { Ok(()) } else { Err(failures) }
+        });
         cases(group).for_each(|case| self.check_api(case));
         cases(group).step_by(5).for_each(|case| self.check_cli(case));
     }
@@ -182,45 +235,67 @@ impl Home {
         let gateways = if self.is_local(uri) { &[][..] } else { &self.gateways };
         self.destinations.iter().flat_map(move |destination| {
             let gateways = [None].into_iter().chain(gateways.iter().map(Some));
-            gateways.map(move |gateway| Way { destination, gateway })
+            let transports = match destination.protocol {
+                "tcp" => &[Transport::Tcp][..],
+                "http" => &[Transport::Http1],
+                _ => &[Transport::Http2, Transport::Grpc],
+            };
+            gateways.flat_map(move |gateway| {
+                transports.iter().map(move |&transport| Way { destination, gateway, transport })
+            })
         })
     }
 
-    fn connect(&self, uri: &str, way: &Way<'_>) -> io::Result<Connection> {
+    fn connect(&self, uri: &str, way: &Way<'_>) -> Result<Connection, String> {
         let port = way.gateway.unwrap_or(&way.destination.sidecar).port;
-        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(Duration::from_secs(30)))?;
         let (name, domain) = (way.destination.name, &self.bundle.trust_domain);
-        let sni = pki::sni(&format!("{name}.default.default.east.external.{domain}"));
-        let tls = ClientConnection::new(Arc::clone(&self.clients[uri]), sni).unwrap();
-        Ok(Connection(BufReader::new(StreamOwned::new(tls, socket))))
+        let sni = format!("{name}.default.default.east.external.{domain}");
+        let config = Arc::clone(&self.clients[uri]);
+        if matches!(way.transport, Transport::Http2 | Transport::Grpc) {
+            let sender = HttpConnection::http2_over_tls(port, config, &sni)?;
+            return Ok(Connection::Http2 { sender, is_grpc: way.transport == Transport::Grpc });
+        }
+        let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).map_err(|e| e.to_string())?;
+        socket.set_nodelay(true).unwrap();
+        socket.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+        let tls = ClientConnection::new(config, pki::sni(&sni)).unwrap();
+        Ok(Connection::Raw(Box::new(BufReader::new(StreamOwned::new(tls, socket)))))
     }
 
     /// Makes a case's call, and compares the result and the bytes at the backend with the case.
     fn check(&self, case: &Value, way: &Way<'_>) -> Result<(), String> {
         let (marker, is_allowed) = (marker(), case["allowed"] == true);
-        let mut connection = self.connect(caller(case), way).map_err(|e| e.to_string())?;
+        let connection = self.connect(caller(case), way);
         let is_untrusted = case["reason"] == "trust domain";
         let (result, has_arrived, is_expected) = match &way.destination.backend {
             Backend::Tcp(backend) => {
-                let result = connection.send(&format!("{marker}\n"));
+                let Connection::Raw(mut stream) = connection? else { unreachable!() };
+                let result = send(&mut stream, &format!("{marker}\n")).map_err(|e| e.to_string());
                 let is_expected = result.is_ok() == is_allowed;
                 (result, backend.has_received(&marker), is_expected)
             }
             Backend::Http(backend) => {
                 let line = case["request"].as_str().unwrap_or("GET /");
-                let result = connection.request(line, &header_lines(case), &marker);
+                let result =
+                    connection.and_then(|mut it| it.request(line, &header_lines(case), &marker));
                 let received = backend.find(&marker);
                 let is_expected = match (&result, case["status"].as_u64()) {
+                    // Envoy resets the HTTP/2 stream of a request with an invalid header.
+                    (Err(error), Some(400)) => error.contains("Reset(StreamId"),
                     (Err(_), _) => is_untrusted,
                     (Ok(response), Some(status)) => response.starts_with(&status.to_string()),
-                    (Ok(response), None) if !is_allowed => response == "403 RBAC: access denied",
+                    (Ok(response), None) if !is_allowed => response == DENIED,
                     (Ok(response), None) => *response == format!("200 {}", way.destination.name),
                 };
-                let path = received.as_ref().map(|request| &*request.path);
-                if case["forwarded"].is_string() && path != case["forwarded"].as_str() {
-                    return Err(format!("the backend received {path:?}"));
+                let is_intact = received.as_ref().is_none_or(|request| {
+                    case["forwarded"].as_str().is_none_or(|path| path == request.path)
+                        && case["removed"]
+                            .as_str()
+                            .is_none_or(|it| !request.headers.contains_key(it))
+                        && request.is_http2 == (way.transport != Transport::Http1)
+                });
+                if !is_intact {
+                    return Err(format!("the backend received {received:?}"));
                 }
                 (result, received.is_some(), is_expected)
             }
@@ -290,7 +365,7 @@ impl Home {
             elements.push(of_caller.split_once(';').unwrap().1.to_owned());
         }
         assert!(elements[0].ends_with("/svc/web"), "{elements:?}");
-        assert_eq!(elements, vec![elements[0].clone(); 6]);
+        assert_eq!(elements, vec![elements[0].clone(); 18]);
     }
 
     fn check_denial_on_open_connections(&self, uri: &str) {
@@ -308,7 +383,7 @@ impl Home {
             let denied = mesh::wait(&format!("{way} is denied"), || {
                 let marker = marker();
                 match &*connection.request("GET /", &[], &marker).unwrap() {
-                    "403 RBAC: access denied" => Ok(marker),
+                    DENIED => Ok(marker),
                     response => Err(response.to_owned()),
                 }
             });
@@ -316,6 +391,22 @@ impl Home {
             assert!(!backend.has_received(&denied), "{way}");
         }
         print_notice(&format!("a denial reached all open connections in {:?}", start.elapsed()));
+    }
+
+    fn check_denial_of_new_connections(&self, uri: &str) {
+        let envoy = self.destinations.iter().find(|it| it.name == "tcp-envoy").unwrap();
+        let denials = || envoy.sidecar.stat("connect_authz.", "rbac.denied").unwrap();
+        for (sources, is_allowed) in [(&["web"], false), (&["east/web"], true)] {
+            let before = denials();
+            for destination in &self.destinations {
+                self.cluster.allow(destination.name, sources);
+            }
+            let case = json!({"caller": uri, "allowed": is_allowed});
+            for way in self.ways(uri) {
+                mesh::wait(&format!("{way}: {case}"), || self.check(&case, &way));
+            }
+            assert!(is_allowed || denials() > before);
+        }
     }
 }
 
@@ -327,43 +418,70 @@ impl Destination {
 
 impl std::fmt::Display for Way<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} via {}", self.destination.name, self.gateway.map_or("no gateway", |g| &g.id))
+        let gateway = self.gateway.map_or("no gateway", |gateway| &gateway.id);
+        write!(f, "{:?} to {} via {gateway}", self.transport, self.destination.name)
     }
 }
 
 impl Connection {
-    /// Sends `text`, and returns the first line of the response.
-    fn send(&mut self, text: &str) -> io::Result<String> {
-        self.0.get_mut().write_all(text.as_bytes())?;
-        self.0.get_mut().flush()?;
-        self.read_line()
-    }
-
-    fn read_line(&mut self) -> io::Result<String> {
-        let mut line = String::new();
-        match self.0.read_line(&mut line)? {
-            0 => Err(io::ErrorKind::UnexpectedEof.into()),
-            _ => Ok(line.trim_end().to_owned()),
-        }
-    }
-
-    /// Sends an HTTP/1.1 request, and returns the status and the body.
-    fn request(&mut self, line: &str, headers: &[&str], marker: &str) -> io::Result<String> {
-        let has_host = headers.iter().any(|header| header.starts_with("host:"));
-        let headers = headers.iter().copied().chain((!has_host).then_some("host: localhost"));
-        let headers: String = headers.flat_map(|header| [header, "\r\n"]).collect();
-        let status =
-            self.send(&format!("{line} HTTP/1.1\r\n{headers}x-marker: {marker}\r\n\r\n"))?;
-        let mut length = 0;
-        while let Some((name, value)) = self.read_line()?.split_once(": ") {
-            if name == "content-length" {
-                length = value.parse().unwrap();
+    /// Sends a request, and returns the status and the body. A gRPC status is given as the HTTP
+    /// status that it stands for.
+    fn request(&mut self, line: &str, headers: &[&str], marker: &str) -> Result<String, String> {
+        let (sender, is_grpc) = match self {
+            Self::Raw(stream) => {
+                return request_http1(stream, line, headers, marker).map_err(|e| e.to_string());
             }
-        }
-        let mut body = vec![0; length];
-        self.0.read_exact(&mut body)?;
-        Ok(format!("{} {}", &status[9..12], String::from_utf8_lossy(&body)))
+            Self::Http2 { sender, is_grpc } => (sender, *is_grpc),
+        };
+        let (method, path) = line.split_once(' ').unwrap();
+        let grpc = ["content-type: application/grpc", "te: trailers"].iter().filter(|_| is_grpc);
+        let fields = headers.iter().chain(grpc).map(|header| header.split_once(':').unwrap());
+        let request = HttpCall::new(method, path).header("x-marker", marker);
+        let request = fields.fold(request, |it, (name, value)| it.header(name, value.trim()));
+        let HttpResponse { status, headers, body } = sender.send(&request)?;
+        Ok(match (is_grpc, headers.get("grpc-status").map(String::as_str)) {
+            (false, None) | (true, Some("0")) => format!("{status} {body}"),
+            (true, Some("7")) => format!("403 {}", headers["grpc-message"]),
+            (true, Some("13")) => "400".to_owned(),
+            _ => format!("unexpected gRPC status: {status} {headers:?}"),
+        })
     }
+}
+
+/// Sends `text`, and returns the first line of the response.
+fn send(stream: &mut BufReader<impl Read + Write>, text: &str) -> io::Result<String> {
+    stream.get_mut().write_all(text.as_bytes())?;
+    stream.get_mut().flush()?;
+    read_line(stream)
+}
+
+fn read_line(stream: &mut impl BufRead) -> io::Result<String> {
+    let mut line = String::new();
+    match stream.read_line(&mut line)? {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        _ => Ok(line.trim_end().to_owned()),
+    }
+}
+
+fn request_http1(
+    stream: &mut BufReader<impl Read + Write>,
+    line: &str,
+    headers: &[&str],
+    marker: &str,
+) -> io::Result<String> {
+    let has_host = headers.iter().any(|header| header.starts_with("host:"));
+    let headers = headers.iter().copied().chain((!has_host).then_some("host: localhost"));
+    let headers: String = headers.flat_map(|header| [header, "\r\n"]).collect();
+    let status = send(stream, &format!("{line} HTTP/1.1\r\n{headers}x-marker: {marker}\r\n\r\n"))?;
+    let mut length = 0;
+    while let Some((name, value)) = read_line(stream)?.split_once(": ") {
+        if name == "content-length" {
+            length = value.parse().unwrap();
+        }
+    }
+    let mut body = vec![0; length];
+    stream.read_exact(&mut body)?;
+    Ok(format!("{} {}", &status[9..12], String::from_utf8_lossy(&body)))
 }
 
 fn bundle(cluster: &MeshCluster) -> TrustBundle {
