@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use futures_util::stream;
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::{BodyExt, Either, StreamBody};
 use hyper::body::{Body, Frame, Incoming};
 use hyper::header::{HeaderMap, HeaderValue};
 use hyper::service::service_fn;
@@ -82,7 +82,7 @@ struct HttpState {
 /// An HTTP/1.1 and HTTP/2 server that responds with its name as the body. It stops on drop.
 ///
 /// A request with the header `x-hang` gets no response, and one with a gRPC content type gets the
-/// trailer `grpc-status: 0`.
+/// trailer `grpc-status: 0`. The path `/echo` streams the request's body and trailers back.
 pub(crate) struct HttpBackend {
     pub(crate) port: u16,
     state: Arc<Mutex<HttpState>>,
@@ -137,8 +137,11 @@ async fn respond(
     request: Request<Incoming>,
     name: Bytes,
     state: Arc<Mutex<HttpState>>,
-) -> Result<Response<impl Body<Data = Bytes, Error = Infallible>>, Infallible> {
+) -> Result<Response<Either<Incoming, impl Body<Data = Bytes, Error = Infallible>>>, Infallible> {
     let (head, body) = request.into_parts();
+    if head.uri.path() == "/echo" {
+        return Ok(Response::new(Either::Left(body)));
+    }
     let body = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
     let mut headers = header_map(&head.headers);
     headers.extend(head.uri.authority().map(|host| ("host".to_owned(), host.to_string())));
@@ -169,7 +172,7 @@ async fn respond(
     } else {
         response = response.header("content-length", name.len());
     }
-    Ok(response.body(StreamBody::new(stream::iter(frames))).unwrap())
+    Ok(response.body(Either::Right(StreamBody::new(stream::iter(frames)))).unwrap())
 }
 
 pub(crate) fn header_map(headers: &HeaderMap) -> BTreeMap<String, String> {

@@ -8,9 +8,10 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full};
-use hyper::Request;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::{Body, Frame};
 use hyper::client::conn::{http1, http2};
+use hyper::{HeaderMap, Request};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use product_tests::mesh;
 use tokio::runtime::Runtime;
@@ -184,15 +185,7 @@ impl HttpConnection {
         config: Arc<ClientConfig>,
         server_name: &str,
     ) -> Result<Self, String> {
-        run(async {
-            let socket = connect(port).await?.into_inner();
-            socket.set_nodelay(true)?;
-            let stream = TlsConnector::from(config).connect(pki::sni(server_name), socket).await?;
-            let handshake = http2::handshake(TokioExecutor::new(), TokioIo::new(stream));
-            let (sender, connection) = handshake.await?;
-            tokio::spawn(connection);
-            Ok(Self::Http2(sender))
-        })
+        run(handshake_over_tls(port, config, server_name)).map(Self::Http2)
     }
 
     pub(crate) fn send(&mut self, call: &HttpCall) -> Result<HttpResponse, String> {
@@ -231,6 +224,45 @@ pub(crate) fn http(port: u16, path: &str) -> Result<String, String> {
 #[track_caller]
 pub(crate) fn wait_for_http(port: u16, path: &str, name: &str) {
     mesh::wait_eq(&format!("GET {path} reaches {name}"), name, || http(port, path));
+}
+
+/// Makes a gRPC call to `/echo`, and sends each message only after the previous one has returned.
+pub(crate) fn grpc_stream(
+    port: u16,
+    config: Arc<ClientConfig>,
+    server_name: &str,
+) -> Result<(), String> {
+    run(async {
+        let (frames, receiver) = tokio::sync::mpsc::channel::<Result<_, std::io::Error>>(1);
+        let body = StreamBody::new(tokio_stream::wrappers::ReceiverStream::new(receiver));
+        let request = HttpCall::grpc("/echo").to_request(true)?.map(|_| body);
+        let mut sender = handshake_over_tls(port, config, server_name).await?;
+        let mut response = sender.send_request(request).await?.into_body();
+        let trailers = HeaderMap::from_iter([("grpc-status".parse()?, 0.into())]);
+        let messages = ["one", "two"].map(|text| Frame::data(Bytes::from(text)));
+        for frame in messages.into_iter().chain([Frame::trailers(trailers)]) {
+            let expected = format!("{frame:?}");
+            frames.send(Ok(frame)).await?;
+            assert_eq!(format!("{:?}", response.frame().await.ok_or("no frame")??), expected);
+        }
+        Ok(())
+    })
+}
+
+async fn handshake_over_tls<B>(
+    port: u16,
+    config: Arc<ClientConfig>,
+    server_name: &str,
+) -> Result<http2::SendRequest<B>, Box<dyn std::error::Error>>
+where
+    B: Body<Data = Bytes, Error: std::error::Error + Send + Sync> + Send + Unpin + 'static,
+{
+    let socket = connect(port).await?.into_inner();
+    socket.set_nodelay(true)?;
+    let stream = TlsConnector::from(config).connect(pki::sni(server_name), socket).await?;
+    let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+    tokio::spawn(connection);
+    Ok(sender)
 }
 
 async fn connect(port: u16) -> std::io::Result<TokioIo<tokio::net::TcpStream>> {

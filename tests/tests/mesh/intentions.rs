@@ -108,6 +108,10 @@ fn api_cli_envoy_and_built_in_proxy_agree_on_call_table() {
             let east = bundle(&others[0]).trust_domain;
             let east_web = format!("spiffe://{east}/ns/default/dc/dc1/svc/web");
             home.check_client_cert_header(&east_web);
+            for way in home.ways(&east_web).filter(|way| way.transport == Transport::Grpc) {
+                let (port, config, sni) = home.target(&east_web, &way);
+                assert_eq!(call::grpc_stream(port, config, &sni), Ok(()), "{way}");
+            }
             home.check_denial_on_open_connections(&east_web);
             home.check_denial_of_new_connections(&east_web);
         }
@@ -224,7 +228,7 @@ impl Home {
             if failures.is_empty() { Ok(()) } else { Err(failures) }
         });
         cases(group).for_each(|case| self.check_api(case));
-        cases(group).step_by(5).for_each(|case| self.check_cli(case));
+        cases(group).for_each(|case| self.check_cli(case));
     }
 
     fn is_local(&self, uri: &str) -> bool {
@@ -246,11 +250,16 @@ impl Home {
         })
     }
 
-    fn connect(&self, uri: &str, way: &Way<'_>) -> Result<Connection, String> {
+    /// Returns the port, the TLS configuration and the server name of a call.
+    fn target(&self, uri: &str, way: &Way<'_>) -> (u16, Arc<ClientConfig>, String) {
         let port = way.gateway.unwrap_or(&way.destination.sidecar).port;
         let (name, domain) = (way.destination.name, &self.bundle.trust_domain);
         let sni = format!("{name}.default.default.east.external.{domain}");
-        let config = Arc::clone(&self.clients[uri]);
+        (port, Arc::clone(&self.clients[uri]), sni)
+    }
+
+    fn connect(&self, uri: &str, way: &Way<'_>) -> Result<Connection, String> {
+        let (port, config, sni) = self.target(uri, way);
         if matches!(way.transport, Transport::Http2 | Transport::Grpc) {
             let sender = HttpConnection::http2_over_tls(port, config, &sni)?;
             return Ok(Connection::Http2 { sender, is_grpc: way.transport == Transport::Grpc });

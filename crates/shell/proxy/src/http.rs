@@ -107,7 +107,7 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
     let mut revoked = pin!(poll_when_woken(wait_for_revocation(session)));
     tokio::select! {
         biased;
-        result = connection.as_mut() => return log_end(result),
+        result = connection.as_mut() => return log_end(session, result),
         () = revoked.as_mut() => return,
         () = poll_when_woken(wait_for_closing(session)) => {}
     }
@@ -115,7 +115,7 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
     // A client that stalls in a request's head, or ignores GOAWAY, would keep the connection open.
     tokio::select! {
         biased;
-        result = connection => log_end(result),
+        result = connection => log_end(session, result),
         () = revoked => {}
         () = session.activity.wait_until_idle_for(connections.limits.drain_timeout) => {}
     }
@@ -133,10 +133,17 @@ async fn wait_for_closing(session: &Session) {
     }
 }
 
-fn log_end(result: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
-    if let Err(error) = result {
-        tracing::debug!("an HTTP connection ended with an error: {error}");
+fn log_end(session: &Session, result: Result<(), Box<dyn std::error::Error + Send + Sync>>) {
+    let Err(error) = result else { return };
+    if !error.downcast_ref().is_some_and(hyper::Error::is_parse) {
+        return tracing::debug!("an HTTP connection ended with an error: {error}");
     }
+    let client = Some(&*session.client.uri).filter(|uri| !uri.is_empty());
+    session.connections.failures.warn(format_args!(
+        "closed connection from {:?}: {error}; if the service does not speak HTTP, set its \
+         protocol to tcp",
+        client.unwrap_or("the application")
+    ));
 }
 
 /// Waits until the client may send no request at all, but still has requests in progress, which

@@ -103,7 +103,7 @@ impl Normalizer {
     }
 }
 
-/// Returns `true` if a segment is `.` or `..` with parameters. Envoy leaves one where it was spelled
+/// Returns `true` if a segment is `.` or `..` with parameters. Envoy leaves one that was spelled
 /// as `%2e%2e;x` or `\..;x`, and a servlet container would resolve it after authorization.
 pub(super) fn has_dot_segment(path: &str) -> bool {
     path.contains(';') && (path.contains("/.;") || path.contains("/..;"))

@@ -82,6 +82,16 @@ impl Authorizer {
         }
     }
 
+    /// Returns the reason that a client may send no request at all. A mesh gateway has none,
+    /// because its requests have different callers.
+    pub fn connection_denial(&self, uri: &str) -> Option<String> {
+        let access = self.access(uri);
+        (access.denies_all() && !self.is_local_gateway(uri)).then(|| match access.0 {
+            Grant::Constant(decision) => decision.reason,
+            Grant::ByRequest { rule, .. } => format!("L7 intention allows no request: {rule}"),
+        })
+    }
+
     /// Returns the access of the caller that a mesh gateway names in `headers`. Only peers call
     /// through a gateway, so its certificate cannot be used to pose as a local service.
     pub fn forwarded_access(&self, headers: &HeaderMap) -> Access {
@@ -113,7 +123,7 @@ impl Access {
         Self::with(rules, names, default, |_, rule| compile(rule))
     }
 
-    pub const fn denied(reason: String) -> Self {
+    const fn denied(reason: String) -> Self {
         Self(Grant::Constant(Decision { allowed: false, reason, rule: None }))
     }
 
@@ -175,7 +185,7 @@ impl Access {
     }
 
     /// Returns `true` if no request of the caller can be allowed.
-    pub fn denies_all(&self) -> bool {
+    fn denies_all(&self) -> bool {
         match &self.0 {
             Grant::Constant(decision) => !decision.allowed,
             Grant::ByRequest { permissions, default, .. } => {

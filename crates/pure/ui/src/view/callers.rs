@@ -79,7 +79,7 @@ fn caller_row(context: &RenderContext<'_>, CallerRow { rule, decision }: &Caller
     let (mark, reason) = match decision {
         None => (UNKNOWN_BADGE, format_intention(rule)),
         Some(Decision::Applies) if rule.effect == Effect::L7 => {
-            let reason = "L7 permissions; the built-in proxy denies these connections";
+            let reason = "L7 permissions decide each request";
             (effect_badge(rule.effect), reason.to_owned())
         }
         Some(Decision::Applies) => (effect_badge(rule.effect), format_intention(rule)),

@@ -15,7 +15,7 @@ use crate::{chain::Chain, connection::ConnectionContext};
 #[derive(Debug)]
 pub(super) struct Client {
     /// Empty without a client certificate.
-    uri: String,
+    pub(super) uri: String,
     pub(super) ip: Option<IpAddr>,
     /// The client's certificate as an element of `x-forwarded-client-cert`.
     element: Option<HeaderValue>,
@@ -74,9 +74,7 @@ impl Client {
 
     /// Returns `true` if the client is a service that may send no request.
     pub(super) fn is_denied_entirely(&self, chain: &Chain) -> bool {
-        authorizer(chain).is_some_and(|authorizer| {
-            !authorizer.is_local_gateway(&self.uri) && authorizer.access(&self.uri).denies_all()
-        })
+        authorizer(chain).is_some_and(|it| it.connection_denial(&self.uri).is_some())
     }
 
     pub(super) fn report_revocation(&self, chain: &Chain, connections: &ConnectionContext) {

@@ -86,7 +86,7 @@ impl Session {
         }
     }
 
-    /// Adds `Connection: close` to further responses. Returns `false` unless the client uses HTTP/1.
+    /// Adds `Connection: close` to further responses. Returns `false` unless they are HTTP/1.
     pub(super) fn close_after_next_response(&self) -> bool {
         let is_http1 = self.has_served_http1.load(Relaxed);
         self.is_closing.store(is_http1, Relaxed);

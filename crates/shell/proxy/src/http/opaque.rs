@@ -24,6 +24,9 @@ const SILENCE: Duration = Duration::from_millis(20);
 /// upstream proved unreachable.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Time that a denied client has to send a request. A silent one may be waiting for a greeting.
+const DENIAL_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// An accepted connection of an HTTP filter chain.
 #[derive(Debug)]
 pub(crate) struct Undetected<'c> {
@@ -43,11 +46,13 @@ enum Detected {
 }
 
 impl Undetected<'_> {
-    /// Relays the connection to its end and returns `true`, unless it has to be served as HTTP. In
+    /// Relays or denies the connection and returns `true`, unless it has to be served as HTTP. In
     /// that case, none of its bytes is consumed.
     pub(crate) async fn relay_unless_http(self) -> bool {
         let Self { stream, uri, chain: mut handle, dialer, connections } = self;
-        let Some(cluster) = relay_cluster(&handle, uri) else { return false };
+        let Some(cluster) = relay_cluster(&handle, uri) else {
+            return deny_unless_http(stream, uri, &handle, connections).await;
+        };
         let detected = tokio::select! {
             biased;
             detected = detect(stream, dialer, &cluster) => detected,
@@ -86,6 +91,34 @@ impl Undetected<'_> {
         }
         true
     }
+}
+
+/// Resets the connection of a client that may send nothing and does not speak HTTP, as with TCP.
+async fn deny_unless_http(
+    stream: &mut Stream,
+    uri: &str,
+    handle: &ChainHandle,
+    connections: &ConnectionContext,
+) -> bool {
+    let denial = || {
+        let chain = handle.current()?;
+        let rules = chain.http.as_ref().filter(|rules| rules.opaque_cluster.is_some())?;
+        let reason = rules.authorizer.as_ref()?.connection_denial(uri)?;
+        Some((chain, reason))
+    };
+    if denial().is_none() {
+        return false;
+    }
+    let first = timeout(DENIAL_TIMEOUT, stream.peek_more());
+    let is_http = match connections.draining.run_until_cancelled(first).await {
+        Some(Ok(read)) => classify(stream, read).await == Opening::Http,
+        Some(Err(_)) | None => false,
+    };
+    let Some((chain, reason)) = denial().filter(|_| !is_http) else { return false };
+    chain.stats.count_denial();
+    stream.enable_reset_on_drop();
+    connections.denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
+    true
 }
 
 /// Returns `true` if the client's bytes need no inspection, also after a change to TCP. An

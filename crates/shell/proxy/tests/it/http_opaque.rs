@@ -55,9 +55,8 @@ async fn server_may_speak_first_but_slow_request_is_still_http() {
 
 #[tokio::test]
 async fn new_rule_closes_relayed_connections_and_admits_no_more() {
-    let rules: [fn(&mut Plan); 6] = [
+    let rules: [fn(&mut Plan); 5] = [
         |plan| deny_admin(plan, "web"),
-        |plan| require_intention(plan, false),
         |plan| route(plan).matching.path_prefix = "/api".into(),
         |plan| route(plan).clusters.push(Default::default()),
         |plan| http(plan).client_cert_header = ClientCertHeader::Sanitize,
@@ -79,6 +78,23 @@ async fn new_rule_closes_relayed_connections_and_admits_no_more() {
         }
         assert_eq!(unused.rest().await, "");
     }
+}
+
+#[tokio::test]
+async fn denied_client_gets_403_for_http_and_a_reset_otherwise() {
+    let mut proxy = HttpProxy::start(inbound).await;
+    let (mut open, mut server) = silent!(proxy.web());
+    open.send(CONNECT).await;
+    server.head().await;
+    proxy.update(|plan| require_intention(plan, false)).await;
+    assert_eq!([open.rest().await, server.rest().await], ["", ""]);
+
+    let (mut other, mut client) = (proxy.web().await, proxy.web().await);
+    other.send(CONNECT).await;
+    assert_eq!(other.rest().await, "");
+    client.get("/", "").await;
+    assert_eq!(client.response().await, "403 RBAC: access denied");
+    assert!(proxy.app.into_std().unwrap().accept().is_err(), "the application was dialed");
 }
 
 #[tokio::test]
