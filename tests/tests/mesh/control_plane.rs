@@ -1,6 +1,11 @@
 //! Peering's own connections through mesh gateways, and the health, protocol and discovery chains of
 //! imported services.
 
+use std::io::{BufRead, BufReader, Write};
+use std::net::{Ipv4Addr, TcpStream};
+
+use ::mesh::plan::{Message, Update};
+use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec,
 };
@@ -260,4 +265,59 @@ fn calls_follow_a_change_of_the_exported_protocol() {
         }
     }
     proxies.iter().for_each(RunningProxy::assert_no_rejections);
+}
+
+/// Returns the updates that the agent streams to the built-in proxy `id`.
+fn proxy_updates(cluster: &MeshCluster, id: &str) -> impl Iterator<Item = Update> + use<> {
+    let port = cluster.agent().spec.http_port;
+    let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
+    // HTTP/1.0 avoids chunked encoding.
+    write!(stream, "GET /v1/agent/connect/proxy-config/{id} HTTP/1.0\r\n\r\n").unwrap();
+    let lines = BufReader::new(stream).lines().map(Result::unwrap);
+    let max_lines = WAIT_TIMEOUT.as_secs() / Message::HEARTBEAT_INTERVAL.as_secs();
+    let body = lines.skip_while(|line| !line.is_empty()).skip(1).take(max_lines as usize);
+    body.filter_map(|line| match Message::decode(line.as_bytes()).unwrap() {
+        Message::Update(update) => Some(update),
+        Message::Heartbeat => None,
+        Message::Error(error) => panic!("{error}"),
+    })
+}
+
+#[test]
+fn one_health_change_among_2000_exports_sends_one_set_of_endpoints() {
+    const EXPORTS: usize = 2_000;
+    let scratch = Scratch::new("mesh-many-exports").unwrap();
+    let east = ClusterSpec::new("east").with_client_agent().start(&scratch);
+    let west = ClusterSpec::new("west").start(&scratch);
+    mesh::peer(&east, &west);
+    let set_status = |name: &str, status: &str| {
+        let check = json!({"CheckID": name, "Name": name, "ServiceID": name, "Status": status});
+        let request = json!({"Node": "host", "Address": "127.0.0.1", "Check": check});
+        east.request("PUT", "/v1/catalog/register", &request);
+    };
+    east.request("PUT", "/v1/catalog/register", &json!({"Node": "host", "Address": "127.0.0.1"}));
+    let names: Vec<String> = (0..EXPORTS).map(|number| format!("s{number}")).collect();
+    for chunk in names.chunks(100) {
+        let register = |name| {
+            let service =
+                json!({"ID": name, "Service": name, "Port": 1, "Connect": {"Native": true}});
+            json!({"Service": {"Verb": "set", "Node": "host", "Service": service}})
+        };
+        east.request("PUT", "/v1/txn", &chunk.iter().map(register).collect());
+    }
+    let gateway = json!({"Name": "gateway", "Kind": "mesh-gateway", "Port": 1});
+    east.request("PUT", "/v1/agent/service/register", &gateway);
+    east.wait_for_passing("gateway", 1);
+    east.export(&["*"], "west");
+    west.wait_for_passing("east/s999-sidecar-proxy", 1);
+
+    let mut updates = proxy_updates(&east, "gateway");
+    updates.find(|update| update.endpoints.len() == EXPORTS).unwrap();
+    for (name, status) in [("s7", "critical"), ("s1999", "critical"), ("s7", "passing")] {
+        set_status(name, status);
+        let Update { plan, endpoints, leaves } = updates.next().unwrap();
+        assert_eq!((plan.is_some(), endpoints.len(), leaves.len()), (false, 1, 0));
+        assert_eq!(endpoints[0].1.error.is_none(), status == "passing");
+        west.wait_for_passing(&format!("east/{name}-sidecar-proxy"), (status == "passing").into());
+    }
 }

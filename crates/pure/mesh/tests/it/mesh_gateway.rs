@@ -7,7 +7,7 @@ use mesh::plan::{
     Plan, UpstreamError, UpstreamTls,
 };
 use serde_json::{Value, json};
-use state::{Envelope, FORMAT, RequestId};
+use state::{Dependency, Envelope, FORMAT, RequestId};
 
 use crate::{cluster::Cluster, gateway_fixture::*};
 
@@ -214,7 +214,7 @@ fn each_missing_permission_is_reported() {
 }
 
 #[test]
-fn health_of_2000_exports_and_imports_does_not_wake_the_plan() {
+fn health_change_among_2000_exports_and_imports_wakes_one_query_and_no_plan() {
     let mut cluster = cluster_with(KIND);
     let epoch = cluster.add_peer("east", "east.consul");
     let names: Vec<String> = (0..2_000).map(|number| format!("s{number}")).collect();
@@ -229,23 +229,35 @@ fn health_of_2000_exports_and_imports_does_not_wake_the_plan() {
     let reader = cluster.reader();
     let found: Plan = read_plan(&reader);
     assert_eq!(found.listeners[0].filter_chains.len(), 4_000);
-    let dependencies = reader.finish().1;
+    let plan_dependencies = reader.finish().1;
+    let dependencies_of = |query: &EndpointsQuery| {
+        let reader = cluster.reader();
+        query.read(&reader);
+        reader.finish().1
+    };
+    let queries: Vec<_> = found.endpoints_queries().into_iter().map(dependencies_of).collect();
+    assert_eq!(queries.len(), 4_000);
 
+    // Returns the number of plans, and of endpoints queries, that a command wakes.
     let mut wakes = |command: Value| {
         let index = cluster.store.index() + 1;
         let (request_id, command) = (RequestId(index, 8), serde_json::from_value(command).unwrap());
         let envelope = Envelope { format: FORMAT, now: index, request_id, command };
         let touched = cluster.store.apply(index, &envelope).touched;
         assert!(!touched.is_empty());
-        touched.iter().any(|row| dependencies.iter().any(|it| it.is_triggered_by(row)))
+        let is_woken = |dependencies: &&Vec<Dependency>| {
+            touched.iter().any(|row| dependencies.iter().any(|it| it.is_triggered_by(row)))
+        };
+        (usize::from(is_woken(&&plan_dependencies)), queries.iter().filter(is_woken).count())
     };
     let id = "s7-sidecar-proxy";
-    assert!(!wakes(json!({"Register": {
+    let woken = wakes(json!({"Register": {
         "scope": {"partition": "default", "peer": ""}, "skip_node_update": false,
         "node": {"Node": "node-2", "Address": "10.0.0.1", "Datacenter": "dc1"},
         "service": sidecar("s7"),
         "checks": [{"Node": "node-2", "CheckID": id, "ServiceID": id, "Status": "critical"}],
-    }})));
-    assert!(!wakes(replace_imported(epoch, &[imported("s7", "critical")])));
-    assert!(wakes(replace_imported(epoch, &[imported("new", "passing")])));
+    }}));
+    assert_eq!(woken, (0, 1));
+    assert_eq!(wakes(replace_imported(epoch, &[imported("s7", "critical")])), (0, 1));
+    assert_eq!(wakes(replace_imported(epoch, &[imported("new", "passing")])), (1, 0));
 }
