@@ -1,5 +1,5 @@
-//! Peering's own connections through mesh gateways, and the health, protocol and discovery chains of
-//! imported services.
+//! Peering's own connections through mesh gateways, and the health, protocol and discovery chains
+//! of imported services.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
@@ -74,7 +74,7 @@ fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
     let web = west.register(web.peer_upstream("remote", "east"));
     let _caller = west.start_sidecar(&web, Proxy::BuiltIn);
     east.export(&["local", "remote"], "west");
-    let _sidecars = ["local", "remote"].map(|mode| {
+    let sidecars = ["local", "remote"].map(|mode| {
         let gateway = json!({"Mode": mode});
         east.write_config(
             &json!({"Kind": "service-defaults", "Name": mode, "MeshGateway": gateway}),
@@ -85,6 +85,16 @@ fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
         call::wait_for_tcp(web.upstream(mode), mode);
         sidecar
     });
+
+    drop(sidecars);
+    wait_for_doctor(&east, "west", "CONNECTED, BUT", "local, remote: no sidecar");
+    wait_for_doctor(
+        &west,
+        "east",
+        "CONNECTED, BUT",
+        "local, remote: the mesh gateways or sidecars",
+    );
+    east.delete_config("exported-services", "default");
 
     // A peer without a route to the servers must still find a gateway that comes back.
     let addresses = || Ok(west.get("/v1/peering/east")["PeerServerAddresses"].clone());
@@ -251,7 +261,8 @@ fn calls_follow_a_change_of_the_exported_protocol() {
         });
         for port in ports {
             // Only proxies that parse HTTP add the header.
-            mesh::wait_eq(&format!("a {protocol} call arrives"), protocol != "tcp", || {
+            let expected = (protocol != "tcp", protocol == "grpc");
+            mesh::wait_eq(&format!("a {protocol} call arrives"), expected, || {
                 let path = format!("/{}", marker());
                 let response = match protocol {
                     "grpc" => HttpCall::grpc(&path).send_http2(port)?,
@@ -259,8 +270,7 @@ fn calls_follow_a_change_of_the_exported_protocol() {
                 };
                 let request = backend.find(&path).filter(|_| response.body == "api");
                 let request = request.ok_or_else(|| format!("{response:?}"))?;
-                assert!(request.is_http2 || protocol != "grpc");
-                Ok(request.headers.contains_key("x-forwarded-client-cert"))
+                Ok((request.headers.contains_key("x-forwarded-client-cert"), request.is_http2))
             });
         }
     }
@@ -290,6 +300,11 @@ fn one_health_change_among_2000_exports_sends_one_set_of_endpoints() {
     let east = ClusterSpec::new("east").with_client_agent().start(&scratch);
     let west = ClusterSpec::new("west").start(&scratch);
     mesh::peer(&east, &west);
+    // The gateway needs only the peer's CA roots, and importing every export would be slow.
+    let synced =
+        east.agent().cli(&["peering", "read", "-name=west", "-wait=synced", "-timeout=2m"]);
+    assert!(synced.as_ref().is_ok_and(|output| output.status.success()), "{synced:?}");
+    drop(west);
     let set_status = |name: &str, status: &str| {
         let check = json!({"CheckID": name, "Name": name, "ServiceID": name, "Status": status});
         let request = json!({"Node": "host", "Address": "127.0.0.1", "Check": check});
@@ -309,7 +324,6 @@ fn one_health_change_among_2000_exports_sends_one_set_of_endpoints() {
     east.request("PUT", "/v1/agent/service/register", &gateway);
     east.wait_for_passing("gateway", 1);
     east.export(&["*"], "west");
-    west.wait_for_passing("east/s999-sidecar-proxy", 1);
 
     let mut updates = proxy_updates(&east, "gateway");
     updates.find(|update| update.endpoints.len() == EXPORTS).unwrap();
@@ -318,6 +332,5 @@ fn one_health_change_among_2000_exports_sends_one_set_of_endpoints() {
         let Update { plan, endpoints, leaves } = updates.next().unwrap();
         assert_eq!((plan.is_some(), endpoints.len(), leaves.len()), (false, 1, 0));
         assert_eq!(endpoints[0].1.error.is_none(), status == "passing");
-        west.wait_for_passing(&format!("east/{name}-sidecar-proxy"), (status == "passing").into());
     }
 }

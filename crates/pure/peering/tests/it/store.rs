@@ -489,6 +489,23 @@ fn chains_try_the_members_of_a_group_in_order() {
 }
 
 #[test]
+fn prepared_query_tries_only_the_members_of_its_group() {
+    let mut cluster = Cluster::new();
+    let query = json!({
+        "ID": "5c9c1d2e-3f40-4a51-8b62-7c8d9e0f1a2b", "Name": "q",
+        "Service": {"Service": "db", "SamenessGroup": "shops"},
+    });
+    cluster.apply(&json!({"PreparedQueryPut": {"query": query, "create": true}}));
+    let peers = |cluster: &Cluster| -> Vec<String> {
+        let targets = Reader::new(&cluster.store).prepared_query_targets("default", "q").unwrap();
+        targets.iter().map(|target| target.scope.peer.to_string()).collect()
+    };
+    assert_eq!(peers(&cluster), [""]);
+    cluster.write(&group(&json!([{"Peer": "west"}, {"Peer": "east"}]), false));
+    assert_eq!(peers(&cluster), ["west", "east"]);
+}
+
+#[test]
 fn groups_and_routes_wait_for_every_server_to_support_them() {
     let since = |entry: &Value| {
         let entry = ConfigEntry::decode(entry).unwrap();
