@@ -1,8 +1,8 @@
-//! Runs the config entries of the guides to traffic management and failover, with Envoy and the
-//! built-in proxy as callers.
+//! Traffic management within a cluster and across peers, with Envoy and the built-in proxy as
+//! callers. The first two tests run the config entries of the guides.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{ErrorKind, Read, Write};
+use std::io::Write;
 use std::net::{Ipv4Addr, TcpStream};
 
 use product_tests::mesh::{
@@ -10,10 +10,10 @@ use product_tests::mesh::{
 };
 use product_tests::ports;
 use product_tests::scratch::Scratch;
-use serde_json::json;
+use serde_json::{Value, json};
 
-use crate::backend::HttpBackend;
-use crate::call::{HttpCall, http, marker, wait_for_http};
+use crate::backend::{HttpBackend, TcpBackend};
+use crate::call::{HttpCall, http, marker, wait_for_http, wait_for_tcp, wait_for_tcp_denial};
 use crate::page;
 
 /// The HCL blocks of a page, by the file name in the comment on their first line.
@@ -85,22 +85,26 @@ fn start_callers(
 }
 
 /// Sends a request that reaches `backend`, which never responds to it.
-fn start_hanging_request(port: u16, backend: &HttpBackend) -> TcpStream {
+fn start_hanging_request(port: u16, path: &str, backend: &HttpBackend) -> TcpStream {
     let marker = marker();
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
-    write!(stream, "GET / HTTP/1.1\r\nhost: api\r\nx-hang: {marker}\r\n\r\n").unwrap();
-    stream.set_nonblocking(true).unwrap();
+    write!(stream, "GET {path} HTTP/1.1\r\nhost: api\r\nx-hang: {marker}\r\n\r\n").unwrap();
     mesh::wait_eq("the request arrives", true, || Ok(backend.has_received(&marker)));
     stream
 }
 
-/// Returns the start of the status line, or `None` while there is no response.
-fn status_line(mut stream: &TcpStream) -> Option<String> {
-    let mut start = [0; 12];
-    match stream.read(&mut start) {
-        Err(error) if error.kind() == ErrorKind::WouldBlock => None,
-        other => Some(String::from_utf8_lossy(&start[..other.unwrap()]).into_owned()),
-    }
+/// Waits until the first route of Envoy's route configuration `name` has this timeout. Without one,
+/// Envoy's default of 15 seconds applies, and `0s` disables it.
+#[track_caller]
+fn wait_for_timeout(envoy: &RunningProxy, name: &str, expected: Option<&str>) {
+    mesh::wait_eq(&format!("route {name} has the timeout"), json!(expected), || {
+        let dump = envoy.admin("/config_dump?resource=dynamic_route_configs")?;
+        let dump: Value = serde_json::from_str(&dump).map_err(|e| e.to_string())?;
+        let mut all =
+            dump["configs"].as_array().into_iter().flatten().map(|it| &it["route_config"]);
+        let found = all.find(|it| it["name"] == name).ok_or_else(|| dump.to_string())?;
+        Ok(found["virtual_hosts"][0]["routes"][0]["route"]["timeout"].clone())
+    });
 }
 
 fn status(call: &HttpCall, port: u16) -> Result<u16, String> {
@@ -196,7 +200,7 @@ fn assert_routes(port: u16, v1: &HttpBackend, admin: &HttpBackend) {
 
 fn assert_two_concurrent_requests(port: u16, backend: &HttpBackend) {
     wait_for_http(port, "/", "reports");
-    let open = [(); 2].map(|()| start_hanging_request(port, backend));
+    let open = [(); 2].map(|()| start_hanging_request(port, "/", backend));
     let marker = marker();
     assert_eq!(status(&HttpCall::get(&format!("/{marker}")), port), Ok(503));
     assert!(!backend.has_received(&marker));
@@ -240,6 +244,8 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     mesh::peer(&west, &east);
     let mut guide = Guide::read("docs/guides/failover.md");
     guide.write(&east, "protocol.hcl");
+    let far = Instance::start(&west, "api", "far", Proxy::Envoy);
+    west.wait_for_passing("api", 1);
     for name in ["protocol", "exports", "api-intentions", "api-gateway-timeout"] {
         guide.write(&west, &format!("{name}.hcl"));
     }
@@ -247,7 +253,6 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     guide.write(&east, "api-west.hcl");
     let gateway = west.start_gateway(&GatewaySpec::mesh(), Proxy::Envoy);
     let near = Instance::start(&east, "api", "near", Proxy::BuiltIn);
-    let far = Instance::start(&west, "api", "far", Proxy::Envoy);
     let callers = start_callers(&east, |web| {
         let direct = json!({"DestinationName": "api", "DestinationPeer": "west"});
         web.upstream("api").upstream("api-west").upstream_with("direct", direct)
@@ -256,13 +261,17 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     let wait_for = |upstream: &str, names: &[&str]| {
         ports(upstream).into_iter().for_each(|port| wait_for_backends(port, names));
     };
+    east.wait_for("/v1/health/connect/api?peer=west&passing", |rows| {
+        rows[0]["Service"]["Port"] == gateway.port
+    });
     wait_for("direct", &["far"]);
     wait_for("api-west", &["far"]);
     wait_for("api", &["near"]);
 
-    // Envoy's default timeout ends the later, local request, but none of those to the peer.
-    let remote = ["direct", "api-west"].map(|it| start_hanging_request(ports(it)[0], &far.backend));
-    let local = start_hanging_request(ports("api")[0], &near.backend);
+    let envoy = &callers[0].1;
+    wait_for_timeout(envoy, "api", None);
+    wait_for_timeout(envoy, "api-west", Some("0s"));
+    wait_for_timeout(envoy, "api?peer=west", Some("0s"));
 
     let traffic = ports("api").map(|port| Traffic::start(move || http(port, "/")));
     // The applications keep serving while their checks fail, so only the proxies can fail a call.
@@ -274,11 +283,12 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     };
     let wait_for_failover_cluster = |is_expected: bool| {
         mesh::wait_eq("Envoy follows the entry", is_expected, || {
-            Ok(callers[0].1.admin("/clusters")?.contains("failover-target~1~api.default.east."))
+            Ok(envoy.admin("/clusters")?.contains("failover-target~1~api.default.east."))
         });
     };
     guide.write(&east, "api-failover.hcl");
     wait_for_failover_cluster(true);
+    wait_for_timeout(envoy, "api", Some("0s"));
     fail_over(&east, &near, &far);
 
     east.delete_config("service-resolver", "api");
@@ -300,21 +310,166 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     wait_for("api", &["near", "far"]);
     traffic.into_iter().for_each(Traffic::assert_no_failures);
 
-    mesh::wait_eq("the local request ends", "HTTP/1.1 504", || {
-        status_line(&local).ok_or_else(|| "it has no response".to_owned())
-    });
-    assert_eq!(remote.each_ref().map(status_line), [None, None]);
-    guide.edit("api-sidecar-timeout.hcl", "60000", 500);
-    guide.write(&west, "api-sidecar-timeout.hcl");
-    mesh::wait_eq("the sidecar has the new timeout", true, || {
-        Ok(far.proxy.config_dump()?.to_string().contains(r#""timeout":"0.500s""#))
-    });
-    for port in ports("direct") {
-        assert_eq!(status(&HttpCall::get("/").header("x-hang", "1"), port), Ok(504));
+    // Each of the exporter's two timeouts ends a request, also after a failover.
+    east.delete_config("service-splitter", "api");
+    guide.write(&east, "api-failover.hcl");
+    east.set_check(&near.service, "fail");
+    wait_for("api", &["far"]);
+    for (file, long, short, proxy, route) in [
+        ("api-gateway-timeout.hcl", "60s", "2s", &gateway, "api"),
+        ("api-sidecar-timeout.hcl", "60000", "2000", &far.proxy, "public_listener"),
+    ] {
+        wait_for_timeout(proxy, route, Some("60s"));
+        guide.edit(file, long, short);
+        guide.write(&west, file);
+        wait_for_timeout(proxy, route, Some("2s"));
+        let hang = HttpCall::get("/").header("x-hang", "1");
+        std::thread::scope(|scope| {
+            for port in [ports("direct"), ports("api")].concat() {
+                let hang = &hang;
+                scope.spawn(move || assert_eq!(status(hang, port), Ok(504), "{file}"));
+            }
+        });
+        guide.edit(file, short, long);
+        guide.write(&west, file);
+        wait_for_timeout(proxy, route, Some("60s"));
+        // Envoy ejects a gateway after five errors in a row.
+        wait_for("api", &["far"]);
     }
 
     guide.assert_all_written();
     for proxy in [&gateway, &near.proxy, &far.proxy, &callers[0].1, &callers[1].1] {
         proxy.assert_no_rejections();
     }
+}
+
+/// A gRPC health response with the status `SERVING`.
+const SERVING: &str = "\0\0\0\0\x02\x08\x01";
+
+#[test]
+fn grpc_permissions_retries_and_limits_apply_across_a_sameness_group() {
+    let scratch = Scratch::new("grpc-across-peers").unwrap();
+    let [east, west] = ["east", "west"].map(|name| ClusterSpec::new(name).start(&scratch));
+    mesh::peer(&west, &east);
+    let backend = HttpBackend::start(SERVING);
+    let check = json!({
+        "CheckID": "health", "GRPC": format!("127.0.0.1:{}", backend.port), "Interval": "1s",
+    });
+    let spec = ServiceSpec::new("api", backend.port).field("Check", check);
+    let api = west.register(spec.proxy("Expose", json!({"Checks": true})));
+    configure_group_of_grpc_services(&east, &west);
+    let gateway = west.start_gateway(&GatewaySpec::mesh(), Proxy::Envoy);
+    let sidecar = west.start_sidecar(&api, Proxy::Envoy);
+    let callers = start_callers(&east, |web| web.upstream("api"));
+    let checks = west.wait_for("/v1/agent/checks", |it| it["health"]["Status"] == "passing");
+    let host = format!("127.0.0.1:{}", checks["health"]["ExposedPort"]);
+    let exposed =
+        mesh::wait("the check passes the sidecar", || backend.find(&host).ok_or(host.clone()));
+    assert_eq!((exposed.is_http2, &*exposed.path), (true, "/grpc.health.v1.Health/Check"));
+    // The check would consume the backend's failures.
+    west.request("PUT", "/v1/agent/check/deregister/health", &Value::Null);
+    east.wait_for("/v1/health/connect/api?peer=west&passing", |rows| {
+        rows[0]["Service"]["Port"] == gateway.port
+    });
+
+    let call = |port: u16, method: &str| {
+        let marker = marker();
+        let response = HttpCall::grpc(method).body(&marker).send_http2(port)?;
+        let count = backend.requests().iter().filter(|it| it.body == marker).count();
+        Ok((response.status, response.headers.get("grpc-status").cloned(), count))
+    };
+    let success = |attempts: usize| (200, Some("0".to_owned()), attempts);
+    for (web, _) in &callers {
+        let port = web.upstream("api");
+        mesh::wait_eq("the call fails over", success(1), || call(port, "/shop.Orders/Get"));
+        let received = backend.find("/shop.Orders/Get").unwrap();
+        assert!(received.is_http2 && received.headers["x-forwarded-client-cert"].contains("/web"));
+        assert_eq!(call(port, "/shop.Admin/Reset"), Ok((200, Some("7".to_owned()), 0)));
+        for method in ["/shop.Orders/RetriedByCaller", "/shop.Orders/RetriedByGateway"] {
+            backend.fail_next(2, 503);
+            assert_eq!(call(port, method), Ok(success(3)), "{} {method}", web.id);
+        }
+        backend.fail_next(1, 503);
+        assert!(matches!(call(port, "/shop.Orders/Get"), Ok((503, _, 1))));
+
+        let open = [(); 2].map(|()| start_hanging_request(port, "/shop.Orders/Get", &backend));
+        let marker = marker();
+        assert_eq!(status(&HttpCall::get(&format!("/shop.Orders/{marker}")), port), Ok(503));
+        assert!(!backend.has_received(&marker));
+        drop(open);
+        mesh::wait_eq("the limit frees up", success(1), || call(port, "/shop.Orders/Get"));
+    }
+    for proxy in [&gateway, &sidecar, &callers[0].1, &callers[1].1] {
+        proxy.assert_no_rejections();
+    }
+}
+
+/// Makes `api` fail over from `east` to `west`, with a route that retries on each side.
+fn configure_group_of_grpc_services(east: &MeshCluster, west: &MeshCluster) {
+    for (cluster, peer, method) in [(east, "west", "ByCaller"), (west, "east", "ByGateway")] {
+        cluster.write_config(
+            &json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "grpc"}}),
+        );
+        cluster.write_config(&json!({
+            "Kind": "sameness-group", "Name": "regions", "DefaultForFailover": true,
+            "IncludeLocal": true, "Members": [{"Peer": peer}],
+        }));
+        cluster.write_config(&json!({"Kind": "service-router", "Name": "api", "Routes": [{
+            "Match": {"HTTP": {"PathExact": format!("/shop.Orders/Retried{method}")}},
+            "Destination": {"NumRetries": 2, "RetryOnStatusCodes": [503]},
+        }]}));
+    }
+    west.write_config(&json!({"Kind": "exported-services", "Name": "default", "Services": [
+        {"Name": "api", "Consumers": [{"SamenessGroup": "regions"}]},
+    ]}));
+    let permissions = json!([{"Action": "allow", "HTTP": {"PathPrefix": "/shop.Orders/"}}]);
+    let source = json!({"Name": "web", "SamenessGroup": "regions", "Permissions": permissions});
+    west.set_intentions("api", &json!([source]));
+    east.write_config(&json!({
+        "Kind": "service-defaults", "Name": "web", "Protocol": "grpc",
+        "UpstreamConfig": {"Defaults": {"Limits": {"MaxConcurrentRequests": 2}}},
+    }));
+}
+
+#[test]
+fn settings_that_the_built_in_proxy_cannot_follow_leave_its_calls_working() {
+    let scratch = Scratch::new("unfollowed-settings").unwrap();
+    let [east, west] = ["east", "west"].map(|name| ClusterSpec::new(name).start(&scratch));
+    mesh::peer(&west, &east);
+    let (near, far) = (TcpBackend::start("near"), TcpBackend::start("far"));
+    let outdated = json!({"TLSMinVersion": "TLSv1_0", "TLSMaxVersion": "TLSv1_1"});
+    for entry in [
+        json!({
+            "Kind": "proxy-defaults", "Name": "global", "Mode": "transparent",
+            "MeshGateway": {"Mode": "local"},
+        }),
+        json!({"Kind": "mesh", "TLS": {"Incoming": outdated, "Outgoing": outdated}}),
+        json!({"Kind": "service-resolver", "Name": "cache", "Redirect": {"Datacenter": "north"}}),
+    ] {
+        east.write_config(&entry);
+    }
+    let cache = east.register(ServiceSpec::new("cache", near.port));
+    let db = west.register(ServiceSpec::new("db", far.port));
+    let web =
+        east.register(ServiceSpec::client("web").upstream("cache").peer_upstream("db", "west"));
+    let _proxies = [(&east, &cache), (&west, &db), (&east, &web)]
+        .map(|(cluster, service)| cluster.start_sidecar(service, Proxy::BuiltIn));
+    west.export(&["db"], "east");
+    west.allow("db", &["east/web"]);
+    wait_for_tcp(web.upstream("cache"), "near");
+    wait_for_tcp(web.upstream("db"), "far");
+    east.wait_for("/v1/agent/connect/proxy-status/web-sidecar-proxy", |status| {
+        let warnings = status["Warnings"].to_string();
+        let parts = ["transparent mode", "bypass the local mesh gateway", "TLS.Outgoing", "north"];
+        parts.iter().all(|part| warnings.contains(part))
+    });
+    east.wait_for_passing("web-sidecar-proxy", 1);
+
+    let check = json!({"TTL": "10h", "Status": "critical"});
+    let gateway =
+        json!({"Name": "down", "Kind": "mesh-gateway", "Port": ports::free_port(), "Check": check});
+    east.request("PUT", "/v1/agent/service/register", &gateway);
+    wait_for_tcp_denial(web.upstream("db"), &far);
+    east.deregister("down");
+    wait_for_tcp(web.upstream("db"), "far");
 }
