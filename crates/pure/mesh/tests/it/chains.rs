@@ -139,6 +139,22 @@ fn route_to_a_peer_has_no_timeout_unless_the_importer_sets_one() {
 }
 
 #[test]
+fn redirect_to_a_peer_ignores_the_resolver_of_the_local_namesake() {
+    let mut cluster = with_upstream(json!({"DestinationName": "db-east"}));
+    let epoch = cluster.add_peer("east", "east.consul");
+    import(&mut cluster, epoch, &[imported_db("tcp", "passing")]);
+    let redirect = json!({"Redirect": {"Service": "db", "Peer": "east"}});
+    write(&mut cluster, "service-resolver", "db-east", redirect);
+    for namesake in [
+        json!({"DefaultSubset": "v1", "Subsets": {"v1": {}}}),
+        json!({"Redirect": {"Service": "vault"}}),
+    ] {
+        write(&mut cluster, "service-resolver", "db", namesake);
+        assert_eq!(cluster_names(chain(&plan(&cluster), "db-east:")), [EAST_DB]);
+    }
+}
+
+#[test]
 fn upstreams_with_one_target_keep_their_own_limits() {
     let check = json!({"interval": "3s", "max_failures": 4});
     let mut cluster = with_proxy(json!({"Upstreams": [

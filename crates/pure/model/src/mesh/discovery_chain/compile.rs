@@ -18,6 +18,15 @@ use crate::{
     },
 };
 
+/// The use of a compiled chain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Routing,
+    /// Accepts and rejects the same entries as Consul. Servers validate when they apply a write, so
+    /// the outcome must not change between releases.
+    Validation,
+}
+
 /// Compiles the discovery chain of a service. `trust_domain` is the trust domain of the local
 /// cluster.
 ///
@@ -29,6 +38,7 @@ pub(super) fn compile(
     entries: &impl Entries,
     request: &ChainRequest,
     trust_domain: &Str,
+    purpose: Purpose,
 ) -> Result<Chain, InvalidEntry> {
     let budget = entries.chain_budget();
     budget.map_or(Ok(()), ChainBudget::check)?;
@@ -38,6 +48,7 @@ pub(super) fn compile(
         entries,
         request,
         trust_domain,
+        purpose,
         resolvers: reachable_resolvers(entries, &request.service),
         default_resolver: &default_resolver,
         is_routing_enabled: override_protocol.is_empty() || is_http_like(override_protocol),
@@ -62,6 +73,7 @@ pub(super) struct Compiler<'e, E> {
     pub(super) entries: &'e E,
     pub(super) request: &'e ChainRequest,
     pub(super) trust_domain: &'e Str,
+    pub(super) purpose: Purpose,
     /// Resolvers of the services reachable from the chain. The compiler consults no others, so it
     /// ignores a local resolver that merely shares its name with a failover target in a peer.
     pub(super) resolvers: Resolvers<'e>,

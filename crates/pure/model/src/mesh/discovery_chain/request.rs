@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Chain, Overrides, ServiceId, compile::compile};
+use super::{
+    Chain, Overrides, ServiceId,
+    compile::{Purpose, compile},
+};
 use crate::{
     Str,
     config_entry::{Entries, InvalidEntry},
@@ -45,7 +48,7 @@ impl ChainRequest {
     /// # Errors
     /// Returns [`ChainError::CompileFailed`] if the entries are inconsistent.
     pub fn compile(&self, entries: &impl Entries, trust_domain: &Str) -> Result<Chain, ChainError> {
-        compile(entries, self, trust_domain)
+        compile(entries, self, trust_domain, Purpose::Routing)
             .map_err(|InvalidEntry(problem)| ChainError::CompileFailed(problem))
     }
 }
@@ -61,5 +64,5 @@ pub(crate) fn compile_for_validation(
         datacenter: VALIDATION_DATACENTER.into(),
         overrides: Overrides::default(),
     };
-    compile(entries, &request, &"".into())
+    compile(entries, &request, &"".into(), Purpose::Validation)
 }

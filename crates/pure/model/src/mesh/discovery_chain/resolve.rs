@@ -6,7 +6,7 @@ use syntax::duration::GoDuration;
 
 use super::{
     ServiceId,
-    compile::Compiler,
+    compile::{Compiler, Purpose},
     graph::{ChainFailover, ChainNode, ChainResolver, ChainTarget},
     protocol,
     step::Step,
@@ -59,6 +59,9 @@ impl<'e, E: Entries> Compiler<'e, E> {
         loop {
             if target.peer.is_empty() {
                 self.record_protocol(&target.service)?;
+            } else if self.purpose == Purpose::Routing {
+                // The redirect or default subset of a local namesake would lead back from the peer.
+                return Ok(target);
             }
             let resolver = self.resolver_for(&target.service);
             let id = target.id();
