@@ -299,6 +299,7 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
 
     // The gateway stays healthy, so this needs the health of the instance behind it.
     east.delete_config("sameness-group", "regions");
+    wait_for_failover_cluster(false);
     guide.write(&east, "west-first.hcl");
     guide.write(&east, "api-west-first.hcl");
     wait_for("api", &["far"]);

@@ -90,12 +90,15 @@ pub struct Resource {
     /// The endpoints of a cluster, or the routes of a listener. Envoy waits for them again after
     /// each change of this resource, without requesting them.
     pub children: Vec<Str>,
+    /// Set for a cluster that fails over between other clusters. Envoy activates it at once, even
+    /// if those still wait for their endpoints.
+    pub is_aggregate: bool,
 }
 
 impl Resource {
     pub fn new(name: Str, message: &impl Message, children: Vec<Str>) -> Self {
         let encoded = Bytes::from(message.encode_to_vec());
-        Self { name, version: Version::of(&encoded), encoded, children }
+        Self { name, version: Version::of(&encoded), encoded, children, is_aggregate: false }
     }
 
     /// Returns the resource as an element of a response, which shares the encoded bytes.

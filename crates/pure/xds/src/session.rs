@@ -7,9 +7,11 @@
 //!
 //! Responses are ordered so that no call is routed to a cluster that Envoy does not have:
 //!
-//! 1. Secrets, extensions, endpoints and new or changed clusters are never held back.
-//! 2. Listeners and routes wait until Envoy has acknowledged the clusters.
-//! 3. Clusters and extensions are removed once Envoy has acknowledged everything that could replace
+//! 1. Secrets, extensions, endpoints and most new or changed clusters are never held back.
+//! 2. An aggregate cluster replaces a cluster once Envoy has acknowledged the other clusters, which
+//!    it does when they have their endpoints.
+//! 3. Listeners and routes wait until Envoy has acknowledged the clusters.
+//! 4. Clusters and extensions are removed once Envoy has acknowledged everything that could replace
 //!    their users.
 //!
 //! Each wait is limited, so an Envoy that never acknowledges still receives every change.
@@ -25,7 +27,7 @@ use crate::{
     resource::{Changes, ResourceType, Resources},
 };
 
-/// Maximum time for which listeners and routes wait for the acknowledgement of clusters.
+/// Maximum time for which the users of clusters wait for their acknowledgement.
 const USERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time for which a removal is deferred. It is longer, so that the order still holds.
 const REMOVALS_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,6 +50,8 @@ pub struct Session {
     /// Indexed by type; `None` until Envoy has sent a request for it.
     subscriptions: [Option<Box<Subscription>>; ResourceType::ALL.len()],
     last_nonce: u64,
+    /// End of the current wait of aggregate clusters.
+    aggregates_held_until: Option<Duration>,
     /// End of the current wait of listeners and routes.
     users_held_until: Option<Duration>,
     /// End of the current wait of removals.
@@ -102,6 +106,7 @@ impl Session {
             ack_timeout,
             subscriptions: Default::default(),
             last_nonce: 0,
+            aggregates_held_until: None,
             users_held_until: None,
             removals_held_until: None,
         }
@@ -150,12 +155,19 @@ impl Session {
     /// Returns the next response that is due. The caller must send it.
     pub fn poll(&mut self, resources: &Resources, now: Duration) -> Option<DeltaDiscoveryResponse> {
         let (may_send_users, may_remove) = self.open_gates(now);
+        let is_held =
+            self.get(ResourceType::Cluster).is_some_and(|it| it.awaits_members(resources));
+        let with_aggregates =
+            pass_gate(&mut self.aggregates_held_until, is_held, USERS_TIMEOUT, now);
         let nonce = self.last_nonce + 1;
         let (kind, batch) = SEND_ORDER.into_iter().find_map(|kind| {
             let is_user = matches!(kind, ResourceType::Listener | ResourceType::Route);
             let subscription = self.get_mut(kind).filter(|_| may_send_users || !is_user)?;
             let with_removals = may_remove || !defers_removals(kind);
-            Some((kind, subscription.next_batch(resources, with_removals, nonce, now)?))
+            Some((
+                kind,
+                subscription.next_batch(resources, with_aggregates, with_removals, nonce, now)?,
+            ))
         })?;
         self.last_nonce = nonce;
         let Batch { upserts, removals } = batch;
@@ -176,7 +188,9 @@ impl Session {
     /// Returns the next time after `now` at which [`Self::poll`] or [`Self::progress`] can return
     /// something new without another event.
     pub fn deadline(&self, now: Duration) -> Option<Duration> {
-        let holds = [self.users_held_until, self.removals_held_until].into_iter().flatten();
+        let holds = [self.aggregates_held_until, self.users_held_until, self.removals_held_until]
+            .into_iter()
+            .flatten();
         let timers = self.subscribed().flat_map(|(_, subscription)| {
             let unresponsive_at =
                 subscription.unanswered_since().map(|since| since + self.ack_timeout);
@@ -218,7 +232,12 @@ impl Session {
             self.subscribed().any(|(kind, one)| defers_removals(kind) && one.has_removals());
         // After a reconnection, the request for listeners follows the one for clusters.
         let are_users_current = self.get(ResourceType::Listener).is_some_and(|listeners| {
-            let others = [ResourceType::Route, ResourceType::Extension, ResourceType::Secret];
+            let others = [
+                ResourceType::Cluster,
+                ResourceType::Route,
+                ResourceType::Extension,
+                ResourceType::Secret,
+            ];
             listeners.is_settled()
                 && !listeners.has_removals()
                 && others.into_iter().all(|kind| self.is_settled(kind))

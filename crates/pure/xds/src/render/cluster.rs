@@ -87,7 +87,9 @@ pub(super) fn render(
             message.set_lb_policy(LbPolicy::ClusterProvided);
         }
     }
-    output.resources.insert(ResourceType::Cluster, Resource::new(name.clone(), &message, children));
+    let mut resource = Resource::new(name.clone(), &message, children);
+    resource.is_aggregate = matches!(cluster.discovery, Discovery::Failover(_));
+    output.resources.insert(ResourceType::Cluster, resource);
 }
 
 /// Configures balancing over `endpoints`, and returns them if they are to be sent by EDS. Envoy

@@ -210,6 +210,7 @@ impl Subscription {
     pub(super) fn next_batch<'r>(
         &mut self,
         resources: &'r Resources,
+        with_aggregates: bool,
         with_removals: bool,
         nonce: u64,
         now: Duration,
@@ -217,7 +218,10 @@ impl Subscription {
         if self.in_flight.back().is_some_and(|last| now < last.sent_at + COALESCE_TIMEOUT) {
             return None;
         }
-        let mut names: Vec<Str> = mem::take(&mut self.upserts).into_iter().collect();
+        let (held, mut names): (Vec<Str>, Vec<Str>) = mem::take(&mut self.upserts)
+            .into_iter()
+            .partition(|name| !with_aggregates && self.is_replaced_by_aggregate(name, resources));
+        self.upserts.extend(held);
         if with_removals {
             names.extend(mem::take(&mut self.removals));
         }
@@ -236,6 +240,22 @@ impl Subscription {
         }
         self.track(InFlight { last_nonce: nonce, sent_at: now, names });
         Some(batch)
+    }
+
+    fn is_replaced_by_aggregate(&self, name: &str, resources: &Resources) -> bool {
+        self.sent.contains_key(name)
+            && resources.get(self.kind, name).is_some_and(|resource| resource.is_aggregate)
+    }
+
+    /// Returns `true` if an unsent aggregate cluster would replace a cluster in use, while other
+    /// clusters are unsent or unanswered.
+    pub(super) fn awaits_members(&self, resources: &Resources) -> bool {
+        let aggregates = self
+            .upserts
+            .iter()
+            .filter(|name| self.is_replaced_by_aggregate(name, resources))
+            .count();
+        aggregates > 0 && (aggregates < self.upserts.len() || !self.in_flight.is_empty())
     }
 
     fn next_retry(&mut self, now: Duration) -> Option<Vec<Str>> {

@@ -206,6 +206,34 @@ fn a_cluster_is_added_before_its_user_and_removed_after_it() {
 }
 
 #[test]
+fn members_are_added_before_an_aggregate_cluster_and_removed_after_it() {
+    for is_answered in [true, false] {
+        let mut pair = Pair::synced();
+        pair.set(Cluster, "member", Some(1));
+        let aggregate =
+            Resource { is_aggregate: true, ..Resource::new("a".into(), &2, Vec::new()) };
+        pair.resources.insert(Cluster, aggregate);
+        pair.session.invalidate(&Changes::from([(Cluster, "a".into())]), &pair.resources);
+        assert_eq!(pair.take_log(), ["Cluster +member"]);
+        pair.advance(USERS_TIMEOUT / 2);
+        assert_eq!(pair.take_log(), [""; 0]);
+        match is_answered {
+            true => drop(pair.answer_one()),
+            false => pair.advance(USERS_TIMEOUT / 2),
+        }
+        assert!(pair.take_log().contains(&"Cluster +a".to_owned()), "{is_answered}");
+        pair.answer_all();
+        pair.take_log();
+
+        pair.set(Cluster, "a", Some(3));
+        pair.set(Cluster, "member", None);
+        assert_eq!(pair.take_log(), ["Cluster +a", "Endpoints +a"]);
+        pair.answer_all();
+        assert_eq!(pair.take_log(), ["Cluster -member"]);
+    }
+}
+
+#[test]
 fn children_are_sent_again_after_their_parent() {
     let mut pair = Pair::synced();
     pair.set(Cluster, "a", Some(2));
