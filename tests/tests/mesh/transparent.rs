@@ -5,7 +5,9 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use product_tests::agent;
-use product_tests::mesh::{self, ClusterSpec, MeshCluster, Proxy, ServiceSpec};
+use product_tests::mesh::{
+    self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec,
+};
 use product_tests::namespace::{self, shell};
 use product_tests::ports;
 use product_tests::process::Process;
@@ -20,6 +22,8 @@ const APPLICATION_UID: u32 = 65534;
 /// Addresses of the test's namespace, and of a neighbour outside the mesh.
 const OWN_IP: &str = "192.0.2.1";
 const NEIGHBOUR_IP: &str = "192.0.2.2";
+/// A second address of the test's namespace, for an instance that is dialed directly.
+const INSTANCE_IP: &str = "192.0.2.3";
 
 /// Connects the namespace to a neighbour that is its default route, and makes it resolve names at
 /// 127.0.0.1. Returns the process that holds the neighbour's namespace.
@@ -32,6 +36,7 @@ fn set_up_network(scratch: &Scratch) -> Process {
     shell(&format!(
         "ip link add own type veth peer name other netns {pid}
          ip address add {OWN_IP}/24 dev own; ip link set own up
+         ip address add {INSTANCE_IP}/24 dev own
          nsenter -t {pid} -n sh -ec 'ip address add {NEIGHBOUR_IP}/24 dev other; ip link set other up'
          ip route add default via {NEIGHBOUR_IP}
          mount --bind '{}' /etc/resolv.conf",
@@ -79,7 +84,19 @@ fn redirect(cluster: &MeshCluster, flags: &str) {
     let dns_port = cluster.agent().spec.dns_port.unwrap();
     let line = format!("connect redirect-traffic -proxy-uid 0 -consul-dns-port {dns_port} {flags}");
     let output = cluster.command().args(line.split(' ')).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    assert!(output.status.success() && output.stderr.is_empty(), "{output:?}");
+}
+
+/// Makes the server outside the mesh a destination, and starts its terminating gateway.
+fn add_destination(cluster: &MeshCluster, port: u16) -> RunningProxy {
+    let destination = json!({"Addresses": [OWN_IP], "Port": port});
+    cluster.write_config(
+        &json!({"Kind": "service-defaults", "Name": "bank", "Destination": destination}),
+    );
+    cluster.write_config(
+        &json!({"Kind": "terminating-gateway", "Name": "egress", "Services": [{"Name": "bank"}]}),
+    );
+    cluster.start_gateway(&GatewaySpec::terminating("egress", &["bank"]), Proxy::Envoy)
 }
 
 #[test]
@@ -91,9 +108,13 @@ fn redirects_calls_to_virtual_names_and_from_outside() {
         mesh::peer(&alpha, &beta);
         let (local, remote) = (HttpBackend::start("local"), HttpBackend::start("remote"));
         alpha.set_protocol("api", "http");
-        let api = alpha.register(ServiceSpec::new("api", local.port));
+        let api = ServiceSpec::new("api", local.port).field("Address", json!(INSTANCE_IP));
+        let api = api.proxy("TransparentProxy", json!({"DialedDirectly": true}));
+        let api = alpha.register(api.proxy("Config", json!({"bind_address": "0.0.0.0"})));
         let imported = beta.register(ServiceSpec::new("api", remote.port));
-        let web = alpha.register(ServiceSpec::client("web").proxy("Mode", json!("transparent")));
+        let own = HttpBackend::start("web");
+        let web = ServiceSpec::new("web", own.port).proxy("Mode", json!("transparent"));
+        let web = alpha.register(web.proxy("Config", json!({"bind_address": "0.0.0.0"})));
         let proxies = [(&alpha, &api), (&beta, &imported), (&alpha, &web)]
             .map(|(cluster, service)| cluster.start_sidecar(service, Proxy::Envoy));
         alpha.allow("api", &["web"]);
@@ -106,14 +127,26 @@ fn redirects_calls_to_virtual_names_and_from_outside() {
         redirect(&alpha, "-proxy-id web-sidecar-proxy");
         let (local_url, remote_url) =
             ("http://api.virtual.consul/", "http://api.virtual.beta.peer.consul/");
-        for (url, name) in [(local_url, "local"), (remote_url, "remote"), (&outside_url, "outside")]
-        {
+        let direct_url = format!("http://{INSTANCE_IP}:{}/", api.public_port);
+        for (url, name) in [
+            (local_url, "local"),
+            (remote_url, "remote"),
+            (&outside_url, "outside"),
+            (&direct_url, "local"),
+        ] {
             mesh::wait_eq(&format!("{url} reaches {name}"), name, || call_as_application(url));
         }
         assert!(local.requests()[0].headers["x-forwarded-client-cert"].contains("/svc/web"));
         let passed = proxies[2].stat("cluster.original-destination.", ".upstream_cx_total");
         assert!(passed.unwrap() > 0);
         // The neighbour now reaches the public listener, which requires a certificate.
+        let own_url = format!("http://{OWN_IP}:{}/", own.port);
+        assert!(call_from(&neighbour, &own_url).is_err() && own.requests().is_empty());
+        alpha.write_config(&json!({"Kind": "mesh", "AllowEnablingPermissiveMutualTLS": true}));
+        alpha.write_config(
+            &json!({"Kind": "service-defaults", "Name": "web", "MutualTLSMode": "permissive"}),
+        );
+        mesh::wait_eq("the application's port is open", "web", || call_from(&neighbour, &own_url));
         assert!(call_from(&neighbour, &outside_url).is_err());
 
         beta.allow("api", &[]);
@@ -130,11 +163,19 @@ fn redirects_calls_to_virtual_names_and_from_outside() {
         assert_eq!(call_as_application(local_url).as_deref(), Ok("local"));
 
         let (_, port) = outside.split_once(':').unwrap();
+        let gateway = add_destination(&alpha, port.parse().unwrap());
+        mesh::wait_eq("the destination is open", "outside", || call_as_application(&outside_url));
+        let on_same_port = call_as_application(&format!("http://api.virtual.consul:{port}/"));
+        assert_eq!(on_same_port.as_deref(), Ok("local"));
+        gateway.assert_no_rejections();
+        drop(gateway);
+        assert!(call_as_application(&outside_url).is_err());
+
         let exclusions = format!("-exclude-inbound-port {port} -exclude-outbound-cidr {OWN_IP}");
         redirect(&alpha, &format!("-proxy-id web-sidecar-proxy {exclusions}"));
         assert_eq!(call_from(&neighbour, &outside_url).as_deref(), Ok("outside"));
         assert_eq!(call_as_application(&outside_url).as_deref(), Ok("outside"));
-        proxies.iter().for_each(mesh::RunningProxy::assert_no_rejections);
+        proxies.iter().for_each(RunningProxy::assert_no_rejections);
     });
 }
 
@@ -152,14 +193,16 @@ fn rules_are_replaced_atomically_and_equal_consuls() {
         cluster.register(web.proxy("Expose", json!({"Paths": paths})));
         let netns = format!("/proc/{}/ns/net", neighbour.id());
         let iptables = |args: &str| shell(&format!("nsenter --net={netns} iptables -t nat {args}"));
+        let ours = &cluster.agent().spec.binary;
         let run = |binary: &std::path::Path, flags: &str| {
             let mut command = agent::consul_command(binary);
             command.args(["connect", "redirect-traffic", "-proxy-uid", "1234", "-netns", &netns]);
             command.arg(format!("-http-addr=127.0.0.1:{}", cluster.agent().spec.http_port));
             let output = command.args(flags.split(' ')).output().unwrap();
+            let warns = String::from_utf8_lossy(&output.stderr).contains("not in transparent mode");
+            assert_eq!(warns, binary == ours && flags.contains("-proxy-id"), "{output:?}");
             (output.status.code(), String::from_utf8(output.stdout).unwrap(), iptables("-S"))
         };
-        let ours = &cluster.agent().spec.binary;
         for (flags, part) in [
             ("-proxy-inbound-port 20000", "--to-ports 15001"),
             ("-proxy-id web-sidecar-proxy -exclude-inbound-port 22", "--dport 21500 -j RETURN"),

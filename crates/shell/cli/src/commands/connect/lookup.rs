@@ -26,6 +26,7 @@ pub(super) struct RegisteredProxy {
 pub(super) struct ProxySettings {
     pub(super) destination_service_name: String,
     pub(super) config: Option<Map<String, Value>>,
+    pub(super) mode: String,
     pub(super) transparent_proxy: Option<TransparentProxy>,
     pub(super) expose: Value,
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use xds::bootstrap::ProxyConfig;
 
 use self::rules::{Exclusions, Redirection};
-use super::lookup;
+use super::lookup::{self, RegisteredProxy};
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
@@ -20,6 +20,8 @@ use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
 const DEFAULT_OUTBOUND_PORT: u16 = 15001;
+const NOT_TRANSPARENT: &str = "the proxy is not in transparent mode, so outbound connections are \
+    refused; set mode = \"transparent\" in its registration or in proxy-defaults";
 
 #[derive(Default)]
 pub(crate) struct RedirectTraffic {
@@ -119,8 +121,12 @@ impl Subcommand for RedirectTraffic {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let mut redirection = self.parse_flags()?;
+        let mut warning = None;
         if !self.proxy_id.is_empty() {
-            self.add_registered_ports(&mut redirection, &call.client(&self.http)?).await?;
+            let client = call.client(&self.http)?;
+            let registered = lookup::fetch_proxy(&client, &self.proxy_id, &self.node_name).await?;
+            warning = (registered.proxy.mode != "transparent").then_some(NOT_TRANSPARENT);
+            self.add_registered_ports(&mut redirection, registered, &client).await?;
         }
         redirection.validate().map_err(Failure::new)?;
         let context = "Error setting up traffic redirection rules";
@@ -128,7 +134,8 @@ impl Subcommand for RedirectTraffic {
             self.iptables(call, "iptables", &["-t", "nat", "-S"], "").context(context)?;
         let script = redirection.script(&existing);
         self.iptables(call, "iptables-restore", &["--noflush"], &script).context(context)?;
-        Ok(Report::line("    Successfully applied traffic redirection rules"))
+        Ok(Report::line("    Successfully applied traffic redirection rules")
+            .warnings(warning.into_iter()))
     }
 }
 
@@ -173,10 +180,10 @@ impl RedirectTraffic {
     async fn add_registered_ports(
         &self,
         redirection: &mut Redirection,
+        registered: RegisteredProxy,
         client: &Client,
     ) -> Result<(), Failure> {
         let context = "Invalid proxy config";
-        let registered = lookup::fetch_proxy(client, &self.proxy_id, &self.node_name).await?;
         let proxy = registered.proxy;
         let config = ProxyConfig(proxy.config.unwrap_or_default());
         let bind_port = config.text("bind_port").context(context)?.map(|port| port.parse::<u16>());
