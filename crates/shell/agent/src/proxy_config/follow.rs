@@ -46,7 +46,6 @@ pub(super) struct Sources {
 struct Cursor {
     options: ReadOptions,
     failures: u32,
-    has_result: bool,
 }
 
 impl Sources {
@@ -117,7 +116,7 @@ impl Sources {
             self.limit_warning.call_once(|| {
                 tracing::warn!("the proxies of this client agent watch more than {MAX_CLIENT_WATCHES} sets of endpoints, so the others are updated only every {POLL_INTERVAL:?}; move proxies to other agents");
             });
-            cursor.options = ReadOptions::default();
+            cursor = Cursor::new();
             sleep(POLL_INTERVAL).await;
         }
     }
@@ -162,7 +161,7 @@ impl Cursor {
     /// Starts with a read that the leader confirms. A server that has just restarted may hold older
     /// data than the proxy already has.
     fn new() -> Self {
-        Self { options: ReadOptions::default(), failures: 0, has_result: false }
+        Self { options: ReadOptions::default(), failures: 0 }
     }
 
     /// Returns the first result, and from then on waits for the next.
@@ -172,25 +171,19 @@ impl Cursor {
         caller: &Caller,
         query: &Q,
     ) -> Result<Q::Output, RpcError> {
-        let mut read = cluster.query(caller, query, self.options).await;
-        if read.as_ref().is_ok_and(|read| read.index < self.options.min_index) {
-            // The server lags behind an earlier one, unless a snapshot was restored.
-            read = Box::pin(cluster.query(caller, query, ReadOptions::default())).await;
-        }
-        match read {
+        match cluster.query(caller, query, self.options).await {
             Ok(read) => {
                 // Stale reads stay blocked through an election.
                 let consistency = Consistency::Stale;
                 self.options = ReadOptions { min_index: read.index, wait: WAIT, consistency };
-                (self.failures, self.has_result) = (0, true);
+                self.failures = 0;
                 Ok(read.result.into_value())
             }
             Err(error) => {
                 log_failure(&error, self.failures);
                 self.failures = self.failures.saturating_add(1);
-                // The next read may go to another server, which must not undo a newer result.
-                self.options = ReadOptions::default();
-                if error == RpcError::NoLeader && !self.has_result {
+                self.options.min_index = 0;
+                if error == RpcError::NoLeader {
                     self.options.consistency = Consistency::Stale;
                 }
                 Err(error)

@@ -9,7 +9,6 @@ use mesh::{
 };
 use model::{Caller, agent::ScopedId};
 use server::{ReadOptions, RpcError};
-use state::query::CaRootsGet;
 use tokio::{
     sync::watch::Receiver,
     time::{Instant, sleep_until},
@@ -83,7 +82,10 @@ impl ProxyConfigs {
     /// Returns an error if the servers do not know the token. A deregistered proxy has no plan
     /// whose query would reveal that, yet it keeps admitting callers.
     async fn revocation(&self, caller: &Caller) -> Option<StreamError> {
-        match self.shared.cluster.query(caller, &CaRootsGet, ReadOptions::default()).await {
+        // A query of public data would not check the token, so this asks for a plan that is absent.
+        let (tenancy, node, id) = Default::default();
+        let query = self.plan_query(ProxyRef::Registered { tenancy, node, id });
+        match self.shared.cluster.query(caller, &query, ReadOptions::default()).await {
             Err(error @ RpcError::TokenNotFound { .. }) => {
                 Some(StreamError::UnknownToken(error.to_string()))
             }
