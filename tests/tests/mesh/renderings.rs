@@ -7,6 +7,7 @@ mod variants;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::time::Duration;
 
+use base64::prelude::{BASE64_STANDARD, Engine};
 use mesh::plan::{
     ChainMatch, ClientCertHeader, Cluster, Discovery, EndpointsQuery, FilterChain, Forwarding,
     Health, Identity, Plan, Update,
@@ -16,6 +17,8 @@ use product_tests::mesh::{wait, wait_eq};
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 use serde_json::json;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 use self::envoy::Envoy;
 use self::plans::*;
@@ -221,6 +224,37 @@ fn open_connections_survive_changes_and_requests_follow_denials() {
     wait_eq("only TCP calls pass", (true, 0), || {
         Ok(mesh.outcomes(&new, "")).map(|all| (all.0, all.1))
     });
+}
+
+#[test]
+fn damaged_or_oversized_roots_of_a_peer_lock_out_no_other_caller() {
+    let mut mesh = Inbound::start();
+    let der = CertificateDer::from_pem_slice(TestCa::new("x").root_pem.as_bytes()).unwrap();
+    let mut roots = Vec::new();
+    for (position, &byte) in der.iter().enumerate() {
+        // The constants are tags of strings and times.
+        for other in [byte ^ 1, byte ^ 0x20, byte ^ 0x80, 0, 0xff, 0x13, 0x18, 0x1c, 0x1e] {
+            let mut damaged = der.to_vec();
+            damaged[position] = other;
+            let text = BASE64_STANDARD.encode(damaged);
+            roots.push(format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n"));
+        }
+    }
+    let next = TestCa::new("next");
+    let (web, admin) = (service_uri(EAST, "web"), service_uri(HOME, "admin"));
+    let (web, admin) = (next.client(&[&web]), mesh.home.client(&[&admin]));
+    let mut expect = |mut roots: Vec<String>, outcomes| {
+        roots.push(next.root_pem.clone());
+        let roots: Vec<&str> = roots.iter().map(String::as_str).collect();
+        mesh.plan.trust.peers.insert("east".into(), bundle("east", EAST, &roots));
+        mesh.apply();
+        wait_eq("the new roots apply", outcomes, || Ok(mesh.outcomes(&web, "")));
+        assert_eq!(mesh.outcomes(&admin, ""), (true, 200, 403));
+    };
+    expect(roots, (true, 200, 200));
+    let long = (0..3).map(|number| TestCa::new(&number.to_string().repeat(25_000)).root_pem);
+    expect(long.collect(), (false, 0, 0));
+    assert!(mesh.envoy.warnings().concat().contains("east.consul are rejected"));
 }
 
 #[test]

@@ -15,6 +15,7 @@
 //! reject is never passed on: it is replaced by a configuration that fails closed, with a warning.
 
 mod access_log;
+mod certificate;
 mod chain_match;
 mod client_cert;
 mod cluster;

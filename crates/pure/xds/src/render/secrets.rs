@@ -8,7 +8,11 @@ use mesh::{
 };
 use model::{Str, intention::Service, peering::TrustBundle};
 
-use super::{inputs::Inputs, output::Output};
+use super::{
+    certificate::{Certificate, PEM_END},
+    inputs::Inputs,
+    output::Output,
+};
 use crate::{
     proto::{
         Any, CertificateValidationContext, DataSource, Secret, SpiffeValidator, TlsCertificate,
@@ -19,8 +23,9 @@ use crate::{
 
 const SPIFFE_VALIDATOR: &str =
     "envoy.extensions.transport_sockets.tls.v3.SPIFFECertValidatorConfig";
-const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
-const PEM_END: &str = "-----END CERTIFICATE-----";
+/// Maximum total size of the subjects of a peer's roots, in bytes. Envoy lists the subjects of all
+/// trust domains in its handshake, which fails for every caller if they exceed 64 KiB.
+const MAX_SUBJECT_BYTES: usize = 8 << 10;
 
 /// The names of the secrets that are available. Envoy waits for a secret that it is told to use, so
 /// nothing may refer to another.
@@ -50,7 +55,7 @@ impl Secrets {
         });
         for peer in peers.collect::<BTreeSet<_>>() {
             let Some(bundle) = plan.trust.upstream_bundle(peer) else { continue };
-            let Some(roots) = valid_roots(bundle, output) else { continue };
+            let Some(roots) = concatenate(&valid_roots(bundle, output)) else { continue };
             let name = match peer.is_empty() {
                 true => Str::from("roots/local"),
                 false => format!("roots/peer/{peer}").into(),
@@ -99,7 +104,18 @@ pub(super) fn caller_validator(trust: &Trust, output: &mut Output) -> Option<Any
     }
     bundles.remove("");
     let domains = bundles.into_iter().filter_map(|(name, bundle)| {
-        Some(TrustDomain { name, trust_bundle: Some(valid_roots(&bundle, output)?) })
+        let roots = valid_roots(&bundle, output);
+        let subjects: BTreeSet<&[u8]> = roots.iter().map(|root| root.subject.as_slice()).collect();
+        // The handshake gives each subject's length in two bytes.
+        let size: usize = subjects.iter().map(|subject| subject.len() + 2).sum();
+        if size > MAX_SUBJECT_BYTES && !name.eq_ignore_ascii_case(&trust.local.trust_domain) {
+            output.warn(format!(
+                "callers from trust domain {name} are rejected: the subjects of its CA roots \
+                 exceed 8 KiB; the peer must remove some roots"
+            ));
+            return None;
+        }
+        Some(TrustDomain { name, trust_bundle: Some(concatenate(&roots)?) })
     });
     let validator = SpiffeValidator { trust_domains: domains.collect() };
     (!validator.trust_domains.is_empty()).then(|| Any::pack(SPIFFE_VALIDATOR, &validator))
@@ -134,28 +150,24 @@ fn validation_secret(name: &str, context: CertificateValidationContext) -> Secre
     Secret { name: name.into(), tls_certificate: None, validation_context: Some(context) }
 }
 
-/// Concatenates the certificates that parse. One that does not would make Envoy reject the whole
-/// secret, and so keep trusting the previous roots.
-fn valid_roots(bundle: &TrustBundle, output: &mut Output) -> Option<DataSource> {
-    let mut roots = String::new();
+/// Returns the certificates that parse. One that does not would make Envoy reject the whole secret,
+/// and so keep trusting the previous roots.
+fn valid_roots(bundle: &TrustBundle, output: &mut Output) -> Vec<Certificate> {
+    let mut roots = Vec::new();
     let blocks = bundle.root_pems.iter().flat_map(|text| text.split_inclusive(PEM_END));
     for block in blocks.filter(|block| !block.trim().is_empty()) {
-        match normalize_certificate(block) {
-            Some(certificate) => roots.push_str(&certificate),
+        match Certificate::parse(block) {
+            Some(certificate) => roots.push(certificate),
             None => output.warn(format!(
                 "a CA root of trust domain {} is not a valid certificate, and is ignored",
                 bundle.trust_domain
             )),
         }
     }
-    (!roots.is_empty()).then(|| DataSource::inline(roots))
+    roots
 }
 
-/// Encodes the certificate anew, because Envoy's PEM parser is stricter about lines than ours.
-fn normalize_certificate(block: &str) -> Option<String> {
-    let block = pem::parse(block.get(block.rfind(PEM_BEGIN)?..)?).ok()?;
-    let (rest, _) = x509_parser::parse_x509_certificate(block.contents()).ok()?;
-    let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-    let bare = pem::Pem::new(block.tag(), block.contents());
-    rest.is_empty().then(|| pem::encode_config(&bare, config))
+fn concatenate(roots: &[Certificate]) -> Option<DataSource> {
+    let text: String = roots.iter().map(|root| root.pem.as_str()).collect();
+    (!text.is_empty()).then(|| DataSource::inline(text))
 }

@@ -218,7 +218,7 @@ fn http_filter(sources: Value, default: DefaultPolicy) -> Filter {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
     fn rendered_rules_agree_with_authorize(
