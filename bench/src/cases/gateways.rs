@@ -72,8 +72,12 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
         wait_for_first_call(port, &proxies).await?;
         results.extend(ids.into_iter().zip(measure(harness, port, measured.id()).await?));
     }
+    // With Consul's statistics tags, Envoy needs minutes to load that many clusters.
+    if envoy.is_some() {
+        return Ok(results);
+    }
 
-    register_export(&exporting, 0, "passing").await?;
+    add_exports(&exporting, &importing, 1).await?;
     let with_few = measure_health_change(&exporting, gateway.id()).await?;
     let exports = if harness.is_smoke_test() { SMOKE_TEST_EXPORTS } else { EXPORTS };
     add_exports(&exporting, &importing, exports).await?;
@@ -185,7 +189,7 @@ async fn measure(harness: &Harness, port: u16, pid: u32) -> Result<[f64; 5], Str
 }
 
 /// Registers the only sidecar of the service `other-NUMBER`, with a check in the given status.
-async fn register_export(exporting: &Server, number: usize, status: &str) -> Result<(), String> {
+async fn register_sidecar(exporting: &Server, number: usize, status: &str) -> Result<(), String> {
     let id = format!("other-{number}-proxy");
     let proxy = json!({"DestinationServiceName": format!("other-{number}")});
     let body = json!({
@@ -198,10 +202,16 @@ async fn register_export(exporting: &Server, number: usize, status: &str) -> Res
 
 /// Registers `count` services, and waits until the peer has imported the last one.
 async fn add_exports(exporting: &Server, importing: &Server, count: usize) -> Result<(), String> {
+    let add = async |number: &usize| {
+        let service = json!({"Service": format!("other-{number}"), "Port": 80});
+        let node = format!("node-{number}");
+        let body = json!({"Node": node, "Address": "127.0.0.1", "Service": service});
+        put(exporting, "/v1/catalog/register", body).await?;
+        register_sidecar(exporting, *number, "passing").await
+    };
     let numbers: Vec<usize> = (0..count).collect();
     for batch in numbers.chunks(CONCURRENCY) {
-        let writes = batch.iter().map(|number| register_export(exporting, *number, "passing"));
-        try_join_all(writes).await?;
+        try_join_all(batch.iter().map(add)).await?;
     }
     let path = format!("/v1/health/connect/other-{}?peer=exporting", count - 1);
     while row_count(&importing.request_json("GET", &path, "").await?.json) == 0 {
@@ -220,7 +230,7 @@ async fn measure_health_change(exporting: &Server, gateway: u32) -> Result<f64, 
     let mut costs = Vec::new();
     for status in ["critical", "passing"].into_iter().cycle().take(REPETITIONS) {
         let before = cpu_time()?;
-        register_export(exporting, 0, status).await?;
+        register_sidecar(exporting, 0, status).await?;
         sleep(SETTLE_DELAY).await;
         costs.push(cpu_time()?.saturating_sub(before));
     }
