@@ -15,6 +15,7 @@ pub use udp::{query_once, run_dns_load};
 
 use std::time::{Duration, Instant};
 
+use futures_util::future::try_join_all;
 use tokio::task::JoinSet;
 
 use crate::statistics::percentile;
@@ -69,10 +70,37 @@ pub async fn run_load<J: Job>(
     jobs: Vec<J>,
     window: Duration,
 ) -> Result<(LoadStats, Vec<J>), String> {
+    run_connected(connect(port, jobs).await?, window).await
+}
+
+/// Like [`run_load`], but all jobs first make one untimed request at once, so that the TLS
+/// handshakes of the proxies on the way do not count as latency.
+pub async fn run_warm_load<J: Job>(
+    port: u16,
+    jobs: Vec<J>,
+    window: Duration,
+) -> Result<LoadStats, String> {
+    let mut ready = connect(port, jobs).await?;
+    let warm_up = async |(connection, job): &mut (Connection, J)| {
+        let reply = connection.exchange_with_timeout(job.request()).await?;
+        job.check(&reply)
+    };
+    try_join_all(ready.iter_mut().map(warm_up)).await?;
+    Ok(run_connected(ready, window).await?.0)
+}
+
+async fn connect<J>(port: u16, jobs: Vec<J>) -> Result<Vec<(Connection, J)>, String> {
     let mut ready = Vec::with_capacity(jobs.len());
     for job in jobs {
         ready.push((Connection::open(port).await?, job));
     }
+    Ok(ready)
+}
+
+async fn run_connected<J: Job>(
+    ready: Vec<(Connection, J)>,
+    window: Duration,
+) -> Result<(LoadStats, Vec<J>), String> {
     let start = Instant::now();
     let mut tasks = JoinSet::new();
     for (connection, job) in ready {

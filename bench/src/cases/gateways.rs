@@ -22,7 +22,7 @@ use super::peering::{establish_peering, export_all_services};
 use super::{Measurements, cpu_per_response, median_micros};
 use crate::catalog::{CONCURRENCY, row_count};
 use crate::harness::{Harness, Target};
-use crate::load::run_load;
+use crate::load::run_warm_load;
 use crate::server::Server;
 use crate::sidecars::wait_for_first_call;
 use crate::{baseline, usage};
@@ -179,10 +179,10 @@ fn start_proxy(
 async fn measure(harness: &Harness, port: u16, pid: u32) -> Result<[f64; 5], String> {
     let before = usage::cpu_time(pid)?;
     let callers = vec![Client::new(baseline::KV_RESPONSE_BYTES); CLIENTS];
-    let (mut small, _) = run_load(port, callers, harness.window).await?;
+    let mut small = run_warm_load(port, callers, harness.window).await?;
     let cpu = cpu_per_response(usage::cpu_time(pid)?.saturating_sub(before), small.responses);
-    let (large, _) =
-        run_load(port, vec![Client::new(LARGE_RESPONSE_BYTES)], harness.window).await?;
+    let large =
+        run_warm_load(port, vec![Client::new(LARGE_RESPONSE_BYTES)], harness.window).await?;
     let throughput = large.rate() * LARGE_RESPONSE_BYTES as f64 / 1e6;
     let memory = usage::resident_bytes(pid)? as f64 / 1e6;
     Ok([small.rate(), small.latency_percentile(99), cpu, throughput, memory])

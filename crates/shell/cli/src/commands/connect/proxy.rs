@@ -22,7 +22,6 @@ use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 
 use mesh::builtin::INGRESS_GATEWAY;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use self::access::TokenStatus;
 use self::agent_client::AgentClient;
@@ -217,7 +216,6 @@ impl Subcommand for Proxy {
         let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
         let client = || call.client(&self.http);
         let token_status = TokenStatus::default();
-        raise_open_file_limit();
         let session = Session::new(&token_status);
         let counters = session.counters();
         let metrics = metrics::serve(prometheus.as_ref(), &source, &client, session.counters());
@@ -242,14 +240,6 @@ impl Subcommand for Proxy {
             }
         }
         Ok(Report::silent())
-    }
-}
-
-/// Raises the soft limit to the hard limit, because each connection takes two file descriptors.
-fn raise_open_file_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::debug!("cannot raise the limit on open files: {error}");
     }
 }
 
