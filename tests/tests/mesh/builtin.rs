@@ -1,5 +1,5 @@
-//! Tests of a mesh that has only `consul connect proxy`: failover, Unix sockets, metrics and status,
-//! and the reaction to the loss of the agent or the registration.
+//! Tests of a mesh that has only `consul connect proxy`: failover, Unix sockets, metrics and
+//! status, and the reaction to the loss of the agent or the registration.
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::net::UnixStream;

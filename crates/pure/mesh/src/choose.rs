@@ -20,8 +20,8 @@ pub fn choose(
     })
 }
 
-/// Like [`choose`], but by weighted rendezvous hashing: equal hashes pick the same endpoint in every
-/// proxy, and the loss of an endpoint moves only the hashes that picked it.
+/// Like [`choose`], but by weighted rendezvous hashing: equal hashes pick the same endpoint in
+/// every proxy, and the loss of an endpoint moves only the hashes that picked it.
 pub fn choose_by_hash(
     endpoints: &[Endpoint],
     hash: u64,

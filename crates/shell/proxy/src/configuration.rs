@@ -39,6 +39,7 @@ pub(crate) struct Configuration {
 #[derive(Debug)]
 struct ListenerState {
     name: Str,
+    description: String,
     direction: Direction,
     table: watch::Sender<Arc<ChainTable>>,
     stats: Arc<ListenerStats>,
@@ -115,7 +116,7 @@ impl Configuration {
         let dialer = Arc::clone(&self.server.dialer);
         let previous = dialer.clusters();
         let clusters = Arc::new(cluster::build(plan, &self.leaves, &self.slots, &previous));
-        // Until the listeners are updated, both the old and the new chains must find their clusters.
+        // Until the listeners are updated, old and new chains must both find their clusters.
         let mut both = cluster::Clusters::clone(&previous);
         both.extend(clusters.iter().map(|(name, cluster)| (name.clone(), Arc::clone(cluster))));
         dialer.set_clusters(Arc::new(both));
@@ -169,6 +170,7 @@ impl Configuration {
                 }
             });
             (state.name, state.direction) = (listener.name.clone(), listener.direction);
+            state.description = describe(plan, listener);
             let has_leaf = |chain: &plan::FilterChain| match &chain.tls {
                 Some(plan::DownstreamTls::Mutual { identity, .. }) => {
                     self.leaves.contains_key(identity)
@@ -194,6 +196,7 @@ impl ListenerState {
     fn new(listener: &plan::Listener) -> Self {
         Self {
             name: listener.name.clone(),
+            description: String::new(),
             direction: listener.direction,
             table: watch::Sender::default(),
             stats: Arc::default(),
@@ -210,11 +213,6 @@ impl ListenerState {
     }
 
     fn listen(&mut self, address: &BindAddress, server: &Arc<Server>) {
-        let description = match (self.direction, role(&self.name)) {
-            (Direction::Inbound, "public_listener") => "inbound connections".to_owned(),
-            (Direction::Outbound, upstream) => format!("connections to upstream {upstream}"),
-            (_, role) => format!("connections to listener {role}"),
-        };
         let (shared, table) = (Arc::clone(server), self.table.subscribe());
         let stats = Arc::clone(&self.stats);
         let on_accept = move |socket, from| {
@@ -225,6 +223,7 @@ impl ListenerState {
                 stats: Arc::clone(&stats),
             });
         };
+        let description = self.description.clone();
         let port = Port { address: address.clone(), description, stats: Arc::clone(&self.stats) };
         self.accept_loop = Some(Listener::start(&server.connections, port, on_accept));
     }
@@ -247,6 +246,19 @@ fn unreadable_server_names(plan: &Plan) -> BTreeSet<String> {
     });
     let warning = |name| format!("server name {name:?} is not forwarded: {NOT_A_DNS_NAME}");
     names.filter(|name| !is_dns_name(name)).map(warning).collect()
+}
+
+/// Names the traffic that a listener is for.
+fn describe(plan: &Plan, listener: &plan::Listener) -> String {
+    // The name of a prepared query's listener has a colon of its own.
+    let name = listener.name.strip_suffix(&format!(":{}", listener.address));
+    match (listener.direction, name.unwrap_or_else(|| role(&listener.name))) {
+        (Direction::Inbound, "public_listener") => {
+            format!("inbound connections to {}", plan.service)
+        }
+        (Direction::Outbound, upstream) => format!("connections to upstream {upstream}"),
+        (_, name) => format!("connections to {} (listener {name})", plan.service),
+    }
 }
 
 /// Returns a listener's name without its address.

@@ -53,7 +53,7 @@ pub(crate) enum Socket {
 }
 
 impl Socket {
-    /// Connects to `address`. The caller enforces `limit`, which the addresses of a host name share.
+    /// Connects to `address`. The caller enforces `limit`, which a host name's addresses share.
     pub(crate) async fn connect(address: &ApplicationAddress, limit: Duration) -> io::Result<Self> {
         match address {
             ApplicationAddress::Tcp(address) => {

@@ -86,7 +86,10 @@ async fn retries_bind_until_address_is_free() {
     let db = Sidecar::start(plan, home.leaf("db"));
     let warning = || async { db.counters.status().warnings.pop() };
     let warning = crate::wait::poll_until("the status reports the failure", warning).await;
-    assert!(warning.starts_with("failed to listen for inbound connections on 127."), "{warning}");
+    assert!(
+        warning.starts_with("failed to listen for inbound connections to db on 127."),
+        "{warning}"
+    );
     assert_eq!(db.counters.status().closed_listeners.len(), 1);
     drop(occupant);
     let web = home.identity("web");
