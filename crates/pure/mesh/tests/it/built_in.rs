@@ -1,6 +1,10 @@
 //! Plans for the built-in proxy, which keeps calling where it cannot follow a setting.
 
-use mesh::{builtin, plan::Plan};
+use mesh::{
+    builtin,
+    plan::{Plan, UpstreamError},
+};
+use model::{Namespace, Tenancy};
 use serde_json::json;
 
 use crate::sidecar::*;
@@ -68,6 +72,26 @@ fn redirect_to_another_datacenter_leads_to_the_local_instances() {
         assert_eq!(ports_as(&cluster.reader(), &plan, "db:"), Ok(vec![2, 3]));
         assert!(plan.warnings[0].contains(&format!("{effect} datacenter \"dc2\"")), "{field}");
     }
+}
+
+#[test]
+fn chain_that_a_deletion_broke_leads_to_the_local_instances() {
+    let mut cluster = with_upstream(json!({"DestinationName": "db"}));
+    let namespace = Namespace { name: "team".into(), ..Namespace::builtin("default") };
+    cluster.apply(&json!({"NamespacePut": {"namespace": namespace}}));
+    let tenancy = Tenancy { namespace: "team".into(), ..Tenancy::default() };
+    let subsets = json!({"Kind": "service-resolver", "Name": "vault", "Subsets": {"v1": {}}});
+    cluster.write_config_entry_in(&tenancy, &subsets);
+    let redirect = json!({"Service": "vault", "Namespace": "team", "ServiceSubset": "v1"});
+    cluster.write_config_entry(
+        &json!({"Kind": "service-resolver", "Name": "db", "Redirect": redirect}),
+    );
+    cluster.apply(&json!({"NamespaceDelete": {"tenancy": tenancy}}));
+    cluster.apply(&json!({"TenancyCleanup": {"partition": "default", "namespace": "team"}}));
+    assert_eq!(ports(&cluster, "db:"), Err(UpstreamError::InvalidChain));
+    let plan = built_in_plan(&cluster);
+    assert_eq!(ports_as(&cluster.reader(), &plan, "db:"), Ok(vec![2, 3]));
+    assert!(plan.warnings[0].contains("is called without its router"), "{:?}", plan.warnings);
 }
 
 #[test]

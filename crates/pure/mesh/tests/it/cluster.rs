@@ -55,10 +55,13 @@ impl Cluster {
 
     /// Writes a config entry given in its user-facing JSON form.
     pub(crate) fn write_config_entry(&mut self, raw: &Value) {
+        self.write_config_entry_in(&Tenancy::default(), raw);
+    }
+
+    pub(crate) fn write_config_entry_in(&mut self, tenancy: &Tenancy, raw: &Value) {
         let mut entry = model::ConfigEntry::decode(raw).unwrap();
-        entry.set_tenancy(&Tenancy::default());
+        entry.set_tenancy(tenancy);
         entry.normalize().unwrap();
-        let tenancy = json!({"partition": "default", "namespace": "default"});
         let entry = serde_json::to_value(entry).unwrap();
         self.apply(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
     }
