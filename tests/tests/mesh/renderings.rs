@@ -365,7 +365,6 @@ fn outbound_calls_fail_over_and_a_missing_leaf_blocks_nothing_else() {
     call::wait_for_tcp(ports[5], "far");
     assert!((0..10).all(|_| call::tcp(ports[3]).is_err()));
     assert_eq!(envoy.proxy.stat("cluster.wrong-roots.", ".upstream_cx_none_healthy"), Ok(0));
-    assert_eq!(envoy.proxy.stat("", "init_fetch_timeout"), Ok(0));
     for (address, health, expected) in [
         ("127.0.0.1", Health::Healthy, "near"),
         ("127.0.0.1", Health::Unhealthy, "far"),
@@ -382,6 +381,11 @@ fn outbound_calls_fail_over_and_a_missing_leaf_blocks_nothing_else() {
         // One healthy endpoint in three keeps all calls.
         assert!((0..10).all(|_| call::tcp(ports[0]).as_deref() == Ok(expected)));
     }
+    // A changed cluster waits for its endpoints again, without requesting them.
+    plan.clusters.get_mut("query").unwrap().connect_timeout *= 2;
+    envoy.apply(&update(&plan, &home));
+    assert_eq!(call::tcp(ports[0]).as_deref(), Ok("near"));
+    assert_eq!(envoy.proxy.stat("", "init_fetch_timeout"), Ok(0));
     wait("the calls are logged", || {
         let log = std::fs::read_to_string(&*plan.access_logs.path).map_err(|e| e.to_string())?;
         log.contains(r#""upstream_cluster":"right""#).then_some(()).ok_or(log)
