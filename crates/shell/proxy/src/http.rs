@@ -1,8 +1,8 @@
 //! HTTP/1.1, HTTP/2 and gRPC forwarding, for filter chains of any direction.
 //!
 //! ```text
-//! serve ─► exchange: sanitize, normalize, authorize, route ─► upstream: select, send, retry ─► pool
-//! ```
+//! serve ─► exchange: sanitize, normalize, authorize, route ─► upstream: select, send, retry ─►
+//! pool ```
 //!
 //! Every request reads the current filter chain, so a new intention or route applies to the next
 //! request of an open connection. The decisions themselves are made by [`mesh::request`].

@@ -62,8 +62,8 @@ pub enum UpstreamTls {
         peer: Str,
         /// In lowercase.
         sni: Str,
-        /// The server's certificate must have one of these URIs. Never empty. Local IDs are compared
-        /// without regard to ASCII case, as the catalog compares service names.
+        /// The server's certificate must have one of these URIs. Never empty. Local IDs are
+        /// compared without regard to ASCII case, as the catalog compares service names.
         spiffe_ids: Vec<Str>,
     },
     /// Files on a terminating gateway's machine. Empty strings are unset, except `ca_file`.

@@ -20,7 +20,8 @@ impl Reader<'_> {
 
     /// Returns the routes that the default partition's mesh gateways provide for the servers,
     /// sorted by server name. There is one per name: that of a secret exchange in progress, else of
-    /// the most recently changed peering, else of a deleted peering that has yet to notify its peer.
+    /// the most recently changed peering, else of a deleted peering that has yet to notify its
+    /// peer.
     pub fn peer_routes(&self) -> Vec<PeerRoute> {
         if !self.peers_through_gateways() {
             return Vec::new();

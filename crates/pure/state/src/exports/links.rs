@@ -36,8 +36,8 @@ pub(super) fn has_mesh_gateway(reader: &Reader<'_>, partition: &str) -> bool {
     !reader.range(&reader.store.services_by_kind, &prefix).is_empty()
 }
 
-/// Returns the datacenter in which the partition's mesh gateways compile discovery chains, or `None`
-/// if there is no gateway. The store knows its datacenter only from the nodes.
+/// Returns the datacenter in which the partition's mesh gateways compile discovery chains, or
+/// `None` if there is no gateway. The store knows its datacenter only from the nodes.
 pub(super) fn gateway_datacenter(reader: &Reader<'_>, partition: &str) -> Option<Str> {
     let prefix = kind_prefix(&Scope::local(partition), MESH_GATEWAY);
     let (index, _) = *reader.range(&reader.store.services_by_kind, &prefix).first()?;

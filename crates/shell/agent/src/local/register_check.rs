@@ -140,7 +140,8 @@ impl Shared {
             let report = disk.ttl_states.remove(&id).map(|report| (report.status, report.output));
             let is_ttl = |d: &CheckDefinition| d.kind() == Some(model::agent::CheckKind::Ttl);
             let report = report.filter(|_| definition.as_ref().is_some_and(is_ttl));
-            // A TTL check may have no report, or one that expired while no agent could take another.
+            // A TTL check may have no report, or one that expired while no agent could take
+            // another.
             let has_own_status =
                 |d: &CheckDefinition| d.kind() != Some(model::agent::CheckKind::Alias);
             let last_status = disk.last_statuses.remove(&id);

@@ -153,7 +153,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns `true` if any instance of a kind is registered, regardless of its health and of ACLs.
+    /// Returns `true` if any instance of a kind is registered, regardless of its health and of
+    /// ACLs.
     pub fn has_instance_of_kind(&self, scope: &Scope, kind: &str) -> bool {
         !self.range(&self.store.services_by_kind, &kind_prefix(scope, kind)).is_empty()
     }
