@@ -194,7 +194,10 @@ async fn register_sidecar(exporting: &Server, number: usize, status: &str) -> Re
     let proxy = json!({"DestinationServiceName": format!("other-{number}")});
     let body = json!({
         "Node": format!("node-{number}"), "Address": "127.0.0.1",
-        "Service": {"Kind": "connect-proxy", "Service": id, "Port": 20_000 + number, "Proxy": proxy},
+        "Service": {
+            "Kind": "connect-proxy", "Service": id, "Port": 20_000 + number, "Proxy": proxy,
+            "Weights": {"Passing": 2, "Warning": 1},
+        },
         "Check": {"CheckID": id, "Name": "listens", "ServiceID": id, "Status": status},
     });
     put(exporting, "/v1/catalog/register", body).await
@@ -228,7 +231,8 @@ async fn measure_health_change(exporting: &Server, gateway: u32) -> Result<f64, 
     };
     exporting.wait_until_idle().await?;
     let mut costs = Vec::new();
-    for status in ["critical", "passing"].into_iter().cycle().take(REPETITIONS) {
+    // A gateway would learn of the loss of the last healthy instance only after a delay.
+    for status in ["warning", "passing"].into_iter().cycle().take(REPETITIONS) {
         let before = cpu_time()?;
         register_sidecar(exporting, 0, status).await?;
         sleep(SETTLE_DELAY).await;

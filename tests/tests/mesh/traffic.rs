@@ -309,7 +309,9 @@ fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     wait_for("api", &["near"]);
     guide.write(&east, "api-splitter.hcl");
     wait_for("api", &["near", "far"]);
-    traffic.into_iter().for_each(Traffic::assert_no_failures);
+    let [through_envoy, through_built_in] = traffic;
+    through_envoy.assert_no_failures();
+    through_built_in.assert_no_failures();
 
     // Each of the exporter's two timeouts ends a request, also after a failover.
     east.delete_config("service-splitter", "api");

@@ -135,6 +135,23 @@ impl Plan {
         queries.collect()
     }
 
+    /// Returns `true` if `endpoints` leave a mesh gateway without an instance of a local service,
+    /// and the gateway has no failover of its own for it.
+    pub fn is_export_outage(&self, query: &EndpointsQuery, endpoints: &Endpoints) -> bool {
+        let has_query = |name: &Str| {
+            let discovery = self.clusters.get(name).map(|cluster| &cluster.discovery);
+            matches!(discovery, Some(Discovery::Query(own)) if own == query)
+        };
+        let has_fallback = |cluster: &Cluster| match &cluster.discovery {
+            Discovery::Failover(members) => members.iter().rev().skip(1).any(has_query),
+            _ => false,
+        };
+        self.kind == ProxyKind::MeshGateway
+            && matches!(query, EndpointsQuery::Connect { scope, .. } if scope.is_local())
+            && matches!(endpoints.error, Some(UpstreamError::Unhealthy | UpstreamError::NoInstance))
+            && !self.clusters.values().any(has_fallback)
+    }
+
     /// Returns the trust of a filter chain that accepts callers from `peers`.
     pub fn trust_for(&self, peers: &BTreeSet<Str>) -> Trust {
         let bundle = |peer: &Str| Some((peer.clone(), self.trust.peers.get(peer)?.clone()));

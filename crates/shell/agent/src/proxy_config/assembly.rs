@@ -3,7 +3,11 @@
 //! A new plan is held back until all of its endpoints and leaf certificates have a value. Until
 //! then, the proxy keeps receiving the changes for its current plan.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use mesh::{
     plan::{Plan, StreamError, Update},
@@ -15,6 +19,9 @@ use super::feed::{Feed, FeedId, Subscriber, Topic, Value};
 
 /// Maximum time for which an additional leaf certificate delays a plan, which may hold a denial.
 const LEAF_TIMEOUT: Duration = Duration::from_millis(500);
+/// Time for which a mesh gateway keeps calling an export that has lost its last healthy instance.
+/// Peers learn of the loss after the gateway, and their calls would fail until they fail over.
+const OUTAGE_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 pub(super) struct Assembly {
@@ -23,6 +30,8 @@ pub(super) struct Assembly {
     /// The last plan that was delivered, and the feeds that it names.
     current: Option<(Arc<Plan>, BTreeSet<FeedId>)>,
     pending: Option<Pending>,
+    /// The feeds whose change waits for [`OUTAGE_DELAY`], with the end of the wait.
+    delayed: BTreeMap<FeedId, Instant>,
 }
 
 #[derive(Debug)]
@@ -37,7 +46,7 @@ struct Pending {
 
 impl Assembly {
     pub(super) const fn new(subscriber: Subscriber) -> Self {
-        Self { subscriber, plan_feed: None, current: None, pending: None }
+        Self { subscriber, plan_feed: None, current: None, pending: None, delayed: BTreeMap::new() }
     }
 
     pub(super) const fn subscriber(&self) -> &Subscriber {
@@ -53,6 +62,7 @@ impl Assembly {
     /// Returns everything that has changed since the last update, if anything has.
     pub(super) fn collect(&mut self, now: Instant) -> Result<Option<Update>, StreamError> {
         let mut changed = self.subscriber.take_changed();
+        self.delay_outages(&mut changed, now);
         if let Some(id) = self.plan_feed.filter(|id| changed.contains(id))
             && let Some(Value::Plan(result)) = self.value(id)
         {
@@ -93,10 +103,37 @@ impl Assembly {
         Ok((!is_empty).then_some(update))
     }
 
-    /// Returns the time at which [`Self::collect`] may deliver a plan without a further change.
+    /// Returns the time at which [`Self::collect`] may deliver an update without a further change.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let pending = self.pending.as_ref().filter(|_| self.current.is_some())?;
-        Some(pending.since + LEAF_TIMEOUT).filter(|at| *at > now)
+        let pending = self.pending.as_ref().filter(|_| self.current.is_some());
+        let plan = pending.map(|pending| pending.since + LEAF_TIMEOUT);
+        self.delayed.values().copied().chain(plan).filter(|at| *at > now).min()
+    }
+
+    /// Takes the changes that must wait out of `changed`, and adds those whose wait has ended.
+    fn delay_outages(&mut self, changed: &mut BTreeSet<FeedId>, now: Instant) {
+        changed.retain(|id| {
+            let is_delayed = self.is_export_outage(*id);
+            match is_delayed {
+                true => _ = self.delayed.entry(*id).or_insert(now + OUTAGE_DELAY),
+                false => _ = self.delayed.remove(id),
+            }
+            !is_delayed
+        });
+        changed.extend(self.delayed.extract_if(.., |_, end| *end <= now).map(|(id, _)| id));
+    }
+
+    fn is_export_outage(&self, id: FeedId) -> bool {
+        let Some(((plan, parts), feed)) = self.current.as_ref().zip(self.subscriber.feed(id))
+        else {
+            return false;
+        };
+        match (feed.topic(), feed.value()) {
+            (Topic::Endpoints(query), Some(Value::Endpoints(endpoints))) => {
+                parts.contains(&id) && plan.is_export_outage(query, &endpoints)
+            }
+            _ => false,
+        }
     }
 
     /// Returns `true` while the proxy waits for a plan or for one of its parts.
@@ -154,7 +191,7 @@ impl Assembly {
     }
 
     fn release_unused(&mut self) {
-        let Self { subscriber, plan_feed, current, pending } = self;
+        let Self { subscriber, plan_feed, current, pending, .. } = self;
         subscriber.retain(|id| {
             *plan_feed == Some(id)
                 || current.as_ref().is_some_and(|(_, parts)| parts.contains(&id))

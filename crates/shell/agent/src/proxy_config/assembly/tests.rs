@@ -4,7 +4,7 @@ use mesh::{
     DefaultPolicy, Trust,
     plan::{
         Cluster, Discovery, Endpoint, Endpoints, EndpointsQuery, Health, Identity, Leaf, ProxyKind,
-        UpstreamTls,
+        UpstreamError, UpstreamTls,
     },
     planner::ProxyRef,
 };
@@ -201,4 +201,45 @@ fn a_denial_is_reported_even_while_a_plan_is_incomplete() {
     let denial = StreamError::Denied("no".into());
     fixture.publish(&Topic::Plan(Box::new(plan_query("p"))), &Value::Plan(Err(denial.clone())));
     assert_eq!(proxy.collect(fixture.now), Err(denial));
+}
+
+#[test]
+fn a_mesh_gateway_learns_of_the_outage_of_an_export_after_a_delay() {
+    let (scope, namespace, name) = (Scope::default(), "default".into(), "db".into());
+    let query =
+        EndpointsQuery::Connect { scope, namespace, name, filter: "".into(), only_passing: false };
+    let set_error = |fixture: &Fixture, port: u16, error: Option<UpstreamError>| {
+        let endpoint = Endpoint { address: "h".into(), port, weight: 1, health: Health::Healthy };
+        let endpoints = Arc::new(Endpoints { endpoints: vec![endpoint], error });
+        fixture.publish(&Topic::Endpoints(query.clone()), &Value::Endpoints(endpoints));
+    };
+    for (kind, members, error, is_delayed) in [
+        (ProxyKind::MeshGateway, ["other", "db"], UpstreamError::Unhealthy, true),
+        (ProxyKind::MeshGateway, ["db", "other"], UpstreamError::Unhealthy, false),
+        (ProxyKind::MeshGateway, ["other", "db"], UpstreamError::FilteredByAcls, false),
+        (ProxyKind::Sidecar, ["other", "db"], UpstreamError::Unhealthy, false),
+    ] {
+        let mut fixture = Fixture::new();
+        let mut proxy = fixture.proxy("p", "t");
+        let clusters = [
+            ("db", Discovery::Query(query.clone())),
+            ("both", Discovery::Failover(members.map(Into::into).into())),
+        ];
+        let clusters = clusters.map(|(name, from)| (name.into(), Cluster::new(name.into(), from)));
+        let plan = Plan { kind, clusters: clusters.into(), ..plan(&[]) };
+        fixture.publish(&Topic::Plan(Box::new(plan_query("p"))), &Value::Plan(Ok(Arc::new(plan))));
+        assert_eq!(fixture.collect(&mut proxy), "");
+        set_error(&fixture, 1, Some(error));
+        assert_eq!(fixture.collect(&mut proxy), "plan 1", "the first value never waits");
+        set_error(&fixture, 2, Some(error));
+        assert_eq!(fixture.collect(&mut proxy), if is_delayed { "" } else { "2" });
+        set_error(&fixture, 3, None);
+        assert_eq!((&*fixture.collect(&mut proxy), proxy.deadline(fixture.now)), ("3", None));
+        if is_delayed {
+            set_error(&fixture, 4, Some(error));
+            assert_eq!(fixture.collect(&mut proxy), "");
+            fixture.now = proxy.deadline(fixture.now).unwrap();
+            assert_eq!(fixture.collect(&mut proxy), "4");
+        }
+    }
 }
