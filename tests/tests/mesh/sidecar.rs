@@ -17,6 +17,8 @@ use crate::page;
 fn calls_through_a_client_agent_with_acls_and_tls() {
     let scratch = Scratch::new("envoy-sidecar").unwrap();
     let cluster = ClusterSpec::new("dc1").with_acls().with_client_agent().with_grpc_tls();
+    // The three sidecars exceed this rate, so the agent must repeat their signing requests.
+    let cluster = cluster.with_hcl("connect { ca_config { csr_max_per_second = 0.5 } }");
     let cluster = cluster.start(&scratch);
     let (db_backend, api_backend) = (TcpBackend::start("db"), HttpBackend::start("api"));
     cluster.set_protocol("api", "http");
