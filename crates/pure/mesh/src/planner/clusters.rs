@@ -110,6 +110,10 @@ impl Builder<'_> {
         let bundle = match self.peer_bundle(partition, peer) {
             Ok(bundle) => bundle,
             Err(error) => {
+                // A misspelled failover target would otherwise go unnoticed until it is needed.
+                if error == UpstreamError::UnknownPeer {
+                    self.warn(format!("{description} cannot be called: {error}"));
+                }
                 let name = format!("{name}.{namespace}.{peer}.external");
                 return NamedCluster::unavailable(name, &description, error);
             }

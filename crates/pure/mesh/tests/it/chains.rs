@@ -100,6 +100,7 @@ fn fails_over_to_peers_by_resolver_or_sameness_group() {
         let before = plan(&cluster);
         let members: Vec<_> = (0..3).map(|i| format!("failover-target~{i}~{DB}").into()).collect();
         assert_eq!(before.clusters[DB].discovery, Discovery::Failover(members.clone()), "{kind}");
+        assert!(before.warnings[0].starts_with("db at peer unknown cannot be called: there is no"));
         assert_eq!(tls(&before, &members[0])[..2], ["", DB]);
         assert_eq!(tls(&before, &members[2])[..2], ["east", "db.sni"]);
         assert_eq!(ports(&cluster, "db:"), Ok(vec![2, 3]));
