@@ -58,7 +58,7 @@ async fn connect_tls(port: u16, server_name: &str) -> Channel {
             tls.connect(name, socket).await.map(TokioIo::new)
         }
     });
-    Endpoint::from_static("http://localhost").connect_with_connector(connector).await.unwrap()
+    Endpoint::from_static("http://localhost").connect_with_connector_lazy(connector)
 }
 
 impl Client {
@@ -347,6 +347,15 @@ fn xds_is_not_served_to_peers() {
     bare.datacenter.leader();
     "auto".clone_into(&mut bare.node);
     assert_eq!(first_response(&bare, "localhost"), Ok(()));
+
+    let verifying = format!("{client}\ntls {{ grpc {{ verify_incoming = true }} }}");
+    bare.datacenter.define("verifying", Role::Client).extra_hcl = verifying;
+    bare.datacenter.launch("verifying");
+    bare.datacenter.leader();
+    "verifying".clone_into(&mut bare.node);
+    for name in ["localhost", "server.bare.peering.consul"] {
+        assert!(first_response(&bare, name).is_err(), "{name} needs no client certificate");
+    }
 }
 
 #[test]

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     AgentTokens, ApiListeners, AuditLog, Connections, Events, LeafCertCache, StartError,
-    ads::{AdsContext, AdsService},
+    ads::{AdsContext, AdsService, exposure_warning},
     cluster_catalog::ClusterCatalog,
     configuration::auto_reload::FileWatcher,
     local::{Local, LocalError},
@@ -192,6 +192,9 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
 /// Serves the gRPC ports. Every agent serves xDS, and a server also serves peering.
 fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
     let shared = &agent.shared;
+    if let Some(warning) = exposure_warning(&shared.startup_config) {
+        tracing::warn!("{warning}");
+    }
     let ads = AdsService::new(AdsContext {
         configs: shared.proxy_configs.clone(),
         local: shared.local.clone(),
@@ -201,7 +204,6 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
         opening: Connections::default(),
         is_connect_enabled: shared.startup_config.connect.enabled,
         has_acls: shared.startup_config.acl.enabled,
-        is_server: shared.startup_config.server,
         warnings: server::ThrottledLog::default(),
         ack_timeout: shared.startup_config.performance.grpc_keepalive_timeout,
         tasks: shared.tasks.clone(),
@@ -210,7 +212,7 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
     let services = Grpc::new(
         agent.server().map(server::Server::grpc_routes).unwrap_or_default().add_service(ads),
         Arc::clone(&agent.shared.tls),
-        &agent.startup_config().performance,
+        &shared.startup_config,
         agent.shared.tasks.clone(),
         agent.stopping().clone(),
     );

@@ -46,8 +46,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Transport for S {}
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct GrpcClient {
     pub(crate) ip: IpAddr,
-    /// `true` if the agent presented its certificate from the cluster's CA.
-    pub(crate) has_cluster_certificate: bool,
+    /// `true` if a server presented its peering certificate.
+    pub(crate) has_peering_certificate: bool,
 }
 
 /// State shared by all gRPC connections.
@@ -55,6 +55,7 @@ pub(crate) struct GrpcClient {
 pub(crate) struct Grpc {
     routes: Routes,
     tls: Arc<ListenerTls>,
+    is_server: bool,
     handshakes: Connections,
     /// HTTP/2 keepalive interval and timeout.
     keepalive: [Duration; 2],
@@ -66,14 +67,15 @@ impl Grpc {
     pub(crate) fn new(
         routes: Routes,
         tls: Arc<ListenerTls>,
-        performance: &config::Performance,
+        config: &config::AgentConfig,
         tasks: TaskTracker,
         stopping: CancellationToken,
     ) -> Self {
         let handshakes = Connections::default();
+        let (is_server, performance) = (config.server, &config.performance);
         let keepalive = [performance.grpc_keepalive_interval, performance.grpc_keepalive_timeout];
         let routes = routes.prepare();
-        Self { routes, tls, handshakes, keepalive, tasks, stopping }
+        Self { routes, tls, is_server, handshakes, keepalive, tasks, stopping }
     }
 
     /// Accepts connections until the agent stops. Unless `tls_only`, both plaintext and TLS are
@@ -132,15 +134,14 @@ impl Grpc {
             return Ok(());
         };
         let stream = Rewound::new(first, stream);
-        let mut client = GrpcClient { ip: client, has_cluster_certificate: false };
+        let mut client = GrpcClient { ip: client, has_peering_certificate: false };
         let stream: Box<dyn Transport> = if !tls_only && first != TLS_HANDSHAKE {
             Box::new(stream)
         } else {
             // Boxed, so that the handshake's state is freed once it has finished.
             match Box::pin(self.with_handshake_timeout(self.accept_tls(stream))).await? {
-                Some(stream) => {
-                    let server_name = stream.get_ref().1.server_name();
-                    client.has_cluster_certificate = self.tls.uses_peering_certificate(server_name);
+                Some((stream, has_peering_certificate)) => {
+                    client.has_peering_certificate = has_peering_certificate;
                     Box::new(stream)
                 }
                 None => return Ok(()),
@@ -149,12 +150,17 @@ impl Grpc {
         self.serve_http2(stream, client, permit).await
     }
 
-    /// Performs the TLS handshake. SNI selects the certificate and whether a client certificate is
-    /// required.
-    async fn accept_tls<S: Transport>(&self, stream: S) -> io::Result<TlsStream<S>> {
+    /// Performs the TLS handshake. On a server, SNI selects the certificate and whether a client
+    /// certificate is required. Also returns `true` if the peering certificate was presented.
+    async fn accept_tls<S: Transport>(&self, stream: S) -> io::Result<(TlsStream<S>, bool)> {
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        let config = self.tls.grpc(hello.client_hello().server_name());
-        hello.into_stream(config).await
+        let (config, is_peering) = {
+            let hello = hello.client_hello();
+            // A client agent has no peers, so no name exempts a caller from `verify_incoming`.
+            let name = hello.server_name().filter(|_| self.is_server);
+            (self.tls.grpc(name), self.is_server && self.tls.uses_peering_certificate(name))
+        };
+        Ok((hello.into_stream(config).await?, is_peering))
     }
 
     /// Runs a handshake step with a timeout. Returns `None` if the agent stops.
