@@ -23,11 +23,12 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 pub use affected::Affected;
+pub use links::has_mesh_gateway;
 pub use mesh::{MeshExport, export_chain, is_mesh_service, terminating_gateways};
 
 use self::{
     consumers::ConsumerResolver,
-    links::{chain_name, chain_names, has_mesh_gateway},
+    links::{chain_name, chain_names},
 };
 use crate::{
     Reader, Store,

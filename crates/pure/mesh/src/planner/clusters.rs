@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::{
     Scope, Str, Tenancy,
-    catalog::{MESH_GATEWAY, PeerMeta},
+    catalog::PeerMeta,
     config_entry::{PassiveHealthCheck, Subset, UpstreamLimits},
     connect::service_sni,
 };
@@ -165,7 +165,7 @@ impl Builder<'_> {
     /// Returns `true` if the partition has a mesh gateway, and warns otherwise. A gateway that is
     /// unhealthy, or hidden from the token, is no reason to bypass it.
     fn check_local_gateway(&mut self, partition: &Str) -> bool {
-        let exists = self.reader.has_instance_of_kind(&Scope::local(partition), MESH_GATEWAY);
+        let exists = state::exports::has_mesh_gateway(self.reader, partition);
         if !exists {
             self.warn(
                 "calls to peers bypass the local mesh gateway, because none is registered; run \

@@ -31,7 +31,8 @@ pub(super) fn entry_name(entry: &ConfigEntry) -> QualifiedName {
 }
 
 /// Returns `true` if a mesh gateway is registered in the partition, healthy or not.
-pub(super) fn has_mesh_gateway(reader: &Reader<'_>, partition: &str) -> bool {
+/// Returns `true` if a mesh gateway is registered, regardless of its health and of ACLs.
+pub fn has_mesh_gateway(reader: &Reader<'_>, partition: &str) -> bool {
     let prefix = kind_prefix(&Scope::local(partition), MESH_GATEWAY);
     !reader.range(&reader.store.services_by_kind, &prefix).is_empty()
 }

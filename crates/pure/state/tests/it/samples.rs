@@ -169,6 +169,13 @@ fn imported_service() -> Value {
     })
 }
 
+fn kv(key: &str) -> Value {
+    json!({
+        "LockIndex": 0, "Key": key, "Flags": 42, "Value": "aGVsbG8=", "Partition": "default",
+        "Namespace": "default", "CreateIndex": 0, "ModifyIndex": 0,
+    })
+}
+
 /// Returns a sample of every form of every command, ordered so that applying them populates nearly
 /// every table.
 pub(crate) fn commands() -> Vec<Command> {
@@ -176,12 +183,6 @@ pub(crate) fn commands() -> Vec<Command> {
         "scope": {"partition": "default", "peer": ""}, "node": node(), "skip_node_update": false,
         "service": service(), "checks": [check()],
     });
-    let kv = |key: &str| {
-        json!({
-            "LockIndex": 0, "Key": key, "Flags": 42, "Value": "aGVsbG8=", "Partition": "default",
-            "Namespace": "default", "CreateIndex": 0, "ModifyIndex": 0,
-        })
-    };
     let bundle = json!({
         "TrustDomain": "x.consul", "PeerName": "beta", "Partition": "default",
         "RootPEMs": ["-----BEGIN CERTIFICATE-----\n"], "ExportedPartition": "default",

@@ -153,12 +153,6 @@ impl Reader<'_> {
         }
     }
 
-    /// Returns `true` if any instance of a kind is registered, regardless of its health and of
-    /// ACLs.
-    pub fn has_instance_of_kind(&self, scope: &Scope, kind: &str) -> bool {
-        !self.range(&self.store.services_by_kind, &kind_prefix(scope, kind)).is_empty()
-    }
-
     /// Returns the instances of a kind such as `mesh-gateway`, ordered by namespace, service name,
     /// node name and service ID.
     pub(crate) fn instances_of_kind(&self, scope: &Scope, kind: &str) -> Vec<CheckServiceNode> {
