@@ -11,7 +11,7 @@ use product_tests::binary::{self, Build};
 use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::mesh::{self, ClusterSpec, MANAGEMENT_TOKEN, MeshCluster, Proxy, ServiceSpec};
 use product_tests::scratch::Scratch;
-use product_tests::{http, ports};
+use product_tests::{http, namespace, ports};
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
@@ -304,6 +304,33 @@ fn a_rejected_cluster_is_critical_only_in_the_first_configuration() {
     assert_eq!(reject(true, "after a reconnection"), "warning");
     assert_eq!(reject(false, "after a restart of Envoy"), "critical");
     assert_eq!(reject(true, "after another reconnection"), "critical");
+}
+
+#[test]
+fn without_acls_other_machines_get_xds_only_if_they_get_the_http_api() {
+    const AGENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
+    const OTHER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
+    namespace::isolate_unprivileged(|| {
+        namespace::shell(&format!("ip addr add {AGENT} dev lo && ip addr add {OTHER} dev lo"));
+        let scratch = Scratch::new("ads-remote").unwrap();
+        for (name, listener, from_other) in
+            [("closed", "dns", Err(Code::PermissionDenied)), ("open", "http", Ok(()))]
+        {
+            let both = format!("\"127.0.0.1 {AGENT}\"");
+            let hcl = format!("addresses {{\ngrpc = {both}\n{listener} = {both}\n}}");
+            let cluster = ClusterSpec::new(name).with_hcl(&hcl).start(&scratch);
+            let proxy = cluster.register(ServiceSpec::client("web")).proxy_id;
+            let port = cluster.get("/v1/agent/self")["xDS"]["Ports"]["Plaintext"].as_u64().unwrap();
+            for (source, expected) in [(AGENT, Ok(())), (OTHER, from_other)] {
+                let endpoint = Endpoint::from_shared(format!("http://{AGENT}:{port}")).unwrap();
+                let endpoint = endpoint.local_address(Some(source.into()));
+                let channel = async { endpoint.connect().await.unwrap() };
+                let response = Client::open(channel, &proxy, "", 40).and_then(|mut it| it.next());
+                let response = response.map(drop).map_err(|status| status.code());
+                assert_eq!(response, expected, "{name}, from {source}");
+            }
+        }
+    });
 }
 
 #[test]

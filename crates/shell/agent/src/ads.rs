@@ -4,6 +4,7 @@
 //! [`stream`] then connects a [`ConfigWatch`](crate::proxy_config::ConfigWatch), a renderer and the
 //! protocol's state machine.
 
+pub(crate) mod exposure;
 mod node;
 mod stream;
 
@@ -18,7 +19,6 @@ use std::{
     time::Duration,
 };
 
-use config::{AgentConfig, ListenAddr};
 use futures_util::{
     FutureExt, StreamExt,
     future::BoxFuture,
@@ -76,6 +76,7 @@ pub(crate) struct AdsContext {
     pub(crate) opening: Connections,
     pub(crate) is_connect_enabled: bool,
     pub(crate) has_acls: bool,
+    pub(crate) refuses_anonymous_remote_clients: bool,
     /// Limits the warnings about streams, because Envoy reconnects every second or two.
     pub(crate) warnings: ThrottledLog,
     /// Time after which an Envoy that has not answered a response is reported.
@@ -90,30 +91,6 @@ pub(crate) struct StreamCounts {
     pub(crate) all: AtomicUsize,
     /// Streams without a token, and all streams if ACLs are disabled.
     pub(crate) unauthenticated: AtomicUsize,
-}
-
-/// Returns a warning if other machines can fetch the proxies' private keys without any credential.
-pub(crate) fn exposure_warning(config: &AgentConfig) -> Option<String> {
-    if config.acl.enabled || !config.connect.enabled {
-        return None;
-    }
-    let (listeners, tls) = (&config.listeners, &config.tls.grpc);
-    let has_certificate = tls.identity.is_some() || !config.server && config.tls.auto_encrypt.tls;
-    let over_tls = listeners.grpc_tls.iter().filter(|_| has_certificate && !tls.verify_incoming);
-    let exposed = listeners.grpc.iter().chain(over_tls).filter_map(|address| match address {
-        ListenAddr::Tcp(address) if !address.ip().to_canonical().is_loopback() => {
-            Some(address.to_string())
-        }
-        _ => None,
-    });
-    let addresses = exposed.collect::<Vec<_>>().join(", ");
-    (!addresses.is_empty()).then(|| {
-        format!(
-            "xDS listens on {addresses} without access control: any client that can reach it gets \
-             the private keys of all proxies; enable ACLs, or set tls.grpc.verify_incoming and \
-             expose only ports.grpc_tls"
-        )
-    })
 }
 
 impl AdsService {
@@ -166,17 +143,23 @@ impl AdsContext {
         let client = extensions.get::<GrpcClient>();
         // Peers reach that endpoint, also through mesh gateways, and need no client certificate.
         let client = client.filter(|client| !client.has_peering_certificate);
-        let client = client.map(|client| client.ip).ok_or_else(|| {
+        let client = client.ok_or_else(|| {
             Status::failed_precondition(
                 "xDS is not served with the peering certificate; set tls.grpc.cert_file in the \
                  agent's configuration, or use ports.grpc",
             )
         })?;
+        if self.refuses_anonymous_remote_clients && !client.is_local && !client.is_verified {
+            let text = "without ACLs, xDS is served to other machines only if the HTTP API is; \
+                        enable ACLs, or use ports.grpc_tls with tls.grpc.verify_incoming";
+            self.warn(&format!("xDS stream rejected: {text}"));
+            return Err(Status::permission_denied(text));
+        }
         let token = metadata.get(TOKEN_KEY).map(|value| value.to_str()).transpose();
         let token = token.map_err(|_| Status::unauthenticated("the ACL token is not ASCII"))?;
         let token = token.filter(|token| !token.is_empty()).map(|token| Secret::new(token.into()));
         let is_unauthenticated = token.is_none() || !self.has_acls;
-        let mut first = self.first_request(client, &mut requests).await?;
+        let mut first = self.first_request(client.ip, &mut requests).await?;
         let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
             self.warn(&format!("xDS stream rejected: {}", status.message()))
         })?;
@@ -239,36 +222,6 @@ impl AdsContext {
                 request?.ok_or_else(|| Status::invalid_argument("the stream has no request"))
             }
             Err(_) => Err(Status::deadline_exceeded("timed out waiting for the first request")),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use config::{AgentArgs, Environment, SourceRef, assemble};
-
-    use super::*;
-
-    #[test]
-    fn warns_only_if_other_machines_need_no_credential() {
-        const SERVER: &str = r#"server = true  data_dir = "d"  client_addr = "192.0.2.1""#;
-        const PLAINTEXT: &str = "ports { grpc = 8502 }";
-        const FILES: &str = r#"tls { grpc { cert_file = "c"  key_file = "k"  ca_file = "a" } }"#;
-        const VERIFY: &str = "tls { grpc { verify_incoming = true } }";
-        for (settings, is_exposed) in [
-            (&[][..], false),
-            (&[PLAINTEXT], true),
-            (&[PLAINTEXT, r#"addresses { grpc = "127.0.0.1" }"#], false),
-            (&[PLAINTEXT, "acl { enabled = true }"], false),
-            (&[FILES], true),
-            (&[FILES, VERIFY], false),
-            (&[FILES, VERIFY, PLAINTEXT], true),
-        ] {
-            let sources = [SERVER].iter().chain(settings).map(|hcl| SourceRef::Hcl((*hcl).into()));
-            let args = AgentArgs { sources: sources.collect(), ..AgentArgs::default() };
-            let (merged, _) = assemble(&args, &[]).unwrap();
-            let (config, _) = AgentConfig::build(merged, &Environment::example()).unwrap();
-            assert_eq!(exposure_warning(&config).is_some(), is_exposed, "{settings:?}");
         }
     }
 }

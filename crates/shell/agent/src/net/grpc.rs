@@ -48,6 +48,16 @@ pub(crate) struct GrpcClient {
     pub(crate) ip: IpAddr,
     /// `true` if a server presented its peering certificate.
     pub(crate) has_peering_certificate: bool,
+    /// `true` if the client runs on this machine.
+    pub(crate) is_local: bool,
+    /// `true` if the client presented a certificate that `verify_incoming` accepted.
+    pub(crate) is_verified: bool,
+}
+
+impl GrpcClient {
+    const fn new(ip: IpAddr, is_local: bool) -> Self {
+        Self { ip, has_peering_certificate: false, is_local, is_verified: false }
+    }
 }
 
 /// State shared by all gRPC connections.
@@ -101,19 +111,23 @@ impl Grpc {
                 let (stream, client) = listener.accept().await?;
                 // This fails only if the client has already disconnected, which a read detects.
                 let _ = stream.set_nodelay(true);
-                self.spawn_connection(stream, client.ip(), tls_only);
+                let ip = client.ip();
+                let is_local = ip.to_canonical().is_loopback()
+                    || stream.local_addr().is_ok_and(|local| local.ip() == ip);
+                self.spawn_connection(stream, GrpcClient::new(ip, is_local), tls_only);
             }
             Listener::Unix(listener) => {
-                self.spawn_connection(listener.accept().await?.0, UNIX_CLIENT, tls_only);
+                let client = GrpcClient::new(UNIX_CLIENT, true);
+                self.spawn_connection(listener.accept().await?.0, client, tls_only);
             }
         }
         Ok(())
     }
 
-    fn spawn_connection(&self, stream: impl Transport, client: IpAddr, tls_only: bool) {
+    fn spawn_connection(&self, stream: impl Transport, client: GrpcClient, tls_only: bool) {
         let this = self.clone();
-        let Some(permit) = this.handshakes.try_acquire(client, MAX_HANDSHAKES_PER_CLIENT) else {
-            tracing::debug!(%client, "gRPC connection dropped: too many pending handshakes from this client");
+        let Some(permit) = this.handshakes.try_acquire(client.ip, MAX_HANDSHAKES_PER_CLIENT) else {
+            tracing::debug!(client = %client.ip, "gRPC connection dropped: too many pending handshakes from this client");
             return;
         };
         self.tasks.spawn(async move {
@@ -126,7 +140,7 @@ impl Grpc {
     async fn serve_connection(
         &self,
         mut stream: impl Transport,
-        client: IpAddr,
+        mut client: GrpcClient,
         permit: ConnectionPermit,
         tls_only: bool,
     ) -> io::Result<()> {
@@ -134,7 +148,6 @@ impl Grpc {
             return Ok(());
         };
         let stream = Rewound::new(first, stream);
-        let mut client = GrpcClient { ip: client, has_peering_certificate: false };
         let stream: Box<dyn Transport> = if !tls_only && first != TLS_HANDSHAKE {
             Box::new(stream)
         } else {
@@ -142,6 +155,7 @@ impl Grpc {
             match Box::pin(self.with_handshake_timeout(self.accept_tls(stream))).await? {
                 Some((stream, has_peering_certificate)) => {
                     client.has_peering_certificate = has_peering_certificate;
+                    client.is_verified = stream.get_ref().1.peer_certificates().is_some();
                     Box::new(stream)
                 }
                 None => return Ok(()),

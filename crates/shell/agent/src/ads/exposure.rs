@@ -1,0 +1,73 @@
+//! Decides which clients get xDS, and with it the proxies' private keys, if ACLs are disabled.
+
+use std::net::SocketAddr;
+
+use config::{AgentConfig, ListenAddr};
+
+/// Returns `true` if a client on another machine needs a client certificate.
+///
+/// The HTTP API hands out the same keys. An operator who keeps it from other machines may still
+/// open a gRPC port to peers, which must not reveal more.
+pub(crate) fn refuses_anonymous_remote_clients(config: &AgentConfig) -> bool {
+    let listeners = &config.listeners;
+    let https = listeners.https.iter().filter(|_| !config.tls.https.verify_incoming);
+    !config.acl.enabled && listeners.http.iter().chain(https).find_map(non_loopback).is_none()
+}
+
+fn non_loopback(address: &ListenAddr) -> Option<&SocketAddr> {
+    match address {
+        ListenAddr::Tcp(address) if !address.ip().to_canonical().is_loopback() => Some(address),
+        _ => None,
+    }
+}
+
+/// Returns a warning if other machines can fetch the proxies' private keys without any credential.
+pub(crate) fn exposure_warning(config: &AgentConfig) -> Option<String> {
+    if config.acl.enabled || !config.connect.enabled || refuses_anonymous_remote_clients(config) {
+        return None;
+    }
+    let (listeners, tls) = (&config.listeners, &config.tls.grpc);
+    let has_certificate = tls.identity.is_some() || !config.server && config.tls.auto_encrypt.tls;
+    let over_tls = listeners.grpc_tls.iter().filter(|_| has_certificate && !tls.verify_incoming);
+    let exposed = listeners.grpc.iter().chain(over_tls).filter_map(non_loopback);
+    let exposed = exposed.map(ToString::to_string);
+    let addresses = exposed.collect::<Vec<_>>().join(", ");
+    (!addresses.is_empty()).then(|| {
+        format!(
+            "xDS listens on {addresses} without access control: any client that can reach it gets \
+             the private keys of all proxies; enable ACLs, or set tls.grpc.verify_incoming and \
+             expose only ports.grpc_tls"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use config::{AgentArgs, Environment, SourceRef, assemble};
+
+    use super::*;
+
+    #[test]
+    fn warns_only_if_other_machines_need_no_credential() {
+        const SERVER: &str = r#"server = true  data_dir = "d"  client_addr = "192.0.2.1""#;
+        const PLAINTEXT: &str = "ports { grpc = 8502 }";
+        const FILES: &str = r#"tls { grpc { cert_file = "c"  key_file = "k"  ca_file = "a" } }"#;
+        const VERIFY: &str = "tls { grpc { verify_incoming = true } }";
+        for (settings, is_exposed) in [
+            (&[][..], false),
+            (&[PLAINTEXT], true),
+            (&[PLAINTEXT, r#"addresses { grpc = "127.0.0.1" }"#], false),
+            (&[PLAINTEXT, r#"addresses { http = "127.0.0.1" }"#], false),
+            (&[PLAINTEXT, "acl { enabled = true }"], false),
+            (&[FILES], true),
+            (&[FILES, VERIFY], false),
+            (&[FILES, VERIFY, PLAINTEXT], true),
+        ] {
+            let sources = [SERVER].iter().chain(settings).map(|hcl| SourceRef::Hcl((*hcl).into()));
+            let args = AgentArgs { sources: sources.collect(), ..AgentArgs::default() };
+            let (merged, _) = assemble(&args, &[]).unwrap();
+            let (config, _) = AgentConfig::build(merged, &Environment::example()).unwrap();
+            assert_eq!(exposure_warning(&config).is_some(), is_exposed, "{settings:?}");
+        }
+    }
+}
