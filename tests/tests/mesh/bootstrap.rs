@@ -101,6 +101,7 @@ fn register_services(cluster: &MeshCluster) {
     cluster.wait_for("/v1/catalog/service/metrics-sidecar-proxy", |rows| rows[0].is_object());
 }
 
+/// Covers mesh/E-19.
 #[test]
 fn generated_bootstraps_are_valid_and_equal_consuls() {
     let scratch = Scratch::new("bootstrap").unwrap();

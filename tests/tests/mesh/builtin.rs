@@ -48,6 +48,7 @@ fn call_unix(path: &Path) -> Result<String, String> {
     reply.strip_suffix(":hello\n").map(str::to_owned).ok_or(reply)
 }
 
+/// Covers mesh/E-14.
 #[test]
 fn unix_upstream_follows_a_subset_and_fails_over_through_a_gateway() {
     let scratch = Scratch::new("builtin-failover").unwrap();

@@ -85,6 +85,7 @@ fn listener_updates(proxies: &[&RunningProxy]) -> Vec<u64> {
     envoys.map(|envoy| envoy.stat("listener_manager.listener_modified", "").unwrap()).collect()
 }
 
+/// Covers mesh/E-7, mesh/E-8, mesh/E-9.
 #[test]
 fn no_call_fails_across_rotations_an_election_and_restarts() {
     let scratch = Scratch::new("continuity").unwrap();

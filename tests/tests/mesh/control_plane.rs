@@ -116,6 +116,7 @@ fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
 }
 
 /// Covers `peering/I-26` in `docs/internals/peering-tests.md`.
+/// Covers mesh/E-13.
 #[test]
 fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
     let scratch = Scratch::new("mesh-control-plane").unwrap();
@@ -175,6 +176,7 @@ fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
 }
 
 /// Covers `peering/I-17` in `docs/internals/peering-tests.md`.
+/// Covers mesh/M-4, mesh/M-21.
 #[test]
 fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     let scratch = Scratch::new("mesh-imported-health").unwrap();

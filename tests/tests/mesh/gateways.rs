@@ -304,6 +304,8 @@ fn remove_gateway(cluster: &MeshCluster, gateway: RunningProxy) {
     cluster.deregister(&gateway.id);
 }
 
+/// Covers mesh/M-11, mesh/M-21, mesh/E-1, mesh/E-2, mesh/E-3, mesh/E-10, mesh/E-11, mesh/E-12,
+/// mesh/E-15.
 #[test]
 fn every_mix_of_proxies_calls_through_gateways() {
     let scratch = Scratch::new("gateways").unwrap();

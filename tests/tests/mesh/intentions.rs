@@ -77,6 +77,7 @@ const DESTINATIONS: [(&str, &str, Proxy); 6] = [
     ("tcp-builtin", "tcp", Proxy::BuiltIn),
 ];
 
+/// Covers mesh/M-8, mesh/E-2, mesh/E-4, mesh/E-5, mesh/E-17.
 #[test]
 fn api_cli_envoy_and_built_in_proxy_agree_on_call_table() {
     let scratch = Scratch::new("intentions").unwrap();

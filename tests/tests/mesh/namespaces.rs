@@ -199,6 +199,7 @@ fn get(socket: &Path, path: &str, expected: &str) -> Result<(), String> {
     exchange(socket, &request, expected)
 }
 
+/// Covers mesh/M-16, mesh/E-13.
 #[test]
 fn gateways_are_the_only_route_between_clusters_with_acls() {
     namespace::isolate_unprivileged(|| {

@@ -129,6 +129,7 @@ impl Inbound {
     }
 }
 
+/// Covers mesh/M-8.
 #[test]
 fn no_certificate_field_or_header_forges_a_caller() {
     let mesh = Inbound::start();
@@ -163,6 +164,7 @@ fn no_certificate_field_or_header_forges_a_caller() {
     assert_eq!(counts, [[Some(3), Some(5)], [Some(5), Some(10)]]);
 }
 
+/// Covers mesh/M-7, mesh/M-9, mesh/E-7.
 #[test]
 fn open_connections_survive_changes_and_requests_follow_denials() {
     let mut mesh = Inbound::start();
@@ -226,6 +228,7 @@ fn open_connections_survive_changes_and_requests_follow_denials() {
     });
 }
 
+/// Covers mesh/M-5.
 #[test]
 fn damaged_or_oversized_roots_of_a_peer_lock_out_no_other_caller() {
     let mut mesh = Inbound::start();
@@ -309,6 +312,7 @@ fn gateway_forwards_only_its_server_names_and_other_names_keep_their_connections
     assert_ends(stall(port, b""));
 }
 
+/// Covers mesh/M-2, mesh/M-3.
 #[test]
 fn outbound_calls_fail_over_and_a_missing_leaf_blocks_nothing_else() {
     let scratch = Scratch::new("outbound").unwrap();

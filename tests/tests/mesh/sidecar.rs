@@ -13,6 +13,7 @@ use crate::backend::{HttpBackend, TcpBackend};
 use crate::call::{self, HttpCall};
 use crate::page;
 
+/// Covers mesh/M-18, mesh/M-20.
 #[test]
 fn calls_through_a_client_agent_with_acls_and_tls() {
     let scratch = Scratch::new("envoy-sidecar").unwrap();

@@ -105,6 +105,7 @@ impl MockPeer {
     }
 }
 
+/// Covers mesh/M-2, mesh/M-5, mesh/E-6.
 #[test]
 fn sidecars_accept_each_trust_domain_only_from_its_own_roots() {
     let scratch = Scratch::new("tls").unwrap();

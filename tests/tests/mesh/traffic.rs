@@ -237,6 +237,7 @@ fn assert_exposes(cluster: &MeshCluster, guide: &mut Guide, instance: &Instance)
     assert_eq!(status(&HttpCall::get("/"), exposed), Ok(404));
 }
 
+/// Covers mesh/E-14.
 #[test]
 fn entries_of_the_failover_guide_move_calls_without_a_failure() {
     let scratch = Scratch::new("failover").unwrap();

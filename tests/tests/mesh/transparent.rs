@@ -99,6 +99,7 @@ fn add_destination(cluster: &MeshCluster, port: u16) -> RunningProxy {
     cluster.start_gateway(&GatewaySpec::terminating("egress", &["bank"]), Proxy::Envoy)
 }
 
+/// Covers mesh/E-18.
 #[test]
 fn redirects_calls_to_virtual_names_and_from_outside() {
     namespace::isolate(|| {

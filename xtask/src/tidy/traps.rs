@@ -15,7 +15,7 @@ pub(super) struct Page {
     row_counts: &'static [(char, usize)],
 }
 
-const PAGES: [Page; 3] = [
+const PAGES: [Page; 4] = [
     Page {
         path: "docs/internals/peering-tests.md",
         name: "peering",
@@ -23,6 +23,11 @@ const PAGES: [Page; 3] = [
     },
     Page { path: "docs/internals/acl-tests.md", name: "acl", row_counts: &[('A', 60)] },
     Page { path: "docs/internals/cluster-tests.md", name: "cluster", row_counts: &[('C', 44)] },
+    Page {
+        path: "docs/internals/mesh-tests.md",
+        name: "mesh",
+        row_counts: &[('M', 27), ('E', 19)],
+    },
 ];
 const CLASSES: [&str; 4] = ["test", "later:", "by hand:", "out of scope:"];
 

@@ -277,6 +277,7 @@ fn includes(actual: &Value, expected: &Value) -> bool {
     }
 }
 
+/// Covers mesh/M-9, mesh/M-12.
 #[test]
 fn envoy_reads_every_variant_as_intended() {
     let scratch = Scratch::new("variants").unwrap();

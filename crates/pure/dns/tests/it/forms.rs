@@ -209,6 +209,7 @@ fn connect_lookup_returns_proxies() {
     assert_eq!(fixture.query("web.connect.dc2.consul", A).status(), "NXDOMAIN");
 }
 
+/// Covers mesh/E-18.
 #[test]
 fn virtual_lookup_returns_virtual_ip() {
     let mut fixture = sample_catalog();

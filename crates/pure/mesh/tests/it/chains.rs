@@ -182,6 +182,7 @@ fn upstreams_with_one_target_keep_their_own_limits() {
     assert_eq!((hash.len(), name), (8, tls(&plan, slow)[1]), "an override changes only the name");
 }
 
+/// Covers mesh/M-13.
 #[test]
 fn targets_keep_their_tenancy_and_external_sni() {
     let mut cluster = with_proxy(json!({"Upstreams": [

@@ -96,6 +96,7 @@ fn passes_tcp_through_for_exports_only() {
     assert!(!found.trust.peers.contains_key("West"));
 }
 
+/// Covers mesh/M-21.
 #[test]
 fn terminates_http_and_routes_a_virtual_name_within_the_cluster() {
     let mut cluster = cluster_with(KIND);
@@ -180,6 +181,7 @@ fn forwards_peering_traffic_if_configured_and_outbound_only_from_the_lan() {
     assert_eq!(peer, [("2001:db8::1", 8443), ("gw.example", 443)]);
 }
 
+/// Covers mesh/M-11.
 #[test]
 fn each_missing_permission_is_reported() {
     let mut cluster = cluster_with(KIND);

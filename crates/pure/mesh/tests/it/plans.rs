@@ -32,6 +32,7 @@ fn listener_names(plan: &Plan) -> Vec<&str> {
     plan.listeners.iter().map(|listener| &*listener.name).collect()
 }
 
+/// Covers mesh/M-24.
 #[test]
 fn plan_of_registered_proxy_is_complete() {
     let cluster = with_proxy(json!({
@@ -150,6 +151,7 @@ fn permissive_mode_opens_only_the_redirected_application_port() {
     }
 }
 
+/// Covers mesh/M-6.
 #[test]
 fn trusts_the_peers_of_every_exported_chain_that_reaches_the_service() {
     let mut cluster = with_proxy(json!({}));

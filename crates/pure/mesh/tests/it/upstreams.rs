@@ -77,6 +77,7 @@ fn external_service_is_reached_through_terminating_gateway() {
     assert_eq!(tls(&plan(&cluster), name), ["", name, id]);
 }
 
+/// Covers mesh/M-1, mesh/M-10, mesh/M-15, mesh/M-16.
 #[test]
 fn imported_upstream_uses_exporter_sni_address_protocol_and_timeout() {
     let upstream = |peer: &str, port: u16| {
@@ -124,6 +125,7 @@ fn imported_upstream_uses_exporter_sni_address_protocol_and_timeout() {
     assert_eq!(plan.trust.inbound_bundles().len(), 1, "an upstream peer may not call");
 }
 
+/// Covers mesh/M-25.
 #[test]
 fn local_mode_uses_local_gateways_while_the_import_is_healthy() {
     let mut cluster = with_upstream(json!({"DestinationName": "db", "DestinationPeer": "east"}));

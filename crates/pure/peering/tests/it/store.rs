@@ -243,6 +243,7 @@ fn group(members: &Value, is_default: bool) -> Value {
     })
 }
 
+/// Covers mesh/M-4.
 #[test]
 fn health_is_the_worse_of_the_gateway_and_the_best_target() {
     let mut cluster = Cluster::new();
@@ -330,6 +331,7 @@ fn wildcard_reaches_another_namespace_only_through_a_gateway_and_in_this_datacen
 }
 
 /// Covers `peering/T-12` in `docs/internals/peering-tests.md`.
+/// Covers mesh/M-21.
 #[test]
 fn wildcard_exports_virtual_names_through_a_gateway_but_never_the_servers() {
     let mut cluster = Cluster::new();

@@ -233,6 +233,7 @@ fn members_are_added_before_an_aggregate_cluster_and_removed_after_it() {
     }
 }
 
+/// Covers mesh/M-3.
 #[test]
 fn children_are_sent_again_after_their_parent() {
     let mut pair = Pair::synced();
@@ -243,6 +244,7 @@ fn children_are_sent_again_after_their_parent() {
     assert_eq!(pair.take_log(), ["Listener +a", "Route +a"]);
 }
 
+/// Covers mesh/M-19.
 #[test]
 fn changes_coalesce_until_the_acknowledgement() {
     let mut pair = Pair::synced();
@@ -285,6 +287,7 @@ fn a_repeated_subscription_is_answered_again() {
     assert_eq!(pair.take_log(), ["Extension +a", "Extension -missing"]);
 }
 
+/// Covers mesh/M-23.
 #[test]
 fn a_rejected_resource_does_not_block_the_others_and_is_retried() {
     let mut pair = Pair::synced();

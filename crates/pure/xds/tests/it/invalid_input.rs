@@ -87,6 +87,7 @@ fn broken_root_is_left_out_and_the_others_stay() {
     assert_warns(&renderer, "db cannot be called: there is no valid CA root");
 }
 
+/// Covers mesh/M-27.
 #[test]
 fn only_common_roots_speak_for_a_trust_domain() {
     let (mut plan, common) = (plan(), root());

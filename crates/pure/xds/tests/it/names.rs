@@ -221,6 +221,7 @@ fn describe_filter(filter: &proto::Filter) -> String {
     format!("{} {}", manager.stat_prefix, manager.rds.unwrap().route_config_name)
 }
 
+/// Covers mesh/E-16.
 #[test]
 fn clusters_listeners_routes_and_statistics_have_consuls_names() {
     let mut differences = Vec::new();

@@ -220,6 +220,7 @@ fn http_filter(sources: Value, default: DefaultPolicy) -> Filter {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
+    /// Covers mesh/M-14, mesh/M-27.
     #[test]
     fn rendered_rules_agree_with_authorize(
         rules in vec(any_rule(), 0..8),

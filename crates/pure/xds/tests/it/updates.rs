@@ -43,6 +43,7 @@ fn route_change_leaves_the_listener_alone() {
     assert_eq!(describe(&renderer.apply(&with_plan(&plan))), ["Route routes"]);
 }
 
+/// Covers mesh/M-2.
 #[test]
 fn new_server_name_keeps_the_other_filter_chains() {
     let chains = |names: &[&str], plan: &mut mesh::plan::Plan| {
@@ -55,6 +56,7 @@ fn new_server_name_keeps_the_other_filter_chains() {
     assert_eq!(before, after[1..]);
 }
 
+/// Covers mesh/M-22.
 #[test]
 fn endpoints_change_only_the_clusters_that_use_them() {
     let mut plan = plan();

@@ -49,6 +49,7 @@ fn source_param(uri: &str) -> Option<String> {
     }
 }
 
+/// Covers mesh/E-17.
 #[tokio::test(flavor = "multi_thread")]
 async fn authorization_matches_shared_case_table() {
     let table: Value = serde_json::from_str(CASES_JSON).unwrap();

@@ -6,6 +6,7 @@ use crate::cluster::Cluster;
 
 const EXACT_PATH: &str = "/v1/connect/intentions/exact?source=web&destination=db";
 
+/// Covers mesh/E-17.
 #[tokio::test(flavor = "multi_thread")]
 async fn exact_intention_crud() {
     let cluster = Cluster::with_config("").await;

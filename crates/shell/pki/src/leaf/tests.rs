@@ -67,6 +67,7 @@ fn authority_key_id_matches_root() {
     );
 }
 
+/// Covers mesh/M-17.
 #[test]
 fn validity_is_backdated_and_lasts_for_ttl() {
     let leaf = issue_leaf(&root(), "dc1").unwrap();

@@ -64,6 +64,7 @@ async fn falls_back_to_plan_when_authority_times_out() {
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
 }
 
+/// Covers mesh/M-7.
 #[tokio::test]
 async fn denial_applies_immediately_and_closes_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
@@ -108,6 +109,7 @@ async fn unexporting_service_disconnects_peer() {
     assert_eq!(backend.accepted_count(), 1);
 }
 
+/// Covers mesh/E-7.
 #[tokio::test]
 async fn new_certificates_and_listen_address_keep_connections() {
     let (home, backend) = (Cluster::new("home"), Backend::start("").await);

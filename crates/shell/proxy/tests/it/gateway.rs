@@ -167,6 +167,7 @@ async fn reports_a_server_name_that_it_cannot_read() {
     assert!(matches!(&warnings[..], [only] if only.contains(names[1])), "{warnings:?}");
 }
 
+/// Covers mesh/E-10.
 #[tokio::test]
 async fn withdrawn_export_ends_only_its_own_connections() {
     let (home, port) = (Cluster::new("home"), free_port().await);

@@ -112,6 +112,7 @@ async fn relayed_connection_survives_change_to_tcp() {
     assert_eq!(server.rest().await, "");
 }
 
+/// Covers mesh/M-8.
 #[tokio::test]
 async fn relays_neither_for_nor_as_a_mesh_gateway() {
     let mut proxy = HttpProxy::start(inbound).await;

@@ -88,6 +88,7 @@ async fn rejects_certificate_from_other_ca() {
     Fixture::new().await.assert_rejected(&Cluster::new("home").identity("web")).await;
 }
 
+/// Covers mesh/E-6.
 #[tokio::test]
 async fn peer_ca_cannot_certify_local_identities() {
     let fixture = Fixture::new().await;

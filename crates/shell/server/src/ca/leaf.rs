@@ -113,6 +113,7 @@ mod tests {
         pki::generate_ingress_csr(uri, &dns_names).unwrap().csr_pem
     }
 
+    /// Covers mesh/M-11.
     #[test]
     fn gateway_certificates_require_their_own_permissions() {
         let may_sign = |csr_pem: String, rules: &str| {
