@@ -133,7 +133,8 @@ fn reports_metrics_and_status_and_outlives_its_agent_and_registration() {
     call::wait_for_http(to_api, "/", "api");
     // The first calls may precede the gateway's export to the peer, and go directly.
     mesh::wait("calls pass the gateway", || {
-        call::tcp(to_db).and(call::http(to_api, "/"))?;
+        call::tcp(to_db)?;
+        call::http(to_api, "/")?;
         has_positive_sample(gateway_metrics, "envoy_cluster_upstream_cx_total", "exported~db.")?;
         has_positive_sample(gateway_metrics, "envoy_cluster_upstream_rq_xx", "exported~api.")
     });

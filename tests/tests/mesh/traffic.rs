@@ -367,8 +367,9 @@ fn grpc_permissions_retries_and_limits_apply_across_a_sameness_group() {
     let callers = start_callers(&east, |web| web.upstream("api"));
     let checks = west.wait_for("/v1/agent/checks", |it| it["health"]["Status"] == "passing");
     let host = format!("127.0.0.1:{}", checks["health"]["ExposedPort"]);
-    let exposed =
-        mesh::wait("the check passes the sidecar", || backend.find(&host).ok_or(host.clone()));
+    let exposed = mesh::wait("the check passes the sidecar", || {
+        backend.find(&host).ok_or_else(|| host.clone())
+    });
     assert_eq!((exposed.is_http2, &*exposed.path), (true, "/grpc.health.v1.Health/Check"));
     // The check would consume the backend's failures.
     west.request("PUT", "/v1/agent/check/deregister/health", &Value::Null);

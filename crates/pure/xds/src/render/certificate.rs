@@ -103,13 +103,15 @@ fn check_fields(fields: &[Value<'_>]) -> Option<()> {
     let checks = [check_algorithm, check_name, check_validity, check_name, check_key];
     require(sequences.len() == checks.len())?;
     let mut pairs = sequences.iter().zip(checks);
-    pairs.try_for_each(|((tag, content), check)| require(*tag == SEQUENCE).and(check(content)))
+    pairs.try_for_each(|((tag, content), check)| {
+        require(*tag == SEQUENCE).and_then(|()| check(content))
+    })
 }
 
 fn check_algorithm(der: &[u8]) -> Option<()> {
     match values(der)?[..] {
         [(OID, id)] | [(OID, id), (NULL, []) | (SEQUENCE, _)] => check_oid(id),
-        [(OID, id), (OID, curve)] => check_oid(id).and(check_oid(curve)),
+        [(OID, id), (OID, curve)] => check_oid(id).and_then(|()| check_oid(curve)),
         _ => None,
     }
 }

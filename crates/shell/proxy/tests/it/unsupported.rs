@@ -23,7 +23,8 @@ async fn protective_settings_close_the_port_and_its_connections() {
     let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
     let original = allow_all_plan("db", &home, port, backend.port);
     let (db, web) = (Sidecar::start(original.clone(), home.leaf("db")), home.identity("web"));
-    let cases: [(&str, fn(&mut Plan)); 3] = [
+    type Change = fn(&mut Plan);
+    let cases: [(&str, Change); 3] = [
         ("remove the JWT", |plan| {
             public_chain(plan).forwarding = Forwarding::Closed { reason: "remove the JWT".into() };
         }),
