@@ -73,11 +73,15 @@ fn server_must_present_expected_identity() {
     let local_bundle = trust_bundle(&home, "home.consul", "", "");
     let server = issue_identity(&home, DB_URI).server_config(&[&local_bundle]).unwrap();
     let web = issue_identity(&home, "spiffe://home.consul/ns/default/dc/dc1/svc/web");
+    let peer_bundle = trust_bundle(&home, "home.consul", "home", "");
     let upper = DB_URI.replace("home", "HOME");
     for (trust_bundle, id, is_accepted) in [
         (&local_bundle, DB_URI, true),
         (&local_bundle, upper.as_str(), true),
-        (&local_bundle, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
+        // The catalog finds a local service by its name in any case. A peer states exact IDs.
+        (&local_bundle, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", true),
+        (&peer_bundle, "spiffe://home.consul/ns/default/dc/dc1/svc/DB", false),
+        (&peer_bundle, DB_URI, true),
         (&local_bundle, "spiffe://home.consul/ns/default/dc/dc2/svc/db", false),
         (&trust_bundle(&east, "home.consul", "", ""), DB_URI, false),
         // This bundle has the correct roots but a different trust domain.
