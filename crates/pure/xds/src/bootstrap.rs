@@ -160,7 +160,7 @@ impl Bootstrap {
         // Without a timeout, Envoy is not ready until it has its configuration.
         let source =
             json!({"ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"});
-        // By default Envoy waits up to 30 s to reconnect, and enforces old intentions meanwhile.
+        // Envoy's default maximum backoff is 30 s, during which its RBAC rules would be stale.
         let retry = json!({"retry_back_off": {"base_interval": "0.25s", "max_interval": "2s"}});
         json!({
             "lds_config": source,

@@ -32,7 +32,7 @@ const MAX_SUBJECT_BYTES: usize = 8 << 10;
 #[derive(Debug, Default)]
 pub(super) struct Secrets {
     leaves: BTreeMap<Identity, Str>,
-    /// By peer, which is empty for the local roots.
+    /// Secret names of the trust bundles, keyed by peer name. The local bundle has the empty key.
     roots: BTreeMap<Str, Str>,
 }
 
