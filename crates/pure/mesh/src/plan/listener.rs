@@ -44,6 +44,20 @@ pub struct FilterChain {
     pub forwarding: Forwarding,
 }
 
+impl FilterChain {
+    /// Returns a chain that matches every connection, without TLS or authorization.
+    pub(crate) const fn plaintext(stat_prefix: Str, forwarding: Forwarding) -> Self {
+        Self {
+            matching: ChainMatch::Any,
+            tls: None,
+            authorization: None,
+            stat_prefix,
+            max_connections: None,
+            forwarding,
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ChainMatch {
     Any,

@@ -130,18 +130,6 @@ pub(super) fn cluster(service: &NodeService, description: &str, discovery: Disco
     Cluster { connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
 }
 
-/// Returns a filter chain for every connection, without TLS or authorization.
-pub(super) const fn open_chain(stat_prefix: Str, forwarding: Forwarding) -> FilterChain {
-    FilterChain {
-        matching: ChainMatch::Any,
-        tls: None,
-        authorization: None,
-        stat_prefix,
-        max_connections: None,
-        forwarding,
-    }
-}
-
 /// Returns `PREFIX` followed by `NAME.NAMESPACE.PARTITION.DATACENTER`.
 pub(super) fn stat_prefix(builder: &Builder<'_>, prefix: &str, at: &Tenancy, name: &str) -> Str {
     let (Tenancy { partition, namespace }, datacenter) = (at, &builder.plan.datacenter);

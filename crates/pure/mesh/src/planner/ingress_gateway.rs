@@ -23,7 +23,7 @@ use super::{
     builder::Builder,
     chain::ChainOptions,
     clusters::UpstreamOptions,
-    gateway::{self, Bind, is_exact_server_name, open_chain},
+    gateway::{self, Bind, is_exact_server_name},
     names,
     proxy_ref::LocalProxy,
 };
@@ -205,7 +205,7 @@ impl<'a> Ingress<'a> {
     fn tcp_chain(&self, builder: &mut Builder<'_>, only: &Exposed<'_>) -> (Str, Vec<FilterChain>) {
         let Exposed { id, chain, options, .. } = only;
         let prefix = gateway::stat_prefix(builder, "upstream.", &id.tenancy, &id.name);
-        let chain = open_chain(prefix, builder.add_chain(chain, options));
+        let chain = FilterChain::plaintext(prefix, builder.add_chain(chain, options));
         (options.route_name.clone(), vec![FilterChain { tls: self.tls(None), ..chain }])
     }
 
@@ -222,7 +222,7 @@ impl<'a> Ingress<'a> {
             let prefix = names::stat_prefix("ingress_upstream_", &route_name);
             let http = Http::new(protocol, route_name.into(), Str::default(), Vec::new());
             let http = Http { virtual_hosts, tracing_json: tracing_json.clone(), ..http };
-            let chain = open_chain(prefix, Forwarding::Http(Box::new(http)));
+            let chain = FilterChain::plaintext(prefix, Forwarding::Http(Box::new(http)));
             FilterChain { tls: self.tls(sds), ..chain }
         };
         let (mut chains, mut shared) = (Vec::new(), Vec::new());

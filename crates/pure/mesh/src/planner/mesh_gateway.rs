@@ -29,13 +29,13 @@ use super::{
     builder::Builder,
     chain::ChainOptions,
     clusters::UpstreamOptions,
-    gateway::{self, NamedChains, open_chain},
+    gateway::{self, NamedChains},
     names,
     proxy_ref::LocalProxy,
 };
 use crate::plan::{
     ClientCertHeader, Cluster, Direction, Discovery, Endpoint, Endpoints, EndpointsQuery,
-    Forwarding, Health, Identity, Protocol,
+    FilterChain, Forwarding, Health, Identity, Protocol,
 };
 
 /// A destination to which TLS passes through, under a cluster that is named after its server name.
@@ -65,7 +65,7 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &Local
         let mut chains = exports.clone();
         let mut pass = |builder: &mut Builder<'_>, to: &Passthrough, prefix, name: &str| {
             let forwarding = Forwarding::Tcp { cluster: to.cluster.clone(), idle_timeout: None };
-            let chain = open_chain(names::stat_prefix(prefix, name), forwarding);
+            let chain = FilterChain::plaintext(names::stat_prefix(prefix, name), forwarding);
             chains.add(builder, &to.server_name, chain);
         };
         if let Some(servers) = &servers {
@@ -123,7 +123,7 @@ fn add_export(builder: &mut Builder<'_>, export: &MeshExport, chains: &mut Named
     for peer in peers {
         let domain = &builder.plan.trust.local.trust_domain;
         let server_name = peered_sni(&id.name, &id.tenancy, &peer, domain);
-        let mut chain = open_chain(prefix.clone(), forwarding.clone());
+        let mut chain = FilterChain::plaintext(prefix.clone(), forwarding.clone());
         chain.tls = identity.clone().map(|identity| builder.mutual_tls(identity, [peer]));
         chains.add(builder, &server_name, chain);
     }

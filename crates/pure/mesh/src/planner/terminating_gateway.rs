@@ -15,7 +15,7 @@ use state::query::GatewayServices;
 
 use super::{
     builder::Builder,
-    gateway::{self, NamedChains, open_chain},
+    gateway::{self, NamedChains},
     names,
     proxy_ref::LocalProxy,
 };
@@ -162,7 +162,10 @@ impl Linked<'_> {
         FilterChain {
             tls: Some(builder.inbound_tls(&self.service)),
             authorization: Some(builder.authorization(&self.service)),
-            ..open_chain(gateway::stat_prefix(builder, "upstream.", tenancy, name), forwarding)
+            ..FilterChain::plaintext(
+                gateway::stat_prefix(builder, "upstream.", tenancy, name),
+                forwarding,
+            )
         }
     }
 

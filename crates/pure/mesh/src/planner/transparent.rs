@@ -23,7 +23,7 @@ use super::{
     builder::Builder,
     endpoints, names,
     public_listener::handshake_timeout,
-    upstreams::{Destination, Planned, bind_address, filter_chain, is_query},
+    upstreams::{Destination, Planned, bind_address, is_query},
 };
 use crate::{
     builtin::TRANSPARENT_PROXY,
@@ -134,7 +134,10 @@ fn may_call(builder: &Builder<'_>, service: &Service) -> bool {
 
 fn tcp_chain(matching: ChainMatch, stat_name: &str, cluster: Str) -> FilterChain {
     let forwarding = Forwarding::Tcp { cluster, idle_timeout: None };
-    FilterChain { matching, ..filter_chain(names::stat_prefix("upstream.", stat_name), forwarding) }
+    FilterChain {
+        matching,
+        ..FilterChain::plaintext(names::stat_prefix("upstream.", stat_name), forwarding)
+    }
 }
 
 impl Target {
@@ -305,7 +308,7 @@ impl Outbound {
         }
         for (port, http) in http_by_port {
             let stat_prefix = names::stat_prefix("upstream.", &http.route_name);
-            let chain = filter_chain(stat_prefix, Forwarding::Http(Box::new(http)));
+            let chain = FilterChain::plaintext(stat_prefix, Forwarding::Http(Box::new(http)));
             let matching = ChainMatch::Destination { addresses: Vec::new(), port: Some(port) };
             self.chains.push(FilterChain { matching, ..chain });
         }

@@ -21,8 +21,8 @@ use super::{
 };
 use crate::{
     plan::{
-        ChainMatch, Direction, Discovery, EndpointsQuery, FilterChain, Forwarding, Listener,
-        Protocol, Route, UpstreamError,
+        Direction, Discovery, EndpointsQuery, FilterChain, Forwarding, Listener, Protocol, Route,
+        UpstreamError,
     },
     sidecar::{BindAddress, HostPort},
 };
@@ -91,18 +91,6 @@ pub(super) fn bind_address(upstream: &Upstream) -> Option<BindAddress> {
     }
 }
 
-/// Returns an outbound filter chain that matches every connection.
-pub(super) fn filter_chain(stat_prefix: Str, forwarding: Forwarding) -> FilterChain {
-    FilterChain {
-        matching: ChainMatch::Any,
-        tls: None,
-        authorization: None,
-        stat_prefix,
-        max_connections: None,
-        forwarding,
-    }
-}
-
 fn or(text: &Str, fallback: &Str) -> Str {
     if text.is_empty() { fallback } else { text }.clone()
 }
@@ -164,7 +152,7 @@ impl<'u> Destination<'u> {
             }
         };
         let stat_prefix = names::stat_prefix("upstream.", &stat_name);
-        Planned { filter_chain: filter_chain(stat_prefix, forwarding), chain: chain.ok() }
+        Planned { filter_chain: FilterChain::plaintext(stat_prefix, forwarding), chain: chain.ok() }
     }
 
     pub(super) fn options(&self, builder: &mut Builder<'_>) -> UpstreamOptions {
@@ -249,7 +237,7 @@ impl<'u> Destination<'u> {
         let route = Route { timeout: Some(Duration::ZERO), ..Route::to_cluster(cluster) };
         let stat_name = format!("{name}.{}.{peer}", self.tenancy.namespace);
         let forwarding = self.forwarding(builder, protocol, &stat_name, route);
-        filter_chain(names::stat_prefix("upstream_peered.", &stat_name), forwarding)
+        FilterChain::plaintext(names::stat_prefix("upstream_peered.", &stat_name), forwarding)
     }
 
     /// Gives each target of the query a cluster, so that a change of health changes no plan.
@@ -277,7 +265,7 @@ impl<'u> Destination<'u> {
             }
             None => Forwarding::Closed { reason: UpstreamError::EmptyQueryResult.to_string() },
         };
-        filter_chain(names::stat_prefix("upstream.", &self.id), forwarding)
+        FilterChain::plaintext(names::stat_prefix("upstream.", &self.id), forwarding)
     }
 
     fn query_target(&self, builder: &mut Builder<'_>, target: ServiceQuery) -> NamedCluster {
