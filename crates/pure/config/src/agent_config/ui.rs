@@ -13,6 +13,8 @@ pub struct UiConfig {
     pub enabled: bool,
     /// `ui_config.content_path`: URL path prefix of the UI, with leading and trailing slashes.
     pub content_path: String,
+    /// Empty if unset. The topology pages report an unsupported provider.
+    pub metrics_provider: String,
     pub metrics_proxy: MetricsProxy,
 }
 
@@ -30,7 +32,11 @@ impl UiConfig {
             ["v1", ..] => return Err(ConfigError::ContentPathShadowsApi(configured.to_owned())),
             parts => format!("/{}/", parts.join("/")),
         };
-        let metrics_proxy = MetricsProxy::build(settings)?;
-        Ok(Self { enabled: is_enabled(settings, "ui_config.enabled"), content_path, metrics_proxy })
+        Ok(Self {
+            enabled: is_enabled(settings, "ui_config.enabled"),
+            content_path,
+            metrics_provider: settings.text_or_empty("ui_config.metrics_provider").to_owned(),
+            metrics_proxy: MetricsProxy::build(settings)?,
+        })
     }
 }

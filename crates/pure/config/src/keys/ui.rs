@@ -18,20 +18,24 @@ pub(super) const KEYS: &[Key] = &[
     )
     .flags(&["ui-dir"])
     .unimplemented("serving a custom UI"),
-    key("ui_config.metrics_provider", String, "Metrics provider for the UI.")
-        .unimplemented("metrics in the UI"),
+    key(
+        "ui_config.metrics_provider",
+        String,
+        "Source of the rates in the UI's topology. Only `prometheus` is supported.",
+    )
+    .reloadable(),
     key(
         "ui_config.metrics_provider_files",
         StringList,
         "JavaScript files that implement the metrics provider.",
     )
-    .unimplemented("metrics in the UI"),
+    .unimplemented("custom metrics providers"),
     key(
         "ui_config.metrics_provider_options_json",
         String,
         "Options for the metrics provider, as JSON.",
     )
-    .unimplemented("metrics in the UI"),
+    .unimplemented("custom metrics providers"),
     key(
         "ui_config.metrics_proxy.base_url",
         String,
