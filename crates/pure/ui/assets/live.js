@@ -105,6 +105,7 @@ let isTouched = false;
 /** @param {HTMLInputElement} field */
 function search(field) {
   const next = new URL(field.dataset.search ?? "", location.href);
+  next.searchParams.delete("page");
   if (field.value) next.searchParams.set("filter", field.value);
   history.replaceState(null, "", next);
   refresh().catch(reportOffline);

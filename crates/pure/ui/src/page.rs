@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 pub use acl::{AclKind, AclPage, AclView};
 pub use dialog::Dialog;
-pub(crate) use list::LOCAL_CLUSTER;
+pub(crate) use list::{LOCAL_CLUSTER, PAGE_SIZE};
 pub use list::{ListOptions, Sort};
 
 use crate::{location::PageLocation, url};

@@ -1,12 +1,14 @@
 //! Search, filters and sort order of a list. They are encoded in the URL, so they survive a reload.
 
+use std::ops::Range;
+
 use model::Str;
 use serde::{Deserialize, Serialize};
 
 use crate::url;
 
-/// Maximum number of rows shown unless `all` is set.
-const DEFAULT_ROW_LIMIT: usize = 200;
+/// Number of rows on one page of a list. Patching more than this exceeds a browser task's budget.
+pub(crate) const PAGE_SIZE: usize = 100;
 
 /// The search, filters and sort order of a list. Empty filters match every row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -19,8 +21,9 @@ pub struct ListOptions {
     pub peer: Str,
     /// Sort order (query parameter `sort`).
     pub sort: Sort,
-    /// `true` to show all rows instead of the first 200 (query parameter `all`).
-    pub all: bool,
+    /// Number of pages to skip. The query parameter `page` counts from 1.
+    #[serde(default)]
+    pub page: usize,
 }
 
 /// Sort order of a list.
@@ -44,7 +47,7 @@ impl ListOptions {
                 "status" | "state" => list.status = value.to_ascii_lowercase().into(),
                 "peer" => list.peer = value.as_str().into(),
                 "sort" if value.to_ascii_lowercase().starts_with("name") => list.sort = Sort::Name,
-                "all" => list.all = true,
+                "page" => list.page = value.parse::<usize>().unwrap_or(1).saturating_sub(1),
                 _ => {}
             }
         }
@@ -55,12 +58,16 @@ impl ListOptions {
     /// defaults.
     pub(crate) fn query(&self) -> String {
         let sort = if self.sort == Sort::Name { "name" } else { "" };
+        let page = match self.page {
+            0 => String::new(),
+            skipped => skipped.saturating_add(1).to_string(),
+        };
         let pairs = [
             ("filter", &*self.text),
             ("status", &*self.status),
             ("peer", &*self.peer),
             ("sort", sort),
-            ("all", if self.all { "1" } else { "" }),
+            ("page", page.as_str()),
         ];
         let mut query = String::new();
         for (name, value) in pairs.into_iter().filter(|(_, value)| !value.is_empty()) {
@@ -92,9 +99,11 @@ impl ListOptions {
         self.status.is_empty() || self.status.eq_ignore_ascii_case(status)
     }
 
-    /// Returns the number of rows to display for a list that has `rows` rows in total.
-    pub(crate) fn visible_rows(&self, rows: usize) -> usize {
-        if self.all { rows } else { rows.min(DEFAULT_ROW_LIMIT) }
+    /// Returns the indexes of the selected page in a list of `total` rows. A page beyond the end
+    /// selects the last one, because an open list can shrink.
+    pub(crate) fn visible_rows(&self, total: usize) -> Range<usize> {
+        let start = self.page.min(total.saturating_sub(1) / PAGE_SIZE) * PAGE_SIZE;
+        start..total.min(start + PAGE_SIZE)
     }
 }
 
@@ -108,10 +117,22 @@ mod tests {
 
     #[test]
     fn list_options_round_trip_through_query() {
-        let query = "?filter=a%20b&status=critical&peer=east&sort=name&all=1";
+        let query = "?filter=a%20b&status=critical&peer=east&sort=name&page=3";
         assert_eq!(read(&query[1..]).query(), query);
         assert_eq!(read("sort=Name%3Aasc&filter=").query(), "?sort=name");
         assert_eq!(ListOptions::default().query(), "");
+    }
+
+    #[test]
+    fn page_is_clamped_to_the_list() {
+        assert_eq!(read("").visible_rows(0), 0..0);
+        assert_eq!(read("page=2").visible_rows(250), 100..200);
+        assert_eq!(read("page=9").visible_rows(250), 200..250);
+        assert_eq!(read("page=9").visible_rows(200), 100..200);
+        assert_eq!(read(&format!("page={}", usize::MAX)).visible_rows(1), 0..1);
+        for query in ["page=0", "page=-1", "page=x", "all=1"] {
+            assert_eq!(read(query).visible_rows(250), 0..100, "{query}");
+        }
     }
 
     #[test]

@@ -54,7 +54,7 @@ impl FilterBar {
     ) -> Self {
         let list = &context.data.page.list;
         let href = |change: &dyn Fn(&mut ListOptions)| {
-            let mut other = list.clone();
+            let mut other = ListOptions { page: 0, ..list.clone() };
             change(&mut other);
             context.list_url(path, &other)
         };
@@ -95,7 +95,8 @@ impl FilterBar {
     pub(super) fn with_clusters(mut self, context: &RenderContext<'_>, path: &str) -> Self {
         let list = &context.data.page.list;
         let cluster = |word: String, peer: &str| {
-            let href = context.list_url(path, &ListOptions { peer: peer.into(), ..list.clone() });
+            let other = ListOptions { peer: peer.into(), page: 0, ..list.clone() };
+            let href = context.list_url(path, &other);
             ClusterFilter { word, href, is_current: *list.peer == *peer }
         };
         self.clusters = vec![cluster("All clusters".to_owned(), "")];

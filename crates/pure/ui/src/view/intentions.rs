@@ -105,7 +105,7 @@ impl<'a> View<'a> {
             bar: FilterBar::new(context, "intentions", "Search source or destination", &statuses)
                 .with_clusters(context, "intentions"),
             is_filtered: *list != ListOptions::default(),
-            footer: ListFooter::truncate(context, "intentions", &mut rows),
+            footer: ListFooter::paginate(context, &mut rows),
             rows,
             save: Button::submit(
                 "Save intention",

@@ -98,11 +98,7 @@ impl<'a> View<'a> {
                 context.missing_permission(UiAction::WriteKeys),
             ),
             search: format!("{}{page_path}{}", context.shell.base, list_without_search.query()),
-            footer: ListFooter::truncate(
-                context,
-                &format!("kv/{}", url::encode_path(folder)),
-                &mut rows,
-            ),
+            footer: ListFooter::paginate(context, &mut rows),
             rows,
             editor,
             commands,

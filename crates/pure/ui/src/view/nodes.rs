@@ -54,7 +54,7 @@ impl<'a> View<'a> {
             icons: ICONS,
             bar: FilterBar::new(context, "nodes", "Search name or address", &statuses)
                 .with_clusters(context, "nodes"),
-            footer: ListFooter::truncate(context, "nodes", &mut rows),
+            footer: ListFooter::paginate(context, &mut rows),
             rows,
             sources: ImportSources::new(context),
             commands: Commands::new(format!("consul catalog nodes{}", context.partition_flag()))

@@ -108,7 +108,7 @@ impl<'a> View<'a> {
                 .collect(),
             tags: joined(&tags),
             dns: if escaped == *service.name { dns } else { String::new() },
-            footer: ListFooter::truncate(context, &format!("services/{escaped}"), &mut rows),
+            footer: ListFooter::paginate(context, &mut rows),
             rows,
             checks: CheckTable::new(
                 service

@@ -59,7 +59,7 @@ impl<'a> View<'a> {
             icons: ICONS,
             bar: FilterBar::new(context, "services", "Search name or tag", &statuses)
                 .with_clusters(context, "services"),
-            footer: ListFooter::truncate(context, "services", &mut rows),
+            footer: ListFooter::paginate(context, &mut rows),
             rows,
             sources: ImportSources::new(context),
             commands: Commands::new(format!("consul catalog services{}", context.flags()))

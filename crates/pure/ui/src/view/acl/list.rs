@@ -107,7 +107,7 @@ impl<'a> View<'a> {
             add: (kind != AclKind::AuthMethods).then(|| add.main(true)),
             search: context.list_url(&path, &ListOptions { text: "".into(), ..list.clone() }),
             columns,
-            footer: ListFooter::truncate(context, &path, &mut rows),
+            footer: ListFooter::paginate(context, &mut rows),
             rows,
             commands: Commands::new(format!("{command}{}", context.flags()))
                 .add_curl_get(context, &context.api_path(api_path)),
