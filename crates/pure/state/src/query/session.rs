@@ -2,13 +2,16 @@
 
 use std::sync::Arc;
 
-use model::{Session, Str, Tenancy, acl::Required};
+use model::{KvEntry, Session, Str, Tenancy, acl::Required};
 use serde::{Deserialize, Serialize};
 
 use super::{AclVisible, Filter, KeyListPolicy, StoreQuery};
 use crate::{
     Reader,
-    keys::{node_sessions_prefix, session_key, session_key_from_node_index, session_prefix},
+    keys::{
+        kv_key_from_lock_index, kv_prefix, node_sessions_prefix, session_key,
+        session_key_from_node_index, session_locks_prefix, session_prefix,
+    },
 };
 
 /// Query for a session by ID.
@@ -52,6 +55,38 @@ impl StoreQuery for SessionList {
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let rows = reader.range(&reader.store.sessions, &session_prefix(&self.tenancy));
         rows.into_iter().map(|(_, session)| session.clone()).collect()
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::visible_rows()
+    }
+}
+
+/// Query for the KV entries that a session has locked, in key order.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SessionLocks {
+    pub tenancy: Tenancy,
+    pub id: Str,
+}
+
+impl StoreQuery for SessionLocks {
+    type Rows = Vec<Arc<KvEntry>>;
+
+    const CACHEABLE: bool = false;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let session = reader.get(&reader.store.sessions, &session_key(&self.tenancy, &self.id));
+        let Some(session) = session else { return Vec::new() };
+        // Changes to the lock index are not tracked, and the session may acquire any key.
+        reader.watch(&reader.store.kv, &kv_prefix(&self.tenancy, ""));
+        let prefix = session_locks_prefix(session);
+        let rows = reader.store.locks.range(&prefix);
+        let keys = rows.filter_map(|(key, _)| kv_key_from_lock_index(key));
+        keys.filter_map(|key| reader.store.kv.get(&key).cloned()).collect()
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
