@@ -256,6 +256,11 @@ impl Replica {
         self.consensus().leadership().borrow().is_leader
     }
 
+    /// Returns the reason why this server rejects writes, such as a full disk.
+    pub(crate) fn write_failure(&self) -> Option<String> {
+        self.consensus().health().borrow().rejection_reason().map(ToString::to_string)
+    }
+
     /// Records that this server has just been elected leader.
     pub(crate) fn record_election(&self) {
         self.metrics().count("raft.state.candidate");

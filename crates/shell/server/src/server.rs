@@ -229,6 +229,11 @@ impl Server {
         self.status.local_status()
     }
 
+    /// Returns the reason why this server rejects writes, such as a full disk.
+    pub fn write_failure(&self) -> Option<String> {
+        self.replica.write_failure()
+    }
+
     /// Prepares a planned stop: a leader hands its role to another voter, and keeps its vote. Logs
     /// a failure, and returns within seconds.
     pub async fn step_down(&self) {
