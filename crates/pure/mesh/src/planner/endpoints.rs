@@ -204,18 +204,7 @@ fn weight(instance: &CheckServiceNode, only_passing: bool) -> u16 {
 
 /// Returns the address and port of an instance. For an imported one, WAN addresses are preferred.
 pub(super) fn address<'i>(instance: &'i CheckServiceNode, scope: &Scope) -> (&'i Str, u16) {
-    let is_imported = !scope.is_local();
-    let CheckServiceNode { node, service, .. } = instance;
-    match service.tagged_addresses.get("wan").filter(|_| is_imported) {
-        Some(wan) if !wan.address.is_empty() => {
-            (&wan.address, if wan.port == 0 { service.port } else { wan.port })
-        }
-        _ if !service.address.is_empty() => (&service.address, service.port),
-        _ => {
-            let wan = node.tagged_addresses.get("wan").filter(|wan| is_imported && !wan.is_empty());
-            (wan.unwrap_or(&node.address), service.port)
-        }
-    }
+    instance.dial_address(!scope.is_local())
 }
 
 /// Returns `None` for an instance without an address or a port.

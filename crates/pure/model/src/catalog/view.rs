@@ -31,6 +31,22 @@ impl CheckServiceNode {
             .max()
             .unwrap_or(CheckStatus::Passing)
     }
+
+    /// Returns the address and port that proxies dial. Those of a peer prefer WAN addresses.
+    pub fn dial_address(&self, from_peer: bool) -> (&Str, u16) {
+        let Self { node, service, .. } = self;
+        match service.tagged_addresses.get("wan").filter(|_| from_peer) {
+            Some(wan) if !wan.address.is_empty() => {
+                (&wan.address, if wan.port == 0 { service.port } else { wan.port })
+            }
+            _ if !service.address.is_empty() => (&service.address, service.port),
+            _ => {
+                let wan = node.tagged_addresses.get("wan");
+                let wan = wan.filter(|wan| from_peer && !wan.is_empty());
+                (wan.unwrap_or(&node.address), service.port)
+            }
+        }
+    }
 }
 
 /// One row of `/v1/catalog/service/…`: node and instance in one flat object.

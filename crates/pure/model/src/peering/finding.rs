@@ -120,6 +120,24 @@ pub enum Finding {
     ChainsBypassed { services: Vec<Str> },
     /// Imported services are healthy, but their mesh endpoints are not.
     ImportsUncallable { services: Vec<Str> },
+    /// The local leader cannot write its Raft log, so exports and imports are frozen.
+    CannotWrite { reason: String },
+    /// The peer's leader cannot write its Raft log, so its exports may be outdated.
+    PeerCannotWrite,
+    /// Sidecars or gateways that carry the peer's calls are critical. Others may be healthy.
+    ProxiesCritical { proxies: Vec<UnhealthyService> },
+    /// Exported services have an intention for the peer, but no sidecar that enforces it.
+    ExportsOutsideMesh { services: Vec<Str> },
+    /// The leader cannot connect to an imported sidecar or mesh gateway whose checks pass.
+    EndpointUnreachable { address: Str, services: Vec<Str>, reason: String },
+    /// Some imported sidecars or mesh gateways were not shown to be reachable or unreachable.
+    EndpointsUnchecked { count: usize, reason: String },
+    /// Services are exported with a loopback address to a peer on another machine.
+    LoopbackExported { services: Vec<Str> },
+    /// Services are imported with a loopback address from a peer on another machine.
+    LoopbackImported { services: Vec<Str> },
+    /// The agent's DNS token may not read imported services.
+    DnsTokenDenied,
     /// A kind of finding that this release does not recognize.
     #[serde(other)]
     Other,
