@@ -5,3 +5,4 @@ pub mod central_config;
 pub mod config_graph;
 pub mod discovery_chain;
 pub mod gateway_service;
+pub mod proxy_status;

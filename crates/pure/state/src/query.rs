@@ -40,8 +40,9 @@ mod visibility;
 use std::{collections::BTreeMap, fmt::Debug, hash::Hash, sync::Arc};
 
 use model::{
-    Secret, Timestamp,
+    CheckServiceNode, Secret, Timestamp,
     acl::{Authorizer, Required},
+    mesh::proxy_status::ReportedStatus,
     peering::StoredPeering,
 };
 
@@ -69,8 +70,8 @@ use crate::{Dependency, Reader, Store};
 pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     type Output: Clone + Debug + PartialEq + Send + Sync + 'static;
 
-    /// `true` if [`Self::run`] reads the status of peering streams, in which case a status change
-    /// invalidates cached results.
+    /// `true` if [`Self::run`] reads the status of peering streams or proxies, in which case a
+    /// status change invalidates cached results.
     const READS_STREAMS: bool = false;
 
     /// `true` if callers with equal ACL rules share one filtered result. Such a query is always run
@@ -239,9 +240,20 @@ pub trait LeaderView {
     /// Like [`Self::with_live_state`], but also fills in `StreamStatus`, including the lists of
     /// imported and exported services.
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering>;
+
+    /// Returns the status that the agent of a local proxy last reported. A query that calls this
+    /// sets [`Query::READS_STREAMS`].
+    fn proxy_status(&self, _proxy: &CheckServiceNode) -> Option<ReportedStatus> {
+        None
+    }
 }
 
 impl Store {
+    /// Returns `true` if any sidecar or gateway is in the catalog.
+    pub fn has_proxies(&self) -> bool {
+        !self.services_by_kind.rows.is_empty()
+    }
+
     /// Runs a query without ACL filtering.
     pub fn query<Q: StoreQuery>(&self, query: &Q) -> Q::Rows {
         query.read(&Reader::new(self))

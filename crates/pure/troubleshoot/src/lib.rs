@@ -4,4 +4,5 @@
 //! This crate judges them, and words the cause and the remedy as a [`report::Finding`]. A check
 //! that could not be made is [`report::Status::Unknown`], never OK.
 
+pub mod proxies;
 pub mod report;

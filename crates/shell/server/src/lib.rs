@@ -14,7 +14,8 @@
 //! | `SessionManager` | TTL timers | |
 //! | `LoginManager` | keys of identity providers | `TokenWriter` |
 //! | `PeeringManager` | the registry of streams | `CaManager` |
-//! | `QueryEngine` | the result cache, blocked readers | stream status |
+//! | `ProxyStatuses` | the status that agents report for their proxies | |
+//! | `QueryEngine` | the result cache, blocked readers | stream and proxy status |
 //! | `ServerProbe` | this server's description for other servers | `Membership` |
 //! | `Autopilot` | the health of servers; changes to the Raft configuration | `ServerProbe` |
 //! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
@@ -58,6 +59,7 @@ mod initial_state;
 mod member_catalog;
 mod membership;
 mod peers;
+mod proxy_status;
 mod server_probe;
 mod sessions;
 mod status;
@@ -90,6 +92,7 @@ pub use peers::operations::{
     DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, RequestProof,
     RetryPeering,
 };
+pub use proxy_status::ReportProxies;
 pub use query_engine::{Consistency, LeaderContact, QueryResult, ReadOptions};
 pub use raft::OpenError;
 pub use result_cache::{CachedResult, Encodings};

@@ -41,6 +41,7 @@ use crate::{
             generate_token, request_proof, retry_peering,
         },
     },
+    proxy_status::{ProxyStatuses, ReportProxies},
     replica::Replica,
     sessions::{CreateSession, RenewSession, SessionManager},
 };
@@ -125,6 +126,8 @@ operations! {
     SetPreparedQuery => Str,
     /// Queues a node's coordinate for the next batch.
     UpdateCoordinate => (),
+    /// Records the status of an agent's proxies in memory.
+    ReportProxies => (),
     /// Signs a service's leaf certificate.
     SignLeaf => SignedLeaf,
     /// Writes a policy, role, auth method or binding rule.
@@ -152,6 +155,7 @@ impl Operation {
             | Self::RetryPeering(_)
             | Self::RenewSession(_)
             | Self::UpdateCoordinate(_)
+            | Self::ReportProxies(_)
             | Self::SignLeaf(_)
             | Self::BeginOidc(_) => Effect::None,
             Self::GenerateToken(_)
@@ -199,6 +203,7 @@ impl Operation {
             Self::RenewSession(request) => request.required_permissions(store),
             Self::SetPreparedQuery(request) => request.required_permissions(store),
             Self::UpdateCoordinate(request) => request.required_permissions(),
+            Self::ReportProxies(request) => request.required_permissions(),
             Self::SignLeaf(request) => request.required_permissions(),
             Self::SetAclObject(request) => request.required_permissions(),
             Self::SetToken(request) => request.required_permissions(),
@@ -217,6 +222,7 @@ impl Operation {
 pub(crate) struct OperationRouter {
     pub(crate) replica: Replica,
     pub(crate) coordinates: CoordinateBatcher,
+    pub(crate) proxies: Arc<ProxyStatuses>,
     pub(crate) acl_objects: AclObjectWriter,
     pub(crate) tokens: TokenWriter,
     pub(crate) logins: Arc<LoginManager>,
@@ -277,6 +283,9 @@ impl OperationRouter {
             Operation::UpdateCoordinate(params) => Outcome::UpdateCoordinate(
                 self.coordinates.update(&self.replica, request, params).await?,
             ),
+            Operation::ReportProxies(params) => {
+                Outcome::ReportProxies(self.proxies.report(params)?)
+            }
             Operation::SetCa(params) => Outcome::SetCa(self.ca.set_ca(request, params).await?),
             Operation::SignLeaf(params) => Outcome::SignLeaf(self.ca.sign_leaf(params).await?),
             Operation::SetAclObject(params) => {

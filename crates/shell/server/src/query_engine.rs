@@ -12,7 +12,10 @@ use std::{
     time::Duration,
 };
 
-use model::{Timestamp, acl::Authorizer};
+use model::{
+    CheckServiceNode, Timestamp, acl::Authorizer, mesh::proxy_status::ReportedStatus,
+    peering::StoredPeering,
+};
 use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{
@@ -23,6 +26,7 @@ use state::{
 use crate::{
     Identity,
     peers::StreamOverlay,
+    proxy_status::ProxyStatuses,
     replica::Replica,
     result_cache::{CachedResult, ResultCache, ResultWatch},
 };
@@ -105,17 +109,47 @@ pub struct QueryResult<T> {
 /// A callback that looks up the current result of a blocking query and returns its watch.
 pub(crate) type PollResult<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
 
+/// The state in a server's memory that queries read besides the store.
+#[derive(Debug)]
+struct Overlay {
+    streams: StreamOverlay,
+    proxies: Arc<ProxyStatuses>,
+}
+
+impl LeaderView for Overlay {
+    fn now(&self) -> Timestamp {
+        self.streams.now()
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        self.streams.with_live_state(row)
+    }
+
+    fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+        self.streams.with_stream_status(row)
+    }
+
+    fn proxy_status(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
+        self.proxies.get(proxy)
+    }
+}
+
 /// Runs queries against the local store, with caching, blocking and ACL filtering.
 #[derive(Debug)]
 pub(crate) struct QueryEngine {
     replica: Replica,
-    overlay: StreamOverlay,
+    overlay: Overlay,
     cache: ResultCache,
     blocked_readers: AtomicU64,
 }
 
 impl QueryEngine {
-    pub(crate) fn new(replica: Replica, overlay: StreamOverlay) -> Self {
+    pub(crate) fn new(
+        replica: Replica,
+        streams: StreamOverlay,
+        proxies: Arc<ProxyStatuses>,
+    ) -> Self {
+        let overlay = Overlay { streams, proxies };
         Self { replica, overlay, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
     }
 
@@ -138,7 +172,7 @@ impl QueryEngine {
     /// Returns the current, unfiltered result, shared with all readers of an equal query.
     pub(crate) fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.cache.get(query, || {
-            let streams = Q::READS_STREAMS.then(|| self.overlay.watch());
+            let streams = Q::READS_STREAMS.then(|| self.overlay.streams.watch());
             let (value, index, registration) =
                 self.replica.read_and_watch(|reader| query.run(reader, &self.overlay));
             (value, ResultWatch::new(index, registration, streams))

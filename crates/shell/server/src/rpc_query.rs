@@ -157,6 +157,7 @@ rpc_queries! {
     ProxyPlan: mesh::planner::PlanQuery,
     ProxyEndpoints: mesh::plan::EndpointsQuery,
     ReleasedProxyPlan: mesh::released::ReleasedPlanQuery,
+    ProxyStatusList: troubleshoot::proxies::ProxyStatusQuery,
     ServiceCallers: mesh::CallersQuery,
     MergedServiceInstances: query::MergeCentralConfig<state::ServiceQuery>,
     MergedIngressInstances: query::MergeCentralConfig<query::IngressInstances>,

@@ -10,6 +10,7 @@ use crate::{
     cluster_client::{self, LocalBackend, PageType},
     forward::{unary, unary_up_to},
     leader_request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
+    proxy_status,
     raft_transport::{self, RAFT},
     read_barrier::READ_INDEX,
     rpc_query::MAX_READ_BYTES,
@@ -87,6 +88,11 @@ impl RpcService {
             server_probe::DESCRIBE => {
                 peer.require_server(method)?;
                 unary(body, move |inquiry| async move { Ok(self.probe.respond(&inquiry)) }).boxed()
+            }
+            proxy_status::CHANGES_METHOD => {
+                peer.require_server(method)?;
+                unary(body, |after| async move { backend.operations.proxies.changes(after).await })
+                    .boxed()
             }
             _ if method.starts_with(crate::peers::RPC_PREFIX) => {
                 peer.require_server(method)?;

@@ -24,6 +24,7 @@ use crate::{
     membership::Membership,
     operation::{CoordinateBatcher, OperationRouter},
     peers::PeeringManager,
+    proxy_status::ProxyStatuses,
     query_engine::QueryEngine,
     read_barrier::ReadBarrier,
     replica::Replica,
@@ -67,7 +68,9 @@ impl Server {
         let ca = Arc::new(CaManager::new(replica.clone()));
         let peerings = PeeringManager::new(replica.clone(), ca.clone(), tasks.clone());
         let sessions = Arc::new(SessionManager::new(replica.clone()));
-        let queries = Arc::new(QueryEngine::new(replica.clone(), peerings.overlay()));
+        let proxies = Arc::new(ProxyStatuses::new(replica.clone(), peerings.overlay()));
+        let queries =
+            Arc::new(QueryEngine::new(replica.clone(), peerings.overlay(), proxies.clone()));
         let tokens = TokenWriter::new(replica.clone());
         let logins = Arc::new(LoginManager::new(replica.clone(), tokens.clone()));
         let membership = Membership::new(replica.clone());
@@ -92,6 +95,7 @@ impl Server {
         let operations = Arc::new(OperationRouter {
             replica: replica.clone(),
             coordinates: CoordinateBatcher::default(),
+            proxies: proxies.clone(),
             acl_objects: AclObjectWriter::new(replica.clone(), logins.clone()),
             tokens,
             logins,
@@ -105,7 +109,7 @@ impl Server {
             acl: AclResolver::new(replica.clone()),
             queries: queries.clone(),
             barrier: ReadBarrier::new(replica.clone(), forwarder.clone()),
-            forwarder,
+            forwarder: forwarder.clone(),
             operations,
             running: Default::default(),
             status: status.clone(),
@@ -133,6 +137,8 @@ impl Server {
         }
         bootstrap::start(&replica, &probe, &tasks);
         peerings.start();
+        let stop = tasks.clone();
+        tasks.spawn(async move { proxies.follow(&forwarder, &stop).await });
         Ok(Self {
             departure: Departure::new(replica.clone(), probe),
             status,

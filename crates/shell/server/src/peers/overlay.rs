@@ -122,6 +122,11 @@ impl StreamOverlay {
     pub(crate) fn watch(&self) -> StreamWatch {
         self.streams.watch()
     }
+
+    /// Fires the watches of [`Self::watch`].
+    pub(crate) fn notify_readers(&self) {
+        self.streams.notify_readers();
+    }
 }
 
 /// Computes freshness and sync status. `index` is the leader's store index, and `clock_offset`

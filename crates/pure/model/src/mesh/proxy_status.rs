@@ -1,0 +1,160 @@
+//! The status of a proxy's configuration, as its agent reports it. It is never stored.
+
+use std::{fmt, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Timestamp;
+
+/// The state of a proxy's configuration stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ProxyStatus {
+    /// The program and its version, such as `envoy 1.40.0`. Empty until the proxy connects.
+    pub software: String,
+    pub state: ConfigState,
+    pub connected: bool,
+    /// Time at which the latest stream received its first configuration.
+    pub connected_at: Option<Timestamp>,
+    pub last_acknowledged_at: Option<Timestamp>,
+    /// Remains after the proxy has recovered.
+    pub last_rejection: Option<LastRejection>,
+    /// The output of the proxy's configuration check, while that check exists.
+    pub problem: Option<String>,
+    pub problem_is_critical: bool,
+    /// Settings that have no effect.
+    pub warnings: Vec<String>,
+    /// The leaf certificate that expires first, among those sent to the proxy.
+    pub leaf: Option<LeafValidity>,
+}
+
+/// The relation between the configuration that a proxy runs and the one that its agent has for it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ConfigState {
+    /// No stream has received a configuration since the agent started.
+    #[default]
+    NeverConnected,
+    Disconnected,
+    /// The proxy's token was rejected.
+    Denied,
+    /// A change has yet to be applied.
+    Pending,
+    Current,
+    /// The proxy could not apply a part of the configuration.
+    Rejected,
+    /// The proxy has not acknowledged a change in time.
+    Unresponsive,
+    /// The proxy acknowledges nothing. A state that only a later version knows is read as this one.
+    #[serde(other)]
+    Unconfirmed,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct LastRejection {
+    pub at: Timestamp,
+    pub resource_type: String,
+    pub message: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct LeafValidity {
+    pub valid_after: Timestamp,
+    pub valid_before: Timestamp,
+}
+
+/// A status as a server holds it in memory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ReportedStatus {
+    pub status: Arc<ProxyStatus>,
+    /// Time of receipt, on the leader's clock.
+    pub reported_at: Timestamp,
+    /// `true` if the agent has not repeated the report in time.
+    pub is_expired: bool,
+}
+
+impl ProxyStatus {
+    /// Program name of the built-in proxy in [`Self::software`].
+    pub const BUILT_IN: &str = "built-in";
+    /// Maximum length of each text of a reported status, in bytes.
+    pub const MAX_TEXT_BYTES: usize = 1_024;
+    /// Maximum number of warnings of a reported status.
+    pub const MAX_WARNINGS: usize = 16;
+
+    pub fn is_built_in(&self) -> bool {
+        self.software.starts_with(Self::BUILT_IN)
+    }
+
+    /// Shortens the status to the limits of a report, and marks what was cut.
+    #[must_use]
+    pub fn truncated(mut self) -> Self {
+        if self.warnings.len() > Self::MAX_WARNINGS {
+            let omitted = self.warnings.drain(Self::MAX_WARNINGS - 1..).len();
+            self.warnings.push(format!("{omitted} more; see the agent's log"));
+            self.warnings.shrink_to_fit();
+        }
+        let rejection = self.last_rejection.iter_mut();
+        let texts = rejection
+            .flat_map(|rejection| [&mut rejection.resource_type, &mut rejection.message])
+            .chain([&mut self.software])
+            .chain(&mut self.problem)
+            .chain(&mut self.warnings);
+        for text in texts.filter(|text| text.len() > Self::MAX_TEXT_BYTES) {
+            let kept = text.char_indices().take_while(|(at, _)| at + 7 <= Self::MAX_TEXT_BYTES);
+            *text = kept.map(|(_, character)| character).chain("...".chars()).collect();
+        }
+        self
+    }
+
+    /// Returns the total length of the texts, in bytes.
+    pub fn text_bytes(&self) -> usize {
+        let rejection = self.last_rejection.iter();
+        rejection
+            .flat_map(|rejection| [&rejection.resource_type, &rejection.message])
+            .chain([&self.software])
+            .chain(&self.problem)
+            .chain(&self.warnings)
+            .map(String::len)
+            .sum()
+    }
+}
+
+impl fmt::Display for ConfigState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::NeverConnected => "never connected",
+            Self::Disconnected => "disconnected",
+            Self::Denied => "token rejected",
+            Self::Pending => "pending",
+            Self::Current => "current",
+            Self::Rejected => "rejected",
+            Self::Unresponsive => "unresponsive",
+            Self::Unconfirmed => "unconfirmed",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn truncation_is_bounded_marked_and_idempotent() {
+        let warnings = vec!["𝄞".repeat(1_000); 20];
+        let status = ProxyStatus { warnings, ..ProxyStatus::default() }.truncated();
+        assert_eq!(status.warnings.len(), ProxyStatus::MAX_WARNINGS);
+        assert_eq!(status.warnings[15], "5 more; see the agent's log");
+        assert!(status.warnings[0].ends_with("𝄞..."));
+        assert!(status.warnings[0].len() <= ProxyStatus::MAX_TEXT_BYTES);
+        assert_eq!(status.clone().truncated(), status);
+    }
+
+    #[test]
+    fn state_of_a_later_version_is_not_current() {
+        let state: ConfigState = serde_json::from_str(r#""draining""#).unwrap();
+        assert_eq!(state, ConfigState::Unconfirmed);
+    }
+}

@@ -1,0 +1,213 @@
+//! The status of a cluster's sidecars and gateways.
+//!
+//! The catalog determines the proxies that exist, and the caller's ACLs those that are listed. Each
+//! is joined with the status that its agent last reported, which the servers hold in memory. A
+//! proxy without a recent report is listed as unknown.
+
+mod findings;
+
+use std::sync::Arc;
+
+use model::{
+    CheckServiceNode, CheckStatus, Elapsed, Scope, Str, Tenancy, Timestamp,
+    acl::Required,
+    catalog::{CONNECT_PROXY, GATEWAY_KINDS, SERF_HEALTH},
+    mesh::proxy_status::ProxyStatus,
+    tenancy::namespace_matches,
+};
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader, ServiceQuery,
+    query::{InstancesOfKind, KeyListPolicy, LeaderView, Query},
+};
+use syntax::shell::quoted;
+
+pub use self::findings::Silence;
+use crate::report::{Finding, Status};
+
+/// Query for the proxies of a partition that the caller may read, by namespace, name, node and ID.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ProxyStatusQuery {
+    /// The namespace may be the wildcard, unless `service` is set.
+    pub tenancy: Tenancy,
+    /// Selects the sidecars of this service, and the proxies that have this name themselves.
+    pub service: Option<Str>,
+}
+
+/// One sidecar or gateway, with the last report of its agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyReport {
+    pub node: Str,
+    pub partition: Str,
+    pub namespace: Str,
+    #[serde(rename = "ID")]
+    pub id: Str,
+    /// The proxy's own service name.
+    pub name: Str,
+    pub kind: Str,
+    /// The service that a sidecar represents, or a gateway's own name.
+    pub service: Str,
+    /// `true` if the proxy has checks of its own, and none of them is critical.
+    pub passes_checks: bool,
+    /// The last report. It describes the present only if `silence` is `None`.
+    pub last_report: Option<Arc<ProxyStatus>>,
+    pub reported_at: Option<Timestamp>,
+    pub silence: Option<Silence>,
+}
+
+/// A [`ProxyReport`] with its judgement at one moment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ProxyDiagnosis {
+    #[serde(flatten)]
+    pub proxy: ProxyReport,
+    /// Time since `ReportedAt`.
+    pub age_seconds: Option<u64>,
+    pub status: Status,
+    pub findings: Vec<Finding>,
+}
+
+impl ProxyReport {
+    /// Joins a local proxy's catalog entry with its status. The caller has applied the ACLs.
+    pub fn of(instance: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
+        let (row, reported) = (&instance.service, leader.proxy_status(instance));
+        let checks = || {
+            instance.checks.iter().map(|check| {
+                let status = CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical);
+                (check, status == CheckStatus::Critical)
+            })
+        };
+        let has_failed = checks().any(|(check, fails)| fails && &*check.check_id == SERF_HEALTH);
+        let own_checks = || checks().filter(|(check, _)| !check.service_id.is_empty());
+        let silence = match &reported {
+            _ if has_failed => Some(Silence::AgentFailed),
+            Some(reported) => reported.is_expired.then_some(Silence::Expired),
+            None => Some(Silence::NotReported),
+        };
+        let service = match &*row.kind == CONNECT_PROXY {
+            true => &row.proxy.destination_service_name,
+            false => &row.service,
+        };
+        Self {
+            node: instance.node.node.clone(),
+            partition: row.partition.clone(),
+            namespace: row.namespace.clone(),
+            id: row.effective_id().clone(),
+            name: row.service.clone(),
+            kind: row.kind.clone(),
+            service: service.clone(),
+            passes_checks: own_checks().next().is_some() && own_checks().all(|(_, fails)| !fails),
+            reported_at: reported.as_ref().map(|reported| reported.reported_at),
+            last_report: reported.map(|reported| reported.status),
+            silence,
+        }
+    }
+
+    /// Replaces the report with the status that the proxy's own agent has at `now`.
+    #[must_use]
+    pub fn with_local_status(self, status: ProxyStatus, now: Timestamp) -> Self {
+        Self { last_report: Some(Arc::new(status)), reported_at: Some(now), silence: None, ..self }
+    }
+
+    /// Returns the status, unless it is unknown.
+    pub fn current(&self) -> Option<&ProxyStatus> {
+        self.last_report.as_deref().filter(|_| self.silence.is_none())
+    }
+
+    pub fn is_sidecar(&self) -> bool {
+        &*self.kind == CONNECT_PROXY
+    }
+
+    /// Returns the age of the last report.
+    pub fn age(&self, now: Timestamp) -> Option<Elapsed> {
+        self.reported_at.map(|at| findings::between(at, now))
+    }
+
+    /// Judges the proxy. The most severe finding comes first, and a proxy without a fault has one
+    /// that is OK.
+    pub fn findings(&self, now: Timestamp) -> Vec<Finding> {
+        let subject = format!("{} {} on node {}", self.role(), self.id, self.node);
+        let facts = findings::Facts {
+            subject: &subject,
+            last_report: self.last_report.as_deref(),
+            silence: self.silence,
+            age: self.age(now),
+            passes_checks: self.passes_checks,
+            start_arguments: self.start_arguments(),
+        };
+        findings::judge(&facts, now)
+    }
+
+    pub fn diagnose(self, now: Timestamp) -> ProxyDiagnosis {
+        let findings = self.findings(now);
+        let age_seconds = self.age(now).map(|age| age.0 / 1_000);
+        ProxyDiagnosis { proxy: self, age_seconds, status: Status::of(&findings), findings }
+    }
+
+    fn role(&self) -> &'static str {
+        if self.is_sidecar() { "sidecar" } else { "gateway" }
+    }
+
+    /// Returns the arguments with which `consul connect envoy` runs this proxy.
+    fn start_arguments(&self) -> String {
+        let gateway = self.kind.strip_suffix("-gateway");
+        let gateway = gateway.map(|kind| format!("-gateway {} ", quoted(kind)));
+        let namespace = (&*self.namespace != model::tenancy::DEFAULT)
+            .then(|| format!("-namespace {} ", quoted(&self.namespace)));
+        let flags: String = gateway.into_iter().chain(namespace).collect();
+        format!("{flags}-proxy-id {}", quoted(&self.id))
+    }
+}
+
+impl Query for ProxyStatusQuery {
+    type Output = Vec<ProxyReport>;
+
+    const READS_STREAMS: bool = true;
+    const SHARES_FILTERED_RESULTS: bool = true;
+
+    fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
+        let (scope, namespace) = (Scope::local(&self.tenancy.partition), &self.tenancy.namespace);
+        let of_kind =
+            |kind: &str| reader.query(&InstancesOfKind { scope: scope.clone(), kind: kind.into() });
+        let named = |name: &Str, connect| {
+            let (scope, namespace, name) = (scope.clone(), namespace.clone(), name.clone());
+            reader.query(&ServiceQuery { scope, namespace, name, connect, tags: Vec::new() })
+        };
+        let instances: Vec<CheckServiceNode> = match &self.service {
+            None => [CONNECT_PROXY].into_iter().chain(GATEWAY_KINDS).flat_map(of_kind).collect(),
+            Some(name) => {
+                let sidecars = named(name, true).into_iter();
+                let sidecars = sidecars.filter(|one| &*one.service.kind == CONNECT_PROXY);
+                sidecars.chain(named(name, false)).collect()
+            }
+        };
+        let mut proxies: Vec<ProxyReport> = instances
+            .iter()
+            .filter(|one| !one.service.kind.is_empty())
+            .filter(|one| namespace_matches(namespace, &one.service.namespace))
+            .map(|one| ProxyReport::of(one, leader))
+            .collect();
+        proxies.sort_by(|a, b| {
+            (&a.namespace, &a.name, &a.node, &a.id).cmp(&(&b.namespace, &b.name, &b.node, &b.id))
+        });
+        proxies.dedup();
+        proxies
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    fn row_count(proxies: &Self::Output) -> usize {
+        proxies.len()
+    }
+}

@@ -1,0 +1,194 @@
+//! The status of the cluster's proxies, which every server holds in memory.
+//!
+//! ```text
+//! agent ── ReportProxies ──► leader's Table ── blocking request ──► followers' Tables ──► queries
+//! ```
+//!
+//! A status changes with every acknowledgement, so it is not written to the log. An agent reports a
+//! change at once, and repeats every status periodically. That repairs whatever an election or a
+//! restart lost, and lets a status expire when its agent falls silent. Nothing is ever retracted:
+//! readers start from the catalog, so they never see the row of a deregistered proxy.
+
+mod table;
+
+use std::{sync::Arc, time::Duration};
+
+use model::{
+    CheckServiceNode, Str, Tenancy,
+    acl::{Access::Write, Permission, Required, Resource},
+    mesh::proxy_status::{ProxyStatus, ReportedStatus},
+};
+use parking_lot::Mutex;
+use raft::rt::{self, channel::watch};
+use serde::{Deserialize, Serialize};
+use state::TableId;
+
+use self::table::{ProxyKey, Row, Table};
+use crate::{
+    RpcError,
+    forward::{Forwarder, Leader, LeaderRoute, Route},
+    peers::StreamOverlay,
+    replica::Replica,
+    tasks::Tasks,
+};
+
+pub(crate) const CHANGES_METHOD: &str = "proxies.changes";
+
+/// Maximum length of a name in a report, in bytes.
+const MAX_NAME_BYTES: usize = 1_024;
+const MAX_VALIDITY: Duration = Duration::from_secs(600);
+/// Maximum time for which the leader holds a follower's request without a change.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+/// Minimum time between a follower's requests, so that each carries many reports.
+const MIN_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// An agent's report on some of its proxies.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReportProxies {
+    pub partition: Str,
+    pub node: Str,
+    /// Time after which the statuses are unknown, unless they are repeated.
+    pub valid_for: Duration,
+    /// The namespace, ID and status of each proxy.
+    pub proxies: Vec<(Str, Str, ProxyStatus)>,
+}
+
+impl ReportProxies {
+    pub const MAX_PROXIES: usize = 256;
+
+    pub(crate) fn required_permissions(&self) -> Required {
+        Permission::named(
+            Resource::Node,
+            Write,
+            &Tenancy::of_partition(&self.partition),
+            &self.node,
+        )
+    }
+}
+
+/// A position in one leader's sequence of reports.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Cursor {
+    term: u64,
+    sequence: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Changes {
+    next: Cursor,
+    rows: Vec<Row>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ProxyStatuses {
+    replica: Replica,
+    /// Proxy status shares the watch of stream status, because the same pages show both.
+    readers: StreamOverlay,
+    table: Mutex<Table>,
+    /// The table's last sequence number.
+    sequence: watch::Sender<u64>,
+}
+
+impl ProxyStatuses {
+    pub(crate) fn new(replica: Replica, readers: StreamOverlay) -> Self {
+        let (table, sequence) = Default::default();
+        Self { replica, readers, table, sequence }
+    }
+
+    pub(crate) fn get(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
+        let row = &proxy.service;
+        let key =
+            ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
+        self.table.lock().get(&key, rt::now()).filter(|_| row.peer_name.is_empty())
+    }
+
+    /// Records an authorized report on the leader.
+    pub(crate) fn report(&self, report: ReportProxies) -> Result<(), RpcError> {
+        let ReportProxies { partition, node, valid_for, proxies } = report;
+        if proxies.len() > ReportProxies::MAX_PROXIES {
+            return Err(RpcError::TooLarge(format!(
+                "the report lists more than {} proxies; split it",
+                ReportProxies::MAX_PROXIES
+            )));
+        }
+        let (reported_at, valid_for) = (self.replica.now(), valid_for.min(MAX_VALIDITY));
+        let rows = proxies.into_iter().filter_map(|(namespace, id, status)| {
+            let names = [&partition, &node, &namespace, &id];
+            // Such a proxy stays unknown, without affecting the others of its agent.
+            names.iter().all(|name| name.len() <= MAX_NAME_BYTES).then(|| Row {
+                key: ProxyKey::new(&partition, &node, &namespace, &id),
+                status: Arc::new(status.truncated()),
+                reported_at,
+                age: Duration::ZERO,
+                valid_for,
+            })
+        });
+        self.insert(rows.collect());
+        Ok(())
+    }
+
+    fn insert(&self, rows: Vec<Row>) {
+        let (mut table, now) = (self.table.lock(), rt::now());
+        let mut has_changed = false;
+        for row in rows {
+            has_changed |= table.insert(row, now);
+        }
+        self.sequence.send_replace(table.sequence());
+        drop(table);
+        // Repetitions and expiries reach readers when their watch times out.
+        if has_changed {
+            self.readers.notify_readers();
+        }
+    }
+
+    /// Serves [`CHANGES_METHOD`] on the leader.
+    pub(crate) async fn changes(&self, after: Cursor) -> Result<Changes, RpcError> {
+        let term = self.replica.consensus().leadership().borrow().term;
+        if !self.replica.is_leader() {
+            return Err(RpcError::NoLeader);
+        }
+        let after = if after.term == term { after.sequence } else { 0 };
+        let mut sequence = self.sequence.subscribe();
+        drop(rt::timeout_at(rt::now() + MAX_WAIT, sequence.wait_for(|last| *last > after)).await);
+        let (rows, sequence) = self.table.lock().rows_after(after, rt::now());
+        Ok(Changes { next: Cursor { term, sequence }, rows })
+    }
+
+    /// Copies the leader's table while this server is a follower and proxies exist, until it stops.
+    pub(crate) async fn follow(&self, forwarder: &Forwarder, tasks: &Tasks) {
+        let mut proxies = self.replica.consensus().subscribe_to(&[TableId::ServicesByKind]);
+        let mut leadership = self.replica.consensus().leadership();
+        let following = async {
+            let mut cursor = Cursor::default();
+            loop {
+                leadership.mark_unchanged();
+                if self.replica.is_leader() || !self.replica.store().has_proxies() {
+                    tokio::select! {
+                        change = proxies.next() => if change.is_none() { return },
+                        changed = leadership.changed() => if changed.is_err() { return },
+                    }
+                    continue;
+                }
+                let fetch = rt::timeout_at(rt::now() + 2 * MAX_WAIT, self.fetch(forwarder, cursor));
+                let next = tokio::select! {
+                    fetched = fetch => fetched.ok().flatten(),
+                    () = self.replica.leader_changed() => Some(cursor),
+                };
+                cursor = next.unwrap_or(cursor);
+                rt::sleep(if next.is_some() { MIN_INTERVAL } else { RETRY_DELAY }).await;
+            }
+        };
+        tokio::select! {
+            () = following => {}
+            () = tasks.stopping() => {}
+        }
+    }
+
+    async fn fetch(&self, forwarder: &Forwarder, after: Cursor) -> Option<Cursor> {
+        let Leader::Remote(leader) = LeaderRoute(&self.replica).target()? else { return None };
+        let Changes { next, rows } = forwarder.call(leader, CHANGES_METHOD, &after).await.ok()?;
+        self.insert(rows);
+        Some(next)
+    }
+}

@@ -1,0 +1,195 @@
+//! The bounded table of reported statuses, in the order of their arrival.
+
+use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
+
+use model::{
+    Str, Timestamp,
+    mesh::proxy_status::{ProxyStatus, ReportedStatus},
+};
+use raft::rt::Instant;
+use serde::{Deserialize, Serialize};
+
+/// Maximum size of the table, in bytes. The rows that arrived first are evicted.
+const MAX_BYTES: usize = 64 << 20;
+/// Size at which a response to a follower is full, in bytes.
+const PAGE_BYTES: usize = 1 << 20;
+/// Memory that a row takes besides its texts, in bytes.
+const ROW_BYTES: usize = 600;
+/// Time for which the last report of a silent agent is kept.
+const RETENTION: Duration = Duration::from_secs(3_600);
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct ProxyKey {
+    partition: Str,
+    /// In lower case, because node names are matched in any case.
+    node: Str,
+    namespace: Str,
+    id: Str,
+}
+
+impl ProxyKey {
+    pub(super) fn new(partition: &Str, node: &str, namespace: &Str, id: &Str) -> Self {
+        let (partition, namespace, id) = (partition.clone(), namespace.clone(), id.clone());
+        Self { partition, node: node.to_lowercase().into(), namespace, id }
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Row {
+    pub(super) key: ProxyKey,
+    pub(super) status: Arc<ProxyStatus>,
+    pub(super) reported_at: Timestamp,
+    /// Age on arrival in a table. Expiry does not depend on any wall clock.
+    pub(super) age: Duration,
+    pub(super) valid_for: Duration,
+}
+
+impl Row {
+    fn bytes(&self) -> usize {
+        let ProxyKey { partition, node, namespace, id } = &self.key;
+        let names = partition.len() + node.len() + namespace.len() + id.len();
+        ROW_BYTES + names + self.status.text_bytes()
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    row: Row,
+    arrived_at: Instant,
+}
+
+impl Entry {
+    fn age(&self, now: Instant) -> Duration {
+        self.row.age.saturating_add(now.saturating_duration_since(self.arrived_at))
+    }
+
+    fn is_expired(&self, now: Instant) -> bool {
+        self.age(now) > self.row.valid_for
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Table {
+    /// Entries by sequence number.
+    entries: BTreeMap<u64, Entry>,
+    sequences: BTreeMap<ProxyKey, u64>,
+    sequence: u64,
+    bytes: usize,
+}
+
+impl Table {
+    pub(super) const fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    pub(super) fn get(&self, key: &ProxyKey, now: Instant) -> Option<ReportedStatus> {
+        let entry = self.entries.get(self.sequences.get(key)?)?;
+        let Row { status, reported_at, .. } = &entry.row;
+        let is_expired = entry.is_expired(now);
+        Some(ReportedStatus { status: Arc::clone(status), reported_at: *reported_at, is_expired })
+    }
+
+    /// Replaces a proxy's row. Returns `false` if it only repeats a status that was still valid.
+    pub(super) fn insert(&mut self, row: Row, now: Instant) -> bool {
+        self.sequence += 1;
+        let previous = self.sequences.insert(row.key.clone(), self.sequence);
+        let previous = previous.and_then(|sequence| self.entries.remove(&sequence));
+        self.bytes += row.bytes();
+        self.bytes -= previous.as_ref().map_or(0, |entry| entry.row.bytes());
+        let is_repetition =
+            previous.is_some_and(|entry| !entry.is_expired(now) && entry.row.status == row.status);
+        self.entries.insert(self.sequence, Entry { row, arrived_at: now });
+        while let Some(oldest) = self.entries.first_entry()
+            && (self.bytes > MAX_BYTES || oldest.get().age(now) > RETENTION)
+        {
+            let Entry { row, .. } = oldest.remove();
+            self.bytes -= row.bytes();
+            self.sequences.remove(&row.key);
+        }
+        !is_repetition
+    }
+
+    /// Returns one page of the rows that arrived after `sequence`, and the sequence to continue at.
+    pub(super) fn rows_after(&self, sequence: u64, now: Instant) -> (Vec<Row>, u64) {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        for (sequence, entry) in self.entries.range((Bound::Excluded(sequence), Bound::Unbounded)) {
+            rows.push(Row { age: entry.age(now), ..entry.row.clone() });
+            bytes += entry.row.bytes();
+            if bytes >= PAGE_BYTES {
+                return (rows, *sequence);
+            }
+        }
+        (rows, self.sequence)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use raft::rt;
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    fn key(node: &str, id: usize) -> ProxyKey {
+        ProxyKey::new(&"default".into(), node, &"default".into(), &id.to_string().into())
+    }
+
+    fn row(id: usize, software: &str) -> Row {
+        Row {
+            key: key("Node", id),
+            status: Arc::new(ProxyStatus { software: software.into(), ..ProxyStatus::default() }),
+            reported_at: Timestamp(0),
+            age: Duration::ZERO,
+            valid_for: 30 * SECOND,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn status_expires_unless_it_is_repeated() {
+        let (mut table, start) = (Table::default(), rt::now());
+        assert!(table.insert(row(1, "a"), start));
+        assert!(!table.insert(row(1, "a"), start + 20 * SECOND));
+        let is_expired = |table: &Table, seconds: u32| {
+            table.get(&key("node", 1), start + seconds * SECOND).unwrap().is_expired
+        };
+        assert!(!is_expired(&table, 50) && is_expired(&table, 51));
+        assert!(table.insert(row(1, "a"), start + 51 * SECOND));
+        assert!(table.insert(row(1, "b"), start + 52 * SECOND));
+        table.insert(row(2, "a"), start + 53 * SECOND + RETENTION);
+        assert_eq!(table.get(&key("node", 1), start), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn follower_gets_every_row_in_pages_with_its_age() {
+        let (mut leader, mut follower, start) = (Table::default(), Table::default(), rt::now());
+        for id in 0..5_000 {
+            leader.insert(row(id, "a"), start);
+        }
+        let (later, mut cursor, mut pages) = (start + 25 * SECOND, 0, 0);
+        while cursor < leader.sequence() {
+            let (rows, next) = leader.rows_after(cursor, later);
+            for row in rows {
+                follower.insert(row, later);
+            }
+            (cursor, pages) = (next, pages + 1);
+        }
+        assert!(pages > 1);
+        assert_eq!(follower.entries.len(), 5_000);
+        assert!(follower.get(&key("node", 0), later + 6 * SECOND).unwrap().is_expired);
+        leader.insert(row(7, "b"), later);
+        assert_eq!(leader.rows_after(cursor, later).0.len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn evicts_the_oldest_rows_when_full() {
+        let (mut table, large) = (Table::default(), "a".repeat(1 << 20));
+        for id in 0..70 {
+            table.insert(row(id, &large), rt::now());
+        }
+        assert!(table.bytes <= MAX_BYTES);
+        assert_eq!(table.sequences.len(), table.entries.len());
+        assert_eq!(table.get(&key("node", 0), rt::now()), None);
+        assert!(table.get(&key("node", 69), rt::now()).is_some());
+    }
+}
