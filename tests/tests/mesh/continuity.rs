@@ -73,8 +73,7 @@ fn restart_agent<'p>(
     cluster.datacenter.launch(&node);
     for proxy in proxies {
         let is_current = |status: &Value| {
-            status["Connected"] == true
-                && status["LastAcknowledgedAt"].is_string() == (proxy.proxy == Proxy::Envoy)
+            status["Connected"] == true && status["LastAcknowledgedAt"].is_string()
         };
         cluster.wait_for(&status_path(&proxy.id), is_current);
     }

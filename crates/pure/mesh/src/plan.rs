@@ -27,7 +27,7 @@ pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
 pub use listener::{
     Authorization, ChainMatch, Direction, DownstreamTls, FilterChain, Forwarding, Listener,
 };
-pub use update::{DecodeError, Leaf, Message, StreamError, Update};
+pub use update::{Acknowledgement, DecodeError, Leaf, Message, StreamError, Update};
 
 use crate::trust::Trust;
 

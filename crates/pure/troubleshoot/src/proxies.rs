@@ -4,7 +4,9 @@
 //! is joined with the status that its agent last reported, which the servers hold in memory. A
 //! proxy without a recent report is listed as unknown.
 
+pub mod envoy;
 mod findings;
+pub mod upstreams;
 
 use std::sync::Arc;
 
@@ -158,6 +160,19 @@ impl ProxyReport {
         let flags: String = gateway.into_iter().chain(namespace).collect();
         format!("{flags}-proxy-id {}", quoted(&self.id))
     }
+}
+
+/// Judges the status that the agent of the proxy `id` has at `now`.
+pub fn local_findings(id: &str, status: &ProxyStatus, now: Timestamp) -> Vec<Finding> {
+    let facts = findings::Facts {
+        subject: &format!("proxy {id}"),
+        last_report: Some(status),
+        silence: None,
+        age: None,
+        passes_checks: false,
+        start_arguments: format!("-proxy-id {}", quoted(id)),
+    };
+    findings::judge(&facts, now)
 }
 
 impl Query for ProxyStatusQuery {

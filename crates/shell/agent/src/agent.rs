@@ -11,6 +11,7 @@ mod coordinate;
 pub(crate) mod event_delivery;
 pub(crate) mod https;
 mod options;
+mod proxy_reports;
 mod reload;
 mod remote_exec;
 mod shutdown;

@@ -15,6 +15,7 @@
 mod assembly;
 mod feed;
 mod follow;
+mod progress;
 mod status;
 mod watch;
 
@@ -23,16 +24,18 @@ use std::sync::Arc;
 use config::AgentConfig;
 use mesh::{
     DefaultPolicy,
+    plan::Acknowledgement,
     planner::{PlanQuery, ProxyRef},
 };
-use model::{Str, acl, agent::ScopedId};
+use model::{Str, acl, agent::ScopedId, mesh::proxy_status::ProxyStatus};
 use server::ClusterClient;
 use tokio::sync::watch::Receiver;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use troubleshoot::proxies::upstreams::Upstream;
 
 use self::{feed::Feeds, follow::Sources, status::StatusBoard};
 pub use self::{
-    status::{Delivery, LastRejection, ProxyStatus},
+    status::Delivery,
     watch::{ConfigWatch, ProxySource},
 };
 use crate::{leaf_certs::LeafCertCache, local::Local};
@@ -107,5 +110,25 @@ impl ProxyConfigs {
     /// Returns the status of a local proxy. It is empty until the proxy connects.
     pub fn status(&self, id: &ScopedId) -> ProxyStatus {
         self.shared.statuses.get(id)
+    }
+
+    /// Returns the upstreams that a local proxy was sent; `None` unless it is connected.
+    pub fn upstreams(&self, id: &ScopedId) -> Option<Vec<Upstream>> {
+        self.shared.statuses.upstreams(id)
+    }
+
+    /// Records a built-in proxy's acknowledgement. Returns `false` if its stream has ended.
+    pub fn acknowledge(&self, id: &ScopedId, ack: Acknowledgement) -> bool {
+        self.shared.statuses.acknowledge(id, ack)
+    }
+
+    /// Returns `true` if a proxy is behind, so that its status may change with time alone.
+    pub(crate) fn has_pending_proxy(&self) -> bool {
+        self.shared.statuses.has_pending_proxy()
+    }
+
+    /// Waits until a status may have changed since the previous call. Only one task may wait.
+    pub(crate) async fn status_changed(&self) {
+        self.shared.statuses.changed.notified().await;
     }
 }

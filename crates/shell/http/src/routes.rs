@@ -159,6 +159,9 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/connect/proxy-config", [POST], proxy_config::stream_unregistered),
     endpoint!("/v1/agent/connect/proxy-config/", [GET], proxy_config::stream_registered),
     endpoint!("/v1/agent/connect/proxy-status/", [GET], proxy_config::status),
+    endpoint!("/v1/agent/connect/proxy-upstreams/", [GET], proxy_config::upstreams),
+    endpoint!("/v1/agent/connect/proxy-ack/", [PUT], proxy_config::acknowledge),
+    endpoint!("/v1/connect/proxy-status", [GET], proxy_config::list),
     // Catalog, config entry and health endpoints
     endpoint!("/v1/catalog/register", [PUT], catalog::register),
     endpoint!("/v1/catalog/deregister", [PUT], catalog::deregister),

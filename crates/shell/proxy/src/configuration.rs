@@ -80,6 +80,7 @@ impl Configuration {
         if let Some(plan) = self.plan.clone().filter(|_| needs_rebuild) {
             self.rebuild(&plan).await;
         }
+        self.server.connections.counters.count_update();
     }
 
     /// Opens or closes all ports. Established connections stay open.

@@ -175,6 +175,8 @@ pub struct Counters {
     registry: Mutex<Arc<Registry>>,
     pub(crate) is_suspended: AtomicBool,
     config_error: watch::Sender<Option<String>>,
+    /// Number of updates that have been applied.
+    applied: watch::Sender<u64>,
     /// Warnings that do not come from the plan.
     warnings: Mutex<Vec<String>>,
 }
@@ -276,6 +278,22 @@ impl Counters {
     pub async fn wait_until_configured(&self) {
         // The channel cannot close, because `self` holds its sender.
         let _ = self.config_error.subscribe().wait_for(Option::is_none).await;
+    }
+
+    pub(crate) fn count_update(&self) {
+        self.applied.send_modify(|count| *count += 1);
+    }
+
+    /// Waits until the proxy has applied `count` updates.
+    pub async fn wait_until_applied(&self, count: u64) {
+        // The channel cannot close, because `self` holds its sender.
+        let _ = self.applied.subscribe().wait_for(|applied| *applied >= count).await;
+    }
+
+    /// Returns the error of the first listener whose address cannot be bound.
+    pub fn bind_error(&self) -> Option<String> {
+        let registry = self.registry();
+        registry.listeners.iter().find_map(|listener| listener.stats.bind_error.lock().clone())
     }
 
     /// Logs a warning, and lists it in the status from now on.

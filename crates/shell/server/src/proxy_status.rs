@@ -148,8 +148,10 @@ impl ProxyStatuses {
         if !self.replica.is_leader() {
             return Err(RpcError::NoLeader);
         }
-        let after = if after.term == term { after.sequence } else { 0 };
         let mut sequence = self.sequence.subscribe();
+        // A leader that restarts may resume its term with an empty table.
+        let is_known = after.term == term && after.sequence <= *sequence.borrow();
+        let after = if is_known { after.sequence } else { 0 };
         drop(rt::timeout_at(rt::now() + MAX_WAIT, sequence.wait_for(|last| *last > after)).await);
         let (rows, sequence) = self.table.lock().rows_after(after, rt::now());
         Ok(Changes { next: Cursor { term, sequence }, rows })

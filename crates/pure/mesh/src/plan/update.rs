@@ -43,6 +43,18 @@ pub enum Message {
     Error(StreamError),
 }
 
+/// The built-in proxy's report to `/v1/agent/connect/proxy-ack`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Acknowledgement {
+    /// The random number with which the proxy opened the stream.
+    pub stream: u64,
+    /// Number of the stream's updates that the proxy has applied.
+    pub updates: u64,
+    /// Reason that a listener is not open.
+    pub error: Option<String>,
+}
+
 /// Reason that a proxy is no longer entitled to a configuration. If its token was rejected, the
 /// proxy must stop admitting callers until a new stream delivers an update.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -24,6 +24,9 @@ pub struct ProxyStatus {
     pub problem_is_critical: bool,
     /// Settings that have no effect.
     pub warnings: Vec<String>,
+    /// Descriptions of the upstreams that have no endpoints because the proxy's token may not read
+    /// them.
+    pub hidden_upstreams: Vec<String>,
     /// The leaf certificate that expires first, among those sent to the proxy.
     pub leaf: Option<LeafValidity>,
 }
@@ -81,7 +84,7 @@ impl ProxyStatus {
     pub const BUILT_IN: &str = "built-in";
     /// Maximum length of each text of a reported status, in bytes.
     pub const MAX_TEXT_BYTES: usize = 1_024;
-    /// Maximum number of warnings of a reported status.
+    /// Maximum number of warnings, and of hidden upstreams, of a reported status.
     pub const MAX_WARNINGS: usize = 16;
 
     pub fn is_built_in(&self) -> bool {
@@ -91,17 +94,20 @@ impl ProxyStatus {
     /// Shortens the status to the limits of a report, and marks what was cut.
     #[must_use]
     pub fn truncated(mut self) -> Self {
-        if self.warnings.len() > Self::MAX_WARNINGS {
-            let omitted = self.warnings.drain(Self::MAX_WARNINGS - 1..).len();
-            self.warnings.push(format!("{omitted} more; see the agent's log"));
-            self.warnings.shrink_to_fit();
+        for list in [&mut self.warnings, &mut self.hidden_upstreams] {
+            if list.len() > Self::MAX_WARNINGS {
+                let omitted = list.drain(Self::MAX_WARNINGS - 1..).len();
+                list.push(format!("and {omitted} more"));
+            }
+            list.shrink_to_fit();
         }
         let rejection = self.last_rejection.iter_mut();
         let texts = rejection
             .flat_map(|rejection| [&mut rejection.resource_type, &mut rejection.message])
             .chain([&mut self.software])
             .chain(&mut self.problem)
-            .chain(&mut self.warnings);
+            .chain(&mut self.warnings)
+            .chain(&mut self.hidden_upstreams);
         for text in texts.filter(|text| text.len() > Self::MAX_TEXT_BYTES) {
             let kept = text.char_indices().take_while(|(at, _)| at + 7 <= Self::MAX_TEXT_BYTES);
             *text = kept.map(|(_, character)| character).chain("...".chars()).collect();
@@ -117,6 +123,7 @@ impl ProxyStatus {
             .chain([&self.software])
             .chain(&self.problem)
             .chain(&self.warnings)
+            .chain(&self.hidden_upstreams)
             .map(String::len)
             .sum()
     }
@@ -146,7 +153,7 @@ mod tests {
         let warnings = vec!["𝄞".repeat(1_000); 20];
         let status = ProxyStatus { warnings, ..ProxyStatus::default() }.truncated();
         assert_eq!(status.warnings.len(), ProxyStatus::MAX_WARNINGS);
-        assert_eq!(status.warnings[15], "5 more; see the agent's log");
+        assert_eq!(status.warnings[15], "and 5 more");
         assert!(status.warnings[0].ends_with("𝄞..."));
         assert!(status.warnings[0].len() <= ProxyStatus::MAX_TEXT_BYTES);
         assert_eq!(status.clone().truncated(), status);

@@ -51,6 +51,13 @@ pub(super) fn judge(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
         let finding = Finding::warning("proxy.unsupported", summary);
         findings.push(Finding { details: status.warnings.clone(), ..finding });
     }
+    if !status.hidden_upstreams.is_empty() {
+        let hidden = status.hidden_upstreams.join(", ");
+        let summary = format!("the token of {} may not read {hidden}", facts.subject);
+        findings.push(Finding::warning("proxy.upstream-hidden", summary).detail(
+            "It needs service:read on each upstream and its sidecar, and node:read on their nodes.",
+        ));
+    }
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     findings
 }
@@ -104,9 +111,15 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
                 .detail(start)
         }
         ConfigState::Denied => new(Status::Broken, "proxy.token-rejected", "has a rejected token"),
+        // The built-in proxy rejects only a listener that it cannot open, which has no check.
+        ConfigState::Rejected if status.is_built_in() => {
+            let details = status.last_rejection.iter().map(|one| one.message.clone()).collect();
+            return Finding { details, ..new(Status::Broken, "proxy.rejected", "cannot listen") };
+        }
         ConfigState::Rejected => new(severity, "proxy.rejected", "rejected its configuration"),
         ConfigState::Unresponsive => {
             new(Status::Broken, "proxy.unresponsive", "does not acknowledge its configuration")
+                .detail("It may be frozen or overloaded. See its log, or restart it.")
         }
         _ if status.problem.is_some() => {
             new(severity, "proxy.closed", "cannot serve a part of its configuration")
@@ -150,4 +163,86 @@ fn leaf_expiry(subject: &str, leaf: LeafValidity, now: Timestamp) -> Option<Find
     Some(
         finding.detail("A connected proxy gets a new one. The agent's log gives the cause if not."),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use model::mesh::proxy_status::LastRejection;
+
+    use super::*;
+
+    const NOW: Timestamp = Timestamp::from_millis(1_000_000);
+
+    fn facts(status: &ProxyStatus) -> Facts<'_> {
+        Facts {
+            subject: "sidecar p",
+            last_report: Some(status),
+            silence: None,
+            age: Some(Elapsed(90_000)),
+            passes_checks: false,
+            start_arguments: "-proxy-id p".into(),
+        }
+    }
+
+    fn in_state(state: ConfigState) -> ProxyStatus {
+        ProxyStatus { state, software: "envoy 1.40.0".into(), ..ProxyStatus::default() }
+    }
+
+    fn worst(status: &ProxyStatus) -> (Status, String) {
+        let finding = judge(&facts(status), NOW).swap_remove(0);
+        (finding.status, finding.code)
+    }
+
+    #[test]
+    fn only_a_current_proxy_is_ok() {
+        for (state, status, code) in [
+            (ConfigState::Current, Status::Ok, "proxy"),
+            (ConfigState::NeverConnected, Status::Broken, "proxy.never-connected"),
+            (ConfigState::Disconnected, Status::Broken, "proxy.disconnected"),
+            (ConfigState::Denied, Status::Broken, "proxy.token-rejected"),
+            (ConfigState::Rejected, Status::Warning, "proxy.rejected"),
+            (ConfigState::Unresponsive, Status::Broken, "proxy.unresponsive"),
+            (ConfigState::Pending, Status::Unknown, "proxy.pending"),
+            (ConfigState::Unconfirmed, Status::Unknown, "proxy.unconfirmed"),
+        ] {
+            assert_eq!(worst(&in_state(state)), (status, code.into()));
+        }
+        let problem = Some("listener closes connections".into());
+        let closed =
+            ProxyStatus { problem, problem_is_critical: true, ..in_state(ConfigState::Current) };
+        assert_eq!(worst(&closed), (Status::Broken, "proxy.closed".into()));
+    }
+
+    #[test]
+    fn last_report_of_a_silent_agent_is_not_trusted() {
+        let status = in_state(ConfigState::Current);
+        for silence in [Silence::AgentFailed, Silence::Expired] {
+            let findings = judge(&Facts { silence: Some(silence), ..facts(&status) }, NOW);
+            assert_eq!(Status::of(&findings), Status::Unknown);
+            assert_eq!(findings[0].details[0], "Last reported 1 min 30 s ago: current.");
+        }
+    }
+
+    #[test]
+    fn rejection_is_a_finding_only_while_it_lasts() {
+        let rejection =
+            LastRejection { at: NOW, resource_type: "Listener".into(), message: "in use".into() };
+        let mut status =
+            ProxyStatus { last_rejection: Some(rejection), ..in_state(ConfigState::Current) };
+        assert_eq!(worst(&status).0, Status::Ok);
+        (status.state, status.software) = (ConfigState::Rejected, "built-in 1.0".into());
+        let findings = judge(&facts(&status), NOW);
+        assert!(findings[0].is_broken() && findings[0].details == ["in use"]);
+    }
+
+    #[test]
+    fn leaf_certificate_is_reported_once_its_renewal_is_overdue() {
+        let code = |valid_before| {
+            let valid_before = Timestamp::from_millis(valid_before);
+            let leaf = Some(LeafValidity { valid_after: Timestamp(0), valid_before });
+            worst(&ProxyStatus { leaf, ..in_state(ConfigState::Current) }).1
+        };
+        let codes = [1_111_000, 1_010_000, 1_000_000].map(code);
+        assert_eq!(codes, ["proxy", "proxy.leaf-expiring", "proxy.leaf-expired"]);
+    }
 }

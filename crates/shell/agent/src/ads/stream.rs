@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use mesh::plan::{StreamError, Update};
 use metrics::Metrics;
-use model::agent::ScopedId;
+use model::{agent::ScopedId, mesh::proxy_status::ConfigState};
 use tokio::{
     sync::mpsc::Sender,
     time::{Instant, sleep_until, timeout_at},
@@ -239,8 +239,14 @@ impl AdsStream {
 
     /// Passes a change of Envoy's progress on to the proxy's health.
     fn report(&mut self, now: Instant) {
-        let (report, delivery) = match (self.session.progress(now - self.opened_at), self.reported)
-        {
+        let progress = self.session.progress(now - self.opened_at);
+        self.watch.set_state(match progress {
+            Progress::Pending => ConfigState::Pending,
+            Progress::Synced => ConfigState::Current,
+            Progress::Rejected(_) => ConfigState::Rejected,
+            Progress::Unresponsive(_) => ConfigState::Unresponsive,
+        });
+        let (report, delivery) = match (progress, self.reported) {
             (Progress::Pending, _)
             | (Progress::Synced, Some(Report::Synced))
             | (Progress::Unresponsive(_), Some(Report::Unresponsive)) => return,

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use model::{ConfigEntry, member::MemberStatus};
 
-use super::{Agent, coordinate, event_delivery::deliver_events};
+use super::{Agent, coordinate, event_delivery::deliver_events, proxy_reports};
 use crate::{
     auto_encrypt::{requester::Requester, signer},
     configuration::{auto_reload::FileWatcher, bootstrap_entries},
@@ -146,6 +146,12 @@ pub(super) fn spawn_coordinate_updates(agent: &Agent) {
     spawn(agent, |agent| async move {
         let publish = Box::pin(coordinate::run(&agent));
         agent.stopping().run_until_cancelled(publish).await;
+    });
+}
+
+pub(super) fn spawn_proxy_reports(agent: &Agent) {
+    spawn(agent, |agent| async move {
+        agent.stopping().run_until_cancelled(Box::pin(proxy_reports::run(&agent))).await;
     });
 }
 

@@ -115,6 +115,7 @@ impl Agent {
         background::spawn_leaf_cert_renewal(&agent);
         background::spawn_last_seen_updates(&agent);
         background::spawn_coordinate_updates(&agent);
+        background::spawn_proxy_reports(&agent);
         background::spawn_event_delivery(&agent);
         agent.pool().start_joining();
         agent.spawn_metric_sinks();

@@ -50,6 +50,13 @@ impl Local {
         self.shared.with_registry(|state| state.proxy(id).is_some())
     }
 
+    pub(crate) fn proxy_ids(&self) -> Vec<ScopedId> {
+        self.shared.with_registry(|state| {
+            let proxies = state.services.iter().filter(|(_, entry)| is_proxy(&entry.row));
+            proxies.map(|(id, _)| id.clone()).collect()
+        })
+    }
+
     /// Records the fingerprint of the token with which a proxy has received its configuration.
     pub(crate) fn set_proxy_token(&self, id: &ScopedId, token: &Str) {
         self.shared.with_registry(|state| {

@@ -11,39 +11,20 @@ use std::{
 };
 
 use mesh::plan::{
-    Direction, FilterChain, Forwarding, Identity, Plan, ProxyKind, StreamError, Update,
+    Acknowledgement, Direction, FilterChain, Forwarding, Identity, Plan, ProxyKind, StreamError,
+    Update,
 };
-use model::{Str, Timestamp, agent::ScopedId};
+use model::{
+    Str,
+    agent::ScopedId,
+    mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus},
+};
 use parking_lot::Mutex;
-use serde::Serialize;
+use tokio::{sync::Notify, time::Instant};
+use troubleshoot::proxies::upstreams::Upstream;
 
+use super::progress::Progress;
 use crate::{checks::Outcome, local::Local, system::wall_clock::now};
-
-/// The state of a proxy's configuration stream.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct ProxyStatus {
-    /// The program and its version, such as `envoy 1.40.0`.
-    pub software: String,
-    pub connected: bool,
-    /// Time at which the latest stream received its first configuration.
-    pub connected_at: Option<Timestamp>,
-    /// Always `None` for the built-in proxy, which acknowledges nothing.
-    pub last_acknowledged_at: Option<Timestamp>,
-    pub last_rejection: Option<LastRejection>,
-    /// The output of the proxy's configuration check, while that check exists.
-    pub problem: Option<String>,
-    /// Settings that have no effect.
-    pub warnings: Vec<String>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct LastRejection {
-    pub at: Timestamp,
-    pub resource_type: String,
-    pub message: String,
-}
 
 /// The proxy's response to the updates so far. Until there is one, an earlier problem remains.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +38,8 @@ pub enum Delivery {
 pub(super) struct StatusBoard {
     local: Local,
     records: Mutex<Records>,
+    /// Has a single waiter, which reports to the servers.
+    pub(super) changed: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -72,6 +55,10 @@ struct Record {
     /// The stream that may write the record while it is connected. During a hot restart of Envoy,
     /// that is the newer one.
     stream: u64,
+    /// The connected streams. The newest one describes the proxy.
+    streams: BTreeMap<u64, Box<Progress>>,
+    /// Set from the rejection of the proxy's token until a stream is authorized.
+    is_denied: bool,
 }
 
 /// The handle through which one stream writes its proxy's status.
@@ -83,7 +70,11 @@ pub(super) struct Reporter {
     /// Fingerprint of the stream's token.
     token: Str,
     software: String,
+    pub(super) ack_key: Option<u64>,
     is_authorized: bool,
+    /// The last values passed to [`Self::set_state`] and [`Self::set_stalled`].
+    state: Option<ConfigState>,
+    is_stalled: bool,
     closed: Option<Outcome>,
     unsigned: BTreeSet<Identity>,
     warnings: Vec<String>,
@@ -91,14 +82,57 @@ pub(super) struct Reporter {
     may_start_listening: bool,
 }
 
+impl Record {
+    fn describe(&self) -> ProxyStatus {
+        let mut status = self.status.clone();
+        match self.streams.last_key_value() {
+            Some((_, progress)) => progress.describe(&mut status, Instant::now()),
+            None if self.is_denied => status.state = ConfigState::Denied,
+            None => status.state = ConfigState::Disconnected,
+        }
+        status
+    }
+}
+
 impl StatusBoard {
     pub(super) fn new(local: Local) -> Self {
-        Self { local, records: Mutex::default() }
+        Self { local, records: Mutex::default(), changed: Notify::new() }
     }
 
     pub(super) fn get(&self, proxy: &ScopedId) -> ProxyStatus {
-        let status = self.records.lock().by_proxy.get(proxy).map(|record| record.status.clone());
-        ProxyStatus { problem: self.local.proxy_problem(proxy), ..status.unwrap_or_default() }
+        let status = self.records.lock().by_proxy.get(proxy).map(Record::describe);
+        ProxyStatus {
+            problem: self.local.proxy_problem(proxy),
+            problem_is_critical: self.local.is_proxy_broken(proxy),
+            ..status.unwrap_or_default()
+        }
+    }
+
+    pub(super) fn upstreams(&self, proxy: &ScopedId) -> Option<Vec<Upstream>> {
+        self.records.lock().by_proxy.get(proxy)?.streams.last_key_value()?.1.upstreams()
+    }
+
+    pub(super) fn has_pending_proxy(&self) -> bool {
+        let records = self.records.lock();
+        let mut streams = records.by_proxy.values().flat_map(|record| record.streams.values());
+        streams.any(|progress| progress.is_pending())
+    }
+
+    /// Returns `false` if the acknowledgement belongs to no connected stream of the proxy.
+    pub(super) fn acknowledge(&self, proxy: &ScopedId, ack: Acknowledgement) -> bool {
+        let mut records = self.records.lock();
+        let Some(record) = records.by_proxy.get_mut(proxy) else { return false };
+        if !record.streams.values_mut().any(|stream| stream.acknowledge(&ack, Instant::now())) {
+            return false;
+        }
+        record.status.last_acknowledged_at = Some(now());
+        if let Some(message) = ack.error {
+            let message = message.chars().take(ProxyStatus::MAX_TEXT_BYTES).collect();
+            record.status.last_rejection =
+                Some(rejection(&record.status, "Listener".into(), message));
+        }
+        self.changed.notify_one();
+        true
     }
 
     pub(super) fn has_connected_proxy(&self) -> bool {
@@ -118,7 +152,10 @@ impl StatusBoard {
             stream,
             token,
             software,
+            ack_key: None,
             is_authorized: false,
+            state: None,
+            is_stalled: false,
             closed: None,
             unsigned: BTreeSet::new(),
             warnings: Vec::new(),
@@ -136,8 +173,12 @@ impl Reporter {
                 records.by_proxy.retain(|proxy, _| self.board.local.has_proxy(proxy));
                 records.prune_at = 2 * records.by_proxy.len() + 16;
             }
-            self.take_over(records.by_proxy.entry(self.proxy.clone()).or_default());
+            let record = records.by_proxy.entry(self.proxy.clone()).or_default();
+            let progress = Progress::new(self.software.clone(), self.ack_key);
+            record.streams.insert(self.stream, Box::new(progress));
+            self.take_over(record);
         }
+        self.edit_progress(|progress| progress.observe(update, Instant::now()));
         if let Some(plan) = &update.plan {
             self.closed = closed_chains(plan);
             if !self.unsigned.is_empty() {
@@ -190,6 +231,9 @@ impl Reporter {
                 records.by_proxy.remove(&self.proxy);
             }
         } else if self.board.local.is_proxy_token(&self.proxy, &self.token) {
+            let record = records.by_proxy.entry(self.proxy.clone()).or_default();
+            record.streams.remove(&self.stream);
+            record.is_denied = true;
             // This also covers a token that was revoked while the proxy or the agent was away.
             self.set_problem(Some(Outcome::critical(format!(
                 "the proxy's token was rejected, so the proxy gets no updates, and denies every \
@@ -202,11 +246,32 @@ impl Reporter {
 
     pub(super) fn record_acknowledgement(&self) {
         self.edit(|status| status.last_acknowledged_at = Some(now()));
+        self.edit_progress(|progress| progress.note_activity(Instant::now()));
+    }
+
+    pub(super) fn set_state(&mut self, state: ConfigState) {
+        if self.state.replace(state) != Some(state) {
+            self.edit_progress(|progress| progress.set_state(state, Instant::now()));
+        }
+    }
+
+    pub(super) fn set_stalled(&mut self, is_stalled: bool) {
+        if std::mem::replace(&mut self.is_stalled, is_stalled) != is_stalled {
+            self.edit_progress(|progress| progress.is_stalled = is_stalled);
+        }
+    }
+
+    fn edit_progress(&self, change: impl FnOnce(&mut Progress)) {
+        let mut records = self.board.records.lock();
+        let record = records.by_proxy.get_mut(&self.proxy);
+        if let Some(progress) = record.and_then(|record| record.streams.get_mut(&self.stream)) {
+            change(progress);
+            self.board.changed.notify_one();
+        }
     }
 
     pub(super) fn record_rejection(&self, resource_type: String, message: String) {
-        let rejection = LastRejection { at: now(), resource_type, message };
-        self.edit(|status| status.last_rejection = Some(rejection));
+        self.edit(|status| status.last_rejection = Some(rejection(status, resource_type, message)));
     }
 
     fn set_problem(&self, problem: Option<Outcome>) {
@@ -232,12 +297,13 @@ impl Reporter {
         }
         if record.stream == self.stream {
             change(&mut record.status);
+            self.board.changed.notify_one();
         }
     }
 
     fn take_over(&self, record: &mut Record) {
         self.board.local.set_proxy_token(&self.proxy, &self.token);
-        record.stream = self.stream;
+        (record.stream, record.is_denied) = (self.stream, false);
         record.status.software.clone_from(&self.software);
         record.status.warnings.clone_from(&self.warnings);
         (record.status.connected, record.status.connected_at) = (true, Some(now()));
@@ -247,11 +313,17 @@ impl Reporter {
 impl Drop for Reporter {
     fn drop(&mut self) {
         let mut records = self.board.records.lock();
-        let record = records.by_proxy.get_mut(&self.proxy);
-        if let Some(record) = record.filter(|record| record.stream == self.stream) {
-            record.status.connected = false;
-        }
+        let Some(record) = records.by_proxy.get_mut(&self.proxy) else { return };
+        record.streams.remove(&self.stream);
+        record.status.connected &= record.stream != self.stream;
+        self.board.changed.notify_one();
     }
+}
+
+/// Dates a rejection. A repetition keeps its first time, so that retries cause no reports.
+fn rejection(status: &ProxyStatus, resource_type: String, message: String) -> LastRejection {
+    let repeated = status.last_rejection.as_ref().filter(|last| last.message == message);
+    LastRejection { at: repeated.map_or_else(now, |last| last.at), resource_type, message }
 }
 
 /// Reports the filter chains that close every connection. The problem is critical if callers can

@@ -7,7 +7,7 @@ use mesh::{
     plan::{StreamError, Update},
     planner::{Implementation, PlanQuery, ProxyRef},
 };
-use model::{Caller, agent::ScopedId};
+use model::{Caller, agent::ScopedId, mesh::proxy_status::ConfigState};
 use server::{ReadOptions, RpcError};
 use tokio::{
     sync::watch::Receiver,
@@ -130,6 +130,26 @@ impl ConfigWatch {
         matches!(&self.source, ProxySource::Local(id) if self.configs.shared.local.is_proxy_broken(id))
     }
 
+    /// Makes the status follow the acknowledgements that name `key`. Call it before
+    /// [`Self::next`].
+    pub fn expect_acknowledgements(&mut self, key: u64) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.ack_key = Some(key);
+        }
+    }
+
+    pub(crate) fn set_state(&mut self, state: ConfigState) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.set_state(state);
+        }
+    }
+
+    fn set_stalled(&mut self, is_stalled: bool) {
+        if let Some(reporter) = &mut self.reporter {
+            reporter.set_stalled(is_stalled);
+        }
+    }
+
     pub(crate) fn record_acknowledgement(&self) {
         self.reporter.iter().for_each(Reporter::record_acknowledgement);
     }
@@ -199,8 +219,10 @@ impl ConfigWatch {
     fn warn_if_slow(&mut self, now: Instant) {
         if !self.assembly.is_incomplete() {
             self.warn_at = None;
+            self.set_stalled(false);
         } else if *self.warn_at.get_or_insert(now + SLOW_ASSEMBLY) <= now {
             self.warn_at = Some(now + WARNING_INTERVAL);
+            self.set_stalled(true);
             let proxy = match &self.source {
                 ProxySource::Local(id) => id.to_string(),
                 ProxySource::Other(_) => "(not registered with this agent)".into(),

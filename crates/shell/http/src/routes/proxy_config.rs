@@ -1,4 +1,4 @@
-//! The stream that configures the built-in proxy, and the status of local proxies.
+//! The stream that configures the built-in proxy, and the status of proxies.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -12,23 +12,31 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use mesh::{
     builtin::{self, Unsupported},
-    plan::{Message, StreamError, Update},
+    plan::{Acknowledgement, Message, StreamError, Update},
     planner::Implementation,
 };
 use model::{
-    Tenancy,
-    acl::{Access::Read, Permission, Resource},
-    agent::ScopedId,
+    Str, Tenancy,
+    acl::{
+        Access::{Read, Write},
+        Permission, Resource,
+    },
+    agent::{AgentService, ScopedId},
+    mesh::proxy_status::ProxyStatus,
+    tenancy::ALL_NAMESPACES,
 };
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
+use troubleshoot::proxies::ProxyStatusQuery;
 
 use super::{ca::require_connect, plan::inline_proxy};
-use crate::{call::Call, error::HttpError, response::reply::Reply};
+use crate::{call::Call, error::HttpError, request::decode::DECODE_FAILED, response::reply::Reply};
 
 /// Maximum time for which the response's status waits for the servers' verdict on the token. A
 /// later denial is sent in the stream.
 const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Maximum length of the version that a built-in proxy reports, in characters.
+const MAX_VERSION_CHARS: usize = 64;
 
 struct ConfigStream {
     watch: ConfigWatch,
@@ -50,17 +58,65 @@ pub(super) async fn stream_unregistered(call: Call) -> Result<Reply, HttpError> 
 /// `GET /v1/agent/connect/proxy-status/ID`. Requires `service:read` on the proxy's own name, like
 /// its checks.
 pub(super) async fn status(call: Call) -> Result<Reply, HttpError> {
-    let (id, agent) = (proxy_id(&call)?, call.api.agent());
+    let (id, tenancy, proxy) = local_proxy(&call)?;
+    let permission = Permission::named(Resource::Service, Read, &tenancy, &proxy.service);
+    call.cluster().require(&call.caller, &permission)?;
+    call.json(&call.api.agent().proxy_configs().status(&id))
+}
+
+/// `GET /v1/agent/connect/proxy-upstreams/ID`: lists the upstreams that a local proxy was sent, or
+/// returns `null` if it is not connected.
+pub(super) async fn upstreams(call: Call) -> Result<Reply, HttpError> {
+    let id = authorize_as_proxy(&call)?;
+    call.json(&call.api.agent().proxy_configs().upstreams(&id))
+}
+
+/// `PUT /v1/agent/connect/proxy-ack/ID`: records the updates that a built-in proxy has applied.
+pub(super) async fn acknowledge(call: Call) -> Result<Reply, HttpError> {
+    let id = authorize_as_proxy(&call)?;
+    let ack: Acknowledgement = serde_json::from_slice(call.body_bytes()?)
+        .map_err(|error| HttpError::decode_failed(DECODE_FAILED, &error))?;
+    if !call.api.agent().proxy_configs().acknowledge(&id, ack) {
+        let text = format!("proxy \"{id}\" has no open stream with these updates; open a new one");
+        return Err(HttpError::new(StatusCode::CONFLICT, text));
+    }
+    call.json(&true)
+}
+
+/// `GET /v1/connect/proxy-status`: lists the sidecars and gateways of the cluster with their
+/// findings. It does not block, because a status has no index.
+pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
+    let service = Some(call.params.get("service")).filter(|name| !name.is_empty()).map(Str::from);
+    let query = ProxyStatusQuery { tenancy: call.scope().tenancy_for_list()?, service };
+    if query.service.is_some() && &*query.tenancy.namespace == ALL_NAMESPACES {
+        return Err(HttpError::bad_request("a service is in one namespace; name it with ?ns"));
+    }
+    let (proxies, meta) = call.read_non_blocking(&query).await?.into_parts();
+    let now = call.cluster().now();
+    let diagnoses: Vec<_> = proxies.into_iter().map(|proxy| proxy.diagnose(now)).collect();
+    Ok(call.json(&diagnoses)?.with_meta(&meta))
+}
+
+fn local_proxy(call: &Call) -> Result<(ScopedId, Tenancy, AgentService), HttpError> {
+    let id = proxy_id(call)?;
     call.cluster().identify(&call.caller)?;
-    let proxy = agent.local().service(&id.namespace, &id.id).filter(|row| !row.kind.is_empty());
-    let proxy = proxy.ok_or_else(|| {
+    let proxy = call.api.agent().local().service(&id.namespace, &id.id);
+    let proxy = proxy.filter(|row| !row.kind.is_empty()).ok_or_else(|| {
         HttpError::not_found(format!("proxy \"{id}\" is not registered with this agent"))
     })?;
     let tenancy =
         Tenancy { partition: call.scope().agent_partition(), namespace: id.namespace.clone() };
-    let permission = Permission::named(Resource::Service, Read, &tenancy, &proxy.service);
+    Ok((id, tenancy, proxy))
+}
+
+/// Requires the permission that the proxy's configuration requires, and returns the proxy's ID.
+fn authorize_as_proxy(call: &Call) -> Result<ScopedId, HttpError> {
+    let (id, tenancy, proxy) = local_proxy(call)?;
+    let destination = proxy.proxy.as_ref().map(|settings| &settings.destination_service_name);
+    let service = destination.filter(|name| !name.is_empty()).unwrap_or(&proxy.service);
+    let permission = Permission::named(Resource::Service, Write, &tenancy, service);
     call.cluster().require(&call.caller, &permission)?;
-    call.json(&agent.proxy_configs().status(&id))
+    Ok(id)
 }
 
 fn proxy_id(call: &Call) -> Result<ScopedId, HttpError> {
@@ -71,12 +127,14 @@ fn proxy_id(call: &Call) -> Result<ScopedId, HttpError> {
 async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpError> {
     require_connect(call)?;
     let agent = call.api.agent();
-    let watch = agent.proxy_configs().watch(
-        call.caller.clone(),
-        source,
-        Implementation::BuiltIn,
-        "built-in".into(),
-    );
+    let version = call.params.get("version").chars().take(MAX_VERSION_CHARS);
+    let version: String = version.filter(char::is_ascii_graphic).collect();
+    let software = format!("{} {version}", ProxyStatus::BUILT_IN).trim_end().to_owned();
+    let mut watch =
+        agent.proxy_configs().watch(call.caller.clone(), source, Implementation::BuiltIn, software);
+    if let Some(key) = call.number_param("stream")? {
+        watch.expect_acknowledgements(key);
+    }
     let stopping = agent.stopping().clone();
     let mut stream = ConfigStream { watch, stopping, delivery: Delivery::Applied };
     let first = match stream.next(FIRST_MESSAGE_TIMEOUT).await {
@@ -121,7 +179,7 @@ impl ConfigStream {
         })
     }
 
-    /// Derives the proxy's status from what it is sent, because it acknowledges nothing.
+    /// Derives the proxy's check and warnings from what it is sent.
     fn report(&mut self, update: &Update) {
         if let Some(plan) = &update.plan {
             let unsupported = builtin::unsupported(plan);

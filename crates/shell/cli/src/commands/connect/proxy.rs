@@ -6,6 +6,7 @@
 //! suspended until the token is accepted again.
 
 mod access;
+mod acknowledge;
 mod agent_client;
 mod authorizer;
 mod errors;

@@ -8,10 +8,11 @@ use mesh::Sidecar;
 use mesh::plan::{FilterChain, Forwarding, Plan, Update};
 use proxy::{Counters, Proxy};
 use tokio::runtime::Runtime;
-use tokio::sync::{Mutex, mpsc};
+use tokio::sync::{Mutex, mpsc, watch::Sender};
 use tokio_util::sync::CancellationToken;
 
 use super::access::TokenStatus;
+use super::acknowledge::{Position, acknowledge_updates};
 use super::agent_client::{AgentClient, ClientFactory};
 use super::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
 use super::watch::{ConfigWatch, Event};
@@ -81,6 +82,13 @@ impl<'s> Session<'s> {
         let watch = ConfigWatch::new(client()?, path, body, proxy.counters());
         let [a, b, c, d] = [client()?, client()?, client()?, client()?]
             .map(|client| serve_requests(client, &requests, token_status));
+        let (position, counters) = (Sender::new(Position::default()), proxy.counters());
+        let forwarded = position.subscribe();
+        let acknowledging = async {
+            if let ProxySource::Registered(id) = source {
+                acknowledge_updates(connect, id, forwarded, &counters).await;
+            }
+        };
         let workers = (threads.get() > 1).then(|| {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             builder.worker_threads(threads.get()).enable_all().build()
@@ -99,7 +107,14 @@ impl<'s> Session<'s> {
         });
         // Updates and authorization continue while connections drain.
         let mut following = Box::pin(async {
-            tokio::join!(follow(watch, &updates, token_status), a, b, c, d);
+            tokio::join!(
+                follow(watch, &updates, token_status, &position),
+                acknowledging,
+                a,
+                b,
+                c,
+                d
+            );
         });
         tokio::select! {
             result = &mut running => return result,
@@ -118,7 +133,13 @@ impl<'s> Session<'s> {
 }
 
 /// Passes each update to the proxy, and suspends the proxy while the agent rejects its token.
-async fn follow(mut watch: ConfigWatch<'_>, updates: &mpsc::Sender<Update>, token: &TokenStatus) {
+async fn follow(
+    mut watch: ConfigWatch<'_>,
+    updates: &mpsc::Sender<Update>,
+    token: &TokenStatus,
+    position: &Sender<Position>,
+) {
+    let mut total = 0;
     let mut plan: Option<Arc<Plan>> = None;
     let mut deregistered_at: Option<Instant> = None;
     loop {
@@ -143,6 +164,9 @@ async fn follow(mut watch: ConfigWatch<'_>, updates: &mpsc::Sender<Update>, toke
                     plan = Some(Arc::clone(next));
                 }
                 let _ = updates.send(update).await;
+                total += 1;
+                let (stream, in_stream) = watch.position();
+                position.send_replace(Position { stream, in_stream, total });
                 // Resume only now, so that no connection is checked against stale intentions.
                 token.resume();
             }
@@ -155,6 +179,7 @@ async fn follow(mut watch: ConfigWatch<'_>, updates: &mpsc::Sender<Update>, toke
                 };
                 let plan = Some(Arc::new(without_http_intentions(Arc::unwrap_or_clone(plan))));
                 let _ = updates.send(Update { plan, ..Update::default() }).await;
+                total += 1;
             }
         }
     }

@@ -36,6 +36,8 @@ pub(super) struct ConfigWatch<'c> {
     /// Request body. If set, the stream is opened with `POST` instead of `GET`.
     body: Option<Value>,
     stream: Option<LineStream>,
+    /// The random number that names the latest stream, and the number of updates read from it.
+    position: (u64, u64),
     /// `true` if the token was accepted until the last stream ended.
     has_update: bool,
     /// Delay before the next attempt.
@@ -51,8 +53,22 @@ impl<'c> ConfigWatch<'c> {
         body: Option<Value>,
         counters: Arc<Counters>,
     ) -> Self {
-        let (backoff, last_error) = Default::default();
-        Self { client, path, body, stream: None, has_update: false, backoff, last_error, counters }
+        let (position, backoff, last_error) = Default::default();
+        Self {
+            client,
+            path,
+            body,
+            stream: None,
+            position,
+            has_update: false,
+            backoff,
+            last_error,
+            counters,
+        }
+    }
+
+    pub(super) const fn position(&self) -> (u64, u64) {
+        self.position
     }
 
     /// Closes the stream, so that the next update is complete and proves that the token is valid.
@@ -67,6 +83,7 @@ impl<'c> ConfigWatch<'c> {
                 Ok(Message::Heartbeat) => continue,
                 Ok(Message::Update(update)) => {
                     (self.has_update, self.backoff) = (true, Duration::ZERO);
+                    self.position.1 += 1;
                     if self.last_error.clear() {
                         tracing::info!("reconnected to the agent; following its configuration");
                     }
@@ -134,10 +151,15 @@ impl<'c> ConfigWatch<'c> {
     }
 
     async fn open(&mut self) -> Result<(), ClientError> {
+        let key = rand::random::<u64>();
+        self.position = (key, 0);
         let Self { client, path, body, .. } = self;
         let opening = client.with_current_token(async |client| {
             let request = match &*body {
-                None => client.get(path),
+                None => client
+                    .get(path)
+                    .query("version", env!("CARGO_PKG_VERSION"))
+                    .query("stream", key.to_string()),
                 Some(body) => client.post(path).json(body),
             };
             request.send_lines().await

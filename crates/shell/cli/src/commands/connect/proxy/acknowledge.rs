@@ -1,0 +1,68 @@
+//! Tells the agent how much of its configuration stream the proxy has applied.
+
+use std::time::Duration;
+
+use mesh::plan::Acknowledgement;
+use proxy::Counters;
+use tokio::sync::watch::Receiver;
+use tokio::time::{sleep, timeout};
+
+use super::agent_client::ClientFactory;
+use crate::client::ClientError;
+
+/// Time that new listeners get to bind before their errors are read.
+const BIND_DELAY: Duration = Duration::from_millis(100);
+/// Minimum time between acknowledgements, so that a burst of updates costs one request.
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which errors are read again without an update. Also the timeout of a request.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The last update that was passed to the proxy.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Position {
+    pub(super) stream: u64,
+    /// The update's number in its stream, from 1.
+    pub(super) in_stream: u64,
+    /// The update's number among all that the proxy was passed.
+    pub(super) total: u64,
+}
+
+/// Acknowledges the updates of the registered proxy `id`, until `position` closes.
+pub(super) async fn acknowledge_updates(
+    connect: ClientFactory<'_>,
+    id: &str,
+    mut position: Receiver<Position>,
+    counters: &Counters,
+) {
+    let path = format!("/v1/agent/connect/proxy-ack/{id}");
+    let (mut delivered, mut ignored_stream) = (None, None);
+    loop {
+        if let Ok(Err(_)) = timeout(RECHECK_INTERVAL, position.changed()).await {
+            return;
+        }
+        let Position { stream, in_stream, total } = *position.borrow_and_update();
+        if total == 0 || ignored_stream == Some(stream) {
+            continue;
+        }
+        counters.wait_until_applied(total).await;
+        sleep(BIND_DELAY).await;
+        let ack = Acknowledgement { stream, updates: in_stream, error: counters.bind_error() };
+        if delivered.as_ref() == Some(&ack) {
+            continue;
+        }
+        let Ok(body) = serde_json::to_value(&ack) else { return };
+        // An idle connection would count against the agent's limit per client address.
+        let Ok(client) = connect() else { continue };
+        let sending = Box::pin(client.put(&path).json(&body).send_ok());
+        let result = timeout(RECHECK_INTERVAL, sending).await;
+        drop(client);
+        match result {
+            Ok(Ok(_)) => delivered = Some(ack),
+            // The stream has ended, or the agent is of a release without acknowledgements.
+            Ok(Err(ClientError::Status { code: 404 | 409, .. })) => ignored_stream = Some(stream),
+            // The configuration stream reports the same errors.
+            Ok(Err(_)) | Err(_) => {}
+        }
+        sleep(MIN_INTERVAL).await;
+    }
+}
