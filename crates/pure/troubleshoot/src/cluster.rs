@@ -1,0 +1,118 @@
+//! Diagnosis of the cluster itself, for `consul doctor`.
+//!
+//! Each agent judges what only it can see, such as its disk and its settings ([`node`]), and
+//! describes itself in an [`agents::AgentReport`]. The agent that was asked collects the reports of
+//! all servers directly, so that no leader is needed, and [`diagnose`] compares them. Only problems
+//! are findings: a healthy cluster has none.
+
+pub mod agents;
+mod clock;
+pub mod node;
+pub mod pool;
+mod quorum;
+pub mod tokens;
+mod versions;
+
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+
+use self::agents::Probe;
+use crate::report::{Finding, Status};
+
+/// Maximum number of members or tokens that are named for one condition.
+const MAX_LISTED: usize = 10;
+
+/// The observations of the agent that was asked.
+#[derive(Clone, Debug, Default)]
+pub struct ClusterFacts {
+    /// Node name of that agent.
+    pub agent: String,
+    /// The agent itself, and every server that it knows.
+    pub probes: Vec<Probe>,
+    pub pool: pool::PoolFacts,
+}
+
+/// The response of `/v1/operator/doctor`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ClusterReport {
+    pub status: Status,
+    /// Node name of the agent that made the report.
+    pub agent: String,
+    /// Node name of the leader.
+    pub leader: Option<String>,
+    /// Number of voters that can fail without loss of quorum; `None` without a leader.
+    pub failure_tolerance: Option<usize>,
+    pub servers: Vec<ServerSummary>,
+    /// The problems, most severe first.
+    pub findings: Vec<Finding>,
+}
+
+/// One server in a [`ClusterReport`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct ServerSummary {
+    pub name: String,
+    pub address: String,
+    /// `leader`, `voter`, `non-voter` or `unknown`.
+    pub role: String,
+    /// The most severe status of the server's Raft state and of its own findings.
+    pub status: Status,
+    /// Proconsul's version and commit; empty if the server did not respond.
+    pub release: String,
+    pub applied_index: Option<u64>,
+}
+
+/// Judges the cluster.
+pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
+    let quorum::Quorum { leader, failure_tolerance, servers, mut findings } =
+        quorum::assess(&facts.agent, &facts.probes);
+    let reports = facts.probes.iter().filter_map(Probe::report);
+    findings.extend(reports.flat_map(|report| report.findings.iter().cloned()));
+    findings.extend(clock::findings(&facts.probes, leader.as_deref()));
+    findings.extend(versions::finding(&facts.probes));
+    let silent = facts.probes.iter().filter(|probe| probe.is_unreachable());
+    let mut silent: Vec<&str> = silent.map(|probe| probe.name.as_str()).collect();
+    silent.retain(|name| servers.iter().any(|server| server.name == *name));
+    findings.extend(pool::findings(&facts.pool, &silent));
+    findings.sort_by_key(|finding| Reverse(finding.status.severity()));
+    let (status, agent) = (Status::of(&findings), facts.agent.clone());
+    ClusterReport { status, agent, leader, failure_tolerance, servers, findings }
+}
+
+/// Returns the report of a client agent that cannot verify the caller's token. It reveals only what
+/// `/v1/status/leader` tells every client.
+pub fn without_servers(agent: &str) -> ClusterReport {
+    let finding = quorum::no_servers(agent)
+        .detail("Nothing else was checked, because only a server can verify the ACL token.");
+    let (agent, findings) = (agent.to_owned(), vec![finding]);
+    ClusterReport { status: Status::Broken, agent, findings, ..ClusterReport::default() }
+}
+
+/// Joins the first [`MAX_LISTED`] names, and counts the others.
+fn list_names<T: AsRef<str>>(names: &[T]) -> String {
+    let listed: Vec<&str> = names.iter().take(MAX_LISTED).map(AsRef::as_ref).collect();
+    match names.len().saturating_sub(MAX_LISTED) {
+        0 => listed.join(", "),
+        more => format!("{} and {more} more", listed.join(", ")),
+    }
+}
+
+/// Formats a time span in one unit, rounded down.
+fn format_span(seconds: u64) -> String {
+    match seconds {
+        ..120 => format!("{seconds} s"),
+        120..7_200 => format!("{} minutes", seconds / 60),
+        7_200..172_800 => format!("{} hours", seconds / 3_600),
+        _ => format!("{} days", seconds / 86_400),
+    }
+}
+
+/// Returns the whole seconds from `start` until `end`, or 0 if `end` comes first.
+fn seconds_between(start: model::Timestamp, end: model::Timestamp) -> u64 {
+    u64::try_from(end.0.saturating_sub(start.0) / 1_000_000_000).unwrap_or(0)
+}

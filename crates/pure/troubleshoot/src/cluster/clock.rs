@@ -1,0 +1,64 @@
+//! Compares the system clocks of the agents that responded.
+
+use super::{
+    agents::{Outcome, Probe},
+    format_span,
+};
+use crate::report::{Finding, Status};
+
+/// Difference at which a follower also logs a warning.
+const WARNING_SKEW_MS: u64 = 10_000;
+/// Difference at which a certificate that was just issued may not be valid yet.
+const BROKEN_SKEW_MS: u64 = 60_000;
+
+/// An agent's clock relative to that of the asking agent.
+struct Reading<'a> {
+    probe: &'a Probe,
+    offset_ms: i64,
+    /// Half of the round trip, during which the clock was read at an unknown moment.
+    error_ms: u64,
+}
+
+impl<'a> Reading<'a> {
+    fn of(probe: &'a Probe) -> Option<Self> {
+        let Outcome::Responded { report, sent_ms, received_ms } = &probe.outcome else {
+            return None;
+        };
+        let offset_ms = report.clock_ms.saturating_sub(sent_ms.midpoint(*received_ms));
+        Some(Self { probe, offset_ms, error_ms: sent_ms.abs_diff(*received_ms).div_ceil(2) })
+    }
+
+    /// Returns the difference that the delays of the network cannot explain.
+    const fn proven_skew_ms(&self, other: &Self) -> u64 {
+        let error_ms = self.error_ms.saturating_add(other.error_ms);
+        self.offset_ms.abs_diff(other.offset_ms).saturating_sub(error_ms)
+    }
+}
+
+/// Reports the agents that disagree with the majority. A tie is decided in favor of the leader.
+pub(super) fn findings(probes: &[Probe], leader: Option<&str>) -> Vec<Finding> {
+    let readings: Vec<Reading<'_>> = probes.iter().filter_map(Reading::of).collect();
+    let reference = readings.iter().max_by_key(|reading| {
+        let agreeing = readings.iter().filter(|it| it.proven_skew_ms(reading) < WARNING_SKEW_MS);
+        (agreeing.count(), leader == Some(reading.probe.name.as_str()))
+    });
+    let Some(reference) = reference else { return Vec::new() };
+    readings.iter().filter_map(|reading| finding(reading, reference)).collect()
+}
+
+fn finding(reading: &Reading<'_>, reference: &Reading<'_>) -> Option<Finding> {
+    let status = match reading.proven_skew_ms(reference) {
+        ..WARNING_SKEW_MS => return None,
+        WARNING_SKEW_MS..BROKEN_SKEW_MS => Status::Warning,
+        _ => Status::Broken,
+    };
+    let (name, other) = (&reading.probe.name, &reference.probe.name);
+    let span = format_span(reading.offset_ms.abs_diff(reference.offset_ms) / 1_000);
+    let direction = if reading.offset_ms > reference.offset_ms { "ahead of" } else { "behind" };
+    let summary = format!("the clock of {name} is {span} {direction} the clock of {other}");
+    Some(
+        Finding::new(status, "clock.skew", summary)
+            .detail("Tokens expire at the wrong time, and new certificates can be rejected.")
+            .detail("Synchronize the clocks of both machines with NTP."),
+    )
+}

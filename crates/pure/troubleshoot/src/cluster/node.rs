@@ -1,0 +1,440 @@
+//! The checks that an agent makes on itself: disk, certificates, agent tokens and settings.
+//!
+//! The findings also feed the `doctor.findings` gauge, so that alerts and `consul doctor` agree.
+
+use model::Timestamp;
+
+use super::{format_span, list_names, seconds_between};
+use crate::report::{Finding, Status};
+
+const CANNOT_WRITE: &str = "server.cannot-write";
+const DISK_LOW: &str = "disk.low";
+const DISK_NOT_CHECKED: &str = "disk.not-checked";
+const CERTIFICATE_EXPIRING: &str = "certificate.expiring";
+const CERTIFICATE_INVALID: &str = "certificate.invalid";
+const TOKEN_EXPIRING: &str = "agent-token.expiring";
+const TOKEN_REJECTED: &str = "agent-token.rejected";
+const DNS_TOKEN: &str = "agent-token.dns";
+const UNDECRYPTABLE: &str = "gossip.undecryptable";
+const API_EXPOSED: &str = "settings.api-exposed";
+const XDS_EXPOSED: &str = "settings.xds-exposed";
+const RPC_UNVERIFIED: &str = "settings.rpc-unverified";
+const GOSSIP_UNENCRYPTED: &str = "settings.gossip-unencrypted";
+const REMOTE_SCRIPTS: &str = "settings.remote-scripts";
+
+/// The codes for which every agent reports a gauge.
+pub const GAUGE_CODES: [&str; 15] = [
+    CANNOT_WRITE,
+    DISK_LOW,
+    DISK_NOT_CHECKED,
+    CERTIFICATE_EXPIRING,
+    CERTIFICATE_INVALID,
+    super::tokens::EXPIRING,
+    TOKEN_EXPIRING,
+    TOKEN_REJECTED,
+    DNS_TOKEN,
+    UNDECRYPTABLE,
+    API_EXPOSED,
+    XDS_EXPOSED,
+    RPC_UNVERIFIED,
+    GOSSIP_UNENCRYPTED,
+    REMOTE_SCRIPTS,
+];
+
+const MIB: u64 = 1 << 20;
+const GIB: u64 = 1 << 30;
+const DAY_SECONDS: u64 = 86_400;
+
+/// An agent's observations of itself.
+#[derive(Clone, Debug, Default)]
+pub struct NodeFacts {
+    pub name: String,
+    pub now: Timestamp,
+    /// The reason why this server rejects writes.
+    pub write_failure: Option<String>,
+    /// `None` without a data directory.
+    pub disk: Option<Result<Disk, String>>,
+    /// Addresses whose gossip could not be decrypted recently.
+    pub undecryptable: Vec<String>,
+    /// Validity of the active root of the mesh CA; reported only by the leader.
+    pub mesh_root: Option<Validity>,
+    /// `None` if the caller lacks `agent:read` on this node.
+    pub configuration: Option<Configuration>,
+}
+
+/// The file system of the data directory. Space that is reserved for root is not available.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Disk {
+    pub available_bytes: u64,
+    pub total_bytes: u64,
+    pub available_inodes: u64,
+    /// Zero if the file system has no fixed number of inodes.
+    pub total_inodes: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Validity {
+    pub not_before: Timestamp,
+    pub not_after: Timestamp,
+}
+
+/// The facts that follow from an agent's configuration.
+#[derive(Clone, Debug, Default)]
+pub struct Configuration {
+    /// Certificate files, each named by its setting and path.
+    pub certificates: Vec<(String, Validity)>,
+    /// `auto_reload_config`, which suggests that a program renews the certificates.
+    pub reloads_automatically: bool,
+    /// The agent tokens that are set, by their key in `acl.tokens`.
+    pub tokens: Vec<(&'static str, TokenState)>,
+    /// `true` if DNS is in use although its token can read no service or no node.
+    pub is_dns_denied: bool,
+    pub exposure: Exposure,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TokenState {
+    Valid,
+    /// The remaining lifetime, in seconds.
+    Expiring(u64),
+    Rejected,
+    /// No server could be asked.
+    Unverified,
+}
+
+/// The settings that decide what other machines can do. Addresses are never loopback addresses.
+#[derive(Clone, Debug, Default)]
+pub struct Exposure {
+    pub has_acls: bool,
+    pub denies_by_default: bool,
+    /// Addresses of the HTTP API that need no client certificate.
+    pub api: Vec<String>,
+    /// Addresses at which xDS is served without any credential.
+    pub xds: Vec<String>,
+    /// Address of a server's RPC port, unless TLS tells servers from other callers.
+    pub unverified_rpc: Option<String>,
+    /// Address of the gossip port, if it accepts plaintext.
+    pub plaintext_gossip: Option<String>,
+    pub has_other_members: bool,
+    /// `enable_script_checks` without `allow_write_http_from`.
+    pub accepts_scripts: bool,
+}
+
+/// Returns the agent's problems.
+pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
+    let NodeFacts { name, now, .. } = facts;
+    let mut findings = Vec::from_iter(facts.write_failure.as_ref().map(|reason| {
+        Finding::broken(CANNOT_WRITE, format!("server {name} cannot write: {reason}"))
+            .detail("While it leads, no change of health reaches the catalog or the peers.")
+            .detail("Free space on the file system of its data_dir; writes resume by themselves.")
+            .detail("After any other failure, repair the disk and restart the agent.")
+    }));
+    findings.extend(match &facts.disk {
+        Some(Ok(disk)) => disk_finding(name, *disk),
+        Some(Err(cause)) => {
+            let summary = format!("the free disk space of {name} is unknown: {cause}");
+            Some(Finding::unknown(DISK_NOT_CHECKED, summary))
+        }
+        None => None,
+    });
+    if !facts.undecryptable.is_empty() {
+        let senders = list_names(&facts.undecryptable);
+        let summary = format!("{name} could not decrypt recent gossip from {senders}");
+        findings.push(Finding::warning(UNDECRYPTABLE, summary).detail(
+            "The agents have different gossip keys. On the wrong one, set encrypt to the pool's \
+             key, delete serf/local.keyring in its data_dir, and restart it.",
+        ));
+    }
+    if let Some(root) = facts.mesh_root {
+        let remedy = "Rotate it: pass a configuration with a new key to consul connect ca set-config.";
+        let finding = certificate_finding("the root certificate of the mesh CA", root, *now, 0);
+        findings.extend(finding.map(|finding| finding.detail(remedy)));
+    }
+    match &facts.configuration {
+        Some(configuration) => findings.extend(configuration_findings(name, *now, configuration)),
+        None => {
+            let subject = format!("the state of the certificates, tokens and settings of {name}");
+            findings.push(Finding::needs("settings.not-checked", &subject, "agent:read"));
+        }
+    }
+    findings
+}
+
+fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
+    let Disk { available_bytes, total_bytes, available_inodes, total_inodes } = disk;
+    // A tenth of a large disk is plenty, and 2 GiB may be all of a small one.
+    let lacks_space = available_bytes < total_bytes / 50
+        || available_bytes < (total_bytes / 10).min(2 * GIB);
+    let (is_exhausted, remainder) = if lacks_space {
+        let (available, total) = (format_size(available_bytes), format_size(total_bytes));
+        (available_bytes < MIB, format!("{available} of {total} are free"))
+    } else if available_inodes < (total_inodes / 50).min(10_000) {
+        (available_inodes == 0, format!("{available_inodes} of {total_inodes} inodes are free"))
+    } else {
+        return None;
+    };
+    let (status, extent) =
+        if is_exhausted { (Status::Broken, "full") } else { (Status::Warning, "almost full") };
+    Some(
+        Finding::new(status, DISK_LOW, format!("the disk of {name} is {extent}: {remainder}"))
+            .detail("Free space on the file system of its data_dir, or enlarge it.")
+            .detail("Do not delete files in the raft directory."),
+    )
+}
+
+fn format_size(bytes: u64) -> String {
+    match bytes {
+        ..10_485_760 => format!("{} KiB", bytes >> 10),
+        10_485_760..10_737_418_240 => format!("{} MiB", bytes / MIB),
+        _ => format!("{} GiB", bytes / GIB),
+    }
+}
+
+/// Warns during the last 28 days, or the last 40% of a shorter lifetime, but at least
+/// `min_notice` seconds ahead.
+fn certificate_finding(
+    subject: &str,
+    validity: Validity,
+    now: Timestamp,
+    min_notice: u64,
+) -> Option<Finding> {
+    let Validity { not_before, not_after } = validity;
+    let invalid = |state: String| Finding::broken(CERTIFICATE_INVALID, format!("{subject} {state}"));
+    if now.0 > not_after.0 {
+        return Some(invalid(format!("expired on {not_after}")));
+    }
+    if now.0 < not_before.0 {
+        let finding = invalid(format!("is not valid before {not_before}"));
+        return Some(finding.detail(format!("The agent's clock shows {now}.")));
+    }
+    let notice = (seconds_between(not_before, not_after) / 10 * 4).min(28 * DAY_SECONDS);
+    let remaining = seconds_between(now, not_after);
+    (remaining < notice.max(min_notice)).then(|| {
+        let summary = format!("{subject} expires in {}, on {not_after}", format_span(remaining));
+        Finding::warning(CERTIFICATE_EXPIRING, summary)
+    })
+}
+
+fn configuration_findings(name: &str, now: Timestamp, facts: &Configuration) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    // A renewal by hand needs some days, however short the certificate's lifetime is.
+    let min_notice = if facts.reloads_automatically { 0 } else { 3 * DAY_SECONDS };
+    for (file, validity) in &facts.certificates {
+        let subject = format!("the certificate of {name} in {file}");
+        let remedy = format!("Replace the file, then run consul reload on {name}.");
+        let finding = certificate_finding(&subject, *validity, now, min_notice);
+        findings.extend(finding.map(|finding| finding.detail(remedy)));
+    }
+    findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(name, kind, *it)));
+    if facts.is_dns_denied {
+        let summary = format!("DNS on {name} finds no services: its token cannot read them");
+        findings.push(
+            Finding::warning(DNS_TOKEN, summary)
+                .detail("Create a token with consul acl token create -templated-policy builtin/dns.")
+                .detail(format!("Set it as acl.tokens.dns on {name}, then run consul reload.")),
+        );
+    }
+    findings.extend(exposure_findings(name, &facts.exposure));
+    findings
+}
+
+fn token_finding(name: &str, kind: &str, state: TokenState) -> Option<Finding> {
+    let subject = format!("the {kind} token of {name}");
+    let finding = match state {
+        TokenState::Valid => return None,
+        TokenState::Unverified => {
+            let summary = format!("{subject} was not checked: no server verified it");
+            return Some(Finding::unknown("agent-token.not-checked", summary));
+        }
+        TokenState::Expiring(seconds) => {
+            let summary = format!("{subject} expires in {}", format_span(seconds));
+            Finding::warning(TOKEN_EXPIRING, summary)
+        }
+        TokenState::Rejected => {
+            Finding::broken(TOKEN_REJECTED, format!("{subject} has expired or does not exist"))
+        }
+    };
+    Some(finding.detail(format!(
+        "Create a new token. On {name}, set it as acl.tokens.{kind} and run consul reload, or pass \
+         it to consul acl set-agent-token {kind}."
+    )))
+}
+
+fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut add = |code: &str, summary: String, effect: &str, remedy: &str| {
+        findings.push(Finding::warning(code, summary).detail(effect).detail(remedy));
+    };
+    if !exposure.denies_by_default && !exposure.api.is_empty() {
+        let addresses = exposure.api.join(", ");
+        add(
+            API_EXPOSED,
+            format!("the HTTP API of {name} listens on {addresses} without access control"),
+            "Any client that reaches it can read and change all data.",
+            "Bind it to 127.0.0.1, or enable ACLs with default_policy = \"deny\".",
+        );
+    }
+    if !exposure.xds.is_empty() {
+        add(
+            XDS_EXPOSED,
+            format!("xDS on {name} listens on {} without access control", exposure.xds.join(", ")),
+            "Any client that reaches it gets the private keys of the proxies.",
+            "Enable ACLs, or set tls.grpc.verify_incoming and expose only ports.grpc_tls.",
+        );
+    }
+    if let Some(address) = exposure.unverified_rpc.as_ref().filter(|_| exposure.has_acls) {
+        add(
+            RPC_UNVERIFIED,
+            format!("ACLs are on, but {name} accepts RPC on {address} without verified TLS"),
+            "Any host that reaches that port can act as a server, which bypasses ACLs.",
+            "Set verify_incoming, verify_outgoing and verify_server_hostname in tls.internal_rpc, \
+             or set bind_addr = \"127.0.0.1\" on a server that needs no other agents.",
+        );
+    }
+    if let Some(address) = exposure.plaintext_gossip.as_ref().filter(|_| exposure.has_other_members)
+    {
+        add(
+            GOSSIP_UNENCRYPTED,
+            format!("{name} accepts unencrypted gossip on {address}"),
+            "Any host that reaches that port can join the pool or declare members failed.",
+            "Set encrypt to a key from consul keygen on all agents, with encrypt_verify_incoming.",
+        );
+    }
+    if exposure.accepts_scripts && !exposure.denies_by_default {
+        add(
+            REMOTE_SCRIPTS,
+            format!("{name} runs script checks that are registered without a token"),
+            "Any client of its HTTP API can run programs on that machine.",
+            "Replace enable_script_checks with enable_local_script_checks.",
+        );
+    }
+    findings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn day(number: u64) -> Timestamp {
+        Timestamp::from_millis(number * DAY_SECONDS * 1_000)
+    }
+
+    fn judge(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<Finding> {
+        let mut facts = NodeFacts { name: "s1".into(), now: day(400), ..NodeFacts::default() };
+        let mut configuration = Configuration::default();
+        change(&mut facts, &mut configuration);
+        let findings = findings(&NodeFacts { configuration: Some(configuration), ..facts });
+        for finding in findings.iter().filter(|finding| finding.status != Status::Unknown) {
+            assert!(GAUGE_CODES.contains(&finding.code.as_str()), "no gauge: {finding:?}");
+            assert!(!finding.details.is_empty(), "no remedy: {finding:?}");
+        }
+        findings
+    }
+
+    fn codes(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<String> {
+        judge(change).into_iter().map(|finding| finding.code).collect()
+    }
+
+    #[test]
+    fn disk_thresholds_suit_small_and_large_disks() {
+        for (available_bytes, total_bytes, expected) in [
+            (32 * MIB, 64 * MIB, Status::Ok),
+            (6 * MIB, 64 * MIB, Status::Warning),
+            (MIB - 1, 64 * MIB, Status::Broken),
+            (GIB, 20 * GIB, Status::Warning),
+            (50 * GIB, 1_000 * GIB, Status::Ok),
+            (10 * GIB, 1_000 * GIB, Status::Warning),
+            (0, 0, Status::Ok),
+        ] {
+            let disk = Disk { available_bytes, total_bytes, ..Disk::default() };
+            let findings = judge(|facts, _| facts.disk = Some(Ok(disk)));
+            assert_eq!(Status::of(&findings), expected, "{disk:?}");
+        }
+    }
+
+    #[test]
+    fn exhausted_inodes_are_a_full_disk() {
+        let disk =
+            Disk { available_bytes: GIB, total_bytes: GIB, available_inodes: 0, total_inodes: 900 };
+        let findings = judge(|facts, _| facts.disk = Some(Ok(disk)));
+        assert_eq!(findings[0].summary, "the disk of s1 is full: 0 of 900 inodes are free");
+    }
+
+    #[test]
+    fn checks_that_could_not_be_made_are_unknown() {
+        let disk = judge(|facts, _| facts.disk = Some(Err("timed out".into())));
+        let token = judge(|_, it| it.tokens = vec![("agent", TokenState::Unverified)]);
+        let denied = findings(&NodeFacts::default());
+        assert!(denied[0].summary.ends_with("needs agent:read"));
+        for findings in [disk, token, denied] {
+            assert_eq!(Status::of(&findings), Status::Unknown);
+        }
+    }
+
+    #[test]
+    fn server_that_cannot_write_is_broken() {
+        let findings = judge(|facts, _| facts.write_failure = Some("No space left".into()));
+        assert_eq!(findings[0].summary, "server s1 cannot write: No space left");
+        assert!(findings[0].is_broken());
+    }
+
+    #[test]
+    fn certificate_notice_depends_on_lifetime_and_automatic_reloads() {
+        for (first, last, is_automatic, expected) in [
+            (100, 428, false, Status::Ok),
+            (100, 427, false, Status::Warning),
+            (100, 399, false, Status::Broken),
+            (401, 800, false, Status::Broken),
+            (400, 401, false, Status::Warning),
+            (400, 401, true, Status::Ok),
+            (393, 403, true, Status::Warning),
+        ] {
+            let validity = Validity { not_before: day(first), not_after: day(last) };
+            let findings = judge(|_, it| {
+                it.certificates = vec![("c.pem".into(), validity)];
+                it.reloads_automatically = is_automatic;
+            });
+            assert_eq!(Status::of(&findings), expected, "days {first} to {last}");
+        }
+        let root = Validity { not_before: day(0), not_after: day(410) };
+        assert_eq!(codes(|facts, _| facts.mesh_root = Some(root)), [CERTIFICATE_EXPIRING]);
+    }
+
+    #[test]
+    fn reports_agent_tokens_and_foreign_gossip() {
+        let found = codes(|facts, it| {
+            facts.undecryptable = vec!["10.0.0.9".into()];
+            it.is_dns_denied = true;
+            it.tokens = vec![
+                ("default", TokenState::Valid),
+                ("agent", TokenState::Rejected),
+                ("dns", TokenState::Expiring(60)),
+            ];
+        });
+        assert_eq!(found, [UNDECRYPTABLE, TOKEN_REJECTED, TOKEN_EXPIRING, DNS_TOKEN]);
+    }
+
+    #[test]
+    fn unsafe_settings_depend_on_acls_and_members() {
+        let address = || "0.0.0.0:1".to_owned();
+        let exposed = |has_acls, denies_by_default, has_other_members| {
+            codes(|_, it| {
+                it.exposure = Exposure {
+                    api: vec![address()],
+                    xds: Vec::from_iter((!has_acls).then(address)),
+                    unverified_rpc: Some(address()),
+                    plaintext_gossip: Some(address()),
+                    accepts_scripts: true,
+                    has_acls,
+                    denies_by_default,
+                    has_other_members,
+                };
+            })
+        };
+        assert_eq!(exposed(false, false, false), [API_EXPOSED, XDS_EXPOSED, REMOTE_SCRIPTS]);
+        assert_eq!(exposed(true, false, false), [API_EXPOSED, RPC_UNVERIFIED, REMOTE_SCRIPTS]);
+        assert_eq!(exposed(true, true, true), [RPC_UNVERIFIED, GOSSIP_UNENCRYPTED]);
+        let loopback = Exposure { has_acls: true, has_other_members: true, ..Exposure::default() };
+        assert_eq!(judge(|_, it| it.exposure = loopback), []);
+    }
+}

@@ -1,0 +1,132 @@
+//! Judges the members of the LAN gossip pool and their keys. The facts hold no key material.
+
+use syntax::shell::quoted;
+
+use super::{MAX_LISTED, list_names};
+use crate::report::{Finding, Status};
+
+/// The gossip pool as the asking agent sees it.
+#[derive(Clone, Debug, Default)]
+pub struct PoolFacts {
+    /// Failed members that the caller may read.
+    pub failed: Vec<String>,
+    /// Living HashiCorp Consul servers that the caller may read.
+    pub consul_servers: Vec<String>,
+    /// `true` if ACLs may hide members from the caller.
+    pub is_filtered: bool,
+    pub keys: Keys,
+}
+
+/// The result of asking all members for their gossip keys.
+#[derive(Clone, Debug, Default)]
+pub enum Keys {
+    /// Gossip is not encrypted.
+    #[default]
+    Unused,
+    Denied,
+    /// The query could not be made, for this reason.
+    Failed(String),
+    Listed(KeySurvey),
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct KeySurvey {
+    pub keys: Vec<KeySpread>,
+    /// Living members that did not respond.
+    pub silent: Vec<String>,
+    /// Members that responded with an error, usually because they have no key.
+    pub failing: Vec<String>,
+}
+
+/// The distribution of one key.
+#[derive(Clone, Debug, Default)]
+pub struct KeySpread {
+    /// Number of members that encrypt with the key.
+    pub primary: usize,
+    /// Members that lack the key.
+    pub missing: Vec<String>,
+}
+
+/// Judges the pool. The `unreachable` servers that Raft still counts have their own findings.
+pub(super) fn findings(pool: &PoolFacts, unreachable: &[&str]) -> Vec<Finding> {
+    let is_new = |name: &&String| !unreachable.contains(&name.as_str());
+    let failed: Vec<&String> = pool.failed.iter().filter(is_new).collect();
+    let mut findings: Vec<_> = failed.iter().take(MAX_LISTED).map(|it| failed_member(it)).collect();
+    if let more @ 1.. = failed.len().saturating_sub(MAX_LISTED) {
+        findings.push(
+            Finding::warning("member.failed", format!("{more} more agents have failed"))
+                .detail("consul members -status=failed lists them."),
+        );
+    }
+    if !pool.consul_servers.is_empty() {
+        let names = list_names(&pool.consul_servers);
+        findings.push(
+            Finding::warning("version.consul-server", format!("Consul servers are alive: {names}"))
+                .detail("They share the gossip pool with Proconsul's servers, but not their data.")
+                .detail("Finish the migration, then stop them."),
+        );
+    }
+    if pool.is_filtered {
+        let subject = "the state of the other agents";
+        findings.push(Finding::needs("member.not-checked", subject, "node:read on all nodes"));
+    }
+    let subject = "the state of the gossip keys";
+    match &pool.keys {
+        Keys::Unused => {}
+        Keys::Denied => findings.push(Finding::needs("gossip.not-checked", subject, "keyring:read")),
+        Keys::Failed(cause) => findings
+            .push(Finding::unknown("gossip.not-checked", format!("{subject} is unknown: {cause}"))),
+        Keys::Listed(survey) => findings.extend(key_findings(survey, unreachable)),
+    }
+    findings
+}
+
+fn failed_member(name: &str) -> Finding {
+    // The command would take a leading dash for a flag.
+    let separator = if name.starts_with('-') { "-- " } else { "" };
+    Finding::warning("member.failed", format!("agent {name} does not respond to gossip"))
+        .detail("Its services are critical. Restart it, or allow TCP and UDP on its port 8301.")
+        .detail("If it is gone for good, remove it and its services with this command.")
+        .command(format!("consul force-leave {separator}{}", quoted(name)))
+}
+
+fn key_findings(survey: &KeySurvey, unreachable: &[&str]) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for key in survey.keys.iter().filter(|key| !key.missing.is_empty()) {
+        let (status, effect) = match key.primary {
+            0 => (Status::Warning, "No agent encrypts with that key yet."),
+            _ => (Status::Broken, "They cannot read the agents that encrypt with that key."),
+        };
+        let summary = format!("a gossip key is missing on {}", list_names(&key.missing));
+        findings.push(
+            Finding::new(status, "gossip.key-missing", summary).detail(effect).detail(
+                "Find the key with consul keyring -list, then pass it to consul keyring -install, \
+                 or to consul keyring -remove if it is obsolete.",
+            ),
+        );
+    }
+    if !survey.failing.is_empty() {
+        let summary = format!("no gossip key is installed on {}", list_names(&survey.failing));
+        findings.push(
+            Finding::warning("gossip.key-missing", summary)
+                .detail("Set encrypt to the pool's primary key there, and restart those agents."),
+        );
+    }
+    if let count @ 2.. = survey.keys.iter().filter(|key| key.primary > 0).count() {
+        let summary = format!("the agents encrypt gossip with {count} different primary keys");
+        findings.push(
+            Finding::warning("gossip.primary-key", summary)
+                .detail("Finish the rotation: pass the new key to consul keyring -use."),
+        );
+    }
+    let silent: Vec<&String> =
+        survey.silent.iter().filter(|name| !unreachable.contains(&name.as_str())).collect();
+    if !silent.is_empty() {
+        let summary = format!("the gossip keys of {} are unknown: no response", list_names(&silent));
+        findings.push(
+            Finding::unknown("gossip.not-checked", summary)
+                .detail("They have just failed, UDP is blocked, or they lack the primary key."),
+        );
+    }
+    findings
+}

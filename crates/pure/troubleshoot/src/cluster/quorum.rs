@@ -1,0 +1,254 @@
+//! Judges leadership, each server's part in Raft, and the failure tolerance.
+
+use model::autopilot::failure_tolerance;
+
+use super::{
+    ServerSummary,
+    agents::{Outcome, Probe, RaftProblem, RaftServer, RaftView},
+    format_span, list_names,
+};
+use crate::report::{Finding, Status};
+
+/// Minimum duration of a reported lag. Autopilot's threshold of 200 ms is also crossed by a pause
+/// on a healthy server.
+const MIN_LAG_SECONDS: u64 = 2;
+
+#[derive(Debug, Default)]
+pub(super) struct Quorum {
+    pub(super) leader: Option<String>,
+    pub(super) failure_tolerance: Option<usize>,
+    pub(super) servers: Vec<ServerSummary>,
+    pub(super) findings: Vec<Finding>,
+}
+
+/// The Raft configuration to believe.
+#[derive(Clone, Copy)]
+struct Reference<'a> {
+    source: &'a Probe,
+    view: &'a RaftView,
+}
+
+impl Reference<'_> {
+    fn contains(&self, probe: &Probe) -> bool {
+        self.view.servers.iter().any(|server| server.node_id == probe.node_id)
+    }
+
+    fn leader(&self) -> Option<&str> {
+        let followed = || self.view.servers.iter().find(|server| server.is_leader);
+        match self.view.is_leader {
+            true => Some(self.source.name.as_str()),
+            false => followed().map(|server| server.name.as_str()),
+        }
+    }
+}
+
+pub(super) fn assess(agent: &str, probes: &[Probe]) -> Quorum {
+    let views = probes.iter().filter_map(|source| Some(Reference { source, view: source.raft()? }));
+    // Of two clusters in one gossip pool, the larger one is taken for the intended one.
+    let rank = |it: &Reference<'_>| {
+        let view = it.view;
+        let led_servers = if view.is_leader { view.servers.len() } else { 0 };
+        (led_servers, it.leader().is_some(), view.term, view.applied_index)
+    };
+    let mut quorum = match views.max_by_key(rank) {
+        Some(reference) if !reference.view.servers.is_empty() => {
+            assess_configuration(agent, probes, reference)
+        }
+        reference => assess_without_configuration(agent, probes, reference.is_some()),
+    };
+    quorum.servers.sort_by(|a, b| a.name.cmp(&b.name));
+    quorum
+}
+
+pub(super) fn no_servers(agent: &str) -> Finding {
+    Finding::broken("quorum.no-servers", format!("{agent} reaches no server"))
+        .detail("Start the servers, or check that this agent can reach their ports 8300 and 8301.")
+        .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
+}
+
+fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: bool) -> Quorum {
+    let servers: Vec<&Probe> = probes.iter().filter(|probe| probe.address.is_some()).collect();
+    let finding = if servers.iter().all(|probe| probe.is_unreachable()) {
+        no_servers(agent)
+    } else if has_response && servers.iter().all(|it| it.is_unreachable() || it.raft().is_some()) {
+        Finding::broken("quorum.no-leader", "no leader: the servers have not formed a cluster")
+            .detail("Start as many servers as bootstrap_expect names, with the same value on all.")
+            .detail("Each needs a retry_join that names another server.")
+    } else {
+        Finding::unknown("quorum.not-checked", "the quorum is unknown: no server described it")
+            .detail("consul operator raft list-peers -stale shows the Raft configuration.")
+    };
+    let mut quorum = Quorum { findings: vec![finding], ..Quorum::default() };
+    for probe in servers {
+        quorum.add(summarize(probe, "unknown"), response_finding(agent, probe, false));
+    }
+    quorum
+}
+
+fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>) -> Quorum {
+    let leader = reference.leader();
+    let mut quorum = Quorum { leader: leader.map(str::to_owned), ..Quorum::default() };
+    let (mut voters, mut failing) = (0, Vec::new());
+    for server in &reference.view.servers {
+        let absent = Probe {
+            node_id: server.node_id.clone(),
+            name: server.name.clone(),
+            address: Some(server.address.clone()),
+            outcome: Outcome::Unreachable(format!("it is not in the gossip pool of {agent}")),
+        };
+        let probe = probes.iter().find(|it| it.node_id == server.node_id).unwrap_or(&absent);
+        let is_leader = leader == Some(server.name.as_str());
+        let is_heard = is_leader || reference.view.is_leader && server.problem.is_none();
+        let findings = server_findings(agent, server, probe, is_heard);
+        let is_working = findings.iter().all(|finding| finding.status == Status::Unknown)
+            && probe.raft().is_none_or(|raft| raft.can_write);
+        voters += usize::from(server.is_voter);
+        if server.is_voter && !is_working {
+            failing.push(server.name.as_str());
+        }
+        let role = match (is_leader, server.is_voter) {
+            (true, _) => "leader",
+            (false, true) => "voter",
+            (false, false) => "non-voter",
+        };
+        quorum.add(summarize(probe, role), findings);
+    }
+    // A failed server that Raft has already removed is only a failed member.
+    let outsiders = probes.iter().filter(|it| it.address.is_some() && !reference.contains(it));
+    for probe in outsiders.filter(|probe| !probe.is_unreachable()) {
+        let finding = leader.map(|leader| outsider_finding(probe, leader));
+        let findings = finding.into_iter().chain(response_finding(agent, probe, false));
+        quorum.add(summarize(probe, "unknown"), findings);
+    }
+    let tolerance = failure_tolerance(voters, voters.saturating_sub(failing.len()));
+    quorum.failure_tolerance = leader.map(|_| tolerance);
+    // A single server tolerates no failure by design.
+    if leader.is_none() {
+        quorum.findings.insert(0, no_leader(voters, &failing));
+    } else if tolerance == 0 && voters > 1 {
+        quorum.findings.push(no_tolerance(voters, &failing));
+    }
+    quorum
+}
+
+impl Quorum {
+    fn add(&mut self, mut server: ServerSummary, findings: impl IntoIterator<Item = Finding>) {
+        for finding in findings {
+            server.status = server.status.worse(finding.status);
+            self.findings.push(finding);
+        }
+        self.servers.push(server);
+    }
+}
+
+fn summarize(probe: &Probe, role: &str) -> ServerSummary {
+    let report = probe.report();
+    ServerSummary {
+        name: probe.name.clone(),
+        address: probe.address.clone().unwrap_or_default(),
+        role: role.to_owned(),
+        status: report.map_or(Status::Unknown, |report| Status::of(&report.findings)),
+        release: report.map(|report| report.release.clone()).unwrap_or_default(),
+        applied_index: probe.raft().map(|raft| raft.applied_index),
+    }
+}
+
+/// Judges a server of the configuration. `is_heard` is set if other servers vouch for it.
+fn server_findings(
+    agent: &str,
+    server: &RaftServer,
+    probe: &Probe,
+    is_heard: bool,
+) -> Vec<Finding> {
+    let mut findings = Vec::from_iter(response_finding(agent, probe, is_heard));
+    let Some(problem) = &server.problem else { return findings };
+    if !probe.is_unreachable() {
+        findings.extend((problem.seconds >= MIN_LAG_SECONDS).then(|| lagging(server, problem)));
+    } else if let Some(finding) = findings.first_mut() {
+        finding.details.push(format!("The leader reports: {}.", problem.reason));
+        let removal = problem.removal.iter().map(|when| format!("Autopilot removes it {when}."));
+        finding.details.extend(removal);
+    }
+    findings
+}
+
+/// Explains why a server made no report.
+fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Finding> {
+    let (name, address) = (&probe.name, probe.address.as_deref().unwrap_or_default());
+    let unchecked = |cause: &str| {
+        Finding::unknown("server.not-checked", format!("server {name} was not checked: {cause}"))
+    };
+    Some(match &probe.outcome {
+        Outcome::Responded { .. } => return None,
+        Outcome::Unreachable(cause) if is_heard => {
+            let summary = format!("server {name} takes part in Raft, but {agent} cannot reach it");
+            Finding::unknown("server.unreachable", summary)
+                .detail(format!("Cause: {cause}"))
+                .detail(format!("Allow connections from {agent} to {address}."))
+        }
+        Outcome::Unreachable(cause) => {
+            Finding::broken("server.unreachable", format!("server {name} is unreachable"))
+                .detail(format!("Cause: {cause}"))
+                .detail(format!("Restart the agent on {name}, or restore the route to {address}."))
+                .detail("If the machine is gone for good, start a new server to replace it.")
+        }
+        Outcome::Unsupported => unchecked("it runs an older release")
+            .detail("Upgrade it to the release of the other servers."),
+        Outcome::Rejected(cause) => unchecked(cause),
+    })
+}
+
+fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
+    let RaftProblem { reason, seconds, missing_entries, .. } = problem;
+    let (name, span) = (&server.name, format_span(*seconds));
+    Finding::warning("server.lagging", format!("server {name} lags behind the leader: {reason}"))
+        .detail(format!("It has been unhealthy for {span}, and lacks {missing_entries} entries."))
+        .detail("Stale reads from it are out of date.")
+        .detail("Check its disk latency, its CPU load, and ports 8300 and 8301 to the leader.")
+}
+
+fn outsider_finding(probe: &Probe, leader: &str) -> Finding {
+    let name = &probe.name;
+    let reset = "delete the raft directory in its data_dir, and start it with retry_join and \
+                 without bootstrap.";
+    if probe.raft().is_some_and(|raft| raft.is_leader) {
+        let summary = format!("{name} and {leader} lead separate clusters in one gossip pool");
+        return Finding::broken("quorum.split", summary)
+            .detail("Client agents use either of them, and their data cannot be merged.")
+            .detail("Save a snapshot of each, and choose the cluster whose data you keep.")
+            .detail(format!("Stop each server of the other one, {reset}"));
+    }
+    let summary = format!("server {name} is not in the Raft configuration of {leader}");
+    Finding::warning("server.not-in-raft", summary)
+        .detail(format!("A new server is added within seconds. If not, {leader} logs the reason."))
+        .detail(format!("If it has the data of another cluster, stop it, {reset}"))
+}
+
+fn no_leader(voters: usize, failing: &[&str]) -> Finding {
+    let (working, needed) = (voters.saturating_sub(failing.len()), voters / 2 + 1);
+    let summary = format!("no leader: {working} of {voters} voters work, and {needed} are needed");
+    let finding = Finding::broken("quorum.no-leader", summary)
+        .detail("Writes and consistent reads fail. Stale reads still work.");
+    if working >= needed {
+        return finding.detail(
+            "An election takes seconds. If this lasts, check that the servers reach each other on \
+             port 8300 and that their tls.internal_rpc settings match.",
+        );
+    }
+    finding.detail(format!("Restore the quorum by bringing back {}.", list_names(failing))).detail(
+        "If those servers are gone for good, see consul operator raft recover -help; recovery \
+         can lose writes.",
+    )
+}
+
+fn no_tolerance(voters: usize, failing: &[&str]) -> Finding {
+    let working = voters.saturating_sub(failing.len());
+    let summary = format!("the failure tolerance is 0: {working} of {voters} voters work");
+    let remedy = match failing {
+        [] => "Add a server: three voters tolerate one failure.".to_owned(),
+        _ => format!("Repair or replace {} before you restart a server.", list_names(failing)),
+    };
+    Finding::warning("quorum.no-tolerance", summary)
+        .detail("The cluster loses its quorum if one more voter fails.")
+        .detail(remedy)
+}

@@ -1,0 +1,290 @@
+//! Tests of the checks that compare several agents.
+
+use model::{Secret, Tenancy, Timestamp, acl::Token};
+use proptest::prelude::*;
+
+use super::{
+    agents::{AgentReport, Outcome, RaftProblem, RaftServer, RaftView},
+    pool::{KeySpread, KeySurvey, Keys},
+    *,
+};
+
+const NOW_MS: i64 = 1_800_000_000_000;
+
+/// Returns a healthy cluster of the servers `s1` to `sCOUNT`, as seen by `s1`, which leads.
+fn cluster(count: usize) -> ClusterFacts {
+    let server = |number: usize| RaftServer {
+        node_id: format!("id{number}"),
+        name: format!("s{number}"),
+        address: format!("10.0.0.{number}:8300"),
+        is_voter: true,
+        is_leader: number == 1,
+        problem: None,
+    };
+    let servers: Vec<_> = (1..=count).map(server).collect();
+    let probe = |server: &RaftServer| {
+        let raft = RaftView {
+            is_leader: server.is_leader,
+            term: 2,
+            applied_index: 50,
+            can_write: true,
+            max_apply_version: 6,
+            servers: servers.clone(),
+        };
+        let report = AgentReport {
+            node_id: server.node_id.clone(),
+            release: "0.1.0".into(),
+            clock_ms: NOW_MS,
+            raft: Some(raft),
+            findings: Vec::new(),
+        };
+        Probe {
+            node_id: server.node_id.clone(),
+            name: server.name.clone(),
+            address: Some(server.address.clone()),
+            outcome: Outcome::Responded { report, sent_ms: NOW_MS, received_ms: NOW_MS },
+        }
+    };
+    let probes = servers.iter().map(probe).collect();
+    ClusterFacts { agent: "s1".into(), probes, ..ClusterFacts::default() }
+}
+
+fn report(facts: &mut ClusterFacts, index: usize) -> &mut AgentReport {
+    match &mut facts.probes[index].outcome {
+        Outcome::Responded { report, .. } => report,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn raft(facts: &mut ClusterFacts, index: usize) -> &mut RaftView {
+    report(facts, index).raft.as_mut().unwrap()
+}
+
+fn set_unhealthy(facts: &mut ClusterFacts, index: usize, seconds: u64) {
+    let problem = RaftProblem { reason: "it is slow".into(), seconds, ..RaftProblem::default() };
+    raft(facts, 0).servers[index].problem = Some(problem);
+}
+
+fn set_unreachable(facts: &mut ClusterFacts, index: usize) {
+    facts.probes[index].outcome = Outcome::Unreachable("connection refused".into());
+}
+
+fn depose_leader(facts: &mut ClusterFacts) {
+    for index in 0..facts.probes.len() {
+        let view = raft(facts, index);
+        (view.is_leader, view.servers[0].is_leader) = (false, false);
+    }
+}
+
+fn outline(facts: &ClusterFacts) -> Vec<String> {
+    let findings = diagnose(facts).findings;
+    findings.iter().map(|finding| format!("{} {}", finding.status, finding.code)).collect()
+}
+
+#[test]
+fn healthy_clusters_have_no_finding() {
+    for (count, tolerance) in [(1, 0), (3, 1), (5, 2)] {
+        let report = diagnose(&cluster(count));
+        assert_eq!((report.status, report.findings), (Status::Ok, Vec::new()));
+        assert_eq!(report.leader.as_deref(), Some("s1"));
+        assert_eq!((report.failure_tolerance, report.servers.len()), (Some(tolerance), count));
+    }
+}
+
+#[test]
+fn two_voters_tolerate_no_failure() {
+    assert_eq!(outline(&cluster(2)), ["WARNING quorum.no-tolerance"]);
+    let mut facts = cluster(2);
+    raft(&mut facts, 0).servers[1].is_voter = false;
+    assert_eq!(diagnose(&facts).findings, []);
+}
+
+#[test]
+fn dead_server_is_reported_once_and_uses_up_the_tolerance() {
+    let mut facts = cluster(3);
+    set_unhealthy(&mut facts, 2, 0);
+    set_unreachable(&mut facts, 2);
+    facts.pool.failed = vec!["s3".into()];
+    assert_eq!(outline(&facts), ["BROKEN server.unreachable", "WARNING quorum.no-tolerance"]);
+    assert_eq!(diagnose(&facts).servers[2].status, Status::Broken);
+}
+
+#[test]
+fn server_without_a_report_is_never_ok() {
+    let outcomes =
+        [Outcome::Unreachable("filtered".into()), Outcome::Unsupported, Outcome::Rejected("".into())];
+    for outcome in outcomes {
+        for index in [0, 2] {
+            let mut facts = cluster(3);
+            facts.probes[index].outcome = outcome.clone();
+            let report = diagnose(&facts);
+            assert_eq!(report.status, Status::Unknown, "{outcome:?}");
+            assert_eq!(report.servers[index].status, Status::Unknown);
+            assert_eq!(report.leader.as_deref(), Some("s1"));
+        }
+    }
+    let mut facts = cluster(3);
+    facts.probes.pop();
+    assert_eq!(outline(&facts), ["UNKNOWN server.unreachable"]);
+}
+
+#[test]
+fn lost_quorum_names_the_missing_voters() {
+    let mut facts = cluster(3);
+    depose_leader(&mut facts);
+    assert!(diagnose(&facts).findings[0].details[1].starts_with("An election"));
+    set_unreachable(&mut facts, 0);
+    set_unreachable(&mut facts, 1);
+    let report = diagnose(&facts);
+    assert_eq!((report.leader, report.failure_tolerance), (None, None));
+    assert_eq!(report.findings[0].summary, "no leader: 1 of 3 voters work, and 2 are needed");
+    assert!(report.findings[0].details[1].contains("s1, s2"));
+}
+
+#[test]
+fn missing_configuration_is_broken_unless_no_server_could_tell() {
+    assert_eq!(outline(&cluster(0)), ["BROKEN quorum.no-servers"]);
+    let mut facts = cluster(1);
+    *raft(&mut facts, 0) = RaftView::default();
+    assert_eq!(outline(&facts), ["BROKEN quorum.no-leader"]);
+    facts.probes[0].outcome = Outcome::Unsupported;
+    assert_eq!(outline(&facts), ["UNKNOWN quorum.not-checked", "UNKNOWN server.not-checked"]);
+    set_unreachable(&mut facts, 0);
+    assert_eq!(outline(&facts), ["BROKEN quorum.no-servers", "BROKEN server.unreachable"]);
+}
+
+#[test]
+fn only_a_lasting_lag_is_reported() {
+    let mut facts = cluster(5);
+    set_unhealthy(&mut facts, 1, 1);
+    assert_eq!(diagnose(&facts).findings, []);
+    set_unhealthy(&mut facts, 1, 2);
+    assert_eq!(outline(&facts), ["WARNING server.lagging"]);
+    assert_eq!(diagnose(&facts).failure_tolerance, Some(1));
+}
+
+#[test]
+fn server_that_cannot_write_does_not_count_towards_the_tolerance() {
+    let mut facts = cluster(3);
+    raft(&mut facts, 1).can_write = false;
+    report(&mut facts, 1).findings = vec![Finding::broken("server.cannot-write", "")];
+    assert_eq!(outline(&facts), ["BROKEN server.cannot-write", "WARNING quorum.no-tolerance"]);
+    assert_eq!(diagnose(&facts).servers[1].status, Status::Broken);
+}
+
+#[test]
+fn server_outside_the_configuration_is_waiting_or_a_second_cluster() {
+    let mut facts = cluster(4);
+    let outsider = raft(&mut facts, 0).servers.remove(3);
+    *raft(&mut facts, 3) = RaftView { max_apply_version: 6, ..RaftView::default() };
+    assert_eq!(outline(&facts), ["WARNING server.not-in-raft"]);
+    let view = raft(&mut facts, 3);
+    (view.is_leader, view.term, view.servers) = (true, 9, vec![outsider]);
+    assert_eq!(outline(&facts), ["BROKEN quorum.split"]);
+    assert_eq!(diagnose(&facts).leader.as_deref(), Some("s1"));
+    set_unreachable(&mut facts, 3);
+    facts.pool.failed = vec!["s4".into()];
+    assert_eq!(outline(&facts), ["WARNING member.failed"]);
+}
+
+#[test]
+fn clock_skew_blames_the_minority_even_if_it_leads() {
+    let mut facts = cluster(3);
+    report(&mut facts, 0).clock_ms += 9_999;
+    assert_eq!(diagnose(&facts).findings, []);
+    report(&mut facts, 0).clock_ms += 1;
+    assert_eq!(outline(&facts), ["WARNING clock.skew"]);
+    assert!(diagnose(&facts).findings[0].summary.starts_with("the clock of s1 is 10 s ahead"));
+    report(&mut facts, 0).clock_ms = NOW_MS - 60_000;
+    assert_eq!(outline(&facts), ["BROKEN clock.skew"]);
+}
+
+#[test]
+fn slow_response_is_not_clock_skew() {
+    let mut facts = cluster(3);
+    let report = report(&mut facts, 1).clone();
+    facts.probes[1].outcome =
+        Outcome::Responded { report, sent_ms: NOW_MS, received_ms: NOW_MS + 30_000 };
+    assert_eq!(diagnose(&facts).findings, []);
+}
+
+#[test]
+fn version_skew_lists_the_agents_of_each_version() {
+    let mut facts = cluster(3);
+    raft(&mut facts, 1).max_apply_version = 5;
+    let details = diagnose(&facts).findings.remove(0).details;
+    assert_eq!(details[..2], ["apply version 5: s2", "apply version 6: s1, s3"]);
+    report(&mut facts, 2).release = "0.2.0".into();
+    assert_eq!(diagnose(&facts).findings[0].details[..2], ["0.1.0: s1, s2", "0.2.0: s3"]);
+}
+
+#[test]
+fn missing_gossip_key_is_broken_once_it_is_used() {
+    let with_second_key = |primary, missing: &[&str]| {
+        let missing = missing.iter().map(ToString::to_string).collect();
+        let first = KeySpread { primary: 2, missing: Vec::new() };
+        let keys = vec![first, KeySpread { primary, missing }];
+        let mut facts = cluster(3);
+        facts.pool.keys = Keys::Listed(KeySurvey { keys, ..KeySurvey::default() });
+        outline(&facts)
+    };
+    assert!(with_second_key(0, &[]).is_empty());
+    assert_eq!(with_second_key(0, &["s2"]), ["WARNING gossip.key-missing"]);
+    let expected = ["BROKEN gossip.key-missing", "WARNING gossip.primary-key"];
+    assert_eq!(with_second_key(1, &["s2"]), expected);
+}
+
+#[test]
+fn unchecked_parts_of_the_pool_are_unknown() {
+    let silent = KeySurvey { silent: vec!["c1".into()], ..KeySurvey::default() };
+    let mut facts = cluster(1);
+    for keys in [Keys::Denied, Keys::Failed("busy".into()), Keys::Listed(silent)] {
+        facts.pool.keys = keys;
+        assert_eq!(outline(&facts), ["UNKNOWN gossip.not-checked"]);
+    }
+    (facts.pool.keys, facts.pool.is_filtered) = (Keys::Unused, true);
+    assert_eq!(outline(&facts), ["UNKNOWN member.not-checked"]);
+}
+
+#[test]
+fn failed_members_are_limited_and_their_names_are_quoted() {
+    let mut facts = cluster(1);
+    facts.pool.failed = vec!["-a; b".into(); 500];
+    let findings = diagnose(&facts).findings;
+    assert_eq!(findings.len(), MAX_LISTED + 1);
+    assert_eq!(findings[0].commands, ["consul force-leave -- '-a; b'"]);
+    assert_eq!(findings[MAX_LISTED].summary, "490 more agents have failed");
+}
+
+#[test]
+fn expiring_tokens_exclude_logins_and_reveal_no_secret() {
+    let hour = |number: u64| Timestamp::from_millis(number * 3_600_000);
+    let token = |accessor: &str, expiry: Option<u64>, method: &str| Token {
+        expiration_time: expiry.map(hour),
+        auth_method: method.into(),
+        ..Token::new(&Tenancy::default(), accessor.into(), Secret::new("hunter2".to_owned()))
+    };
+    let exempt = [
+        token("permanent", None, ""),
+        token("distant", Some(10 + 7 * 24), ""),
+        token("expired", Some(9), ""),
+        token("login", Some(11), "jwt"),
+    ];
+    assert_eq!(tokens::finding(&exempt, hour(10)), None);
+    let due = [token("later", Some(20), ""), token("sooner", Some(13), "")];
+    let finding = tokens::finding(exempt.iter().chain(&due), hour(10)).unwrap();
+    assert_eq!(finding.summary, "2 ACL tokens expire soon, the first in 3 hours");
+    assert!(finding.details[0].contains("sooner") && finding.details[1].contains("later"));
+    assert!(!format!("{finding:?}").contains("hunter2"));
+}
+
+proptest! {
+    #[test]
+    fn any_reported_clock_is_judged_without_overflow(clock_ms: i64, seconds: u64) {
+        let mut facts = cluster(3);
+        report(&mut facts, 1).clock_ms = clock_ms;
+        set_unhealthy(&mut facts, 2, seconds);
+        let is_skewed = outline(&facts).iter().any(|line| line.ends_with("clock.skew"));
+        prop_assert_eq!(is_skewed, clock_ms.abs_diff(NOW_MS) >= 10_000);
+    }
+}

@@ -1,0 +1,44 @@
+//! Finds ACL tokens that are about to expire.
+
+use model::{Timestamp, acl::Token};
+
+use super::{MAX_LISTED, format_span, seconds_between};
+use crate::report::Finding;
+
+pub const EXPIRING: &str = "token.expiring";
+
+/// Remaining lifetime below which a token is reported.
+const WARNING_SECONDS: u64 = 7 * 86_400;
+
+/// Returns the remaining seconds of a token that an operator must replace soon. A token from a
+/// login is exempt, because its holder logs in again.
+pub fn expires_soon(token: &Token, now: Timestamp) -> Option<u64> {
+    let remaining = seconds_between(now, token.expiration_time?);
+    let is_due = token.auth_method.is_empty() && remaining < WARNING_SECONDS;
+    (is_due && !token.is_expired(now)).then_some(remaining)
+}
+
+/// Reports the stored tokens that expire soon, the earliest first.
+pub fn finding<'a>(tokens: impl IntoIterator<Item = &'a Token>, now: Timestamp) -> Option<Finding> {
+    let mut expiring: Vec<(u64, &Token)> =
+        tokens.into_iter().filter_map(|token| Some((expires_soon(token, now)?, token))).collect();
+    expiring.sort_by_key(|(remaining, _)| *remaining);
+    let span = format_span(expiring.first()?.0);
+    let summary = match expiring.len() {
+        1 => format!("an ACL token expires in {span}"),
+        count => format!("{count} ACL tokens expire soon, the first in {span}"),
+    };
+    let mut finding = Finding::warning(EXPIRING, summary);
+    for (remaining, token) in expiring.iter().take(MAX_LISTED) {
+        let Token { accessor_id, description, partition, namespace, .. } = token;
+        let description: String = description.chars().take(80).collect();
+        finding.details.push(format!(
+            "Accessor ID {accessor_id} ({description:?}) in {partition}/{namespace}: in {}",
+            format_span(*remaining)
+        ));
+    }
+    Some(finding.detail(
+        "An expiration time cannot be changed. Create a new token with consul acl token create, \
+         give it to the holder, and delete the old one.",
+    ))
+}

@@ -1,0 +1,37 @@
+//! Compares the releases of the agents that responded.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{agents::Probe, list_names};
+use crate::report::Finding;
+
+pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
+    let mut releases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for probe in probes {
+        if let Some(report) = probe.report() {
+            releases.entry(report.release.clone()).or_default().push(&probe.name);
+        }
+    }
+    if releases.len() > 1 {
+        let finding = Finding::warning("version.skew", "the agents run different releases");
+        let remedy = "Finish the upgrade: first the servers, then the client agents.";
+        return Some(with_groups(finding, &releases).detail(remedy));
+    }
+    let servers = || probes.iter().filter_map(|it| Some((it, it.raft()?.max_apply_version)));
+    if servers().map(|(_, version)| version).collect::<BTreeSet<_>>().len() < 2 {
+        return None;
+    }
+    let mut limits: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for (probe, version) in servers() {
+        limits.entry(format!("apply version {version}")).or_default().push(&probe.name);
+    }
+    let finding = Finding::warning("version.skew", "the servers support different apply versions");
+    let remedy = "New features stay off until raft_max_apply_version is removed on all servers.";
+    Some(with_groups(finding, &limits).detail(remedy))
+}
+
+fn with_groups(mut finding: Finding, groups: &BTreeMap<String, Vec<&str>>) -> Finding {
+    let lines = groups.iter().map(|(version, names)| format!("{version}: {}", list_names(names)));
+    finding.details.extend(lines);
+    finding
+}
