@@ -8,6 +8,7 @@
 mod background;
 mod cluster_node;
 mod coordinate;
+pub(crate) mod doctor;
 pub(crate) mod event_delivery;
 pub(crate) mod https;
 mod options;

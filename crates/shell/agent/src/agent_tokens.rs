@@ -149,6 +149,11 @@ impl AgentTokens {
         Caller::Client(token.or_else(|| tokens.get(AgentTokenKind::Default)).cloned())
     }
 
+    /// Returns the caller with the token of this kind, if that token is set.
+    pub(crate) fn caller_of(&self, kind: AgentTokenKind) -> Option<Caller> {
+        self.tokens().get(kind).cloned().map(|secret| Caller::Client(Some(secret)))
+    }
+
     /// Returns the caller for DNS queries.
     pub fn dns_caller(&self) -> Caller {
         let tokens = self.tokens();

@@ -45,6 +45,7 @@ pub mod proxy_config;
 pub mod watches;
 
 pub use agent::Agent;
+pub use agent::doctor::diagnose_cluster;
 pub use agent::https::TlsConnection;
 pub use agent_tokens::AgentTokens;
 pub use config::AgentTokenKind;

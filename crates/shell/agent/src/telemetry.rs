@@ -2,6 +2,7 @@
 
 mod aliases;
 mod datagrams;
+mod doctor;
 mod gauges;
 mod line;
 mod peerings;
@@ -75,6 +76,7 @@ impl Agent {
     /// Collects the gauges, without prefix or host name.
     async fn raw_gauges(&self) -> Vec<Gauge> {
         let mut gauges = gauges::agent_gauges(self);
+        gauges.extend(doctor::collect_doctor_gauges(self).await);
         // Only the leader knows the status of the peering streams.
         let servers = self.server().map(|_| self.cluster().known_status().servers);
         let is_self = |server: &ServerStatus| server.is_leader && *server.id == *self.node_id();

@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 pub(crate) mod config_entry;
 pub(crate) mod connect;
 pub(crate) mod debug;
+pub(crate) mod doctor;
 pub(crate) mod event;
 pub(crate) mod exec;
 pub(crate) mod info;

@@ -5,6 +5,7 @@ use crate::commands::catalog::{self, Datacenters, Nodes};
 use crate::commands::config_entry;
 use crate::commands::connect::{self, CaGetConfig, CaSetConfig};
 use crate::commands::debug::Debug;
+use crate::commands::doctor::Doctor;
 use crate::commands::event::Event;
 use crate::commands::exec::Exec;
 use crate::commands::info::Info;
@@ -94,6 +95,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<connect::Proxy>(),
     CommandEntry::command::<connect::RedirectTraffic>(),
     CommandEntry::command::<Debug>(),
+    CommandEntry::command::<Doctor>(),
     CommandEntry::command::<Event>(),
     CommandEntry::command::<Exec>(),
     CommandEntry::command::<ForceLeave>(),

@@ -320,6 +320,30 @@ pub const GROUPS: &[Group] = &[
         ],
     },
     Group {
+        title: "Diagnosis",
+        note: "These gauges cover the conditions that \
+               [`consul doctor`](../operations/monitoring.md#diagnose-the-cluster) reports.",
+        metrics: &[
+            gauge(
+                "doctor.findings",
+                "Number of findings with this code that the agent has about itself. The leader \
+                 also counts those about the mesh CA and the stored tokens.",
+            )
+            .with_labels(&["code"]),
+            gauge(
+                "raft.replication.lag",
+                "Age of each server's state in milliseconds; reported only by the leader",
+            )
+            .with_labels(&["server"]),
+            gauge("agent.disk.available_bytes", "Free space on the file system of `data_dir`"),
+            gauge("agent.disk.total_bytes", "Size of the file system of `data_dir`"),
+            gauge("agent.clock", "The agent's system clock, in seconds since the Unix epoch"),
+            gauge("agent.gossip_keys", "Number of installed gossip keys"),
+            gauge("agent.release", "Always 1. The label holds Proconsul's version and commit.")
+                .with_labels(&["release"]),
+        ],
+    },
+    Group {
         title: "Agent",
         note: "",
         metrics: &[

@@ -44,6 +44,7 @@ fn handle_packet(shared: &Shared, packet: &[u8], source: SocketAddr) {
     let handled =
         payload.and_then(|p| shared.update(|pool, now| pool.handle_packet(&p, source, now)));
     if let Err(error) = handled {
+        shared.undecryptable.record(source.ip(), error, Instant::now());
         shared.warnings.warn(format_args!("dropped a packet from {source}: {error}"));
     }
 }

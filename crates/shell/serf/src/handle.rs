@@ -1,6 +1,9 @@
 //! The handle through which the agent uses its gossip pool.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 use gossip::{
     ConfigError, EventTooLarge, ForceLeaveError, KeyOperation, KeyReport, PoolState, QueryError,
@@ -10,6 +13,7 @@ use model::{coordinate::Coordinate, member::Members};
 use tokio::{
     net::{TcpListener, UdpSocket},
     sync::{broadcast, watch},
+    time::Instant,
 };
 
 use crate::{
@@ -124,6 +128,16 @@ impl Serf {
 
     pub fn is_encrypted(&self) -> bool {
         self.0.envelope().cipher.is_some()
+    }
+
+    /// Returns the number of installed keys.
+    pub fn key_count(&self) -> usize {
+        self.0.envelope().cipher.as_ref().map_or(0, |cipher| cipher.keyring.keys().len())
+    }
+
+    /// Returns up to 16 addresses whose gossip could not be decrypted in the last 90 seconds.
+    pub fn undecryptable_senders(&self) -> Vec<IpAddr> {
+        self.0.undecryptable.recent(Instant::now())
     }
 
     /// Stops all tasks without announcing a leave. The UDP socket closes with the last handle.

@@ -15,6 +15,7 @@ mod options;
 mod rejoin;
 mod shared;
 mod stream;
+mod undecryptable;
 
 pub use error::JoinError;
 pub use gossip::{

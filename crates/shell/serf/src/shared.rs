@@ -26,6 +26,7 @@ use crate::{
     cipher::AesGcm,
     log::{self, Warnings},
     options::{KnownMember, SerfOptions, SharedKeys},
+    undecryptable::UndecryptableSenders,
 };
 
 /// Minimum time between two publications of the members, each of which copies the map once.
@@ -63,6 +64,7 @@ pub(crate) struct Shared {
     /// Serializes keyring operations, so that none changes keys that another has just checked.
     pub(crate) keyring_permit: Semaphore,
     pub(crate) warnings: Warnings,
+    pub(crate) undecryptable: UndecryptableSenders,
     pub(crate) tasks: TaskTracker,
     pub(crate) stop: CancellationToken,
 }
@@ -130,6 +132,7 @@ impl Shared {
             codec_permit: Arc::new(Semaphore::new(1)),
             keyring_permit: Semaphore::new(1),
             warnings: Warnings::new(options.config.is_wan()),
+            undecryptable: UndecryptableSenders::default(),
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
             options,

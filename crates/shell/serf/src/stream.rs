@@ -79,6 +79,7 @@ async fn serve(shared: &Shared, mut socket: TcpStream, source: SocketAddr) -> io
         Ok(request) => request,
         Err(StreamError::Io(error)) => return Err(error),
         Err(StreamError::Decode(error)) => {
+            shared.undecryptable.record(source.ip(), error, Instant::now());
             warn(&error);
             let response = StreamMessage::Error { text: error.to_string(), duplicate_id: false };
             return send(shared, &mut socket, response, false).await;
@@ -227,7 +228,10 @@ async fn exchange(
     match timeout(limit, steps).await.unwrap_or_else(|late| Err(StreamError::Io(late.into()))) {
         Ok(response) => Ok(response),
         Err(StreamError::Io(source)) => Err(JoinError::Unreachable { operation, address, source }),
-        Err(StreamError::Decode(error)) => Err(error.into()),
+        Err(StreamError::Decode(error)) => {
+            shared.undecryptable.record(address.ip(), error, Instant::now());
+            Err(error.into())
+        }
     }
 }
 

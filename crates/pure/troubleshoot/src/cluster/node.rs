@@ -146,7 +146,8 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
         ));
     }
     if let Some(root) = facts.mesh_root {
-        let remedy = "Rotate it: pass a configuration with a new key to consul connect ca set-config.";
+        let remedy =
+            "Rotate it with consul connect ca set-config and a new private key or key type.";
         let finding = certificate_finding("the root certificate of the mesh CA", root, *now, 0);
         findings.extend(finding.map(|finding| finding.detail(remedy)));
     }
@@ -163,8 +164,8 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
 fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
     let Disk { available_bytes, total_bytes, available_inodes, total_inodes } = disk;
     // A tenth of a large disk is plenty, and 2 GiB may be all of a small one.
-    let lacks_space = available_bytes < total_bytes / 50
-        || available_bytes < (total_bytes / 10).min(2 * GIB);
+    let lacks_space =
+        available_bytes < total_bytes / 50 || available_bytes < (total_bytes / 10).min(2 * GIB);
     let (is_exhausted, remainder) = if lacks_space {
         let (available, total) = (format_size(available_bytes), format_size(total_bytes));
         (available_bytes < MIB, format!("{available} of {total} are free"))
@@ -199,7 +200,8 @@ fn certificate_finding(
     min_notice: u64,
 ) -> Option<Finding> {
     let Validity { not_before, not_after } = validity;
-    let invalid = |state: String| Finding::broken(CERTIFICATE_INVALID, format!("{subject} {state}"));
+    let invalid =
+        |state: String| Finding::broken(CERTIFICATE_INVALID, format!("{subject} {state}"));
     if now.0 > not_after.0 {
         return Some(invalid(format!("expired on {not_after}")));
     }
@@ -230,7 +232,9 @@ fn configuration_findings(name: &str, now: Timestamp, facts: &Configuration) -> 
         let summary = format!("DNS on {name} finds no services: its token cannot read them");
         findings.push(
             Finding::warning(DNS_TOKEN, summary)
-                .detail("Create a token with consul acl token create -templated-policy builtin/dns.")
+                .detail(
+                    "Create a token with consul acl token create -templated-policy builtin/dns.",
+                )
                 .detail(format!("Set it as acl.tokens.dns on {name}, then run consul reload.")),
         );
     }

@@ -1,6 +1,6 @@
 //! Judges the members of the LAN gossip pool and their keys. The facts hold no key material.
 
-use syntax::shell::quoted;
+use syntax::shell::quote_arguments;
 
 use super::{MAX_LISTED, list_names};
 use crate::report::{Finding, Status};
@@ -73,7 +73,9 @@ pub(super) fn findings(pool: &PoolFacts, unreachable: &[&str]) -> Vec<Finding> {
     let subject = "the state of the gossip keys";
     match &pool.keys {
         Keys::Unused => {}
-        Keys::Denied => findings.push(Finding::needs("gossip.not-checked", subject, "keyring:read")),
+        Keys::Denied => {
+            findings.push(Finding::needs("gossip.not-checked", subject, "keyring:read"))
+        }
         Keys::Failed(cause) => findings
             .push(Finding::unknown("gossip.not-checked", format!("{subject} is unknown: {cause}"))),
         Keys::Listed(survey) => findings.extend(key_findings(survey, unreachable)),
@@ -82,12 +84,10 @@ pub(super) fn findings(pool: &PoolFacts, unreachable: &[&str]) -> Vec<Finding> {
 }
 
 fn failed_member(name: &str) -> Finding {
-    // The command would take a leading dash for a flag.
-    let separator = if name.starts_with('-') { "-- " } else { "" };
     Finding::warning("member.failed", format!("agent {name} does not respond to gossip"))
         .detail("Its services are critical. Restart it, or allow TCP and UDP on its port 8301.")
         .detail("If it is gone for good, remove it and its services with this command.")
-        .command(format!("consul force-leave {separator}{}", quoted(name)))
+        .command(format!("consul force-leave {}", quote_arguments(&[name])))
 }
 
 fn key_findings(survey: &KeySurvey, unreachable: &[&str]) -> Vec<Finding> {
@@ -98,12 +98,10 @@ fn key_findings(survey: &KeySurvey, unreachable: &[&str]) -> Vec<Finding> {
             _ => (Status::Broken, "They cannot read the agents that encrypt with that key."),
         };
         let summary = format!("a gossip key is missing on {}", list_names(&key.missing));
-        findings.push(
-            Finding::new(status, "gossip.key-missing", summary).detail(effect).detail(
-                "Find the key with consul keyring -list, then pass it to consul keyring -install, \
+        findings.push(Finding::new(status, "gossip.key-missing", summary).detail(effect).detail(
+            "Find the key with consul keyring -list, then pass it to consul keyring -install, \
                  or to consul keyring -remove if it is obsolete.",
-            ),
-        );
+        ));
     }
     if !survey.failing.is_empty() {
         let summary = format!("no gossip key is installed on {}", list_names(&survey.failing));
@@ -122,7 +120,8 @@ fn key_findings(survey: &KeySurvey, unreachable: &[&str]) -> Vec<Finding> {
     let silent: Vec<&String> =
         survey.silent.iter().filter(|name| !unreachable.contains(&name.as_str())).collect();
     if !silent.is_empty() {
-        let summary = format!("the gossip keys of {} are unknown: no response", list_names(&silent));
+        let summary =
+            format!("the gossip keys of {} are unknown: no response", list_names(&silent));
         findings.push(
             Finding::unknown("gossip.not-checked", summary)
                 .detail("They have just failed, UDP is blocked, or they lack the primary key."),

@@ -111,8 +111,11 @@ fn dead_server_is_reported_once_and_uses_up_the_tolerance() {
 
 #[test]
 fn server_without_a_report_is_never_ok() {
-    let outcomes =
-        [Outcome::Unreachable("filtered".into()), Outcome::Unsupported, Outcome::Rejected("".into())];
+    let outcomes = [
+        Outcome::Unreachable("filtered".into()),
+        Outcome::Unsupported,
+        Outcome::Rejected("".into()),
+    ];
     for outcome in outcomes {
         for index in [0, 2] {
             let mut facts = cluster(3);

@@ -2,16 +2,21 @@
 
 use std::net::SocketAddr;
 
-use config::{AgentConfig, ListenAddr};
+use config::{AgentConfig, ListenAddr, TlsConfig};
 
 /// Returns `true` if a client on another machine needs a client certificate.
 ///
 /// The HTTP API hands out the same keys. An operator who keeps it from other machines may still
 /// open a gRPC port to peers, which must not reveal more.
 pub(crate) fn refuses_anonymous_remote_clients(config: &AgentConfig) -> bool {
+    !config.acl.enabled && open_api_addresses(config, &config.tls).is_empty()
+}
+
+/// Returns the addresses at which other machines reach the HTTP API without a client certificate.
+pub(crate) fn open_api_addresses(config: &AgentConfig, tls: &TlsConfig) -> Vec<String> {
     let listeners = &config.listeners;
-    let https = listeners.https.iter().filter(|_| !config.tls.https.verify_incoming);
-    !config.acl.enabled && listeners.http.iter().chain(https).find_map(non_loopback).is_none()
+    let https = listeners.https.iter().filter(|_| !tls.https.verify_incoming);
+    listeners.http.iter().chain(https).filter_map(non_loopback).map(ToString::to_string).collect()
 }
 
 fn non_loopback(address: &ListenAddr) -> Option<&SocketAddr> {
@@ -21,17 +26,22 @@ fn non_loopback(address: &ListenAddr) -> Option<&SocketAddr> {
     }
 }
 
+/// Returns the addresses at which other machines get xDS without any credential. `config` is the
+/// configuration at startup, and `tls` the current settings.
+pub(crate) fn open_xds_addresses(config: &AgentConfig, tls: &TlsConfig) -> Vec<String> {
+    if config.acl.enabled || !config.connect.enabled || refuses_anonymous_remote_clients(config) {
+        return Vec::new();
+    }
+    let (listeners, grpc) = (&config.listeners, &tls.grpc);
+    let has_certificate = grpc.identity.is_some() || !config.server && tls.auto_encrypt.tls;
+    let over_tls = listeners.grpc_tls.iter().filter(|_| has_certificate && !grpc.verify_incoming);
+    let exposed = listeners.grpc.iter().chain(over_tls).filter_map(non_loopback);
+    exposed.map(ToString::to_string).collect()
+}
+
 /// Returns a warning if other machines can fetch the proxies' private keys without any credential.
 pub(crate) fn exposure_warning(config: &AgentConfig) -> Option<String> {
-    if config.acl.enabled || !config.connect.enabled || refuses_anonymous_remote_clients(config) {
-        return None;
-    }
-    let (listeners, tls) = (&config.listeners, &config.tls.grpc);
-    let has_certificate = tls.identity.is_some() || !config.server && config.tls.auto_encrypt.tls;
-    let over_tls = listeners.grpc_tls.iter().filter(|_| has_certificate && !tls.verify_incoming);
-    let exposed = listeners.grpc.iter().chain(over_tls).filter_map(non_loopback);
-    let exposed = exposed.map(ToString::to_string);
-    let addresses = exposed.collect::<Vec<_>>().join(", ");
+    let addresses = open_xds_addresses(config, &config.tls).join(", ");
     (!addresses.is_empty()).then(|| {
         format!(
             "xDS listens on {addresses} without access control: any client that can reach it gets \

@@ -8,6 +8,7 @@ use metrics::Metrics;
 use pki::PeeringCertificate;
 use server::{ClusterClient, ClusterLinks, Server};
 
+use super::doctor::{DoctorState, ReportService};
 use super::options::{client_options, server_options};
 use crate::{
     AgentTokens, LanPool, StartError, WanPool,
@@ -28,6 +29,7 @@ pub(super) struct ClusterNode {
     pub(super) pool: LanPool,
     pub(super) wan_pool: WanPool,
     pub(super) links: ClusterLinks,
+    pub(super) doctor: Arc<DoctorState>,
     /// `None` on a client agent.
     pub(super) rpc_listener: Option<RpcListener>,
 }
@@ -56,6 +58,7 @@ impl ClusterNode {
         let tokens = tokens.clone();
         let agent_token = Arc::new(move || tokens.agent_caller().token().cloned());
         let links = ClusterLinks::new(rpc, gossip).with_agent_token(agent_token);
+        let doctor = DoctorState::new();
         let Some(rpc_socket) = rpc_socket else {
             let cluster = ClusterClient::remote(client_options(config, &links, metrics));
             let certificate = Arc::default();
@@ -67,6 +70,7 @@ impl ClusterNode {
                 pool,
                 wan_pool,
                 links,
+                doctor,
                 rpc_listener: None,
             });
         };
@@ -79,7 +83,8 @@ impl ClusterNode {
             }
         };
         let signer = Signer::new(&server, &config.tls.auto_encrypt);
-        let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), Arc::new(signer));
+        let handler = ReportService { next: Arc::new(signer), state: Arc::clone(&doctor) };
+        let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), Arc::new(handler));
         let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
         Ok(Self {
@@ -90,6 +95,7 @@ impl ClusterNode {
             pool,
             wan_pool,
             links,
+            doctor,
             rpc_listener,
         })
     }

@@ -99,6 +99,7 @@ impl Agent {
                 return Err(error);
             }
         };
+        node.doctor.attach(&agent);
         *agent.shared.data_dir.lock() = data_dir_lock;
         *agent.shared.socket_files.lock() = Some(socket_files);
         if let Err(error) = start_local_state(&agent, definitions).await {

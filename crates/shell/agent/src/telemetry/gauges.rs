@@ -23,18 +23,18 @@ pub struct Gauge {
 }
 
 impl Gauge {
-    fn new(name: impl Into<String>, value: impl TryInto<u64>) -> Self {
+    pub(super) fn new(name: impl Into<String>, value: impl TryInto<u64>) -> Self {
         let value = value.try_into().unwrap_or(u64::MAX);
         Self { name: name.into(), value, labels: Labels::new() }
     }
 
-    fn with_label(mut self, name: &'static str, value: &str) -> Self {
+    pub(super) fn with_label(mut self, name: &'static str, value: &str) -> Self {
         self.labels.push((name, value.to_owned()));
         self
     }
 }
 
-/// Collects all gauges except those of peerings, without prefix or host name.
+/// Collects the gauges that need no waiting, without prefix or host name.
 pub(super) fn agent_gauges(agent: &Agent) -> Vec<Gauge> {
     let mut gauges = process_gauges();
     if let Some(server) = agent.server() {

@@ -7,6 +7,7 @@ use model::Timestamp;
 use parking_lot::Mutex;
 use pki::OperatorChain;
 use syntax::gotime;
+use troubleshoot::cluster::node::Validity;
 
 use crate::system::wall_clock::now;
 
@@ -68,6 +69,15 @@ impl Certificates {
     pub(crate) fn earliest_expiry(&self) -> Option<Timestamp> {
         let certificates = self.0.lock();
         certificates.iter().map(|certificate| certificate.not_after).min()
+    }
+
+    /// Returns the validity of each certificate, with its path and setting.
+    pub(crate) fn validities(&self) -> Vec<(String, Validity)> {
+        let describe = |it: &CertificateValidity| {
+            let name = format!("{} ({})", it.file.path.display(), it.file.key);
+            (name, Validity { not_before: it.not_before, not_after: it.not_after })
+        };
+        self.0.lock().iter().map(describe).collect()
     }
 
     /// Logs a warning for each certificate that is invalid or about to expire.

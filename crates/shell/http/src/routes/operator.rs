@@ -1,4 +1,4 @@
-//! `/v1/operator/…`: Raft membership and catalog usage counts.
+//! `/v1/operator/…`: diagnosis, Raft membership and catalog usage counts.
 
 use model::{
     Tenancy,
@@ -27,6 +27,15 @@ pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
         call.cluster().raft_configuration(&call.caller).await?
     };
     call.json(&RaftConfiguration::from(status))
+}
+
+/// `GET /v1/operator/doctor`: diagnoses the cluster. The status is 200 whatever the findings are.
+pub(super) async fn doctor(call: Call) -> Result<Reply, HttpError> {
+    call.require_datacenter()?;
+    let allow_cached = call.params.has("cached");
+    let diagnosis = agent::diagnose_cluster(call.api.agent(), &call.caller, allow_cached);
+    let report = Box::pin(diagnosis).await?;
+    call.json(&report)
 }
 
 /// `GET /v1/operator/usage`: returns node and service counts. Imported nodes and services are

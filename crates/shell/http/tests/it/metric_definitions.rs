@@ -11,13 +11,15 @@ use crate::{cluster::Cluster, peers::start_peered_clusters};
 const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
 
 /// Metrics that this test does not trigger, because they need a DNS or TLS listener, an identity
-/// provider, an expired timer, a second agent or an Envoy.
-const NOT_EXERCISED: [&str; 20] = [
+/// provider, an expired timer, a data directory, a second agent or an Envoy.
+const NOT_EXERCISED: [&str; 22] = [
     "acl.authmethod.delete",
     "acl.authmethod.upsert",
     "acl.bindingrule.delete",
     "acl.bindingrule.upsert",
     "acl.logout",
+    "agent.disk.available_bytes",
+    "agent.disk.total_bytes",
     "agent.tls.cert.expiry",
     "client.rpc",
     "client.rpc.exceeded",

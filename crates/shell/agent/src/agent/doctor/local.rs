@@ -1,0 +1,257 @@
+//! Gathers the facts about this agent, for its report and for its gauges.
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use config::AgentTokenKind;
+use futures_util::future::join_all;
+use model::{
+    Caller, Tenancy, Timestamp,
+    acl::{Access, DefaultPolicy, Names, Permission, Resource},
+    release::Build,
+};
+use server::{LocalStatus, RpcError, Server, ServerHealth, ServerStatus};
+use state::query::{CaRootsGet, PartitionList, TokenFilter, TokenList};
+use troubleshoot::{
+    cluster::{
+        agents::{AgentReport, RaftProblem, RaftServer, RaftView},
+        node::{self, Configuration, Disk, Exposure, NodeFacts, TokenState, Validity},
+        tokens,
+    },
+    report::Finding,
+};
+
+use crate::{Agent, ads::exposure, permissions::AgentAction, system::wall_clock};
+
+const DISK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Age of a server's state above which it may lack a new token.
+const MAX_STATE_AGE: Duration = Duration::from_secs(5);
+/// The agent tokens that a server must know.
+const CHECKED_TOKENS: [AgentTokenKind; 4] = [
+    AgentTokenKind::Default,
+    AgentTokenKind::Agent,
+    AgentTokenKind::FileRegistration,
+    AgentTokenKind::Dns,
+];
+
+/// The result of an agent's checks on itself.
+#[derive(Debug)]
+pub(crate) struct Inspection {
+    pub(crate) disk: Option<Disk>,
+    /// `None` on a client agent.
+    pub(crate) status: Option<LocalStatus>,
+    pub(crate) findings: Vec<Finding>,
+}
+
+/// Returns Proconsul's own version and commit, unlike the Consul version that the API reports.
+pub(crate) fn release() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    match Build::current().revision {
+        "" => version.to_owned(),
+        revision => format!("{version}+{revision}"),
+    }
+}
+
+pub(crate) fn clock_ms() -> i64 {
+    wall_clock::now().0 / 1_000_000
+}
+
+pub(super) async fn report(agent: &Agent, caller: &Caller, token_wait: Duration) -> AgentReport {
+    let Inspection { status, findings, .. } = inspect(agent, caller, token_wait).await;
+    AgentReport {
+        node_id: agent.node_id().to_owned(),
+        release: release(),
+        clock_ms: clock_ms(),
+        raft: agent.server().zip(status).map(|(server, status)| raft_view(server, &status)),
+        findings,
+    }
+}
+
+/// Checks this agent as far as `caller` may read it. A client agent waits up to `token_wait` for a
+/// server to verify its agent tokens.
+pub(crate) async fn inspect(agent: &Agent, caller: &Caller, token_wait: Duration) -> Inspection {
+    let (disk, ()) = tokio::join!(read_disk(agent), resolve_tokens(agent, token_wait));
+    let (status, now) = (agent.server().map(Server::local_status), wall_clock::now());
+    let leader = agent.server().filter(|_| status.as_ref().is_some_and(is_leader));
+    let is_current =
+        status.as_ref().is_none_or(|it| it.last_contact.is_some_and(|age| age < MAX_STATE_AGE));
+    let may_read = agent.authorize(caller, AgentAction::ReadAgent).is_ok();
+    let senders = agent.pool().serf().undecryptable_senders();
+    let facts = NodeFacts {
+        name: agent.local().node().node.to_string(),
+        now,
+        write_failure: agent.server().and_then(Server::write_failure),
+        disk,
+        undecryptable: senders.iter().map(ToString::to_string).collect(),
+        mesh_root: leader.and_then(mesh_root),
+        configuration: may_read.then(|| configuration(agent, now, is_current)),
+    };
+    let mut findings = node::findings(&facts);
+    if let Some(server) = leader.filter(|_| agent.cluster().acls_enabled()) {
+        findings.extend(token_findings(server, caller, now));
+    }
+    Inspection { disk: facts.disk.and_then(Result::ok), status, findings }
+}
+
+fn is_leader(status: &LocalStatus) -> bool {
+    status.raft.state == "Leader"
+}
+
+fn raft_view(server: &Server, status: &LocalStatus) -> RaftView {
+    let now = server.cluster().now();
+    let problem = |health: &ServerHealth| {
+        let unhealthy_for = u64::try_from(now.0.saturating_sub(health.stable_since.0)).unwrap_or(0);
+        Some(RaftProblem {
+            reason: health.problem.clone()?,
+            seconds: Duration::from_nanos(unhealthy_for).max(health.last_contact).as_secs(),
+            missing_entries: status.raft.commit_index.saturating_sub(health.server.last_index),
+            removal: health.removal.clone(),
+        })
+    };
+    let describe = |member: &ServerStatus| {
+        // A node that returned without its data is listed as a voter and as a non-voter.
+        let is_same =
+            |it: &&ServerHealth| it.server.id == member.id && it.server.is_voter == member.is_voter;
+        RaftServer {
+            node_id: member.id.to_string(),
+            name: member.node.to_string(),
+            address: member.address.clone(),
+            is_voter: member.is_voter,
+            is_leader: member.is_leader,
+            problem: status.health.iter().find(is_same).and_then(problem),
+        }
+    };
+    RaftView {
+        is_leader: is_leader(status),
+        term: status.raft.term,
+        applied_index: status.raft.applied_index,
+        can_write: server.write_failure().is_none(),
+        max_apply_version: status.max_apply_version,
+        servers: status.cluster.servers.iter().map(describe).collect(),
+    }
+}
+
+async fn read_disk(agent: &Agent) -> Option<Result<Disk, String>> {
+    let directory = agent.startup_config().data_dir.clone()?;
+    let permits = Arc::clone(&agent.shared.node.doctor.disk_permit);
+    let read = async move {
+        let permit = permits.acquire_owned().await;
+        let task = tokio::task::spawn_blocking(move || (rustix::fs::statvfs(&directory), permit).0);
+        let stats = task.await.map_err(|error| error.to_string())?;
+        let stats = stats.map_err(|error| error.to_string())?;
+        Ok::<Disk, String>(Disk {
+            available_bytes: stats.f_bavail.saturating_mul(stats.f_frsize),
+            total_bytes: stats.f_blocks.saturating_mul(stats.f_frsize),
+            available_inodes: stats.f_favail,
+            total_inodes: stats.f_files,
+        })
+    };
+    let late = |_| Err(format!("the file system did not respond within {DISK_TIMEOUT:?}"));
+    Some(tokio::time::timeout(DISK_TIMEOUT, read).await.unwrap_or_else(late))
+}
+
+fn mesh_root(server: &Server) -> Option<Validity> {
+    let roots = server.cached_result(&CaRootsGet);
+    let root = roots.value().as_ref()?.roots.iter().find(|root| root.active)?;
+    Some(Validity { not_before: root.not_before, not_after: root.not_after })
+}
+
+/// Reports the stored tokens that expire soon, in the partitions whose tokens the caller may list.
+fn token_findings(server: &Server, caller: &Caller, now: Timestamp) -> Vec<Finding> {
+    let (mut lists, mut is_filtered) = (Vec::new(), false);
+    let (cluster, partitions) = (server.cluster(), server.cached_result(&PartitionList));
+    let has_expiring = server.store().next_acl_token_expiration().is_some();
+    for partition in partitions.value() {
+        let tenancy = Tenancy::all_namespaces(&partition.name);
+        let required = Permission::unnamed(Resource::Acl, Access::Read, &tenancy);
+        if cluster.require(caller, &required).is_err() {
+            is_filtered = true;
+        } else if has_expiring {
+            lists
+                .push(server.cached_result(&TokenList { tenancy, filter: TokenFilter::default() }));
+        }
+    }
+    let stored = lists.iter().flat_map(|list| list.value()).map(|token| &**token);
+    let hidden = || Finding::needs("token.not-checked", "the expiry of ACL tokens", "acl:read");
+    tokens::finding(stored, now).into_iter().chain(is_filtered.then(hidden)).collect()
+}
+
+/// Fills a client agent's token cache. A token that stays unresolved is reported as unverified.
+async fn resolve_tokens(agent: &Agent, wait: Duration) {
+    if agent.server().is_some() || !agent.cluster().acls_enabled() {
+        return;
+    }
+    let tokens = agent.agent_tokens();
+    let mut callers: Vec<Caller> =
+        CHECKED_TOKENS.into_iter().filter_map(|kind| tokens.caller_of(kind)).collect();
+    if has_served_dns(agent) {
+        callers.push(tokens.dns_caller());
+    }
+    let mut pending = Vec::new();
+    for caller in &callers {
+        pending.push(agent.cluster().prepare(caller));
+    }
+    let _ = tokio::time::timeout(wait, join_all(pending)).await;
+}
+
+fn has_served_dns(agent: &Agent) -> bool {
+    agent.metrics().read().1.iter().any(|reading| reading.series.name == "dns.domain_query")
+}
+
+/// Reads the configuration. Unless `is_current`, the local store may lack a valid token.
+fn configuration(agent: &Agent, now: Timestamp, is_current: bool) -> Configuration {
+    let state = |caller: Caller| match agent.cluster().identify(&caller) {
+        Ok(identity) if identity.is_unresolved() => TokenState::Unverified,
+        Ok(identity) => {
+            let remaining = identity.token().and_then(|token| tokens::expires_soon(token, now));
+            remaining.map_or(TokenState::Valid, TokenState::Expiring)
+        }
+        Err(RpcError::TokenNotFound { .. }) if is_current => TokenState::Rejected,
+        Err(_) => TokenState::Unverified,
+    };
+    let token =
+        |kind: AgentTokenKind| Some((kind.as_str(), state(agent.agent_tokens().caller_of(kind)?)));
+    let has_acls = agent.cluster().acls_enabled();
+    Configuration {
+        certificates: agent.shared.certificates.validities(),
+        reloads_automatically: agent.startup_config().auto_reload,
+        tokens: CHECKED_TOKENS.into_iter().filter(|_| has_acls).filter_map(token).collect(),
+        // Many clusters never use DNS, and need no token for it.
+        is_dns_denied: has_acls && is_current && has_served_dns(agent) && is_dns_denied(agent),
+        exposure: read_exposure(agent),
+    }
+}
+
+fn is_dns_denied(agent: &Agent) -> bool {
+    let Ok(identity) = agent.cluster().identify(&agent.agent_tokens().dns_caller()) else {
+        return false;
+    };
+    let partition = &agent.startup_config().node.partition;
+    let can_read = |resource, tenancy| {
+        identity.allows(&Permission { resource, access: Access::Read, names: Names::Any, tenancy })
+    };
+    let can_resolve = can_read(Resource::Service, Tenancy::all_namespaces(partition))
+        && can_read(Resource::Node, Tenancy::of_partition(partition));
+    !can_resolve && !identity.is_unresolved()
+}
+
+fn read_exposure(agent: &Agent) -> Exposure {
+    let (config, current) = (agent.startup_config(), agent.config());
+    let remote = |address: SocketAddr| {
+        (!address.ip().to_canonical().is_loopback()).then(|| address.to_string())
+    };
+    // A reload changes the TLS settings, but not the listeners.
+    let tls = &current.tls;
+    let verifies_rpc = tls.internal_rpc.verify_incoming && tls.verify_server_hostname;
+    let verifies_gossip = agent.pool().serf().is_encrypted() && config.gossip.verify_incoming;
+    Exposure {
+        has_acls: config.acl.enabled,
+        denies_by_default: config.acl.enabled && config.acl.default_policy == DefaultPolicy::Deny,
+        api: exposure::open_api_addresses(config, tls),
+        xds: exposure::open_xds_addresses(config, tls),
+        unverified_rpc: remote(config.cluster.rpc_bind).filter(|_| config.server && !verifies_rpc),
+        plaintext_gossip: remote(config.cluster.serf_lan_bind).filter(|_| !verifies_gossip),
+        has_other_members: !agent.pool().is_alone(),
+        accepts_scripts: config.checks.enable_remote_scripts
+            && !config.http_access.restricts_writes(),
+    }
+}
