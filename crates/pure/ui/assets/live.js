@@ -31,12 +31,15 @@
 // any     bind           mirrors a field, or the `body`, `flags`, `call` or `file`, shell-quoted
 //         in-file        quotes for a configuration file instead
 
-import { all, find } from "./script/elements.js";
+import { showChoices } from "./script/choices.js";
+import { find } from "./script/elements.js";
 import { refreshAges } from "./script/clock.js";
 import { updateCommands, previewPeeringToken } from "./script/form.js";
 import { startOidcLogin, completeOidcLogin, logIn, logOut } from "./script/login.js";
 import { flushDeferred } from "./script/merge.js";
 import { loadPage, initPage, navigate, openDialog, togglePause, refresh, resume, stopListening, toast, reconnectIfIdle } from "./script/page.js";
+import { runDueReports } from "./script/reports.js";
+import { submitQuery } from "./script/shell.js";
 import { send } from "./script/send.js";
 import { authFetch, initSession, hasToken } from "./script/session.js";
 
@@ -87,14 +90,6 @@ async function reveal(button) {
   if (isShown) delete container.dataset.shown;
   else container.dataset.shown = "";
   button.textContent = isShown ? "Show" : "Hide";
-}
-
-/** Hides the checkboxes whose label does not contain the field's text. @param {Field} field */
-function filterChoices(field) {
-  const needle = field.value.toLowerCase();
-  for (const choice of all("[data-choice]", field.closest("fieldset, section") ?? document)) {
-    choice.hidden = !choice.textContent?.toLowerCase().includes(needle);
-  }
 }
 
 /** @type {ReturnType<typeof setTimeout> | undefined} */
@@ -150,6 +145,7 @@ document.addEventListener("submit", (event) => {
   event.preventDefault();
   const form = /** @type {HTMLFormElement} */ (event.target);
   if ("login" in form.dataset) logIn(form);
+  else if ("ask" in form.dataset) submitQuery(form);
   else send(form, event.submitter);
 });
 
@@ -161,7 +157,7 @@ document.addEventListener("input", (event) => {
     searchTimer = setTimeout(search, 150, field);
   }
   if (field instanceof HTMLTextAreaElement && "tokenIn" in field.dataset) previewPeeringToken(field);
-  if ("filter" in field.dataset) filterChoices(field);
+  if ("filter" in field.dataset) showChoices(field);
   if (field.form) updateCommands(field.form);
 });
 
@@ -184,6 +180,7 @@ setInterval(() => {
   refreshAges();
   reconnectIfIdle();
   flushDeferred();
+  runDueReports();
 }, 1000);
 
 initPage();

@@ -29,6 +29,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
     let sheet = concat!(
         include_str!("../assets/tokens.css"),
         include_str!("../assets/components.css"),
+        include_str!("../assets/shell.css"),
         include_str!("../assets/pages.css"),
     );
     let uncommented: String = sheet
@@ -50,8 +51,10 @@ pub static CONTENT_SECURITY_POLICY: LazyLock<String> = LazyLock::new(|| {
 
 /// The JavaScript modules, in the order in which they are concatenated into `live.js`. From a later
 /// module, a module may import only functions, because only function declarations are hoisted.
-const SCRIPTS: [&str; 11] = [
+const SCRIPTS: &[&str] = &[
     include_str!("../assets/script/elements.js"),
+    include_str!("../assets/script/settings.js"),
+    include_str!("../assets/script/choices.js"),
     include_str!("../assets/script/clock.js"),
     include_str!("../assets/script/merge.js"),
     include_str!("../assets/script/session.js"),
@@ -61,6 +64,8 @@ const SCRIPTS: [&str; 11] = [
     include_str!("../assets/script/intention.js"),
     include_str!("../assets/script/send.js"),
     include_str!("../assets/script/login.js"),
+    include_str!("../assets/script/reports.js"),
+    include_str!("../assets/script/shell.js"),
     include_str!("../assets/live.js"),
 ];
 

@@ -3,19 +3,22 @@
 mod acl_notice;
 mod age;
 mod badge;
+mod switcher;
 
 use askama::filters::Safe;
-use model::{PeeringState, Str, Timestamp};
+use model::{PeeringState, Str, Tenancy, Timestamp};
 
 use acl_notice::AclNotice;
 pub(crate) use age::{Age, TimeOfDay};
 pub(crate) use badge::{Badge, Tone};
+use switcher::Switcher;
 
 use crate::{
     asset,
     data::{Body, PageData, PeerRow, UiAction},
     location::{PageLocation, TenancyLevel},
     page::{Dialog, ListOptions, PageKind, Tab},
+    report::Report,
     shell::{Shell, UserIdentity},
     url,
 };
@@ -31,6 +34,8 @@ pub(crate) struct RenderContext<'a> {
     pub(crate) now: Option<Timestamp>,
     /// Hash that identifies this version of the page; see [`crate::Parts::fingerprint`].
     pub(crate) fingerprint: &'a str,
+    /// The diagnostic report that the request asked for.
+    pub(crate) report: Option<&'a Report>,
 }
 
 impl RenderContext<'_> {
@@ -52,6 +57,16 @@ impl RenderContext<'_> {
     /// Returns the URL of a page that shows data imported from `peer`.
     pub(crate) fn href_in_peer(&self, peer: &str, path: &str) -> String {
         format!("{}{}{path}", self.shell.base, self.location().prefix(peer))
+    }
+
+    /// Returns the URL of a page in another partition or namespace.
+    pub(crate) fn href_in(&self, tenancy: Tenancy, path: &str) -> String {
+        let location = PageLocation { tenancy, ..self.location().clone() };
+        format!("{}{}{path}", self.shell.base, location.prefix(""))
+    }
+
+    pub(crate) fn switcher(&self) -> Switcher {
+        Switcher::new(self)
     }
 
     pub(crate) fn peer_url(&self, name: &str, tab: Tab) -> String {
@@ -203,6 +218,10 @@ impl RenderContext<'_> {
     /// Returns the navigation section of the page.
     pub(crate) const fn section(&self) -> &'static str {
         match self.data.page.topic {
+            PageKind::Overview => "overview",
+            PageKind::Call(_) => "call",
+            PageKind::Search { .. } => "search",
+            PageKind::Settings => "settings",
             PageKind::Peers | PageKind::Peer { .. } | PageKind::Exports { .. } => "peers",
             PageKind::Services | PageKind::Service { .. } => "services",
             PageKind::Nodes | PageKind::Node { .. } => "nodes",

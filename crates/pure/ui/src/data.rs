@@ -4,6 +4,7 @@
 //! clients like any other query result.
 
 mod acl;
+mod call;
 mod callers;
 mod catalog;
 mod entries;
@@ -11,13 +12,16 @@ mod exports;
 mod intentions;
 mod keys;
 mod node;
+mod overview;
 mod peer;
 mod peer_row;
 mod permissions;
 mod rule;
+mod search;
 mod service;
 mod service_row;
 mod sidecars;
+mod tenancies;
 
 use model::{Str, Tenancy, Timestamp, acl::Required};
 use serde::{Deserialize, Serialize};
@@ -27,6 +31,7 @@ use state::{
 };
 
 pub use acl::{AclData, LinkChoices, OidcProvider, TokenRow, UsedBy};
+pub use call::CallChoices;
 pub use callers::{CallerRow, Callers, Decision, PeerCallers};
 pub use catalog::NodeRow;
 pub use exports::{ExportChoice, Exports};
@@ -34,13 +39,17 @@ pub use intentions::Intentions;
 pub(crate) use keys::parent_folder;
 pub use keys::{KeyRow, KeySelection, Keys};
 pub use node::Node;
+pub use overview::Overview;
 pub use peer::{ExportRow, Peer};
 pub use peer_row::PeerRow;
 pub use permissions::{PagePermissions, UiAction};
 pub use rule::{Effect, Rule};
+pub(crate) use search::MAX_HITS_PER_KIND;
+pub use search::{Hit, HitKind, SearchResults};
 pub use service::Service;
 pub use service_row::{Health, ServiceRow};
 pub(crate) use sidecars::Sidecars;
+pub use tenancies::Tenancies;
 
 use crate::{
     live::LivePeerings,
@@ -57,6 +66,7 @@ pub struct PageData {
     /// All peers of the partition, sorted by name. Every page needs them to show the age of
     /// imported data.
     pub peers: Vec<PeerRow>,
+    pub tenancies: Tenancies,
     pub body: Body,
     /// The caller's permissions on this page.
     pub permissions: PagePermissions,
@@ -65,6 +75,10 @@ pub struct PageData {
 /// Page-specific data.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Body {
+    Overview(Overview),
+    Call(CallChoices),
+    Search(SearchResults),
+    Settings,
     Peers,
     Peer(Box<Peer>),
     Services(Vec<ServiceRow>),
@@ -116,6 +130,7 @@ impl Query for Page {
             query::KvList { tenancy: tenancy(), prefix }.required_permissions(key_list)
         };
         match &self.topic {
+            PageKind::Search { includes_keys: true } => list_permissions("".into()),
             PageKind::Key { key } => {
                 let get = query::KvGet { tenancy: tenancy(), key: key.clone() };
                 Required::All(vec![
@@ -153,18 +168,33 @@ impl Page {
             stored.iter().map(|row| PeerRow::new(&live.overlay(row))).collect();
         let not_found =
             |kind: &str, name: &Str| Body::NotFound { kind: kind.into(), name: name.clone() };
+        let tenancies = Tenancies::read(reader, &self.location.tenancy);
+        let permissions = PagePermissions::read(reader, self);
+        // A partition's login page is for callers that cannot see the partition yet.
+        if self.topic != PageKind::Login
+            && let Some((kind, name)) = tenancies.find_unknown(&self.location.tenancy)
+        {
+            let (body, peers) = (not_found(kind, name), Vec::new());
+            return PageData { page: self.clone(), now, peers, tenancies, body, permissions };
+        }
         let body = match &self.topic {
+            PageKind::Overview => Body::Overview(Overview::read(reader, self)),
+            PageKind::Call(_) => Body::Call(CallChoices::read(reader, &self.location, &peers)),
+            PageKind::Search { includes_keys } => {
+                Body::Search(SearchResults::read(reader, self, &peers, &tenancies, *includes_keys))
+            }
+            PageKind::Settings => Body::Settings,
             PageKind::Peers => Body::Peers,
             PageKind::Peer { name, .. } => match Peer::read(reader, live, &self.location, name) {
                 Some(peer) => Body::Peer(Box::new(peer)),
                 None => not_found("peer", name),
             },
-            PageKind::Services => Body::Services(catalog::services(reader, self, &peers)),
+            PageKind::Services => Body::Services(catalog::services(reader, self)),
             PageKind::Service { name } => match Service::read(reader, &self.location, name) {
                 Some(service) => Body::Service(Box::new(service)),
                 None => not_found("service", name),
             },
-            PageKind::Nodes => Body::Nodes(catalog::nodes(reader, self, &peers)),
+            PageKind::Nodes => Body::Nodes(catalog::nodes(reader, self)),
             PageKind::Node { name } => match Node::read(reader, &self.location, name) {
                 Some(node) => Body::Node(Box::new(node)),
                 None => not_found("node", name),
@@ -194,13 +224,7 @@ impl Page {
             }
             PageKind::Login => Body::Login(OidcProvider::list(reader, &self.location.tenancy)),
         };
-        PageData {
-            page: self.clone(),
-            now,
-            peers,
-            body,
-            permissions: PagePermissions::read(reader, self),
-        }
+        PageData { page: self.clone(), now, peers, tenancies, body, permissions }
     }
 }
 
@@ -219,13 +243,18 @@ impl PageData {
             dialog: None,
         };
         let body = Body::NotFound { kind: "page".into(), name: path.into() };
-        Self { page, now, peers: Vec::new(), body, permissions: PagePermissions::default() }
+        Self::without_store(page, body, now)
     }
 
     /// Returns an error page with the server's message in place of `page`.
     pub fn error(page: Page, message: &str, now: Timestamp) -> Self {
         let body = Body::Error { message: message.into() };
-        Self { page, now, peers: Vec::new(), body, permissions: PagePermissions::default() }
+        Self::without_store(page, body, now)
+    }
+
+    fn without_store(page: Page, body: Body, now: Timestamp) -> Self {
+        let (tenancies, permissions) = (Tenancies::default(), PagePermissions::default());
+        Self { page, now, peers: Vec::new(), tenancies, body, permissions }
     }
 
     /// Returns `false` if the page's object does not exist, which maps to status 404.

@@ -21,6 +21,7 @@
 //! * `GET {base}` redirects to [`Page::home`].
 //! * `GET {base}assets/NAME` serves an [`asset`].
 //! * `GET {base}live?page=PATH&mark=MARK` streams live updates as a `text/event-stream`.
+//! * A page's URL with `report=KIND` serves the page with a diagnostic [`report`] in it.
 //!
 //! # Live updates
 //!
@@ -37,6 +38,7 @@ mod location;
 pub mod page;
 
 mod live;
+pub mod report;
 
 pub mod data;
 

@@ -1,6 +1,7 @@
 //! Maps URLs to pages. Paths match those of Consul's UI, so bookmarks and links keep working.
 
 mod acl;
+mod call;
 mod dialog;
 mod list;
 mod path;
@@ -9,6 +10,7 @@ use model::Str;
 use serde::{Deserialize, Serialize};
 
 pub use acl::{AclKind, AclPage, AclView};
+pub use call::CallDraft;
 pub use dialog::Dialog;
 pub(crate) use list::{LOCAL_CLUSTER, PAGE_SIZE};
 pub use list::{ListOptions, Sort};
@@ -29,17 +31,39 @@ pub struct Page {
 /// The type of a page, with the parameters that identify its object.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum PageKind {
+    Overview,
+    Call(CallDraft),
+    /// The global search. It covers keys only for a caller that may list them.
+    Search {
+        includes_keys: bool,
+    },
+    Settings,
     Peers,
-    Peer { name: Str, tab: Tab },
-    Exports { peer: Str },
+    Peer {
+        name: Str,
+        tab: Tab,
+    },
+    Exports {
+        peer: Str,
+    },
     Services,
-    Service { name: Str },
+    Service {
+        name: Str,
+    },
     Nodes,
-    Node { name: Str },
+    Node {
+        name: Str,
+    },
     Intentions(IntentionDraft),
-    Keys { folder: Str },
-    Key { key: Str },
-    NewKey { folder: Str },
+    Keys {
+        folder: Str,
+    },
+    Key {
+        key: Str,
+    },
+    NewKey {
+        folder: Str,
+    },
     Acl(AclPage),
     Login,
 }
@@ -82,6 +106,10 @@ impl Page {
         let topic = match parts.as_slice() {
             [] | [""] | ["services"] | ["services", ""] => PageKind::Services,
             ["services", name, ..] => PageKind::Service { name: (*name).into() },
+            ["overview", ..] => PageKind::Overview,
+            ["call"] => PageKind::Call(CallDraft::from_query(value)),
+            ["search"] => PageKind::Search { includes_keys: true },
+            ["settings"] => PageKind::Settings,
             ["peers"] | ["peers", ""] => PageKind::Peers,
             ["peers", name, "export"] => PageKind::Exports { peer: (*name).into() },
             ["peers", name, rest @ ..] => PageKind::Peer {
@@ -152,6 +180,7 @@ mod tests {
     #[test]
     fn parses_consul_ui_paths() {
         let peer = |tab| Some(PageKind::Peer { name: "east".into(), tab });
+        assert_eq!(parse_page_kind("dc1/overview/server-status"), Some(PageKind::Overview));
         assert_eq!(parse_page_kind("dc1/peers"), Some(PageKind::Peers));
         assert_eq!(parse_page_kind("dc1/peers/east"), peer(Tab::Overview));
         assert_eq!(parse_page_kind("dc1/peers/east/imported-services"), peer(Tab::Imported));

@@ -4,12 +4,14 @@ mod acl;
 mod allowed_callers;
 mod bar;
 mod button;
+mod call;
 mod callers;
 mod checks;
 mod cluster;
 mod delete;
 mod error;
 mod exports;
+mod findings;
 mod footer;
 mod form_error;
 mod freshness;
@@ -22,12 +24,18 @@ mod node;
 mod nodes;
 mod not_found;
 mod note;
+mod overview;
+mod panel;
 mod peer;
 mod peer_dialogs;
 mod peers;
+mod retry;
 mod rule;
+mod search;
+mod servers;
 mod service;
 mod services;
+mod settings;
 mod sources;
 mod steps;
 mod trouble;
@@ -40,6 +48,7 @@ use crate::{
     data::{Body, PageData},
     page::PageKind,
     part::{Parts, strip_markers},
+    report::Report,
     shell::Shell,
 };
 
@@ -49,12 +58,18 @@ const ICONS: &str = include_str!("../assets/icons.svg");
 impl PageData {
     /// Renders the complete page.
     pub fn html(&self, shell: &Shell) -> String {
+        self.html_with_report(shell, None)
+    }
+
+    /// Renders the complete page, with `report` in its panel.
+    pub fn html_with_report(&self, shell: &Shell, report: Option<&Report>) -> String {
         let fingerprint = self.parts(shell).fingerprint();
         strip_markers(&self.render(&RenderContext {
             shell,
             data: self,
             now: Some(self.now),
             fingerprint: &fingerprint,
+            report,
         }))
     }
 
@@ -65,11 +80,22 @@ impl PageData {
             data: self,
             now: None,
             fingerprint: "",
+            report: None,
         }))
     }
 
     fn render(&self, context: &RenderContext<'_>) -> String {
         match &self.body {
+            Body::Overview(data) => render_template(&overview::View::new(context, data)),
+            Body::Error { message } if self.page.topic == PageKind::Overview => {
+                render_template(&overview::View::without_store(context, message))
+            }
+            Body::Call(choices) => match &self.page.topic {
+                PageKind::Call(draft) => render_template(&call::View::new(context, choices, draft)),
+                _ => String::new(),
+            },
+            Body::Search(results) => render_template(&search::View::new(context, results)),
+            Body::Settings => render_template(&settings::View::new(context)),
             Body::Peers => render_template(&peers::View::new(context)),
             Body::Peer(peer) => match self.peer(&peer.name) {
                 Some(row) => render_template(&peer::View::new(context, row, peer)),

@@ -4,6 +4,7 @@ mod blocked;
 mod file;
 mod live;
 mod page;
+mod report;
 mod shell;
 mod visitor;
 

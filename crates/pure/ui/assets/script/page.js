@@ -6,14 +6,16 @@ import { all, fields, find, parseHtml, setText } from "./elements.js";
 import { events } from "./events.js";
 import { updateCommands } from "./form.js";
 import { merge, replace } from "./merge.js";
+import { runDueReports } from "./reports.js";
 import { authFetch, clearToken, hasToken } from "./session.js";
+import { applySettings, readSetting } from "./settings.js";
 
 /** @typedef {import("./elements.js").Field} Field */
 
 // ---- Live updates
 
 let streamUrl = "";
-let isPaused = false;
+let isPaused = readSetting("updates") === "paused";
 let lastEventAt = Date.now();
 let connectedAt = 0;
 let streamController = new AbortController();
@@ -31,6 +33,7 @@ export function listen(next) {
   consumeUpdates(streamController.signal);
 }
 
+export const updatesArePaused = () => isPaused;
 export const stopListening = () => streamController.abort();
 export const resume = () => streamController.signal.aborted && listen();
 
@@ -198,6 +201,11 @@ export function initPage() {
   const button = find("[data-pause]");
   if (button) button.hidden = false;
   button?.setAttribute("aria-pressed", String(isPaused));
+  applySettings();
+  if (isPaused) {
+    lastEventAt = Date.now();
+    setStatus("Paused at");
+  }
   refreshAges();
   const dialog = /** @type {HTMLDialogElement | null} */ (find("dialog[open]"));
   if (dialog) {
@@ -205,9 +213,10 @@ export function initPage() {
     show(dialog);
   } else find("[autofocus]")?.focus();
   // On a narrow screen the current link may be scrolled out of view.
-  all("[aria-current]").forEach((link) => link.scrollIntoView({ block: "nearest", inline: "center" }));
+  all(":is(.tabs, .facets) [aria-current]").forEach((link) => link.scrollIntoView({ block: "nearest", inline: "center" }));
   all("form").forEach((form) => updateCommands(/** @type {HTMLFormElement} */ (form)));
   listen(document.body.dataset.updates);
+  runDueReports();
 }
 
 // ---- Dialogs: each has a URL, and the server renders it when JavaScript is disabled

@@ -6,9 +6,9 @@ use model::{CheckServiceNode, Scope, Str, Tenancy};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
-use super::{Health, PeerRow, ServiceRow};
+use super::{Health, ServiceRow};
 use crate::{
-    page::{LOCAL_CLUSTER, Page},
+    page::{LOCAL_CLUSTER, ListOptions, Page},
     url::element_id,
 };
 
@@ -39,12 +39,15 @@ impl NodeRow {
 
 /// Returns the catalog scopes that a list page covers. These are the local cluster and every peer,
 /// unless the URL selects a single cluster.
-fn selected_scopes(page: &Page, peers: &[PeerRow]) -> Vec<Scope> {
+fn selected_scopes(reader: &Reader<'_>, page: &Page) -> Vec<Scope> {
     let (partition, filter) = (&page.location.tenancy.partition, &page.list.peer);
     let selected = if page.location.peer.is_empty() { filter } else { &page.location.peer };
     match &**selected {
         "" => {
-            let imported = peers.iter().map(|peer| Scope::peer(partition, &peer.name));
+            // As in the API, imported rows have their own ACL filter and need no `peering:read`.
+            let peers =
+                reader.query_unfiltered(&query::PeeringList { partition: partition.clone() });
+            let imported = peers.iter().map(|row| Scope::peer(partition, &row.peering.name));
             [Scope::local(partition)].into_iter().chain(imported).collect()
         }
         LOCAL_CLUSTER => vec![Scope::local(partition)],
@@ -57,19 +60,45 @@ fn instances(reader: &Reader<'_>, scope: Scope, namespace: &Str) -> Vec<CheckSer
 }
 
 /// Lists the page's services, local ones first.
-pub(super) fn services(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<ServiceRow> {
+pub(super) fn services(reader: &Reader<'_>, page: &Page) -> Vec<ServiceRow> {
     let exported = export_consumers(reader, &page.location.tenancy);
     let mut all_rows = Vec::new();
-    for scope in selected_scopes(page, peers) {
+    for scope in selected_scopes(reader, page) {
         let is_local = scope.is_local();
         let instances = instances(reader, scope, &page.location.tenancy.namespace);
         let mut rows = ServiceRow::summarize(&instances);
         for row in rows.iter_mut().filter(|_| is_local) {
             row.exported_to = exported.get(&row.name).cloned().unwrap_or_default();
         }
+        let mut matched = matching_instances(&page.list, &instances);
+        for row in &mut rows {
+            row.matched_instance = matched.remove(&(row.namespace.clone(), row.name.clone()));
+        }
         all_rows.append(&mut rows);
     }
     all_rows
+}
+
+/// Maps the namespace and name of each service to the first node name, address or instance ID
+/// that contains the search text.
+fn matching_instances(
+    list: &ListOptions,
+    instances: &[CheckServiceNode],
+) -> BTreeMap<(Str, Str), Str> {
+    let mut matched = BTreeMap::new();
+    if list.text.is_empty() {
+        return matched;
+    }
+    for CheckServiceNode { node, service, .. } in instances {
+        let host = if service.address.is_empty() { &node.address } else { &service.address };
+        let endpoint = Str::from(format!("{host}:{}", service.port));
+        let texts = [&node.node, &endpoint, &node.address, &service.id];
+        if let Some(text) = texts.into_iter().find(|text| list.matches_text(text)) {
+            let key = (service.namespace.clone(), service.service.clone());
+            matched.entry(key).or_insert_with(|| text.clone());
+        }
+    }
+    matched
 }
 
 /// Maps each exported service of the namespace to the peers that it is exported to.
@@ -86,9 +115,9 @@ pub(super) fn export_consumers(
 }
 
 /// Lists the page's nodes, local ones first.
-pub(super) fn nodes(reader: &Reader<'_>, page: &Page, peers: &[PeerRow]) -> Vec<NodeRow> {
+pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
     let mut all = Vec::new();
-    for scope in selected_scopes(page, peers) {
+    for scope in selected_scopes(reader, page) {
         let namespace = &page.location.tenancy.namespace;
         let nodes = reader.query(&query::NodeList { scope: scope.clone() });
         let mut counts: BTreeMap<Str, (usize, usize)> = BTreeMap::new();

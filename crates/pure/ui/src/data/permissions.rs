@@ -100,6 +100,12 @@ impl PageKind {
     /// read each of them.
     const fn resources(&self) -> &'static [Resource] {
         match self {
+            Self::Overview => &[Resource::Service, Resource::Node, Resource::Peering],
+            // Each hop of a call names the permission that it lacks.
+            Self::Call(_) | Self::Settings => &[],
+            Self::Search { .. } => {
+                &[Resource::Service, Resource::Node, Resource::Key, Resource::Peering]
+            }
             Self::Peers | Self::Peer { .. } | Self::Exports { .. } => &[Resource::Peering],
             Self::Services | Self::Service { .. } => &[Resource::Service, Resource::Node],
             Self::Nodes | Self::Node { .. } => &[Resource::Node],
@@ -114,6 +120,7 @@ impl PageKind {
     /// in the list.
     pub(crate) const fn actions(&self) -> &'static [UiAction] {
         match self {
+            Self::Overview | Self::Call(_) | Self::Search { .. } | Self::Settings => &[],
             Self::Peers => &[UiAction::ManagePeerings],
             Self::Peer { .. } => &[UiAction::ManagePeerings, UiAction::ExportServices],
             Self::Exports { .. } => &[UiAction::ExportServices],

@@ -34,6 +34,8 @@ pub struct ServiceRow {
     pub trouble: Option<(Str, Str)>,
     /// The peers that the service is exported to.
     pub exported_to: BTreeSet<Str>,
+    /// A node name, address or instance ID that contains the list's search text.
+    pub matched_instance: Option<Str>,
 }
 
 /// Aggregate health status, ordered from best to worst.
@@ -137,6 +139,7 @@ impl ServiceRow {
             tags: BTreeSet::new(),
             trouble: None,
             exported_to: BTreeSet::new(),
+            matched_instance: None,
         }
     }
 

@@ -80,9 +80,13 @@ impl ListOptions {
     /// Returns `true` if a row passes the peer filter and one of `texts` matches the search. `peer`
     /// is empty for local rows.
     pub(crate) fn matches<'t>(&self, peer: &str, texts: impl IntoIterator<Item = &'t str>) -> bool {
-        let needle = self.text.to_lowercase();
-        let contains_needle = |text: &str| text.to_lowercase().contains(&needle);
-        self.includes_peer(peer) && (needle.is_empty() || texts.into_iter().any(contains_needle))
+        self.includes_peer(peer)
+            && (self.text.is_empty() || texts.into_iter().any(|text| self.matches_text(text)))
+    }
+
+    /// Returns `true` if `text` contains the search text, ignoring case.
+    pub(crate) fn matches_text(&self, text: &str) -> bool {
+        text.to_lowercase().contains(&self.text.to_lowercase())
     }
 
     /// Returns `true` if rows of `peer` pass the peer filter. `peer` is empty for local rows.

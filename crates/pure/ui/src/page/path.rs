@@ -10,6 +10,10 @@ impl Page {
         let with_name = |path: &str, name: &str| format!("{path}/{}", url::encode_segment(name));
         let folder = |folder: &str, end: &str| format!("kv/{}{end}", url::encode_path(folder));
         let path = match &self.topic {
+            PageKind::Overview => "overview".to_owned(),
+            PageKind::Call(draft) => return self.with_prefix(&format!("call{}", draft.query())),
+            PageKind::Search { .. } => "search".to_owned(),
+            PageKind::Settings => "settings".to_owned(),
             PageKind::Peers => "peers".to_owned(),
             PageKind::Peer { name, tab } => format!("{}/{}", with_name("peers", name), tab.path())
                 .trim_end_matches('/')
@@ -63,6 +67,10 @@ mod tests {
     fn page_round_trips_through_path() {
         for path in [
             "dc1/peers?filter=a%20b&status=failing",
+            "dc1/overview",
+            "dc1/call?source=a%26b&destination=api&destination-peer=east&destination-ns=team",
+            "dc1/search?filter=10.1&status=node&page=2",
+            "dc1/settings",
             "_lab/dc1/peers/east",
             "dc1/peers/east/exported-services",
             "dc1/peers/east/export",

@@ -45,8 +45,12 @@ pub(super) fn health_with_note(
     status: Health,
     note: Note,
 ) -> (Badge, Note) {
-    match context.data.peer(peer).filter(|peer| peer.is_stale()) {
-        Some(_) => (Badge::health(None), Note::new("Last known state")),
-        None => (Badge::health(Some(status)), note),
+    match context.data.peer(peer) {
+        Some(row) if row.is_stale() => (Badge::health(None), Note::new("Last known state")),
+        None if !peer.is_empty() && note.text.is_empty() => {
+            let note = Note::new("Last known state; its age needs peering:read");
+            (Badge::health(Some(status)), note)
+        }
+        _ => (Badge::health(Some(status)), note),
     }
 }

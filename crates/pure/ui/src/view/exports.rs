@@ -13,7 +13,7 @@ use crate::{
     command::Commands,
     context::RenderContext,
     data::{ExportChoice, Exports, UiAction},
-    page::Tab,
+    page::{PAGE_SIZE, Tab},
 };
 
 #[derive(Template)]
@@ -30,6 +30,8 @@ pub(super) struct View<'a> {
     /// JSON of the current `exported-services` config entry, shown as the preview.
     file: String,
     rows: Vec<Row<'a>>,
+    /// Number of checkboxes shown at once. The others are hidden, and so keep their state.
+    page_size: usize,
     may_export: bool,
     send: Button,
     commands: Commands,
@@ -73,6 +75,7 @@ impl<'a> View<'a> {
             entry: entry.to_string(),
             file: serde_json::to_string_pretty(&full_entry).unwrap_or_default(),
             rows,
+            page_size: PAGE_SIZE,
             may_export: context.missing_permission(UiAction::ExportServices).is_none(),
             send: Button::submit(
                 "Export services",

@@ -3,18 +3,21 @@
 use std::collections::BTreeSet;
 
 use askama::{Template, filters::Safe};
-use model::Str;
+use model::{PeeringState, Str};
 use syntax::shell::quoted;
 
 use super::{
     ICONS,
     allowed_callers::AllowedCallers,
     button::Button,
+    footer::ListFooter,
     freshness::FreshnessLabel,
     joined,
     menu::Menu,
+    panel::ReportPanel,
     peer_dialogs::delete_dialog,
     peers::menu,
+    retry::RetryButton,
     steps::{SetupStep, steps},
     trouble::PeeringProblem,
 };
@@ -23,8 +26,12 @@ use crate::{
     context::{Badge, RenderContext},
     data::{ExportRow, Peer, PeerRow, ServiceRow, UiAction},
     page::{Dialog, PageKind, Tab},
+    report::ReportKind,
     url,
 };
+
+/// Maximum number of services in each list of the details tab.
+const MAX_PREVIEW_ROWS: usize = 10;
 
 #[derive(Template)]
 #[template(path = "peer.html")]
@@ -36,6 +43,11 @@ pub(super) struct View<'a> {
     menu: Menu,
     mark: Badge,
     trouble: Option<PeeringProblem>,
+    retry: Option<RetryButton>,
+    diagnosis: ReportPanel,
+    imported: Vec<&'a ServiceRow>,
+    exported: Vec<&'a ExportRow>,
+    footer: ListFooter,
     freshness: FreshnessLabel,
     tab: Tab,
     tabs: Vec<TabLink>,
@@ -78,6 +90,18 @@ impl<'a> View<'a> {
             }
             _ => String::new(),
         };
+        let mut imported: Vec<&ServiceRow> = peer.imported.iter().collect();
+        let mut exported: Vec<&ExportRow> = peer.exported.iter().collect();
+        imported.sort_by_key(|service| !service.status.is_failing());
+        let footer = match tab {
+            Tab::Imported => ListFooter::paginate(context, &mut imported),
+            Tab::Exported => ListFooter::paginate(context, &mut exported),
+            Tab::Overview | Tab::Addresses => {
+                imported.truncate(MAX_PREVIEW_ROWS);
+                exported.truncate(MAX_PREVIEW_ROWS);
+                ListFooter::default()
+            }
+        };
         Self {
             context,
             icons: ICONS,
@@ -86,6 +110,11 @@ impl<'a> View<'a> {
             menu: menu(context, row, "peer-title".to_owned()),
             mark: Badge::peer(row),
             trouble: PeeringProblem::for_peer(row),
+            retry: RetryButton::for_peer(context, row),
+            diagnosis: ReportPanel::new(context, ReportKind::Peerings),
+            imported,
+            exported,
+            footer,
             freshness: FreshnessLabel::new(context, row),
             tab,
             tabs,
@@ -106,8 +135,17 @@ impl<'a> View<'a> {
         Badge::health((!self.row.is_stale()).then_some(service.status))
     }
 
-    fn tone_attribute(&self) -> Safe<&'static str> {
-        Safe(if self.row.is_stale() { r#" data-tone="bad""# } else { "" })
+    const fn tone_attribute(&self) -> Safe<&'static str> {
+        Safe(match self.row.state {
+            PeeringState::Active => "",
+            PeeringState::Failing => r#" data-tone="bad""#,
+            _ => r#" data-tone="none""#,
+        })
+    }
+
+    /// Returns `true` if the details tab shows only the first of `count` services.
+    fn is_preview(&self, count: usize) -> bool {
+        self.tab == Tab::Overview && count > MAX_PREVIEW_ROWS
     }
 
     const fn services(&self, count: usize) -> &'static str {

@@ -7,9 +7,12 @@ use super::{
     ICONS,
     bar::FilterBar,
     button::Button,
+    footer::ListFooter,
     menu::Menu,
     note::Note,
+    panel::ReportPanel,
     peer_dialogs::{AddPeerDialog, delete_dialog},
+    retry::RetryButton,
 };
 use crate::{
     command::Commands,
@@ -29,6 +32,8 @@ pub(super) struct View<'a> {
     is_filtered: bool,
     bar: FilterBar,
     rows: Vec<Row<'a>>,
+    footer: ListFooter,
+    diagnosis: Option<ReportPanel>,
     commands: Commands,
     dialog: String,
 }
@@ -39,6 +44,7 @@ struct Row<'a> {
     mark: Badge,
     menu: Menu,
     note: Note,
+    retry: Option<RetryButton>,
 }
 
 impl<'a> View<'a> {
@@ -74,7 +80,9 @@ impl<'a> View<'a> {
             add: can_add.then_some(add),
             is_filtered: !list.query().is_empty(),
             bar: FilterBar::new(context, "peers", "Search name or ID", &statuses),
+            footer: ListFooter::paginate(context, &mut rows),
             rows,
+            diagnosis: ReportPanel::peerings(context),
             commands: Commands::new(format!("consul peering list{}", context.partition_flag()))
                 .add_curl_get(context, &context.partition_api_path("/v1/peerings")),
             dialog: dialog.unwrap_or_default(),
@@ -100,6 +108,7 @@ fn row<'a>(context: &RenderContext<'_>, peer: &'a PeerRow) -> Row<'a> {
         menu: menu(context, peer, format!("{id}.name")),
         mark: Badge::peer(peer),
         note: note(context, peer),
+        retry: RetryButton::for_peer(context, peer),
         peer,
         id,
     }

@@ -43,7 +43,8 @@ impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, services: &'a [ServiceRow]) -> Self {
         let list = &context.data.page.list;
         let matches_search = |service: &&ServiceRow| {
-            let texts = service.tags.iter().map(|tag| &**tag).chain([&*service.name]);
+            let others = service.tags.iter().chain(&service.matched_instance);
+            let texts = others.map(|text| &**text).chain([&*service.name]);
             list.matches(&service.peer, texts)
         };
         let mut rows: Vec<Row<'a>> =
@@ -57,8 +58,13 @@ impl<'a> View<'a> {
         Self {
             context,
             icons: ICONS,
-            bar: FilterBar::new(context, "services", "Search name or tag", &statuses)
-                .with_clusters(context, "services"),
+            bar: FilterBar::new(
+                context,
+                "services",
+                "Search name, tag, node or address",
+                &statuses,
+            )
+            .with_clusters(context, "services"),
             footer: ListFooter::paginate(context, &mut rows),
             rows,
             sources: ImportSources::new(context),

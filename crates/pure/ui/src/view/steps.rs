@@ -26,6 +26,7 @@ const WAITING_BADGE: Badge = Badge::small(Tone::None, "unknown", "Waiting");
 const FAILED_BADGE: Badge = Badge::small(Tone::Bad, "critical", "Needs attention");
 const INCOMPLETE_BADGE: Badge = Badge::small(Tone::Warn, "warning", "Needs attention");
 const UNENFORCED_BADGE: Badge = Badge::small(Tone::Warn, "warning", "Not enforced");
+const OPTIONAL_BADGE: Badge = Badge::small(Tone::None, "unknown", "Optional");
 const UNKNOWN_BADGE: Badge = Badge::small(Tone::None, "unknown", "Unknown");
 
 /// Returns the four steps: connect, stream, export and authorize.
@@ -52,7 +53,11 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
     };
     let exports = peer.exported.len();
     let export_url = context.peer_url(&row.name, Tab::Exported);
+    let only_imports = exports == 0 && !peer.imported.is_empty();
     let export = match exports {
+        0 if only_imports => {
+            step("Export", OPTIONAL_BADGE, "This cluster only imports", export_url)
+        }
         0 => step(
             "Export",
             if is_token_used { NEXT_STEP_BADGE } else { WAITING_BADGE },
@@ -79,6 +84,12 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
     };
     let authorize_url = context.href("intentions") + &draft.query("?");
     let authorize = match first_problem {
+        _ if only_imports => step(
+            "Authorize",
+            OPTIONAL_BADGE,
+            "The peer's intentions decide on calls to imported services",
+            String::new(),
+        ),
         _ if exports == 0 => step(
             "Authorize",
             WAITING_BADGE,

@@ -9,6 +9,14 @@ pub(super) fn is_blocked(access: &HttpAccess, page: &PageKind) -> bool {
         return false;
     }
     let (endpoints, name): (&[&str], &str) = match page {
+        PageKind::Overview | PageKind::Search { includes_keys: false } => {
+            (&["internal/ui/services", "internal/ui/nodes", "peerings"], "")
+        }
+        PageKind::Search { includes_keys: true } => {
+            (&["internal/ui/services", "internal/ui/nodes", "peerings", "kv/"], "")
+        }
+        PageKind::Call(_) => (&["agent/troubleshoot/call", "catalog/services"], ""),
+        PageKind::Settings => (&[], ""),
         PageKind::Peers => (&["peerings"], ""),
         PageKind::Peer { name, .. } => (&["peering/"], name),
         PageKind::Exports { .. } => (&["config/exported-services"], ""),

@@ -4,13 +4,15 @@ use bytes::Bytes;
 use http::StatusCode;
 use model::Caller;
 use server::{QueryResult, ReadOptions};
-use ui::{CONTENT_SECURITY_POLICY, Page, PageData, Shell};
+use ui::{CONTENT_SECURITY_POLICY, Page, PageData, Shell, page::PageKind, report::ReportKind};
 
-use super::{UiRequest, blocked, visitor::UiCaller};
+use super::{UiRequest, blocked, report, visitor::UiCaller};
 use crate::{api::HttpApi, error::HttpError, response::reply::Reply};
 
 /// OIDC redirect path, the same as in Consul's UI.
 const OIDC_CALLBACK_PATH: &str = "oidc/callback";
+/// Path of the settings page, which has no datacenter in Consul's UI.
+const SETTINGS_PATH: &str = "settings";
 
 impl UiRequest {
     pub(super) async fn page_reply(&self) -> Reply {
@@ -30,6 +32,9 @@ impl UiRequest {
 
     async fn render(&self, caller: &Caller, shell: &Shell, page: Page) -> Result<Reply, HttpError> {
         self.api.agent().rate_limiter().admit(agent::Rpc::Read("Internal.UIPage"))?;
+        if let Some(kind) = ReportKind::requested(&page.topic, &self.query) {
+            return Ok(Box::pin(self.render_with_report(caller, shell, page, kind)).await);
+        }
         let read = query_page(&self.api, caller, &page).await?;
         let data = read.result.value();
         let status = if data.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
@@ -40,6 +45,34 @@ impl UiRequest {
         Ok(html_reply(body).with_status(status))
     }
 
+    /// Renders a page with a report, which is never cached. The checks run even if the store
+    /// cannot be read, because they may tell why.
+    async fn render_with_report(
+        &self,
+        caller: &Caller,
+        shell: &Shell,
+        page: Page,
+        kind: ReportKind,
+    ) -> Reply {
+        let (read, report) = tokio::join!(
+            query_page(&self.api, caller, &page),
+            report::run(&self.api, caller, &page, kind),
+        );
+        match read {
+            Ok(read) => {
+                let data = read.result.value();
+                let status = if data.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
+                // A cached result has the time of its first read, which may precede the report.
+                let data = PageData { now: report.checked_at, ..PageData::clone(data) };
+                html_reply(data.html_with_report(shell, Some(&report))).with_status(status)
+            }
+            Err(HttpError { status, text }) => {
+                let data = PageData::error(page, &text, report.checked_at);
+                html_reply(data.html_with_report(shell, Some(&report))).with_status(status)
+            }
+        }
+    }
+
     /// Resolves a path and query string to a page of the local datacenter.
     pub(super) fn resolve_page(&self, path: &str, query: &str) -> Option<Page> {
         // The OIDC callback has no datacenter in its path, and its query string is for the
@@ -47,12 +80,30 @@ impl UiRequest {
         if path == OIDC_CALLBACK_PATH {
             return Page::parse(&format!("{}/login", self.datacenter()), "");
         }
+        if path == SETTINGS_PATH {
+            return Page::parse(&format!("{}/{SETTINGS_PATH}", self.datacenter()), "");
+        }
         Page::parse(path, query).filter(|page| page.location.datacenter == *self.datacenter())
     }
 }
 
-/// Queries the data of a page.
+/// Queries the data of a page. A search leaves out the keys if the caller may not list them.
 pub(super) async fn query_page(
+    api: &HttpApi,
+    caller: &Caller,
+    page: &Page,
+) -> Result<QueryResult<PageData>, HttpError> {
+    let searches_keys = page.topic == PageKind::Search { includes_keys: true };
+    match query_exact_page(api, caller, page).await {
+        Err(error) if searches_keys && error.status == StatusCode::FORBIDDEN => {
+            let page = Page { topic: PageKind::Search { includes_keys: false }, ..page.clone() };
+            query_exact_page(api, caller, &page).await
+        }
+        read => read,
+    }
+}
+
+async fn query_exact_page(
     api: &HttpApi,
     caller: &Caller,
     page: &Page,

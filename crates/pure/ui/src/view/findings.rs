@@ -1,0 +1,175 @@
+//! Lists of diagnostic findings, each with its cause, the cluster that must act, and commands.
+
+use askama::Template;
+use model::peering::{Diagnosis, Step, Verdict};
+use troubleshoot::report::{Finding, Status};
+
+use crate::{
+    context::{Badge, RenderContext, Tone},
+    page::{PageKind, Tab},
+};
+
+/// Maximum number of findings on a page. The equivalent command prints all of them.
+const MAX_LISTED_FINDINGS: usize = 50;
+/// Maximum number of diagnosed peerings, which are shown above the list of peers.
+const MAX_LISTED_PEERINGS: usize = 8;
+
+/// A conclusion, followed by the findings that lead to it.
+#[derive(Clone, Debug, Template)]
+#[template(path = "findings.html")]
+pub(super) struct FindingList {
+    mark: Badge,
+    headline: String,
+    rows: Vec<Row>,
+    unlisted: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Row {
+    mark: Badge,
+    /// Name of the peer that the finding is about, if the page is not that peer's.
+    subject: String,
+    subject_url: String,
+    summary: String,
+    details: Vec<String>,
+    remedies: Vec<Remedy>,
+}
+
+#[derive(Clone, Debug)]
+struct Remedy {
+    /// Text above the command, such as the cluster in which to run it.
+    instruction: String,
+    command: String,
+}
+
+pub(super) const fn status_badge(status: Status) -> Badge {
+    match status {
+        Status::Ok => Badge::small(Tone::Ok, "done", "OK"),
+        Status::Warning => Badge::small(Tone::Warn, "warning", "Warning"),
+        Status::Broken => Badge::small(Tone::Bad, "critical", "Broken"),
+        Status::Unknown => Badge::small(Tone::None, "unknown", "Unknown"),
+    }
+}
+
+impl FindingList {
+    /// Reports that the checks could not run.
+    pub(super) fn failed(reason: &str) -> Self {
+        Self::new(Status::Unknown, format!("The checks could not run: {reason}"), Vec::new())
+    }
+
+    /// Lists the cluster's findings that need attention, most severe first.
+    pub(super) fn cluster(context: &RenderContext<'_>, findings: &[Finding]) -> Self {
+        let mut open: Vec<&Finding> =
+            findings.iter().filter(|finding| finding.status != Status::Ok).collect();
+        open.sort_by_key(|finding| std::cmp::Reverse(finding.status.severity()));
+        let headline = match open.len() {
+            0 => "No problems found.".to_owned(),
+            1 => "1 finding.".to_owned(),
+            count => format!("{count} findings."),
+        };
+        let rows = open.into_iter().map(|finding| finding_row(context, finding)).collect();
+        Self::new(Status::of(findings), headline, rows)
+    }
+
+    /// Lists every hop of a call in the order of its path.
+    pub(super) fn call(context: &RenderContext<'_>, hops: &[Finding]) -> Self {
+        let status = if hops.is_empty() { Status::Unknown } else { Status::of(hops) };
+        let headline = match status {
+            Status::Ok => "Yes. Every hop of the call was checked.",
+            Status::Warning => "Yes, but review the warnings.",
+            Status::Broken => "No. The call fails at the broken hop below.",
+            Status::Unknown => "Nothing is known to be broken, but not every hop was checked.",
+        };
+        let rows = hops.iter().map(|hop| finding_row(context, hop)).collect();
+        Self::new(status, headline.to_owned(), rows)
+    }
+
+    /// Lists the peerings that need attention, most severe first.
+    pub(super) fn peerings(context: &RenderContext<'_>, diagnoses: &[Diagnosis]) -> Self {
+        let status = |diagnosis: &Diagnosis| verdict_status(diagnosis.verdict);
+        let mut open: Vec<&Diagnosis> =
+            diagnoses.iter().filter(|diagnosis| status(diagnosis) != Status::Ok).collect();
+        open.sort_by_key(|diagnosis| std::cmp::Reverse(status(diagnosis).severity()));
+        let headline = match (open.len(), diagnoses.len()) {
+            (_, 0) => "There are no peerings to check.".to_owned(),
+            (0, _) => "No problems found.".to_owned(),
+            (_, 1) => "The peering needs attention.".to_owned(),
+            (1, all) => format!("1 of {all} peerings needs attention."),
+            (count, all) => format!("{count} of {all} peerings need attention."),
+        };
+        let worst = diagnoses.iter().map(status).fold(Status::Ok, Status::worse);
+        let rows = open.into_iter().map(|diagnosis| diagnosis_row(context, diagnosis)).collect();
+        Self::new(worst, headline, rows).truncated(MAX_LISTED_PEERINGS)
+    }
+
+    fn new(status: Status, headline: String, rows: Vec<Row>) -> Self {
+        Self { mark: status_badge(status), headline, rows, unlisted: 0 }
+            .truncated(MAX_LISTED_FINDINGS)
+    }
+
+    fn truncated(mut self, limit: usize) -> Self {
+        self.unlisted += self.rows.len().saturating_sub(limit);
+        self.rows.truncate(limit);
+        self
+    }
+}
+
+const fn verdict_status(verdict: Verdict) -> Status {
+    match verdict {
+        Verdict::Ok => Status::Ok,
+        Verdict::Impaired | Verdict::Waiting => Status::Warning,
+        Verdict::Broken | Verdict::Ended | Verdict::Missing => Status::Broken,
+    }
+}
+
+fn finding_row(context: &RenderContext<'_>, finding: &Finding) -> Row {
+    let cluster = match finding.actor.as_str() {
+        "" => format!("this cluster ({})", context.local_name()),
+        peer => format!("the peer {peer}"),
+    };
+    let mut details = finding.details.clone();
+    if finding.commands.is_empty() && !finding.actor.is_empty() && finding.status != Status::Ok {
+        details.push(format!("Ask the operators of {cluster}."));
+    }
+    let remedy = |(index, command): (usize, &String)| Remedy {
+        instruction: if index == 0 { format!("Run in {cluster}:") } else { String::new() },
+        command: command.clone(),
+    };
+    Row {
+        mark: status_badge(finding.status),
+        subject: String::new(),
+        subject_url: String::new(),
+        summary: finding.summary.clone(),
+        details,
+        remedies: finding.commands.iter().enumerate().map(remedy).collect(),
+    }
+}
+
+fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> Row {
+    let remedy = |step: &Step| {
+        let parts = [&step.purpose, &step.location, &step.remark].map(String::as_str);
+        let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+        Remedy { instruction: parts.join(" · "), command: step.command.clone() }
+    };
+    let mut row = Row {
+        mark: status_badge(verdict_status(diagnosis.verdict)),
+        subject: String::new(),
+        subject_url: String::new(),
+        summary: diagnosis.summary.clone(),
+        details: Vec::new(),
+        remedies: Vec::new(),
+    };
+    // With many peers the remedies would bury the list, so only a peer's own page shows them.
+    let has_page = context.data.peer(&diagnosis.name).is_some();
+    let is_own_page = matches!(context.data.page.topic, PageKind::Peer { .. });
+    if !is_own_page {
+        row.subject = diagnosis.name.to_string();
+    }
+    if has_page && !is_own_page {
+        row.subject_url = context.peer_url(&diagnosis.name, Tab::Overview);
+    } else {
+        row.details.clone_from(&diagnosis.details);
+        row.remedies = diagnosis.steps.iter().map(remedy).collect();
+    }
+    row
+}

@@ -1,0 +1,107 @@
+//! The cluster overview: counts by health, the servers, and the findings of both doctors.
+
+use std::collections::BTreeMap;
+
+use askama::Template;
+
+use super::{ICONS, panel::ReportPanel};
+use crate::{
+    command::Commands,
+    context::{Badge, RenderContext},
+    data::{Health, Overview},
+    page::{LOCAL_CLUSTER, ListOptions},
+    report::ReportKind,
+};
+
+#[derive(Template)]
+#[template(path = "overview.html")]
+pub(super) struct View<'a> {
+    context: &'a RenderContext<'a>,
+    icons: &'static str,
+    /// The reason why the store could not be read; empty if it was.
+    error: &'a str,
+    tiles: Vec<Tile>,
+    servers: ReportPanel,
+    doctor: ReportPanel,
+    peerings: Option<ReportPanel>,
+    commands: Commands,
+}
+
+struct Tile {
+    title: &'static str,
+    href: String,
+    total: usize,
+    /// The permission without which the counts are unknown; empty if the caller has it.
+    missing_permission: &'static str,
+    counts: Vec<Count>,
+}
+
+struct Count {
+    mark: Badge,
+    count: usize,
+    href: String,
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(context: &'a RenderContext<'a>, overview: &Overview) -> Self {
+        let by_health = |counts: &BTreeMap<Health, usize>| -> Vec<(Badge, usize)> {
+            counts.iter().map(|(health, count)| (Badge::health(Some(*health)), *count)).collect()
+        };
+        let mut peers: BTreeMap<&str, (Badge, usize)> = BTreeMap::new();
+        for mark in context.data.peers.iter().map(Badge::peer) {
+            peers.entry(mark.word).or_insert((mark, 0)).1 += 1;
+        }
+        let services = by_health(&overview.services);
+        let tiles = vec![
+            tile(context, "Services", &["service:read", "node:read"], services),
+            tile(context, "Nodes", &["node:read"], by_health(&overview.nodes)),
+            tile(context, "Peers", &["peering:read"], peers.into_values().collect()),
+        ];
+        Self { tiles, ..Self::without_store(context, "") }
+    }
+
+    /// Builds the page of a cluster whose store cannot be read, which is when its doctor is needed
+    /// most.
+    pub(super) fn without_store(context: &'a RenderContext<'a>, error: &'a str) -> Self {
+        Self {
+            context,
+            icons: ICONS,
+            error,
+            tiles: Vec::new(),
+            servers: ReportPanel::new(context, ReportKind::Servers),
+            doctor: ReportPanel::new(context, ReportKind::Doctor),
+            peerings: ReportPanel::peerings(context),
+            commands: Commands::new("consul doctor")
+                .add_command("consul operator autopilot state")
+                .add_command(format!("consul peering doctor{}", context.partition_flag())),
+        }
+    }
+}
+
+fn tile(
+    context: &RenderContext<'_>,
+    title: &'static str,
+    permissions: &[&'static str],
+    mut counts: Vec<(Badge, usize)>,
+) -> Tile {
+    let path = title.to_ascii_lowercase();
+    let href = |status: &str| {
+        let peer = if path == "peers" { "" } else { LOCAL_CLUSTER };
+        let status = status.to_ascii_lowercase().into();
+        context
+            .list_url(&path, &ListOptions { status, peer: peer.into(), ..ListOptions::default() })
+    };
+    let missing = &context.data.permissions.missing_reads;
+    let is_missing = |permission: &&str| missing.iter().any(|name| &**name == *permission);
+    counts.sort_by_key(|(mark, _)| mark.tone.sort_key());
+    Tile {
+        title,
+        href: href(""),
+        total: counts.iter().map(|(_, count)| count).sum(),
+        missing_permission: permissions.iter().copied().find(is_missing).unwrap_or_default(),
+        counts: counts
+            .into_iter()
+            .map(|(mark, count)| Count { href: href(mark.word), mark, count })
+            .collect(),
+    }
+}

@@ -1,0 +1,90 @@
+//! The section of a page that shows a diagnostic report. `assets/script/reports.js` fills it.
+
+use askama::{Template, filters::HtmlSafe};
+use sha2::{Digest, Sha256};
+
+use super::{findings::FindingList, servers::ServerTable};
+use crate::{
+    context::{Age, RenderContext},
+    page::PageKind,
+    report::{Report, ReportContent, ReportKind},
+};
+
+#[derive(Clone, Debug, Template)]
+#[template(path = "panel.html")]
+pub(super) struct ReportPanel {
+    name: &'static str,
+    title: &'static str,
+    /// URL of this page with the report in it.
+    href: String,
+    /// Seconds between two runs of the checks; 0 to run them only on request.
+    interval: u32,
+    /// The login state and a digest of the data that the report depends on. A change reruns it.
+    version: String,
+    /// The report as escaped HTML, and its age.
+    result: Option<(String, Age)>,
+}
+
+impl HtmlSafe for ReportPanel {}
+
+impl ReportPanel {
+    pub(super) fn new(context: &RenderContext<'_>, kind: ReportKind) -> Self {
+        // Reading the leader's view of the servers is cheap. The other checks contact agents.
+        let (title, interval) = match kind {
+            ReportKind::Servers => ("Servers", 3),
+            ReportKind::Doctor => ("Cluster diagnosis", 30),
+            ReportKind::Peerings => ("Peering diagnosis", 30),
+            ReportKind::Call => ("Result", 0),
+        };
+        let path = context.data.page.path();
+        let separator = if path.contains('?') { '&' } else { '?' };
+        let report = context.report.filter(|report| report.kind == kind);
+        Self {
+            name: kind.as_str(),
+            title,
+            href: format!("{}{path}{separator}report={}", context.shell.base, kind.as_str()),
+            interval,
+            version: match kind {
+                ReportKind::Peerings => {
+                    format!("{} {}", context.visitor(), peerings_digest(context))
+                }
+                _ => context.visitor().to_owned(),
+            },
+            result: report.map(|report| (render(context, report), context.ago(&report.checked_at))),
+        }
+    }
+
+    /// Returns the panel of the peering doctor, unless the page has no peering to diagnose.
+    pub(super) fn peerings(context: &RenderContext<'_>) -> Option<Self> {
+        (!context.data.peers.is_empty()).then(|| Self::new(context, ReportKind::Peerings))
+    }
+}
+
+fn render(context: &RenderContext<'_>, report: &Report) -> String {
+    match &report.content {
+        ReportContent::Servers { servers, failure_tolerance } => {
+            ServerTable::new(context, servers, *failure_tolerance).to_string()
+        }
+        ReportContent::Findings(hops) if report.kind == ReportKind::Call => {
+            FindingList::call(context, hops).to_string()
+        }
+        ReportContent::Findings(findings) => FindingList::cluster(context, findings).to_string(),
+        ReportContent::Diagnoses(all) => FindingList::peerings(context, all).to_string(),
+        ReportContent::Failed(reason) => FindingList::failed(reason).to_string(),
+    }
+}
+
+fn peerings_digest(context: &RenderContext<'_>) -> String {
+    let mut hash = Sha256::new();
+    for peer in &context.data.peers {
+        let is_shown = match &context.data.page.topic {
+            PageKind::Peer { name, .. } => name.eq_ignore_ascii_case(&peer.name),
+            _ => true,
+        };
+        if is_shown {
+            let facts = (&peer.id, peer.state, peer.is_degraded(), peer.imported, peer.exported);
+            hash.update(format!("{facts:?}"));
+        }
+    }
+    hex::encode(&hash.finalize()[..6])
+}

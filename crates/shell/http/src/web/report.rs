@@ -1,0 +1,113 @@
+//! Runs the checks of a page's diagnostic report, with the permissions of the page's caller.
+
+use mesh::DefaultPolicy;
+use model::{Caller, Str, Tenancy, intention::Service};
+use server::{DiagnosePeerings, ServerHealth};
+use troubleshoot::call::{CallRequest, Target};
+use ui::{
+    Page,
+    page::{CallDraft, PageKind},
+    report::{Report, ReportContent, ReportKind, ServerRow},
+};
+
+use crate::{api::HttpApi, error::HttpError, intention_policy};
+
+/// Runs the checks. A failure to run them is part of the report.
+pub(super) async fn run(api: &HttpApi, caller: &Caller, page: &Page, kind: ReportKind) -> Report {
+    let content = tokio::select! {
+        biased;
+        content = Box::pin(check(api, caller, page, kind)) => content,
+        () = api.stopping() => Err(HttpError::shutting_down()),
+    };
+    Report {
+        kind,
+        checked_at: api.agent().cluster().now(),
+        content: content.unwrap_or_else(|error| ReportContent::Failed(error.text)),
+    }
+}
+
+async fn check(
+    api: &HttpApi,
+    caller: &Caller,
+    page: &Page,
+    kind: ReportKind,
+) -> Result<ReportContent, HttpError> {
+    let (agent, tenancy) = (api.agent(), &page.location.tenancy);
+    let peer: Str = match &page.topic {
+        PageKind::Peer { name, .. } => name.clone(),
+        _ => "".into(),
+    };
+    let endpoint = match kind {
+        ReportKind::Servers => "/v1/operator/autopilot/health".to_owned(),
+        ReportKind::Doctor => "/v1/operator/doctor".to_owned(),
+        ReportKind::Peerings => format!("/v1/peering/doctor/{peer}"),
+        ReportKind::Call => "/v1/agent/troubleshoot/call".to_owned(),
+    };
+    if agent.startup_config().http_access.blocks(endpoint.as_bytes()) {
+        return Err(HttpError::blocked());
+    }
+    agent.cluster().prepare(caller).await;
+    match (kind, &page.topic) {
+        (ReportKind::Servers, _) => {
+            let servers = agent.cluster().server_health(caller).await?;
+            let (_, failure_tolerance) = ServerHealth::summarize(&servers);
+            let servers = servers.into_iter().map(server_row).collect();
+            Ok(ReportContent::Servers { servers, failure_tolerance })
+        }
+        (ReportKind::Doctor, _) => {
+            // Open pages repeat this check, so they share one keyring query of the gossip pool.
+            let allow_cached = true;
+            let report = agent::diagnose_cluster(agent, caller, allow_cached).await?;
+            Ok(ReportContent::Findings(report.findings))
+        }
+        (ReportKind::Peerings, _) => {
+            let request = DiagnosePeerings {
+                partition: tenancy.partition.clone(),
+                name: peer,
+                domain: agent.config().dns.domain.trim_end_matches('.').into(),
+                default_allow: intention_policy::effective_default(agent)
+                    == DefaultPolicy::Explicit(true),
+            };
+            Ok(ReportContent::Diagnoses(agent.cluster().operate(caller, request).await?))
+        }
+        (ReportKind::Call, PageKind::Call(draft)) => {
+            let request = call_request(tenancy, draft)?;
+            let report = agent::troubleshoot_call(agent, caller, &request).await?;
+            Ok(ReportContent::Findings(report.findings))
+        }
+        (ReportKind::Call, _) => Err(HttpError::bad_request("this page names no call")),
+    }
+}
+
+fn server_row(health: ServerHealth) -> ServerRow {
+    let ServerHealth { server, version, problem, last_contact, .. } = health;
+    ServerRow {
+        id: server.id,
+        name: server.node,
+        address: server.address,
+        version,
+        is_leader: server.is_leader,
+        is_voter: server.is_voter,
+        last_contact,
+        last_index: server.last_index,
+        problem,
+    }
+}
+
+fn call_request(tenancy: &Tenancy, draft: &CallDraft) -> Result<CallRequest, HttpError> {
+    if !draft.peer.is_empty() && !draft.partition.is_empty() {
+        return Err(HttpError::bad_request(
+            "a service in a peer has no partition; clear the destination partition",
+        ));
+    }
+    let or_own = |name: &Str, own: &Str| if name.is_empty() { own.clone() } else { name.clone() };
+    let service = Service {
+        name: draft.destination.clone(),
+        tenancy: Tenancy {
+            partition: or_own(&draft.partition, &tenancy.partition),
+            namespace: or_own(&draft.namespace, &tenancy.namespace),
+        },
+    };
+    let source = Service { name: draft.source.clone(), tenancy: tenancy.clone() };
+    Ok(CallRequest::new(source, Target { peer: draft.peer.clone(), service }))
+}
