@@ -38,3 +38,87 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Data imported from {{ $labels.peer_name }} may be stale. Run consul peering doctor."
+      - alert: ConsulAgentDown
+        expr: up == 0 and on (job, instance) max_over_time(consul_agent_release[1d])
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped. Run consul doctor."
+      - alert: ConsulNoFailureTolerance
+        expr: consul_autopilot_failure_tolerance == 0 and consul_raft_peers > 1 and consul_server_isLeader == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} loses its quorum if one more server fails. Run consul doctor."
+      - alert: ConsulFollowerLagging
+        expr: consul_raft_replication_lag >= 2000
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Server {{ $labels.server }} lags behind the leader. Run consul doctor."
+      - alert: ConsulServerCannotWrite
+        expr: consul_doctor_findings{code="server.cannot-write"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot write to its disk. Run consul doctor."
+      - alert: ConsulDiskLow
+        expr: consul_doctor_findings{code=~"disk[.].+"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is almost full or does not respond. Run consul doctor."
+      - alert: ConsulClockSkew
+        expr: abs(consul_agent_clock - timestamp(consul_agent_clock)) >= 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from that of Prometheus. Check NTP."
+      - alert: ConsulCertificateExpiring
+        expr: consul_doctor_findings{code="certificate.expiring"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires soon. Run consul doctor."
+      - alert: ConsulCertificateInvalid
+        expr: consul_doctor_findings{code="certificate.invalid"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} has expired or is not valid yet. Run consul doctor."
+      - alert: ConsulTokenExpiring
+        expr: consul_doctor_findings{code=~"(agent-)?token[.]expiring"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."
+      - alert: ConsulAgentTokenUnusable
+        expr: consul_doctor_findings{code=~"agent-token[.](rejected|dns)"} > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."
+      - alert: ConsulGossipUndecryptable
+        expr: consul_doctor_findings{code="gossip.undecryptable"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} receives gossip with another key. Run consul doctor."
+      - alert: ConsulGossipKeysDiffer
+        expr: max by (job) (consul_agent_gossip_keys) != min by (job) (consul_agent_gossip_keys)
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The agents of {{ $labels.job }} have different gossip keys. Run consul doctor."
+      - alert: ConsulVersionSkew
+        expr: count by (job) (count by (job, release) (consul_agent_release)) > 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "The agents of {{ $labels.job }} run different releases. Finish the upgrade."
+      - alert: ConsulUnsafeSetting
+        expr: consul_doctor_findings{code=~"settings[.].+"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."

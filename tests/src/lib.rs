@@ -14,7 +14,7 @@
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
 //! - `failover` kills the leaders of two peered clusters under traffic.
-//! - `browser`, `clients` and `lint` drive external programs.
+//! - `browser`, `clients`, `lint` and `promtool` drive external programs.
 
 pub mod project;
 
@@ -38,6 +38,7 @@ pub mod peers;
 pub mod poll;
 pub mod ports;
 pub mod process;
+pub mod promtool;
 pub mod random;
 pub mod reaper;
 pub mod scratch;

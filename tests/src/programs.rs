@@ -119,6 +119,35 @@ pub(crate) fn find_or_unpack(name: &str, dir: &Path) -> Result<Program, String> 
     Ok(Program { program, library_dir: find_library_dir(&root) })
 }
 
+/// Like [`find_or_unpack`], for a program that is in the first available of `packages`.
+pub(crate) fn find_or_unpack_from(
+    name: &str,
+    packages: &[&str],
+    dir: &Path,
+) -> Result<Program, String> {
+    if let Some(program) = find_in_path(name) {
+        return Ok(Program { program, library_dir: None });
+    }
+    let root = dir.join(name);
+    let program = root.join("usr/bin").join(name);
+    if !program.is_file() {
+        let available = || {
+            let is_known =
+                |package: &&str| packages_to_install(package).is_ok_and(|it| !it.is_empty());
+            packages.iter().copied().find(is_known)
+        };
+        if available().is_none() {
+            run(Command::new("apt-get").args(["--quiet=2", "update"]))?;
+        }
+        let package = available().ok_or_else(|| format!("apt-get offers none of {packages:?}"))?;
+        unpack(package, &root)?;
+    }
+    match program.is_file() {
+        true => Ok(Program { program, library_dir: find_library_dir(&root) }),
+        false => Err(format!("the Debian package does not contain {name}")),
+    }
+}
+
 /// Downloads and unpacks a package and its missing dependencies.
 fn unpack(package: &str, root: &Path) -> Result<(), String> {
     std::fs::create_dir_all(root).map_err(|e| format!("{}: {e}", root.display()))?;

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::time::Instant;
 
 use product_tests::project::root;
-use product_tests::{browser, clients, curl, dig, mesh, namespace};
+use product_tests::{browser, clients, curl, dig, mesh, namespace, promtool};
 
 use crate::{arguments, step, tidy};
 use jobs::Selection;
@@ -136,5 +136,8 @@ fn check_style() -> Result<(), String> {
 fn check_sources() -> Result<(), String> {
     check_style()?;
     check_tool_available(product_tests::lint::prepare())?.then(lint).transpose()?;
+    if check_tool_available(promtool::prepare())? {
+        step::run_timed("alert rules", promtool::check_alert_rules)?;
+    }
     step::cargo("clippy", &CLIPPY_ARGS, &[])
 }

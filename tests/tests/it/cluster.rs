@@ -3,6 +3,7 @@
 mod client_agents;
 mod client_reads;
 mod consul;
+mod diagnosis;
 mod differences;
 mod failover;
 mod forwarding;

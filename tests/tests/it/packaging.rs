@@ -158,6 +158,21 @@ fn cluster_dashboard_and_alerts_use_only_metrics_that_a_leader_exports() {
 }
 
 #[test]
+fn every_alert_has_a_rule_test_and_is_documented() {
+    let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap();
+    let rules = read("packaging/prometheus/alerts.yml");
+    let tests = read("packaging/prometheus/alerts_test.yml");
+    let page = read("docs/operations/monitoring.md");
+    let alerts: Vec<_> =
+        rules.lines().filter_map(|it| it.trim().strip_prefix("- alert: ")).collect();
+    assert!(alerts.len() > 10, "{alerts:?}");
+    for alert in alerts {
+        assert!(tests.contains(&format!("- alertname: {alert}\n")), "{alert} has no test");
+        assert!(page.contains(&format!("`{alert}`")), "{alert} is not documented");
+    }
+}
+
+#[test]
 fn image_has_numeric_user_health_tools_and_licenses() {
     let containerfile = std::fs::read_to_string(root().join("packaging/Containerfile")).unwrap();
     for expected in ["\nUSER 100:1000\n", " curl jq ", "/LICENSE ", "/THIRD-PARTY-LICENSES "] {

@@ -6,6 +6,7 @@ mod callers;
 mod chains;
 mod cluster;
 mod conventions;
+mod doctor;
 mod empty_values;
 mod entries;
 mod events;

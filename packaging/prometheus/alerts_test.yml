@@ -1,0 +1,287 @@
+# Unit tests for `promtool test rules`. Each has series that must fire the alert and series that
+# must not, and checks that the alert waits before it fires.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'consul_server_isLeader{job="a", instance="s1"}', values: 0+0x90 }
+      - { series: 'consul_server_isLeader{job="b", instance="s1"}', values: 0+0x90 }
+      - { series: 'consul_server_isLeader{job="b", instance="s2"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulNoLeader, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulNoLeader
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a }
+            exp_annotations:
+              summary: "a has no leader. Run consul operator raft list-peers -stale."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_autopilot_healthy{job="a", instance="s1"}', values: 0+0x90 }
+      - { series: 'consul_autopilot_healthy{job="b", instance="s1"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulServerUnhealthy, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulServerUnhealthy
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1 }
+            exp_annotations:
+              summary: "A server of a is unhealthy. Run consul operator autopilot state."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_raft_state_leader{job="a", instance="s1"}', values: 0+1x90 }
+      - { series: 'consul_raft_state_leader{job="b", instance="s1"}', values: 9+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulFrequentElections, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulFrequentElections
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a }
+            exp_annotations:
+              summary: "a changes its leader often. Check the load and network of its servers."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_memberlist_health_score{job="a", instance="s1"}', values: 1+0x90 }
+      - { series: 'consul_memberlist_health_score{job="a", instance="s2"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulGossipDegraded, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulGossipDegraded
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1 }
+            exp_annotations:
+              summary: "s1 misses gossip probes. Check its load and port 8301."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_peering_healthy{job="a", instance="s1", peer_name="east"}', values: 0+0x90 }
+      - { series: 'consul_peering_healthy{job="a", instance="s1", peer_name="west"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulPeeringDown, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulPeeringDown
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, peer_name: east }
+            exp_annotations:
+              summary: "The peering east is not active. Run consul peering doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_peering_seconds_since_proof{job="a", instance="s1", peer_name="east"}', values: 61+0x90 }
+      - { series: 'consul_peering_seconds_since_proof{job="a", instance="s1", peer_name="west"}', values: 60+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulImportedDataStale, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulImportedDataStale
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, peer_name: east }
+            exp_annotations:
+              summary: "Data imported from east may be stale. Run consul peering doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="a", instance="s1"}', values: 1 0+0x89 }
+      - { series: 'consul_agent_release{job="a", instance="s1", release="1"}', values: 1 stale }
+      - { series: 'up{job="a", instance="s2"}', values: 1+0x90 }
+      - { series: 'consul_agent_release{job="a", instance="s2", release="1"}', values: 1+0x90 }
+      - { series: 'up{job="other", instance="s1"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulAgentDown, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulAgentDown
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1 }
+            exp_annotations:
+              summary: "s1 cannot be scraped. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_autopilot_failure_tolerance{job="a", instance="s1"}', values: 0+0x90 }
+      - { series: 'consul_raft_peers{job="a", instance="s1"}', values: 3+0x90 }
+      - { series: 'consul_server_isLeader{job="a", instance="s1"}', values: 1+0x90 }
+      - { series: 'consul_autopilot_failure_tolerance{job="single", instance="s1"}', values: 0+0x90 }
+      - { series: 'consul_raft_peers{job="single", instance="s1"}', values: 1+0x90 }
+      - { series: 'consul_server_isLeader{job="single", instance="s1"}', values: 1+0x90 }
+      - { series: 'consul_autopilot_failure_tolerance{job="healthy", instance="s1"}', values: 1+0x90 }
+      - { series: 'consul_raft_peers{job="healthy", instance="s1"}', values: 3+0x90 }
+      - { series: 'consul_server_isLeader{job="healthy", instance="s1"}', values: 1+0x90 }
+      - { series: 'consul_autopilot_failure_tolerance{job="leaderless", instance="s1"}', values: 0+0x90 }
+      - { series: 'consul_raft_peers{job="leaderless", instance="s1"}', values: 3+0x90 }
+      - { series: 'consul_server_isLeader{job="leaderless", instance="s1"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulNoFailureTolerance, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulNoFailureTolerance
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1 }
+            exp_annotations:
+              summary: "a loses its quorum if one more server fails. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_raft_replication_lag{job="a", instance="s1", server="s2"}', values: 2000+0x90 }
+      - { series: 'consul_raft_replication_lag{job="a", instance="s1", server="s3"}', values: 150+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulFollowerLagging, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulFollowerLagging
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, server: s2 }
+            exp_annotations:
+              summary: "Server s2 lags behind the leader. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="server.cannot-write"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="server.cannot-write"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="disk.low"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulServerCannotWrite, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulServerCannotWrite
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, code: server.cannot-write }
+            exp_annotations:
+              summary: "s1 cannot write to its disk. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="disk.low"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="disk.not-checked"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="disk.low"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="token.expiring"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulDiskLow, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulDiskLow
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: disk.low }
+            exp_annotations:
+              summary: "The disk of s1 is almost full or does not respond. Run consul doctor."
+          - exp_labels: { severity: warning, job: a, instance: s1, code: disk.not-checked }
+            exp_annotations:
+              summary: "The disk of s1 is almost full or does not respond. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_agent_clock{job="a", instance="s1"}', values: 30+60x90 }
+      - { series: 'consul_agent_clock{job="a", instance="s2"}', values: 2+60x90 }
+    alert_rule_test:
+      - { alertname: ConsulClockSkew, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulClockSkew
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1 }
+            exp_annotations:
+              summary: "The clock of s1 differs from that of Prometheus. Check NTP."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="certificate.expiring"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="certificate.expiring"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="certificate.invalid"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulCertificateExpiring, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulCertificateExpiring
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: certificate.expiring }
+            exp_annotations:
+              summary: "A certificate of s1 expires soon. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="certificate.invalid"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="certificate.invalid"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="certificate.expiring"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulCertificateInvalid, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulCertificateInvalid
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, code: certificate.invalid }
+            exp_annotations:
+              summary: "A certificate of s1 has expired or is not valid yet. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="agent-token.expiring"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="token.expiring"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="agent-token.expiring"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="certificate.expiring"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulTokenExpiring, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulTokenExpiring
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: agent-token.expiring }
+            exp_annotations:
+              summary: "s1 reports agent-token.expiring. Run consul doctor."
+          - exp_labels: { severity: warning, job: a, instance: s1, code: token.expiring }
+            exp_annotations:
+              summary: "s1 reports token.expiring. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="agent-token.dns"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="agent-token.rejected"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="agent-token.dns"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="agent-token.expiring"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulAgentTokenUnusable, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulAgentTokenUnusable
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, code: agent-token.dns }
+            exp_annotations:
+              summary: "s1 reports agent-token.dns. Run consul doctor."
+          - exp_labels: { severity: critical, job: a, instance: s1, code: agent-token.rejected }
+            exp_annotations:
+              summary: "s1 reports agent-token.rejected. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="gossip.undecryptable"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="gossip.undecryptable"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="disk.low"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulGossipUndecryptable, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulGossipUndecryptable
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: gossip.undecryptable }
+            exp_annotations:
+              summary: "s1 receives gossip with another key. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_agent_gossip_keys{job="a", instance="s1"}', values: 1+0x90 }
+      - { series: 'consul_agent_gossip_keys{job="a", instance="s2"}', values: 2+0x90 }
+      - { series: 'consul_agent_gossip_keys{job="b", instance="s1"}', values: 2+0x90 }
+      - { series: 'consul_agent_gossip_keys{job="b", instance="s2"}', values: 2+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulGossipKeysDiffer, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulGossipKeysDiffer
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a }
+            exp_annotations:
+              summary: "The agents of a have different gossip keys. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_agent_release{job="a", instance="s1", release="1"}', values: 1+0x90 }
+      - { series: 'consul_agent_release{job="a", instance="s2", release="2"}', values: 1+0x90 }
+      - { series: 'consul_agent_release{job="b", instance="s1", release="1"}', values: 1+0x90 }
+      - { series: 'consul_agent_release{job="b", instance="s2", release="1"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulVersionSkew, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulVersionSkew
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a }
+            exp_annotations:
+              summary: "The agents of a run different releases. Finish the upgrade."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="settings.api-exposed"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="settings.rpc-unverified"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="settings.api-exposed"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="disk.low"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulUnsafeSetting, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulUnsafeSetting
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: settings.api-exposed }
+            exp_annotations:
+              summary: "s1 reports settings.api-exposed. Run consul doctor."
+          - exp_labels: { severity: warning, job: a, instance: s1, code: settings.rpc-unverified }
+            exp_annotations:
+              summary: "s1 reports settings.rpc-unverified. Run consul doctor."
