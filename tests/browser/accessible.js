@@ -9,7 +9,7 @@ import { assertNoPageErrors, open } from "./browser.js";
 import { first, aclCluster } from "./cluster.js";
 import { expect } from "./expect.js";
 import { seedAcls, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
-import { logIn } from "./steps.js";
+import { logIn, waitForReports } from "./steps.js";
 
 /**
  * Returns the accessibility violations of the current page.
@@ -17,6 +17,7 @@ import { logIn } from "./steps.js";
  */
 async function findings(page) {
   const found = [];
+  await waitForReports(page);
   for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
     await page.emulateMedia({ colorScheme });
     await page.evaluate(axe.source);

@@ -6,6 +6,11 @@ import { first, aclCluster, second } from "./cluster.js";
 
 /** Paths relative to the first cluster's datacenter, by screenshot name. */
 export const PAGES = {
+  overview: "overview",
+  call: "call",
+  "call-result": "call?source=backend-service&destination=frontend-service&destination-peer=cluster-02",
+  search: "search?filter=e",
+  settings: "settings",
   peers: "peers",
   peer: "peers/cluster-02",
   "peer-imported": "peers/cluster-02/imported-services",
@@ -50,6 +55,7 @@ export async function seedAcls() {
   await aclCluster.request("PUT", "/v1/acl/auth-method", { Name: "pipelines", Type: "jwt", MaxTokenTTL: "1h", Config });
   await aclCluster.request("PUT", "/v1/acl/binding-rule", { AuthMethod: "pipelines", BindType: "role", BindName: "operators" });
   return {
+    "overview-acls": "overview",
     tokens: "acls/tokens",
     token: `acls/tokens/${token.AccessorID}`,
     "token-new": "acls/tokens/create",
@@ -67,7 +73,7 @@ export async function seedAcls() {
 }
 
 /** Pages of the third cluster to visit without a token. */
-export const WITHOUT_TOKEN = { login: "login", "services-unseen": "services", "peers-unseen": "peers", "key-refused": "kv/app/edit" };
+export const WITHOUT_TOKEN = { login: "login", "overview-unseen": "overview", "services-unseen": "services", "peers-unseen": "peers", "key-refused": "kv/app/edit" };
 
 /** Peers the two clusters through the API and adds services, intentions and keys. */
 export async function seedClusters() {

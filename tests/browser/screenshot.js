@@ -6,9 +6,10 @@ import { mkdir } from "node:fs/promises";
 import { close, open } from "./browser.js";
 import { first, aclCluster } from "./cluster.js";
 import { seedClusters, seedAcls, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
-import { logIn } from "./steps.js";
+import { logIn, waitForReports } from "./steps.js";
 
 const README = "docs/guides/ui.png";
+const UNKNOWN_PARTITION = `${first.address}/ui/_nosuch/dc1/services`;
 
 await seedClusters();
 // Without a sidecar, intentions would not apply to the export.
@@ -28,12 +29,17 @@ if (folder) {
   for (const dark of [false, true]) {
     for (const width of [360, 1440]) {
       const page = await open({ width, dark });
-      const take = (/** @type {string} */ name) =>
-        page.screenshot({ path: `${folder}/${name}-${width}-${dark ? "dark" : "light"}.png`, fullPage: true });
-      for (const [name, address] of [...addresses, ["service-imported", IMPORTED], ...anonymousPages]) {
+      const take = async (/** @type {string} */ name) => {
+        await waitForReports(page);
+        await page.screenshot({ path: `${folder}/${name}-${width}-${dark ? "dark" : "light"}.png`, fullPage: true });
+      };
+      for (const [name, address] of [...addresses, ["service-imported", IMPORTED], ["partition-unknown", UNKNOWN_PARTITION], ...anonymousPages]) {
         await page.goto(address);
         await take(name);
       }
+      await page.goto(first.page("overview"));
+      await page.getByRole("button", { name: width === 360 ? "Menu" : "Partition default" }).click();
+      await take("menu");
       await logIn(page, aclCluster, { persist: true });
       for (const [name, path] of Object.entries(access)) {
         await page.goto(aclCluster.page(path));
@@ -46,6 +52,7 @@ if (folder) {
   const page = await open({ width: 1000, height: 620 });
   await page.goto(first.page("peers/cluster-02"));
   await page.getByText("The clusters are connected").waitFor();
+  await waitForReports(page);
   await page.screenshot({ path: README });
   console.log(`Written: ${README}`);
 }

@@ -94,3 +94,8 @@ export async function logIn(page, cluster, { token = cluster.token, persist = fa
   await page.getByRole("button", { name: "Log in", exact: true }).click();
   await expect(page.getByRole("button", { name: "Log out" })).isVisible();
 }
+
+/** Waits until every diagnostic report on the page has its result. @param {Page} page */
+export async function waitForReports(page) {
+  await page.waitForFunction(() => [...document.querySelectorAll("[data-report]")].every((panel) => panel.querySelector(".checked")));
+}

@@ -11,12 +11,12 @@ use super::{
 };
 
 /// A payload that breaks out of any HTML context and opens its own element.
-const XSS_PAYLOAD: &str =
+pub(crate) const XSS_PAYLOAD: &str =
     r#"'"`></textarea></script></pre>--><evil evil=1 onclick=evil><!--[--><a href='javascript:"#;
 
 /// Scans a page and returns every tag, attribute or comment that looks injected. The scanner
 /// supports only the HTML that the UI's templates produce.
-fn find_injections(html: &str) -> Vec<String> {
+pub(crate) fn find_injections(html: &str) -> Vec<String> {
     let mut found = Vec::new();
     let mut rest = html;
     while let Some(offset) = rest.find('<') {
@@ -170,7 +170,7 @@ proptest! {
     }
     #[test]
     fn arbitrary_url_renders_safely_or_is_rejected(
-        topic in "(peers|services|nodes|intentions|kv|acls/(tokens|policies|roles|auth-methods))?",
+        topic in "(overview|call|search|peers|services|nodes|intentions|kv|acls/(tokens|policies|roles|auth-methods))?",
         rest in r#"([/%<>"'&=?:_~. -]|[a-z0-9]|create|edit|\PC){0,20}"#,
         query in r#"([/%<>"'&=+]|add|delete|clone|peer|status|source|filter|sort|\PC){0,20}"#,
     ) {

@@ -4,6 +4,8 @@ mod access;
 mod decisions;
 mod escaping;
 mod health;
+mod navigation;
 mod rendered;
+mod reports;
 mod sample;
 mod text;

@@ -11,6 +11,13 @@ use super::sample::{SampleCluster, shell};
 
 /// The paths of all pages and dialogs for the sample cluster.
 pub(crate) const PAGES: &[&str] = &[
+    "fra1/overview",
+    "fra1/call",
+    "fra1/call?source=checkout&destination=stock&destination-peer=ams1",
+    "fra1/search?filter=app-04",
+    "fra1/search?filter=currency",
+    "fra1/settings",
+    "_nosuch/fra1/services",
     "fra1/peers",
     "fra1/peers?add=generate",
     "fra1/peers?add=establish",

@@ -41,4 +41,5 @@ mod transcript;
 mod virtual_addresses;
 mod watches;
 mod web;
+mod web_reports;
 mod web_sharing;

@@ -255,6 +255,9 @@ async fn ui_pages_use_default_token() {
         .await;
         let keys = page("/ui/dc1/kv/").await;
         assert_eq!(keys.status, status, "{level}: {keys:?}");
+        let search = page("/ui/dc1/search?filter=a").await;
+        let omits_keys = search.body.contains("Keys were not searched");
+        assert_eq!((search.status, omits_keys), (200, level == "read"), "{search:?}");
         assert!(!page("/ui/dc1/services").await.body.contains("service:read"));
     }
     fixture.agent.shutdown().await;

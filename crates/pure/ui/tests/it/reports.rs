@@ -1,0 +1,157 @@
+//! Diagnostic reports in the overview, the peer pages and the "Can A call B?" page.
+
+use std::time::Duration;
+
+use model::peering::Diagnosis;
+use serde_json::json;
+use troubleshoot::report::Finding;
+use ui::{
+    Page, PageData,
+    report::{Report, ReportContent, ReportKind, ServerRow},
+};
+
+use super::{
+    escaping::{XSS_PAYLOAD, find_injections},
+    sample::{SampleCluster, shell},
+    text::rows,
+};
+
+const CALL: &str = "fra1/call?source=checkout&destination=stock&destination-peer=ams1";
+
+fn render(path: &str, kind: ReportKind, content: ReportContent) -> String {
+    let data = SampleCluster::new().data(path);
+    let report = Report { kind, checked_at: data.now, content };
+    data.html_with_report(&shell(), Some(&report))
+}
+
+fn server(name: &str, problem: Option<&str>) -> ServerRow {
+    ServerRow {
+        id: name.into(),
+        name: name.into(),
+        address: name.to_owned(),
+        version: name.into(),
+        is_leader: problem.is_none(),
+        is_voter: true,
+        last_contact: Duration::from_secs(12),
+        last_index: 7,
+        problem: problem.map(str::to_owned),
+    }
+}
+
+fn diagnosis(name: &str, verdict: &str, text: &str) -> Diagnosis {
+    serde_json::from_value(json!({
+        "Name": name, "Verdict": verdict, "Summary": text, "Details": [text],
+        "Steps": [{"Purpose": text, "Place": text, "Command": text, "Remark": text}],
+        "Findings": [], "Addresses": [], "Imported": [], "Exported": [],
+    }))
+    .unwrap()
+}
+
+#[test]
+fn call_is_confirmed_only_if_every_hop_was_checked() {
+    let html = |hops| render(CALL, ReportKind::Call, ReportContent::Findings(hops));
+    let upstream = || Finding::ok("upstream", "checkout has the upstream");
+    assert!(html(vec![upstream()]).contains("<b>Yes."));
+    assert!(!html(Vec::new()).contains("<b>Yes"));
+    let unknown = html(vec![upstream(), Finding::needs("intention", "The decision", "x:read")]);
+    assert!(!unknown.contains("<b>Yes") && unknown.contains("needs x:read"), "{unknown}");
+    let export = Finding::broken("export.missing", "not exported").actor("ams1").command("fix it");
+    let broken = html(vec![upstream(), export]);
+    for text in ["<b>No.", "not exported", "Run in the peer ams1:", "fix it</pre>"] {
+        assert!(broken.contains(text), "{text}: {broken}");
+    }
+}
+
+#[test]
+fn call_page_quotes_its_command_and_checks_only_a_complete_call() {
+    let sample = SampleCluster::new();
+    let html = sample.html("fra1/call?source=a%20b&destination=c%3Bd&destination-peer=ams1");
+    assert!(html.contains("call &#39;a b&#39; &#39;peer:ams1/c;d&#39;"), "{html}");
+    assert!(html.contains("report=call"));
+    assert!(!sample.html("fra1/call?source=a").contains("report=call"));
+}
+
+#[test]
+fn overview_names_the_unhealthy_server() {
+    let servers = vec![server("a", Some("not responding")), server("b", None)];
+    let content = ReportContent::Servers { servers, failure_tolerance: 0 };
+    let html = render("fra1/overview", ReportKind::Servers, content);
+    assert_eq!(
+        rows(&html),
+        ["b Healthy Leader b b 7", "a Unhealthy Voter a a 12 s 7 not responding"]
+    );
+    assert!(html.contains("1 of 2 healthy. The cluster cannot tolerate"), "{html}");
+}
+
+#[test]
+fn overview_counts_are_unknown_without_permission() {
+    let sample = SampleCluster::new();
+    let html = sample.html("fra1/overview");
+    assert!(html.contains("Critical</span> <b>1</b>") && html.contains("Failing</span> <b>1</b>"));
+    let html = sample.data_with_rules("fra1/overview", "").html(&shell());
+    assert_eq!(html.matches("Unknown: needs").count(), 3, "{html}");
+}
+
+#[test]
+fn overview_shows_findings_when_the_store_cannot_be_read() {
+    let now = SampleCluster::empty().data("fra1/overview").now;
+    let data = PageData::error(Page::parse("fra1/overview", "").unwrap(), "No cluster leader", now);
+    let content = ReportContent::Findings(vec![Finding::broken("quorum", "2 servers are down")]);
+    let report = Report { kind: ReportKind::Doctor, checked_at: now, content };
+    let html = data.html_with_report(&shell(), Some(&report));
+    assert!(html.contains("No cluster leader") && html.contains("2 servers are down"), "{html}");
+}
+
+#[test]
+fn report_that_could_not_run_is_unknown() {
+    let content = ReportContent::Failed("Permission denied".to_owned());
+    let html = render("fra1/overview", ReportKind::Doctor, content);
+    assert!(html.contains("Unknown</span> <b>The checks could not run: Permission denied"));
+    assert!(!html.contains("No problems found"));
+}
+
+#[test]
+fn peer_list_names_an_impaired_peer_and_its_page_has_the_remedy() {
+    let impaired = || diagnosis("ams1", "IMPAIRED", "no sidecar");
+    let all = ReportContent::Diagnoses(vec![diagnosis("billing", "OK", "fine"), impaired()]);
+    let list = render("fra1/peers", ReportKind::Peerings, all);
+    assert!(list.contains("1 of 2 peerings") && list.contains("<b>ams1:</b> no sidecar"), "{list}");
+    let own = ReportContent::Diagnoses(vec![impaired()]);
+    assert!(render("fra1/peers/ams1", ReportKind::Peerings, own).contains("no sidecar</pre>"));
+}
+
+#[test]
+fn only_a_disconnected_dialer_can_retry() {
+    let sample = SampleCluster::new();
+    let html = sample.html("fra1/peers");
+    assert_eq!(html.matches("data-retry=").count(), 1);
+    assert!(html.contains(r#"data-retry="/v1/peering/retry/warehouse-gdansk""#));
+    let html = sample.data_with_rules("fra1/peers", r#"peering = "read""#).html(&shell());
+    assert!(!html.contains("data-retry=") && html.contains("Retrying needs"), "{html}");
+}
+
+#[test]
+fn every_string_in_a_report_is_escaped() {
+    let text = XSS_PAYLOAD;
+    let finding = Finding::broken(text, text).detail(text).actor(text).command(text);
+    let servers = vec![server(text, Some(text))];
+    for (path, kind, content) in [
+        (CALL, ReportKind::Call, ReportContent::Findings(vec![finding.clone()])),
+        ("fra1/overview", ReportKind::Doctor, ReportContent::Findings(vec![finding])),
+        ("fra1/overview", ReportKind::Doctor, ReportContent::Failed(text.to_owned())),
+        (
+            "fra1/overview",
+            ReportKind::Servers,
+            ReportContent::Servers { servers, failure_tolerance: 1 },
+        ),
+        (
+            "fra1/peers",
+            ReportKind::Peerings,
+            ReportContent::Diagnoses(vec![diagnosis(text, "BROKEN", text)]),
+        ),
+    ] {
+        let html = render(path, kind, content);
+        assert!(html.contains("evil=1 onclick=evil"), "{kind:?} does not display the payload");
+        assert_eq!(find_injections(&html), Vec::<String>::new(), "{kind:?}");
+    }
+}

@@ -1,0 +1,116 @@
+//! The overview, diagnostic reports, global search, the tenancy switcher and narrow screens.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+
+import { assertNoPageErrors, open } from "./browser.js";
+import { aclCluster, first } from "./cluster.js";
+import { expect } from "./expect.js";
+import { PAGES } from "./pages.js";
+import { logIn, row, waitForReports } from "./steps.js";
+
+test("Consul's bookmarks open the overview and the settings", async () => {
+  const page = await open();
+  await page.goto(first.page("overview/server-status"));
+  await expect(row(page, "server-01").getByText("Leader")).isVisible();
+  await expect(page.getByRole("region", { name: "Cluster diagnosis" }).getByText("Checked", { exact: true })).isVisible();
+  await page.goto(`${first.address}/ui/settings`);
+  await page.getByRole("radio", { name: "Dark" }).check();
+  await page.reload();
+  await expect(page.locator("html[data-theme=dark]")).isVisible();
+  assert(await page.getByRole("radio", { name: "Dark" }).isChecked());
+  assertNoPageErrors();
+});
+
+test("a report that cannot be refreshed is withdrawn", async () => {
+  const page = await open();
+  await page.goto(first.page("overview"));
+  const servers = page.getByRole("region", { name: "Servers" });
+  await expect(servers.getByText("1 of 1 healthy")).isVisible();
+  await page.route(/report=servers/, (route) => route.abort());
+  await expect(servers.getByText("Unknown. The checks could not run")).isVisible();
+  await expect(servers.getByText("1 of 1 healthy")).isHidden();
+  await page.unroute(/report=servers/);
+  await expect(servers.getByText("1 of 1 healthy")).isVisible();
+});
+
+test("the overview shows the servers only to a token that may read them", async () => {
+  const page = await open();
+  await page.goto(aclCluster.page("overview"));
+  await expect(page.getByRole("region", { name: "Servers" }).getByText("operator:read")).isVisible();
+  await expect(row(page, "server-03")).isHidden();
+  await logIn(page, aclCluster);
+  await page.getByRole("link", { name: "Overview" }).click();
+  await expect(row(page, "server-03").getByText("Healthy")).isVisible();
+  assertNoPageErrors();
+});
+
+test("a call from a service without a sidecar is reported as broken", async () => {
+  await first.register("meshless", 9030);
+  await first.waitFor("/v1/catalog/service/meshless", (rows) => rows.length === 1);
+  const page = await open();
+  await page.goto(first.page("services"));
+  await page.getByRole("link", { name: "Can A call B?" }).click();
+  await page.getByRole("button", { name: "Check the call" }).click();
+  await expect(page.getByText("Enter the source service.")).isVisible();
+  await page.getByLabel("Source", { exact: true }).fill("meshless");
+  await page.getByLabel("Destination", { exact: true }).fill("backend-service");
+  await page.getByRole("button", { name: "Check the call" }).click();
+  const result = page.getByRole("region", { name: "Result" });
+  await expect(result.getByText("No. The call fails")).isVisible();
+  assert.match(await result.getByRole("listitem").last().innerText(), /sidecar/);
+  assertNoPageErrors();
+});
+
+test("the peer list shows the doctor's finding about a pending peering", async () => {
+  await first.request("POST", "/v1/peering/token", { PeerName: "unused" });
+  const page = await open();
+  await page.goto(first.page("peers"));
+  const finding = page.getByRole("region", { name: "Peering diagnosis" }).getByText("unused:", { exact: true });
+  await expect(finding).isVisible();
+  await first.request("DELETE", "/v1/peering/unused");
+  await expect(finding).isHidden();
+  assertNoPageErrors();
+});
+
+test("the global search opens a nested key", async () => {
+  await first.request("PUT", "/v1/kv/deep/down/needle", "found");
+  const page = await open();
+  await page.goto(first.page("nodes"));
+  await page.getByLabel("Find anything").fill("needle");
+  await page.keyboard.press("Enter");
+  await page.getByRole("link", { name: "deep/down/needle" }).click();
+  await page.waitForURL("**/kv/deep/down/needle/edit");
+  assertNoPageErrors();
+});
+
+test("the switcher changes the namespace, and an unknown one is not found", async () => {
+  await first.request("PUT", "/v1/namespace", { Name: "switched" });
+  const page = await open({ width: 360 });
+  await page.goto(first.page("nodes"));
+  await page.getByRole("button", { name: "Namespace default" }).click();
+  await page.getByRole("link", { name: "switched" }).click();
+  await expect(page.getByRole("button", { name: "Namespace switched" })).isVisible();
+  await page.getByRole("button", { name: "Menu" }).click();
+  await page.getByRole("link", { name: "Services", exact: true }).click();
+  await page.waitForURL("**/~switched/dc1/services");
+  const response = await page.goto(`${first.address}/ui/_nosuch/dc1/services`);
+  assert.equal(response?.status(), 404);
+  await first.request("DELETE", "/v1/namespace/switched");
+  assertNoPageErrors();
+});
+
+test("no page is wider than 360 px", async () => {
+  const Tags = [`traefik.http.routers.shop.rule=Host(\`${"shop.".repeat(20)}example.com\`)`];
+  await first.request("PUT", "/v1/agent/service/register", { Name: "long-tag", Port: 9031, Tags });
+  await first.waitFor("/v1/catalog/service/long-tag", (rows) => rows.length === 1);
+  const page = await open({ width: 360 });
+  const tooWide = [];
+  for (const path of [...Object.values(PAGES), "services/long-tag"]) {
+    await page.goto(first.page(path));
+    await waitForReports(page);
+    const width = await page.evaluate(() => document.documentElement.scrollWidth);
+    if (width > 360) tooWide.push(`${path}: ${width} px`);
+  }
+  assert.deepEqual(tooWide, []);
+});
