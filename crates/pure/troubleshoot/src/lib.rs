@@ -4,6 +4,7 @@
 //! This crate judges them, and words the cause and the remedy as a [`report::Finding`]. A check
 //! that could not be made is [`report::Status::Unknown`], never OK.
 
+pub mod call;
 pub mod cluster;
 pub mod proxies;
 pub mod report;

@@ -29,6 +29,7 @@ pub(crate) mod services;
 pub(crate) mod snapshot;
 pub(crate) mod tenancy;
 pub(crate) mod tls;
+pub(crate) mod troubleshoot;
 pub(crate) mod validate;
 pub(crate) mod version;
 pub(crate) mod watch;

@@ -29,6 +29,7 @@ use crate::commands::services;
 use crate::commands::snapshot;
 use crate::commands::tenancy::{self, Namespace, Partition, TenancyLevel};
 use crate::commands::tls;
+use crate::commands::troubleshoot;
 use crate::commands::validate::Validate;
 use crate::commands::version::Version;
 use crate::commands::watch::Watch;
@@ -177,6 +178,8 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<tls::CaCreate>(),
     CommandEntry::group(tls::CERT),
     CommandEntry::command::<tls::CertCreate>(),
+    CommandEntry::group(troubleshoot::GROUP),
+    CommandEntry::command::<troubleshoot::Call>(),
     CommandEntry::command::<Validate>(),
     CommandEntry::command::<Version>(),
     CommandEntry::command::<Watch>(),
@@ -204,7 +207,7 @@ fn agent_flags() -> Vec<FlagDoc> {
 pub(crate) const VERSION_ACTION: Action = CommandEntry::action_for::<Version>();
 
 /// Consul commands that are not implemented yet, listed so that they are not reported as typos.
-const UNIMPLEMENTED: &[&str] = &["connect envoy pipe-bootstrap", "resource", "troubleshoot"];
+const UNIMPLEMENTED: &[&str] = &["connect envoy pipe-bootstrap", "resource"];
 
 /// Returns the entry whose path is the longest prefix of `words`.
 pub(crate) fn longest_match(words: &[String]) -> Option<&'static CommandEntry> {
@@ -276,7 +279,7 @@ mod tests {
         assert_eq!(path("operator raft list-peers x"), Some("operator raft list-peers"));
         assert_eq!(path("operator raft nosuch"), Some("operator raft"));
         assert_eq!(path("kvx"), None);
-        assert_eq!(find_unimplemented(&words("troubleshoot proxy")), Some("troubleshoot"));
+        assert_eq!(find_unimplemented(&words("resource list")), Some("resource"));
         assert_eq!(find_unimplemented(&words("operator raft list-peers")), None);
     }
 }

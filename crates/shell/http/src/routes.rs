@@ -42,6 +42,7 @@ mod session;
 mod snapshot;
 mod status;
 mod tenancy;
+mod troubleshoot_call;
 mod txn;
 mod ui;
 mod ui_rows;
@@ -159,6 +160,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/agent/connect/proxy-config", [POST], proxy_config::stream_unregistered),
     endpoint!("/v1/agent/connect/proxy-config/", [GET], proxy_config::stream_registered),
     endpoint!("/v1/agent/connect/proxy-status/", [GET], proxy_config::status),
+    endpoint!("/v1/agent/troubleshoot/call", [GET], troubleshoot_call::trace),
     endpoint!("/v1/agent/connect/proxy-upstreams/", [GET], proxy_config::upstreams),
     endpoint!("/v1/agent/connect/proxy-ack/", [PUT], proxy_config::acknowledge),
     endpoint!("/v1/connect/proxy-status", [GET], proxy_config::list),

@@ -113,7 +113,7 @@ fn rejects_flags_before_the_command() {
 fn reports_unimplemented_commands() {
     for (line, command) in [
         (&["connect", "envoy", "pipe-bootstrap"][..], "connect envoy pipe-bootstrap"),
-        (&["troubleshoot", "proxy", "-h"], "troubleshoot"),
+        (&["resource", "list", "-h"], "resource"),
     ] {
         let (exit, stdout, stderr) = run_consul(line);
         assert_eq!((exit, stdout.as_str()), (127, ""));

@@ -1,0 +1,29 @@
+//! The caller's side of `consul troubleshoot call`.
+//!
+//! ```text
+//! source ─► upstream ─► route ─► peering ─► endpoints ─► dial ─► dns ─► the destination's hops
+//! ```
+//!
+//! Each module judges one hop. The agent gathers the facts and adds the findings to a [`Trail`],
+//! which ends at the first broken hop. The path comes from the plan of the source's sidecar, so it
+//! includes every redirect, split and failover that the proxy follows.
+//!
+//! The caller sees some faults only by their effect, such as an upstream without healthy instances.
+//! Those are a [`Verdict::Symptom`], which the destination's hops get to explain.
+
+mod target;
+mod trail;
+
+pub mod dial;
+pub mod dns;
+pub mod endpoints;
+pub mod peering;
+pub mod route;
+pub mod source;
+pub mod upstream;
+
+#[cfg(test)]
+mod tests;
+
+pub use target::{Nearby, Target};
+pub use trail::{CallReport, CallRequest, Stopped, Trail, Verdict, explain};

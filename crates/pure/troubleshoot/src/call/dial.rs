@@ -1,0 +1,216 @@
+//! The hops of reachability and certificates, judged from an agent's own connections.
+
+use std::{net::IpAddr, time::Duration};
+
+use mesh::HostPort;
+use syntax::shell::quoted;
+
+use super::{target::Target, trail::Verdict};
+use crate::report::{Finding, Status};
+
+/// Maximum number of one cluster's endpoints that are dialed, all at once.
+pub const MAX_DIALS: usize = 32;
+/// Maximum time for the TCP connection, and again for the TLS handshake.
+pub const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The result of one connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// The TCP connection was made, and no handshake was attempted.
+    Connected,
+    /// The server proved the expected identity, and kept the connection open.
+    Verified,
+    /// The TCP connection failed, for this reason.
+    Unreachable(String),
+    TimedOut,
+    /// The server closed the connection or stayed silent, without presenting a certificate.
+    NoHandshake,
+    /// The server does not speak TLS, or no common version of it.
+    InvalidHandshake(String),
+    /// The server's certificate failed verification.
+    Untrusted(String),
+    /// The server sent this TLS alert.
+    Alert(String),
+    /// The server was verified, and then closed the connection without sending data.
+    Closed,
+}
+
+impl Outcome {
+    const fn is_success(&self) -> bool {
+        matches!(self, Self::Connected | Self::Verified)
+    }
+}
+
+/// The dials to the healthy endpoints of one cluster.
+#[derive(Clone, Debug)]
+pub struct Dials<'d> {
+    pub target: &'d Target,
+    pub is_local_gateway: bool,
+    /// The node of the agent that dialed.
+    pub from: &'d str,
+    /// Set if that node has a loopback address, as in a cluster on one machine.
+    pub is_from_loopback: bool,
+    /// The node of the source, if it is known.
+    pub source_node: Option<&'d str>,
+    pub outcomes: Vec<(HostPort, Outcome)>,
+    /// Number of healthy endpoints beyond [`MAX_DIALS`].
+    pub skipped: usize,
+}
+
+impl Dials<'_> {
+    /// Returns `true` if a gateway accepted a connection and did not pass it on.
+    pub fn is_stuck_at_gateway(&self) -> bool {
+        self.is_local_gateway && self.outcomes.iter().any(|(_, it)| *it == Outcome::NoHandshake)
+    }
+
+    pub fn verdicts(&self) -> Vec<Verdict> {
+        let failures = self.outcomes.iter().filter(|(_, outcome)| !outcome.is_success());
+        // A closed connection is the latest failure on the path.
+        let first = failures.clone().min_by_key(|(_, outcome)| *outcome == Outcome::Closed);
+        let Some((address, outcome)) = first else {
+            return self.successes().into_iter().map(Verdict::Final).collect();
+        };
+        let mut context: Vec<String> = self.vantage().into_iter().collect();
+        let (failed, total) = (failures.count(), self.outcomes.len());
+        if total > 1 {
+            context.push(format!("{failed} of the {total} endpoints that were dialed failed."));
+        }
+        vec![self.failure(address, outcome).with_context(&context)]
+    }
+
+    fn successes(&self) -> Vec<Finding> {
+        let (target, from) = (self.target, self.from);
+        let addresses = match &self.outcomes[..] {
+            [] => {
+                return vec![Finding::unknown("reach.skipped", format!("{target} was not dialed"))];
+            }
+            [(only, _)] => only.to_string(),
+            all => format!("{} addresses", all.len()),
+        };
+        let summary = format!("{} is reachable at {addresses} from node {from}", self.subject());
+        let reach = Finding::ok("reach", summary);
+        let mut findings = vec![Finding { details: self.vantage().into_iter().collect(), ..reach }];
+        if let Some((address, _)) = self.outcomes.iter().find(|(it, _)| self.is_misexported(it)) {
+            findings.push(Finding { status: Status::Warning, ..self.loopback(address) });
+        }
+        if self.outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Verified) {
+            findings.push(Finding::ok("certificate", format!("{target} proved its identity")));
+        }
+        if self.skipped > 0 {
+            let summary = format!("{} more endpoints of {target} were not dialed", self.skipped);
+            findings.push(Finding::unknown("reach.skipped", summary));
+        }
+        findings
+    }
+
+    fn failure(&self, address: &HostPort, outcome: &Outcome) -> Verdict {
+        let (subject, from, target) = (self.subject(), self.from, self.target);
+        let peer = &*target.peer;
+        let owner = if self.is_local_gateway { "" } else { peer };
+        let at = format!("{subject} at {address}");
+        let unreachable = |code: &str, reason: &str| match self.is_misexported(address) {
+            true => self.loopback(address).detail(format!("From node {from}: {reason}.")),
+            false => Finding::broken(code, format!("node {from} cannot connect to {at}: {reason}"))
+                .actor(owner),
+        };
+        let finding = match outcome {
+            Outcome::Unreachable(reason) => unreachable("reach.failed", reason).detail(
+                "The catalog lists the address as healthy. Check that the program runs, and that \
+                 it listens on the address that it is registered with.",
+            ),
+            Outcome::TimedOut => {
+                unreachable("reach.timeout", &format!("no response within {TIMEOUT:?}")).detail(
+                    format!(
+                        "A firewall or a missing route drops the packets. Allow TCP to {address}."
+                    ),
+                )
+            }
+            Outcome::Untrusted(reason) if self.is_imported_loopback(address) => {
+                self.loopback(address).detail(format!("Another proxy answers there: {reason}."))
+            }
+            Outcome::Untrusted(reason) => Finding::broken(
+                "certificate.untrusted",
+                format!("the certificate of {at} is rejected by node {from}: {reason}"),
+            )
+            .detail("Check that the address and port are those of this service's own sidecar.")
+            .detail("If they are, compare the clocks, and restart it to renew its certificate.")
+            .actor(peer),
+            Outcome::InvalidHandshake(reason) => Finding::broken(
+                "certificate.not-tls",
+                format!("{at} does not speak the mesh's TLS to node {from}: {reason}"),
+            )
+            .detail("Another program may have the port. Stop it, or register another port.")
+            .actor(owner),
+            Outcome::NoHandshake => {
+                let summary =
+                    format!("{at} accepts connections from node {from}, but no handshake");
+                let finding = Finding::broken("reach.no-handshake", summary).actor(owner).detail(
+                    "A gateway does this if it cannot reach the next hop, and a proxy if it has no \
+                     configuration. Run `consul troubleshoot proxy` for it, and check that no \
+                     other program has the port.",
+                );
+                return Verdict::symptom(finding);
+            }
+            Outcome::Alert(alert) => {
+                let summary = format!("{target} rejects the caller's TLS handshake: {alert}");
+                let finding = Finding::broken("certificate.rejected", summary)
+                    .detail(format!("Node {from} dialed {address}."))
+                    .detail("The destination may lack this cluster's CA roots, or a TLS version.");
+                return Verdict::Symptom { finding: finding.actor(peer), may_be_denial: true };
+            }
+            Outcome::Closed | Outcome::Connected | Outcome::Verified => {
+                return Verdict::Symptom { finding: self.closed(address), may_be_denial: true };
+            }
+        };
+        Verdict::Final(finding)
+    }
+
+    fn closed(&self, address: &HostPort) -> Finding {
+        let summary = format!("{} closes the connection after the handshake", self.target);
+        Finding::broken("destination.closed", summary)
+            .detail(format!("Node {} dialed {address}.", self.from))
+            .detail("Either an intention denies the call, or the application is down.")
+            .detail(format!(
+                "In its cluster, run `consul intention check SOURCE {}`, and check that the \
+                 application listens on the sidecar's local_service_port.",
+                quoted(&self.target.service.name)
+            ))
+            .actor(&*self.target.peer)
+    }
+
+    fn loopback(&self, address: &HostPort) -> Finding {
+        let summary = format!("{} is exported with the loopback address {address}", self.target);
+        Finding::broken("import.loopback", summary)
+            .detail("A caller that dials this address reaches its own machine.")
+            .detail("Register the service with a routable address, or export it through a gateway.")
+            .actor(&*self.target.peer)
+    }
+
+    fn is_imported_loopback(&self, address: &HostPort) -> bool {
+        !self.target.is_local() && !self.is_local_gateway && is_loopback(&address.address)
+    }
+
+    fn is_misexported(&self, address: &HostPort) -> bool {
+        self.is_imported_loopback(address) && !self.is_from_loopback
+    }
+
+    fn subject(&self) -> String {
+        match self.is_local_gateway {
+            true => "the local mesh gateway".to_owned(),
+            false => self.target.to_string(),
+        }
+    }
+
+    fn vantage(&self) -> Option<String> {
+        let node = self.source_node.filter(|node| !node.eq_ignore_ascii_case(self.from))?;
+        Some(format!(
+            "The source runs on node {node}, where the network may differ. Run this command \
+             against that node's agent to dial from there."
+        ))
+    }
+}
+
+pub fn is_loopback(host: &str) -> bool {
+    let is_own = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
+}

@@ -1,0 +1,87 @@
+//! The hops of a call that finds its destination by DNS.
+
+use mesh::HostPort;
+use model::{CheckServiceNode, CheckStatus};
+
+use super::{
+    endpoints::failing_checks,
+    target::{Nearby, Target},
+    trail::Verdict,
+};
+use crate::report::{Finding, Status};
+
+/// The secret passes through a pipe, so that it appears in no command line.
+const SET_TOKEN: &str = "consul acl token create -description=DNS -templated-policy=builtin/dns \
+    | awk '$1 == \"SecretID:\" { print $2 }' | consul acl set-agent-token dns -";
+
+/// The access of an agent's DNS token to the destination.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DnsAccess {
+    Allowed,
+    Denied,
+    /// The token was deleted or has expired.
+    UnknownToken,
+}
+
+/// Judges the DNS token of the agent on `node`. A transparent proxy may also be called by another
+/// address, so without `is_required` a fault is only a warning.
+pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) -> Finding {
+    let subject = format!("the DNS token of node {node}");
+    let summary = match access {
+        DnsAccess::Allowed => return Finding::ok("dns", format!("{subject} may read {target}")),
+        DnsAccess::Denied => format!("{subject} may not read {target}, so DNS answers NXDOMAIN"),
+        DnsAccess::UnknownToken => format!("{subject} was deleted or has expired"),
+    };
+    Finding::new(if is_required { Status::Broken } else { Status::Warning }, "dns.token", summary)
+        .detail("DNS uses acl.tokens.dns, or else the default or the anonymous token.")
+        .detail("Set acl.tokens.dns or acl.enable_token_persistence to keep it across restarts.")
+        .command(SET_TOKEN)
+}
+
+/// Returns the addresses that DNS answers with, for the instances that have a port.
+pub fn addresses(instances: &[CheckServiceNode]) -> Vec<HostPort> {
+    let address = |instance: &CheckServiceNode| {
+        let CheckServiceNode { node, service, .. } = instance;
+        let address = if service.address.is_empty() { &node.address } else { &service.address };
+        HostPort { address: address.clone(), port: service.port }
+    };
+    let healthy = instances.iter().filter(|instance| is_healthy(instance));
+    healthy.map(address).filter(|address| address.port != 0).collect()
+}
+
+fn is_healthy(instance: &CheckServiceNode) -> bool {
+    matches!(instance.status(), CheckStatus::Passing | CheckStatus::Warning)
+}
+
+/// Judges the instances of the destination. `nearby.is_complete` must be set only if ACLs hide none
+/// of them.
+pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearby) -> Verdict {
+    let (healthy, total) = (instances.iter().filter(|it| is_healthy(it)).count(), instances.len());
+    if healthy > 0 {
+        let summary = format!("{target} has instances ({healthy} of {total} healthy)");
+        return Verdict::Final(Finding::ok("instances", summary));
+    }
+    if !nearby.is_complete {
+        let subject = format!("the health of {target}");
+        let permission = "service:read on the service, and node:read on all nodes";
+        return Verdict::Final(Finding::needs("instances.hidden", &subject, permission));
+    }
+    if total > 0 {
+        let summary = format!("{target} has no healthy instance");
+        let finding = Finding::broken("instances.unhealthy", summary).actor(&*target.peer);
+        return Verdict::Final(Finding { details: failing_checks(instances), ..finding });
+    }
+    if !target.is_local() {
+        let finding = Finding::broken("import.missing", format!("{target} is not imported"))
+            .detail("The peer must register the service, and export it to this cluster.");
+        return Verdict::symptom(finding.actor(&*target.peer));
+    }
+    let mut finding = nearby.unregistered("destination.missing", target);
+    finding.details.extend(nearby.exporters.iter().map(|peer| {
+        format!(
+            "It is imported from {peer}: look up {}.service.{peer}.peer in the DNS domain.",
+            target.service.name
+        )
+    }));
+    Verdict::Final(finding)
+}

@@ -1,0 +1,60 @@
+//! The hop over the peering through which the destination is imported.
+
+use model::{Str, peering::PeeringState};
+use syntax::{shell::quoted, spelling::closest};
+
+use super::target::Target;
+use crate::report::Finding;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeeringFacts {
+    /// `None` if there is no such peering, or the token may not see it.
+    pub state: Option<PeeringState>,
+    /// Set if the token may read imported services, and so would see the peering.
+    pub is_visible: bool,
+    /// The stream's last problem.
+    pub trouble: Option<String>,
+    /// The names of the partition's peerings, if the token may read them.
+    pub names: Vec<Str>,
+    /// Set if instances of the target are imported.
+    pub has_instances: bool,
+}
+
+pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
+    let peer = &target.peer;
+    let Some(state) = facts.state else {
+        if !facts.is_visible {
+            return Finding::needs("peering.hidden", &format!("peer {peer}"), "peering:read");
+        }
+        let finding = Finding::broken("peering.missing", format!("there is no peer named {peer}"));
+        return match closest(peer, facts.names.iter().map(|name| &**name)) {
+            Some(name) => finding.detail(format!("Did you mean {name}?")),
+            None if facts.names.is_empty() => {
+                finding.detail("Create it with `consul peering generate-token` or `establish`.")
+            }
+            None => finding.detail("List the peers with `consul peering list`."),
+        };
+    };
+    let summary = format!("the peering with {peer} is {state}");
+    let mut finding = match state {
+        PeeringState::Active => return Finding::ok("peering", summary),
+        PeeringState::Deleting | PeeringState::Terminated => {
+            Finding::broken("peering.ended", summary)
+                .detail("It was deleted. Peer the clusters again with a new peering token.")
+        }
+        // Proxies keep calling the instances that were last imported.
+        _ if facts.has_instances => Finding::warning("peering.stale", summary)
+            .detail(format!("The addresses and health of {target} may be out of date.")),
+        _ => Finding::broken("peering.down", summary)
+            .detail(format!("No instance of {} was imported.", target.service.name)),
+    };
+    finding.details.extend(facts.trouble.iter().map(|trouble| format!("Last error: {trouble}")));
+    let partition = match &*target.service.tenancy.partition {
+        model::tenancy::DEFAULT => String::new(),
+        partition => format!(" -partition={}", quoted(partition)),
+    };
+    finding.detail(format!(
+        "For the cause and the fix, run `consul peering doctor{partition} -name={}`.",
+        quoted(peer)
+    ))
+}

@@ -1,0 +1,146 @@
+//! The branches that routes, splits and failover give to an upstream.
+
+use mesh::plan::{Cluster, Discovery, Forwarding, Plan, Route};
+use model::{Str, config_entry::HttpRouteMatch};
+
+use super::target::Target;
+use crate::report::Finding;
+
+/// The weight of a split that takes all of a route's requests.
+const FULL_WEIGHT: u32 = 10_000;
+
+/// The clusters that serve one share of the calls.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Branch {
+    /// The share in words, such as `10% of requests`. Empty for all calls.
+    pub share: String,
+    /// In failover order. Never empty.
+    pub members: Vec<Member>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    pub cluster: Cluster,
+    /// `None` for a cluster that cannot be called and names no known service.
+    pub target: Option<Target>,
+}
+
+impl Member {
+    /// Resolves the cluster's target. A cluster that cannot be called has only a description, which
+    /// is looked up in `known`.
+    fn new(cluster: &Cluster, known: &[Target]) -> Self {
+        let is_described =
+            |target: &&Target| target.to_string().eq_ignore_ascii_case(&cluster.description);
+        let target = match &cluster.discovery {
+            Discovery::Query(query) => Target::of_query(query),
+            _ => known.iter().find(is_described).cloned(),
+        };
+        Self { cluster: cluster.clone(), target }
+    }
+
+    pub fn is_for(&self, target: &Target) -> bool {
+        self.target.as_ref().is_some_and(|own| own.is_same(target))
+    }
+}
+
+impl Branch {
+    /// Returns the lines that tie a fault of this branch to the call for `destination`.
+    pub fn context(&self, destination: &Target) -> Vec<String> {
+        let share = if self.share.is_empty() { "calls" } else { self.share.as_str() };
+        let is_plain = |first: &Member| {
+            self.share.is_empty() && (first.target.is_none() || first.is_for(destination))
+        };
+        let first = self.members.first().filter(|first| !is_plain(first));
+        let line = |first: &Member| {
+            format!(
+                "The discovery chain of {destination} sends {share} to {}.",
+                first.cluster.description
+            )
+        };
+        first.map(line).into_iter().collect()
+    }
+
+    fn describe(&self) -> String {
+        let names: Vec<&str> = self.members.iter().map(|it| &*it.cluster.description).collect();
+        let share = if self.share.is_empty() { "all calls" } else { self.share.as_str() };
+        format!("{share} to {}", names.join(", failing over to "))
+    }
+}
+
+/// Lists the branches of a filter chain. `known` holds the targets of the discovery chain.
+pub fn branches(plan: &Plan, forwarding: &Forwarding, known: &[Target]) -> Vec<Branch> {
+    let branch = |share: String, name: &Str| {
+        let cluster = plan.clusters.get(name)?;
+        let members: Vec<Member> = match &cluster.discovery {
+            Discovery::Failover(names) => {
+                let clusters = names.iter().filter_map(|name| plan.clusters.get(name));
+                clusters.map(|cluster| Member::new(cluster, known)).collect()
+            }
+            _ => vec![Member::new(cluster, known)],
+        };
+        (!members.is_empty()).then_some(Branch { share, members })
+    };
+    match forwarding {
+        Forwarding::Closed { .. } => Vec::new(),
+        Forwarding::Tcp { cluster, .. } => branch(String::new(), cluster).into_iter().collect(),
+        Forwarding::Http(http) => {
+            let mut found = Vec::new();
+            for host in &http.virtual_hosts {
+                for (index, route) in host.routes.iter().enumerate() {
+                    let shares =
+                        route.clusters.iter().map(|to| (share(route, index, to.weight), to));
+                    found.extend(shares.filter_map(|(share, to)| branch(share, &to.cluster)));
+                    // The first match applies, so later routes get no requests.
+                    if route.matching == HttpRouteMatch::default() {
+                        break;
+                    }
+                }
+            }
+            found
+        }
+    }
+}
+
+fn share(route: &Route, index: usize, weight: u32) -> String {
+    let matching = &route.matching;
+    let mut paths = [&matching.path_exact, &matching.path_prefix, &matching.path_regex].into_iter();
+    let requests = match paths.find(|path| !path.is_empty()) {
+        Some(path) => format!("requests for {path}"),
+        None if *matching != HttpRouteMatch::default() => format!("requests of Routes[{index}]"),
+        None if index > 0 => "other requests".to_owned(),
+        None if weight == FULL_WEIGHT => return String::new(),
+        None => "requests".to_owned(),
+    };
+    match weight {
+        FULL_WEIGHT => requests,
+        _ => format!("{}% of {requests}", f64::from(weight) / 100.0),
+    }
+}
+
+/// Describes the routing, unless all calls simply go to the destination.
+pub fn describe(destination: &Target, branches: &[Branch]) -> Option<Finding> {
+    let is_plain = |branch: &Branch| match &branch.members[..] {
+        [only] => branch.share.is_empty() && (only.target.is_none() || only.is_for(destination)),
+        _ => false,
+    };
+    if branches.iter().all(is_plain) {
+        return None;
+    }
+    let finding = Finding::ok("route", format!("the discovery chain of {destination} sends"));
+    Some(Finding { details: branches.iter().map(Branch::describe).collect(), ..finding })
+}
+
+/// Reports a member that failover passes over, or could not use if it had to.
+pub fn failover_warning(member: &Member, active: &Member, is_standby: bool, why: &str) -> Finding {
+    let (member, active) = (&member.cluster.description, &active.cluster.description);
+    match is_standby {
+        true => Finding::warning(
+            "route.failover-unusable",
+            format!("calls could not fail over to {member}: {why}"),
+        ),
+        false => Finding::warning(
+            "route.failed-over",
+            format!("calls fail over to {active}, because {member} cannot be called: {why}"),
+        ),
+    }
+}

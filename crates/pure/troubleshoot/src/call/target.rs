@@ -1,0 +1,156 @@
+//! The local or imported service that a call goes to, and the names that it is mistaken for.
+
+use std::fmt;
+
+use mesh::plan::EndpointsQuery;
+use model::{
+    Scope, Str, Tenancy, intention::Service, mesh::discovery_chain::ChainTarget,
+    service_list::is_same_service, tenancy::DEFAULT,
+};
+use serde_json::json;
+use syntax::{shell::quoted, spelling::closest};
+
+use crate::report::Finding;
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Target {
+    /// Empty for the local cluster.
+    pub peer: Str,
+    /// For an imported service, the partition is the local one that holds the peering.
+    pub service: Service,
+}
+
+impl Target {
+    pub fn new(peer: &str, tenancy: Tenancy, name: &Str) -> Self {
+        let service = Service { name: name.clone(), tenancy };
+        Self { peer: peer.to_ascii_lowercase().into(), service }
+    }
+
+    pub fn local(service: &Service) -> Self {
+        Self { peer: Str::default(), service: service.clone() }
+    }
+
+    pub fn of_chain(target: &ChainTarget) -> Self {
+        let (partition, namespace) = (target.partition.clone(), target.namespace.clone());
+        Self::new(&target.peer, Tenancy { partition, namespace }, &target.service)
+    }
+
+    pub(super) fn of_query(query: &EndpointsQuery) -> Option<Self> {
+        match query {
+            EndpointsQuery::Connect { scope, namespace, name, .. }
+            | EndpointsQuery::LocalGateways { scope, namespace, name }
+            | EndpointsQuery::Prepared { scope, namespace, name, .. } => {
+                let (partition, namespace) = (scope.partition.clone(), namespace.clone());
+                Some(Self::new(&scope.peer, Tenancy { partition, namespace }, name))
+            }
+            EndpointsQuery::Service { .. } | EndpointsQuery::Servers => None,
+        }
+    }
+
+    pub fn is_local(&self) -> bool {
+        self.peer.is_empty()
+    }
+
+    pub fn scope(&self) -> Scope {
+        Scope::peer(&self.service.tenancy.partition, &self.peer)
+    }
+
+    /// Returns the query for the addresses of all of the service's sidecars or remote gateways.
+    pub fn endpoints_query(&self) -> EndpointsQuery {
+        EndpointsQuery::Connect {
+            scope: self.scope(),
+            namespace: self.service.tenancy.namespace.clone(),
+            name: self.service.name.clone(),
+            filter: Str::default(),
+            only_passing: false,
+        }
+    }
+
+    /// Compares the names as the catalog does, without regard to case.
+    pub fn is_same(&self, other: &Self) -> bool {
+        self.peer.eq_ignore_ascii_case(&other.peer)
+            && self.service.tenancy == other.service.tenancy
+            && is_same_service(&self.service.name, &other.service.name)
+    }
+
+    /// Returns the name as an argument of `consul troubleshoot call`.
+    pub fn argument(&self) -> String {
+        match self.is_local() {
+            true => quoted(&self.qualified_name()),
+            false => quoted(&format!("peer:{}/{}", self.peer, self.qualified_name())),
+        }
+    }
+
+    fn qualified_name(&self) -> String {
+        let Service { name, tenancy } = &self.service;
+        let partition = if self.is_local() { &*tenancy.partition } else { DEFAULT };
+        match (partition, &*tenancy.namespace) {
+            (DEFAULT, DEFAULT) => name.to_string(),
+            (DEFAULT, namespace) => format!("{namespace}/{name}"),
+            (partition, namespace) => format!("{partition}/{namespace}/{name}"),
+        }
+    }
+}
+
+/// Formats as the description of a plan's cluster: `db`, or `db at peer east`.
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.qualified_name())?;
+        if self.is_local() { Ok(()) } else { write!(f, " at peer {}", self.peer) }
+    }
+}
+
+/// The services in a target's namespace that it may have been mistaken for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Nearby {
+    /// The peers from which a service of the target's name is imported.
+    pub exporters: Vec<Str>,
+    /// The names of the local services that the token may read.
+    pub local_names: Vec<Str>,
+    /// Set if ACLs cannot have hidden a local service of the target's name.
+    pub is_complete: bool,
+}
+
+impl Nearby {
+    /// Returns `true` if it is certain that no local service has this name.
+    pub(super) fn lacks(&self, name: &str) -> bool {
+        self.is_complete && !self.local_names.iter().any(|other| is_same_service(other, name))
+    }
+
+    pub(super) fn unregistered(&self, code: &str, target: &Target) -> Finding {
+        let finding = Finding::broken(code, format!("{target} is not registered"));
+        match closest(&target.service.name, self.local_names.iter().map(|name| &**name)) {
+            Some(name) => finding.detail(format!("Did you mean {name}?")),
+            None => finding.detail("Register it with `consul services register`."),
+        }
+    }
+
+    /// Reports an upstream that names a local service, although `imported` is meant.
+    pub(super) fn peer_omitted(&self, imported: &Target) -> Finding {
+        let (peer, Service { name, tenancy }) = (&imported.peer, &imported.service);
+        let summary = format!("{name} is imported from {peer}: set destination_peer");
+        let finding = Finding::broken("upstream.peer-omitted", summary).detail(format!(
+            "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, \
+             and register the source again."
+        ));
+        // A redirect would take the callers of a local service of that name too.
+        if !self.lacks(name) {
+            return finding;
+        }
+        let entry = json!({
+            "Kind": "service-resolver", "Name": name,
+            "Redirect": {"Service": name, "Peer": peer},
+        });
+        let flags = [("partition", &tenancy.partition), ("namespace", &tenancy.namespace)];
+        let flags = flags.iter().filter(|(_, value)| &***value != DEFAULT);
+        let flags: Vec<String> =
+            flags.map(|(flag, value)| format!("-{flag}={} ", quoted(value))).collect();
+        finding.detail(format!("The command instead redirects every caller of {name}.")).command(
+            format!(
+                "printf %s {} | consul config write {}-cas -modify-index=0 -",
+                quoted(&entry.to_string()),
+                flags.concat()
+            ),
+        )
+    }
+}

@@ -1,0 +1,86 @@
+//! Reachability and certificates.
+
+use mesh::HostPort;
+
+use super::cluster::target;
+use crate::call::{
+    Target,
+    dial::{Dials, Outcome},
+};
+use crate::report::{Finding, Status};
+
+fn dials<'d>(target: &'d Target, address: &str, outcomes: &[Outcome]) -> Dials<'d> {
+    let address = HostPort { address: address.into(), port: 21000 };
+    Dials {
+        target,
+        is_local_gateway: false,
+        from: "node-1",
+        is_from_loopback: false,
+        source_node: Some("node-1"),
+        outcomes: outcomes.iter().map(|outcome| (address.clone(), outcome.clone())).collect(),
+        skipped: 0,
+    }
+}
+
+fn findings(dials: &Dials<'_>) -> Vec<Finding> {
+    dials.verdicts().iter().map(|verdict| verdict.finding().clone()).collect()
+}
+
+#[test]
+fn each_failure_has_its_own_code_and_names_the_dialing_node() {
+    let api = target("east", "api");
+    for (outcome, code) in [
+        (Outcome::Unreachable("refused".into()), "reach.failed"),
+        (Outcome::TimedOut, "reach.timeout"),
+        (Outcome::NoHandshake, "reach.no-handshake"),
+        (Outcome::InvalidHandshake("corrupt".into()), "certificate.not-tls"),
+        (Outcome::Untrusted("UnknownIssuer".into()), "certificate.untrusted"),
+        (Outcome::Alert("UnknownCA".into()), "certificate.rejected"),
+        (Outcome::Closed, "destination.closed"),
+    ] {
+        let finding = findings(&dials(&api, "10.0.0.2", &[Outcome::Verified, outcome])).remove(0);
+        assert_eq!((&*finding.code, finding.status), (code, Status::Broken));
+        assert_eq!(finding.actor, "east");
+        let text = format!("{} {}", finding.summary, finding.details.concat());
+        assert!(text.contains("node-1") && text.contains("1 of the 2 endpoints"), "{text}");
+    }
+}
+
+#[test]
+fn blames_an_exported_loopback_address() {
+    let api = target("east", "api");
+    let code = |outcome, is_from_loopback| {
+        let dials = Dials { is_from_loopback, ..dials(&api, "127.0.0.1", &[outcome]) };
+        findings(&dials).into_iter().find(|it| it.status != Status::Ok).map(|it| it.code)
+    };
+    let loopback = Some("import.loopback".to_owned());
+    assert_eq!(code(Outcome::Untrusted("UnknownIssuer".into()), true), loopback);
+    assert_eq!(code(Outcome::Unreachable("refused".into()), false), loopback);
+    assert_eq!(code(Outcome::Verified, false), loopback);
+    // Two clusters on one machine call each other through loopback addresses.
+    assert_eq!(code(Outcome::Verified, true), None);
+    assert_eq!(code(Outcome::Unreachable("refused".into()), true).unwrap(), "reach.failed");
+}
+
+#[test]
+fn vouches_only_for_what_was_dialed() {
+    let api = target("", "api");
+    let verified = dials(&api, "10.0.0.2", &[Outcome::Verified]);
+    assert_eq!(findings(&verified).len(), 2);
+    assert_eq!(findings(&dials(&api, "10.0.0.2", &[Outcome::Connected])).len(), 1);
+    assert_eq!(Status::of(&findings(&dials(&api, "10.0.0.2", &[]))), Status::Unknown);
+    assert_eq!(Status::of(&findings(&Dials { skipped: 1, ..verified.clone() })), Status::Unknown);
+    let elsewhere = findings(&Dials { source_node: Some("node-2"), ..verified });
+    assert!(elsewhere[0].details[0].contains("runs on node node-2"), "{elsewhere:?}");
+}
+
+#[test]
+fn local_gateway_is_this_clusters_to_fix() {
+    let api = target("east", "api");
+    let through =
+        |outcome| Dials { is_local_gateway: true, ..dials(&api, "127.0.0.1", &[outcome]) };
+    let finding = findings(&through(Outcome::TimedOut)).remove(0);
+    assert_eq!((&*finding.code, &*finding.actor), ("reach.timeout", ""));
+    assert!(through(Outcome::NoHandshake).is_stuck_at_gateway());
+    assert!(!through(Outcome::TimedOut).is_stuck_at_gateway());
+}

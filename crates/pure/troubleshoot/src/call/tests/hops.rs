@@ -1,0 +1,124 @@
+//! The source, the peering, DNS, and the trail of findings.
+
+use model::{intention::Service, peering::PeeringState};
+use serde_json::json;
+
+use super::cluster::{Cluster, nearby, target};
+use crate::call::{
+    CallRequest, Nearby, Stopped, Trail,
+    dns::{self, DnsAccess},
+    explain,
+    peering::{self, PeeringFacts},
+    source::{self, MAX_SIDECARS, SourceFacts},
+};
+use crate::report::{Finding, Status};
+
+fn request() -> CallRequest {
+    CallRequest::new(Service::in_default_tenancy("web"), target("east", "api"))
+}
+
+fn codes(findings: &[Finding]) -> Vec<&str> {
+    findings.iter().map(|finding| finding.code.as_str()).collect()
+}
+
+#[test]
+fn trail_ends_at_the_first_broken_hop() {
+    let mut trail = Trail::default();
+    let findings = [
+        Finding::ok("a", ""),
+        Finding::ok("a", ""),
+        Finding::unknown("b", ""),
+        Finding::broken("c", ""),
+    ];
+    assert_eq!(trail.extend(findings), Err(Stopped));
+    assert_eq!(trail.push(Finding::ok("d", "")), Err(Stopped));
+    let report = trail.into_report(&request());
+    assert_eq!((codes(&report.findings), report.status), (vec!["a", "b", "c"], Status::Broken));
+    assert_eq!(report.destination, "api at peer east");
+    assert_eq!(Trail::default().into_report(&request()).status, Status::Unknown);
+}
+
+#[test]
+fn symptom_gives_way_only_to_a_cause_that_can_produce_it() {
+    let symptom = || Finding::broken("symptom", "no healthy instance");
+    let hops = |last: Finding| vec![Finding::ok("export", ""), last];
+    let explained = explain(symptom(), false, hops(Finding::broken("sidecar.down", "")));
+    assert_eq!(codes(&explained), ["sidecar.down"]);
+    assert_eq!(explained[0].details, ["Effect on the caller: no healthy instance."]);
+
+    let denied = || hops(Finding::broken("intention.denied", ""));
+    assert_eq!(codes(&explain(symptom(), false, denied())), ["symptom"]);
+    assert_eq!(codes(&explain(symptom(), true, denied())), ["intention.denied"]);
+    let unasked = explain(symptom(), true, hops(Finding::unknown("destination.unchecked", "")));
+    assert_eq!(codes(&unasked), ["destination.unchecked", "symptom"]);
+}
+
+#[test]
+fn absent_sidecar_is_broken_unless_acls_may_hide_it() {
+    let mut cluster = Cluster::with_upstreams(&json!([]));
+    cluster.register(&json!({"ID": "web", "Service": "web", "Port": 80}), "passing");
+    let judge = |facts: SourceFacts| {
+        let finding = source::check(&request(), "node-1", facts).0.remove(0);
+        (finding.code, finding.status)
+    };
+    let registered =
+        SourceFacts { instances: cluster.instances("web", false), ..Default::default() };
+    assert_eq!(judge(SourceFacts::default()), ("source.missing".into(), Status::Broken));
+    assert_eq!(judge(registered.clone()), ("source.no-sidecar".into(), Status::Broken));
+    let filtered = SourceFacts { may_be_filtered: true, ..registered };
+    assert_eq!(judge(filtered), ("source.hidden".into(), Status::Unknown));
+}
+
+#[test]
+fn sidecars_beyond_the_limit_are_unknown() {
+    let sidecar = Cluster::with_upstreams(&json!([])).instances("web", true).remove(0);
+    let facts = SourceFacts { proxies: vec![sidecar; MAX_SIDECARS + 1], ..Default::default() };
+    let (findings, sidecars) = source::check(&request(), "node-1", facts.clone());
+    assert_eq!((Status::of(&findings), sidecars.len()), (Status::Unknown, MAX_SIDECARS));
+    let elsewhere = CallRequest { node: "node-2".into(), ..request() };
+    assert_eq!(codes(&source::check(&elsewhere, "node-1", facts).0), ["source.missing"]);
+}
+
+#[test]
+fn closed_public_listener_does_not_stop_outbound_calls() {
+    let findings = ["proxy.closed", "proxy.never-connected"].map(|code| Finding::broken(code, ""));
+    let adapted = source::outbound(findings.to_vec(), true);
+    assert_eq!((adapted[0].status, adapted[1].status), (Status::Warning, Status::Broken));
+    assert!(adapted[1].details[0].contains("ACLs may hide"));
+}
+
+#[test]
+fn failing_peering_breaks_the_call_only_without_imports() {
+    let judge = |state, has_instances, is_visible| {
+        let facts = PeeringFacts { state, has_instances, is_visible, ..PeeringFacts::default() };
+        peering::check(&target("east", "api"), &facts).status
+    };
+    assert_eq!(judge(Some(PeeringState::Active), false, true), Status::Ok);
+    assert_eq!(judge(Some(PeeringState::Failing), true, true), Status::Warning);
+    assert_eq!(judge(Some(PeeringState::Failing), false, true), Status::Broken);
+    assert_eq!(judge(Some(PeeringState::Terminated), true, true), Status::Broken);
+    assert_eq!(judge(None, false, true), Status::Broken);
+    assert_eq!(judge(None, false, false), Status::Unknown);
+}
+
+#[test]
+fn dns_token_is_broken_only_if_the_call_needs_dns() {
+    let judge = |access, is_required| dns::token(&target("", "api"), "n", access, is_required);
+    let denied = judge(DnsAccess::Denied, true);
+    assert!(denied.is_broken() && denied.summary.contains("NXDOMAIN"), "{denied:?}");
+    assert!(denied.commands[0].ends_with("| consul acl set-agent-token dns -"));
+    assert_eq!(judge(DnsAccess::UnknownToken, false).status, Status::Warning);
+    assert_eq!(judge(DnsAccess::Allowed, true).status, Status::Ok);
+}
+
+#[test]
+fn dns_call_reports_the_failing_check_and_dials_nothing() {
+    let mut cluster = Cluster::with_upstreams(&json!([]));
+    cluster.register(&json!({"ID": "api", "Service": "api", "Port": 80}), "critical");
+    let (api, instances) = (target("", "api"), cluster.instances("api", false));
+    let verdict = dns::instances(&api, &instances, &nearby(&["api"], &[]));
+    let detail = r#"api on node node-1: check "alive" is critical: kernel upgrade"#;
+    assert_eq!(verdict.finding().details, [detail]);
+    assert!(dns::addresses(&instances).is_empty());
+    assert_eq!(dns::instances(&api, &[], &Nearby::default()).finding().status, Status::Unknown);
+}

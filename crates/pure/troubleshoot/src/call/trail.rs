@@ -1,0 +1,139 @@
+//! The request for a trace, the findings along its path, and its report.
+
+use model::{Str, intention::Service};
+use serde::{Deserialize, Serialize};
+
+use super::target::Target;
+use crate::report::{Finding, Status};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CallRequest {
+    pub source: Service,
+    /// The peer in which the source runs. If set, only the destination's hops can be checked.
+    pub source_peer: Str,
+    pub destination: Target,
+    /// Restricts the source to its instances on one node. Empty for all nodes.
+    pub node: Str,
+    /// Set for a source that resolves the destination by DNS and connects without a sidecar.
+    pub uses_dns: bool,
+}
+
+impl CallRequest {
+    /// Creates a request for a call through the mesh, from every instance of the source.
+    pub fn new(source: Service, destination: Target) -> Self {
+        let (source_peer, node) = (Str::default(), Str::default());
+        Self { source, source_peer, destination, node, uses_dns: false }
+    }
+
+    pub fn source_target(&self) -> Target {
+        Target { peer: self.source_peer.clone(), service: self.source.clone() }
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct CallReport {
+    pub source: String,
+    pub destination: String,
+    pub status: Status,
+    /// In the order of the path. Only the last can be broken.
+    pub findings: Vec<Finding>,
+}
+
+/// The judgement of one hop.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Final(Finding),
+    /// A broken hop whose cause is probably at the destination. See [`explain`].
+    Symptom {
+        finding: Finding,
+        /// Set if an intention can have this effect.
+        may_be_denial: bool,
+    },
+}
+
+impl Verdict {
+    pub(super) const fn symptom(finding: Finding) -> Self {
+        Self::Symptom { finding, may_be_denial: false }
+    }
+
+    pub const fn finding(&self) -> &Finding {
+        match self {
+            Self::Final(finding) | Self::Symptom { finding, .. } => finding,
+        }
+    }
+
+    /// Adds details if the hop is not OK.
+    #[must_use]
+    pub fn with_context(mut self, lines: &[String]) -> Self {
+        let (Self::Final(finding) | Self::Symptom { finding, .. }) = &mut self;
+        if finding.status != Status::Ok {
+            finding.details.extend_from_slice(lines);
+        }
+        self
+    }
+}
+
+/// Returns the findings that stand for a symptom: the destination's hops up to its cause, or, if
+/// they show none, those that are in doubt followed by the symptom itself.
+pub fn explain(symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
+    let is_possible = |hop: &Finding| may_be_denial || !hop.code.starts_with("intention");
+    hops.retain(|hop| is_possible(hop) && hop.status != Status::Ok);
+    let Some(cause) = hops.iter_mut().find(|hop| hop.is_broken()) else {
+        hops.push(symptom);
+        return hops;
+    };
+    cause.details.push(format!("Effect on the caller: {}.", symptom.summary));
+    hops
+}
+
+/// The signal that a trace cannot go on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stopped;
+
+/// The findings of a trace so far.
+#[derive(Debug, Default)]
+pub struct Trail {
+    findings: Vec<Finding>,
+}
+
+impl Trail {
+    /// Adds a finding, unless another branch of the path has already added it.
+    ///
+    /// # Errors
+    /// Fails if this finding or an earlier one is broken.
+    pub fn push(&mut self, finding: Finding) -> Result<(), Stopped> {
+        if !self.is_broken() && !self.findings.contains(&finding) {
+            self.findings.push(finding);
+        }
+        if self.is_broken() { Err(Stopped) } else { Ok(()) }
+    }
+
+    /// Adds findings up to the first broken one.
+    ///
+    /// # Errors
+    /// See [`Self::push`].
+    pub fn extend(&mut self, findings: impl IntoIterator<Item = Finding>) -> Result<(), Stopped> {
+        findings.into_iter().try_for_each(|finding| self.push(finding))
+    }
+
+    /// Adds the finding that ends the trace, whether or not it is broken.
+    pub fn stop(&mut self, finding: Finding) -> Stopped {
+        self.push(finding).err().unwrap_or(Stopped)
+    }
+
+    fn is_broken(&self) -> bool {
+        self.findings.last().is_some_and(Finding::is_broken)
+    }
+
+    pub fn into_report(self, request: &CallRequest) -> CallReport {
+        let status =
+            if self.findings.is_empty() { Status::Unknown } else { Status::of(&self.findings) };
+        CallReport {
+            source: request.source_target().to_string(),
+            destination: request.destination.to_string(),
+            status,
+            findings: self.findings,
+        }
+    }
+}

@@ -1,0 +1,217 @@
+//! The hop from the source's sidecar to the upstream that leads to the destination.
+
+use std::net::IpAddr;
+
+use mesh::{
+    Sidecar, UpstreamSpec,
+    plan::{ChainMatch, Direction, FilterChain, Forwarding, Plan},
+};
+use model::{
+    CheckServiceNode, Str, Tenancy,
+    catalog::Upstream,
+    mesh::proxy_status::{ConfigState, ProxyStatus},
+    service_list::is_same_service,
+};
+use syntax::spelling::closest;
+
+use super::{
+    route::{Branch, branches},
+    target::{Nearby, Target},
+    trail::Verdict,
+};
+use crate::report::Finding;
+
+/// Maximum number of upstreams that a finding lists.
+const MAX_LISTED: usize = 10;
+
+#[derive(Clone, Copy, Debug)]
+pub struct UpstreamFacts<'f> {
+    pub sidecar: &'f CheckServiceNode,
+    pub plan: &'f Plan,
+    pub destination: &'f Target,
+    /// The destination, and the targets of its discovery chain.
+    pub known: &'f [Target],
+    /// The destination's address for transparent proxies.
+    pub virtual_ip: Option<IpAddr>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Found {
+    pub finding: Finding,
+    pub branches: Vec<Branch>,
+    /// The address of the upstream's listener; `None` for a transparent proxy.
+    pub listener: Option<String>,
+}
+
+impl Found {
+    /// Reports the upstream as broken if the proxy has rejected its listener. A rejection names its
+    /// resource only in the proxy's own message.
+    pub fn rejection(&self, status: &ProxyStatus) -> Option<Finding> {
+        let address = self.listener.as_deref().filter(|_| status.state == ConfigState::Rejected)?;
+        let names_listener = |text: &&String| {
+            let mut rests = text.split(address).skip(1);
+            rests.any(|rest| !rest.starts_with(|letter: char| letter.is_ascii_digit()))
+        };
+        let last = status.last_rejection.iter().map(|rejection| &rejection.message);
+        let message = status.problem.iter().chain(last).find(names_listener)?;
+        let summary = format!("the sidecar cannot listen on {address}");
+        let advice = "Free the port, or give the upstream another local_bind_port.";
+        Some(Finding::broken("upstream.rejected", summary).detail(message.as_str()).detail(advice))
+    }
+}
+
+/// A filter chain through which the application makes calls.
+struct Entrance<'p> {
+    /// `None` for the transparent listener.
+    upstream: Option<UpstreamSpec>,
+    chain: &'p FilterChain,
+}
+
+impl<'f> UpstreamFacts<'f> {
+    /// Finds the upstream for the destination, or else one whose discovery chain leads to it.
+    pub fn find(&self) -> Option<Found> {
+        let entrances = self.entrances();
+        let branches_of = |it: &Entrance<'_>| branches(self.plan, &it.chain.forwarding, self.known);
+        let named: Vec<&Entrance<'_>> = entrances.iter().filter(|it| self.is_named(it)).collect();
+        if let Some(first) = named.first() {
+            return Some(self.found(first, named.iter().flat_map(|it| branches_of(it)).collect()));
+        }
+        entrances.iter().find_map(|entrance| {
+            let mut branches = branches_of(entrance);
+            for branch in &mut branches {
+                branch.members.retain(|member| member.is_for(self.destination));
+                branch.share.clear();
+            }
+            branches.retain(|branch| !branch.members.is_empty());
+            branches.dedup();
+            (!branches.is_empty()).then(|| self.found(entrance, branches))
+        })
+    }
+
+    fn entrances(&self) -> Vec<Entrance<'f>> {
+        let sidecar = Sidecar::from_registration(&self.sidecar.node, &self.sidecar.service);
+        let upstreams = sidecar.map(|sidecar| sidecar.upstreams).unwrap_or_default();
+        let mut entrances = Vec::new();
+        for listener in self.plan.listeners.iter().filter(|it| it.direction == Direction::Outbound)
+        {
+            let upstream = upstreams.iter().find(|upstream| upstream.listen == listener.address);
+            let chains = listener.filter_chains.iter();
+            entrances.extend(chains.map(|chain| Entrance { upstream: upstream.cloned(), chain }));
+        }
+        entrances
+    }
+
+    fn is_named(&self, entrance: &Entrance<'_>) -> bool {
+        match (&entrance.upstream, &entrance.chain.matching) {
+            (Some(upstream), _) => target_of(upstream).is_same(self.destination),
+            (None, ChainMatch::Destination { addresses, .. }) => {
+                self.virtual_ip.is_some_and(|address| addresses.contains(&address))
+            }
+            (None, _) => false,
+        }
+    }
+
+    fn found(&self, entrance: &Entrance<'_>, branches: Vec<Branch>) -> Found {
+        let (source, destination) = (&self.plan.service, self.destination);
+        let way = match &entrance.upstream {
+            Some(upstream) => format!("through upstream {upstream} on {}", upstream.listen),
+            None => "through its transparent proxy".to_owned(),
+        };
+        let finding = match &entrance.chain.forwarding {
+            Forwarding::Closed { reason } => Finding::broken(
+                "upstream.closed",
+                format!("the sidecar of {source} refuses calls to {destination}: {reason}"),
+            ),
+            _ => Finding::ok("upstream", format!("{source} calls {destination} {way}")),
+        };
+        let listener = entrance.upstream.as_ref().map(|upstream| upstream.listen.to_string());
+        Found { finding, branches, listener }
+    }
+
+    /// Explains that [`Self::find`] found nothing.
+    pub fn missing(&self, nearby: &Nearby) -> Verdict {
+        let (destination, name) = (self.destination, &self.destination.service.name);
+        let CheckServiceNode { node, service, .. } = self.sidecar;
+        let sidecar = format!("{} on node {}", service.id, node.node);
+        let upstreams = service.proxy.upstreams.iter().filter(|it| !it.centrally_configured);
+        let listed: Vec<Target> = upstreams.map(|it| self.registered_target(it)).collect();
+        let is_transparent = self.entrances().iter().any(|it| it.upstream.is_none());
+        if is_transparent && !(destination.is_local() && nearby.lacks(name)) {
+            let summary = format!("the transparent proxy {sidecar} has no route to {destination}");
+            let finding = Finding::broken("upstream.no-route", summary).detail(
+                "It has routes to imported services, and to local services that have a sidecar \
+                 and that an intention allows it to call.",
+            );
+            return Verdict::Symptom { finding, may_be_denial: true };
+        }
+        if listed.iter().any(|target| target.is_same(destination)) && !is_transparent {
+            let summary = format!("upstream {destination} of {sidecar} has no listener");
+            return Verdict::Final(Finding::broken("upstream.no-listener", summary).detail(
+                "Set a local_bind_port that no other upstream has. Only Envoy in transparent mode \
+                 needs none.",
+            ));
+        }
+        let mut namesakes = listed.iter().filter(|it| is_same_service(&it.service.name, name));
+        let namesake = namesakes.find(|it| !it.is_same(destination));
+        Verdict::Final(match namesake {
+            Some(other) if other.is_local() && other.service == destination.service => {
+                nearby.peer_omitted(destination)
+            }
+            Some(other) => {
+                let summary = format!("{sidecar} has an upstream for {other}, not {destination}");
+                Finding::broken("upstream.other-target", summary)
+                    .detail("Correct its destination_peer, _namespace or _partition.")
+                    .detail(format!("To trace that upstream, name {}.", other.argument()))
+            }
+            None if destination.is_local() && nearby.lacks(name) && nearby.exporters.is_empty() => {
+                nearby.unregistered("destination.missing", destination)
+            }
+            None => self.no_upstream(&sidecar, &listed, nearby),
+        })
+    }
+
+    fn no_upstream(&self, sidecar: &str, listed: &[Target], nearby: &Nearby) -> Finding {
+        let Target { peer, service } = self.destination;
+        let summary = format!("{sidecar} has no upstream for {}", self.destination);
+        let mut finding = Finding::broken("upstream.missing", summary);
+        let names = listed.iter().map(|target| &*target.service.name);
+        if let Some(name) = closest(&service.name, names) {
+            finding = finding.detail(format!("Its upstream {name} may be a misspelling."));
+        } else if !listed.is_empty() {
+            let names: Vec<String> =
+                listed.iter().take(MAX_LISTED).map(Target::to_string).collect();
+            let more = if listed.len() > MAX_LISTED { ", and more" } else { "" };
+            finding = finding.detail(format!("Its upstreams are: {}{more}.", names.join(", ")));
+        }
+        let exporter = nearby.exporters.first().filter(|_| nearby.lacks(&service.name));
+        let peer = if peer.is_empty() { exporter.unwrap_or(peer) } else { peer };
+        let (own, tenancy) = (&self.plan.tenancy, &service.tenancy);
+        let fields = [
+            ("name", &service.name, true),
+            ("peer", peer, !peer.is_empty()),
+            ("namespace", &tenancy.namespace, tenancy.namespace != own.namespace),
+            ("partition", &tenancy.partition, tenancy.partition != own.partition),
+        ];
+        let fields = fields.iter().filter(|(_, _, is_needed)| *is_needed);
+        let fields: Vec<String> =
+            fields.map(|(key, value, _)| format!("destination_{key} = {value:?}")).collect();
+        finding.detail(format!(
+            "Add {{ {}, local_bind_port = PORT }} to the upstreams of its definition, and run \
+             `consul services register` or `consul reload` on that node.",
+            fields.join(", ")
+        ))
+    }
+
+    fn registered_target(&self, upstream: &Upstream) -> Target {
+        let or = |name: &Str, own: &Str| if name.is_empty() { own } else { name }.clone();
+        let tenancy = Tenancy {
+            partition: or(&upstream.destination_partition, &self.plan.tenancy.partition),
+            namespace: or(&upstream.destination_namespace, &self.plan.tenancy.namespace),
+        };
+        Target::new(&upstream.destination_peer, tenancy, &upstream.destination_name)
+    }
+}
+
+fn target_of(upstream: &UpstreamSpec) -> Target {
+    Target::new(&upstream.peer, upstream.tenancy.clone(), &upstream.name)
+}

@@ -1,0 +1,59 @@
+//! Traces a call from a source to a destination, for `consul troubleshoot call` and the UI.
+//!
+//! This module gathers the facts in the order of the path, and [`troubleshoot::call`] judges them.
+//! Every read uses the caller's token. The plan and the leaf certificate of the source require
+//! `service:write` on it, so a trace reveals nothing that the token could not fetch itself. The
+//! only addresses that are dialed are healthy endpoints from the catalog.
+
+mod branch;
+mod dns;
+mod probe;
+mod sidecar;
+mod tracer;
+
+use std::time::Duration;
+
+use model::Caller;
+use server::RpcError;
+use tokio::time::timeout;
+use troubleshoot::{
+    call::{CallReport, CallRequest, Stopped, source},
+    report::Finding,
+};
+
+use self::tracer::Tracer;
+use crate::Agent;
+
+/// Maximum duration of a trace. The hops that it has not reached by then are unknown.
+const TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Follows the call up to its first broken hop.
+///
+/// # Errors
+/// [`RpcError::TokenNotFound`] if the caller's token is unknown. Any later failure is a finding.
+pub async fn troubleshoot_call(
+    agent: &Agent,
+    caller: &Caller,
+    request: &CallRequest,
+) -> Result<CallReport, RpcError> {
+    agent.cluster().prepare(caller).await;
+    let mut tracer = Tracer::new(agent, caller, request)?;
+    if timeout(TIMEOUT, Box::pin(trace(&mut tracer))).await.is_err() {
+        let summary = format!("the remaining hops were not checked within {TIMEOUT:?}");
+        let advice = "Select one of the source's nodes with -node, or run `consul doctor`.";
+        tracer.trail.stop(Finding::unknown("trace.timeout", summary).detail(advice));
+    }
+    Ok(tracer.trail.into_report(request))
+}
+
+async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
+    let request = tracer.request;
+    if !request.source_peer.is_empty() {
+        tracer.trail.push(source::at_peer(request))?;
+        return tracer.check_destination(&request.destination).await;
+    }
+    match request.uses_dns {
+        true => Box::pin(dns::trace(tracer)).await,
+        false => Box::pin(sidecar::trace(tracer)).await,
+    }
+}

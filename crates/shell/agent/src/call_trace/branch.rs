@@ -1,0 +1,174 @@
+//! The hops of one branch of an upstream, from its failover targets to the destination.
+
+use mesh::{
+    HostPort, builtin,
+    plan::{Discovery, Endpoints, EndpointsQuery, Plan, UpstreamError, UpstreamTls},
+};
+use model::{Scope, catalog::MESH_GATEWAY};
+use pki::{ServiceIdentity, TlsOptions};
+use state::query::InstancesOfKind;
+use troubleshoot::{
+    call::{
+        Stopped, Target, Verdict,
+        endpoints::{self, Circumstances},
+        route::{self, Branch, Member},
+    },
+    report::Finding,
+};
+
+use super::{probe::Handshake, tracer::Tracer};
+
+/// The sidecar whose calls are traced.
+pub(super) struct Origin<'o> {
+    pub(super) node: &'o str,
+    pub(super) plan: &'o Plan,
+    /// Descriptions of the clusters whose endpoints the sidecar's own token may not read.
+    pub(super) hidden_upstreams: &'o [String],
+    pub(super) chain_error: Option<&'o str>,
+}
+
+/// Checks the sidecar's token, which may see less than the token of the trace.
+pub(super) fn check_token(
+    tracer: &mut Tracer<'_>,
+    origin: &Origin<'_>,
+    branch: &Branch,
+) -> Result<(), Stopped> {
+    let request = tracer.request;
+    let is_hidden = |name: &str| origin.hidden_upstreams.iter().any(|it| it == name);
+    let destination = request.destination.to_string();
+    // A sidecar that may not read the destination gets none of its discovery chain.
+    let is_cut_off = is_hidden(&destination)
+        || branch.members.iter().all(|member| is_hidden(&member.cluster.description));
+    let hidden = branch.members.first().filter(|_| is_cut_off);
+    let source = request.source_target();
+    tracer.trail.extend(hidden.map(|member| endpoints::hidden_from_proxy(&source, member)))
+}
+
+pub(super) async fn trace(
+    tracer: &mut Tracer<'_>,
+    origin: &Origin<'_>,
+    branch: &Branch,
+) -> Result<(), Stopped> {
+    let destination = &tracer.request.destination;
+    let mut members = Vec::new();
+    for member in &branch.members {
+        members.push((member, read_endpoints(tracer, member).await?));
+    }
+    // Without a usable member, the primary is at fault. If ACLs hide one, it may be in use.
+    let may_be_used = |error| matches!(error, None | Some(UpstreamError::FilteredByAcls));
+    let chosen = members.iter().position(|(_, found)| may_be_used(found.error)).unwrap_or(0);
+    let Some((member, found)) = members.get(chosen) else { return Ok(()) };
+    let target = member.target.as_ref().unwrap_or(destination);
+    let mut context = branch.context(destination);
+    for (index, (other, theirs)) in members.iter().enumerate().filter(|(at, _)| *at != chosen) {
+        let Some(error) = theirs.error.filter(|_| !may_be_used(theirs.error)) else { continue };
+        let why = error.to_string();
+        if may_be_used(found.error) {
+            tracer.trail.push(route::failover_warning(other, member, index > chosen, &why))?;
+        } else {
+            context.push(format!("Failover to {} fails too: {why}.", other.cluster.description));
+        }
+    }
+    if !target.is_local() {
+        let has_instances = !found.endpoints.is_empty() || may_be_used(found.error);
+        let peering = Verdict::Final(tracer.peering(target, has_instances).await?);
+        tracer.conclude(target, peering.with_context(&context)).await?;
+    }
+    if let Some(error) = found.error {
+        let facts = circumstances(tracer, origin, member, error).await?;
+        let verdict = endpoints::unusable(destination, member, error, &facts);
+        tracer.conclude(target, verdict.with_context(&context)).await?;
+    } else {
+        tracer.trail.push(endpoints::usable(member, found))?;
+        for verdict in Box::pin(dial(tracer, origin, member, target, found)).await? {
+            tracer.conclude(target, verdict.with_context(&context)).await?;
+        }
+    }
+    tracer.check_destination(target).await
+}
+
+async fn read_endpoints(tracer: &mut Tracer<'_>, member: &Member) -> Result<Endpoints, Stopped> {
+    match &member.cluster.discovery {
+        Discovery::Query(query) => tracer.read(query).await,
+        Discovery::Static(endpoints) => Ok(endpoints.clone()),
+        Discovery::Application(_) | Discovery::Failover(_) | Discovery::OriginalDestination => {
+            let summary = format!("the addresses of {} are not known", member.cluster.description);
+            Err(tracer.trail.stop(Finding::unknown("endpoints.unlisted", summary)))
+        }
+    }
+}
+
+async fn circumstances(
+    tracer: &mut Tracer<'_>,
+    origin: &Origin<'_>,
+    member: &Member,
+    error: UpstreamError,
+) -> Result<Circumstances, Stopped> {
+    let chain_error = origin.chain_error.map(str::to_owned);
+    let mut facts = Circumstances { chain_error, ..Circumstances::default() };
+    let Some(target) = &member.target else { return Ok(facts) };
+    if error == UpstreamError::NoLocalGateway {
+        let scope = Scope::local(&target.service.tenancy.partition);
+        facts.gateways = tracer.read(&InstancesOfKind { scope, kind: MESH_GATEWAY.into() }).await?;
+    }
+    if error == UpstreamError::NoInstance && target.is_local() {
+        facts.nearby = tracer.nearby(target).await?;
+        if let Discovery::Query(EndpointsQuery::Connect { filter, .. }) = &member.cluster.discovery
+            && !filter.is_empty()
+        {
+            let all = tracer.read(&target.endpoints_query()).await?;
+            facts.has_other_subsets = !all.endpoints.is_empty();
+        }
+    }
+    Ok(facts)
+}
+
+async fn dial(
+    tracer: &mut Tracer<'_>,
+    origin: &Origin<'_>,
+    member: &Member,
+    target: &Target,
+    found: &Endpoints,
+) -> Result<Vec<Verdict>, Stopped> {
+    let handshake = handshake(tracer, origin.plan, member).await;
+    let tls = handshake.as_ref().ok();
+    let mut dials = tracer.dial(target, addresses(found), tls).await;
+    dials.is_local_gateway = endpoints::uses_local_gateway(member);
+    dials.source_node = Some(origin.node);
+    let mut verdicts = dials.verdicts();
+    if dials.is_stuck_at_gateway() {
+        // The gateway does not say why it closed the connection, so its next hop is dialed too.
+        let remote = tracer.read(&target.endpoints_query()).await?;
+        let beyond = tracer.dial(target, addresses(&remote), tls).await.verdicts();
+        let context = ["The local mesh gateway cannot complete the connection either.".to_owned()];
+        if let Some(cause) = beyond.into_iter().find(|verdict| verdict.finding().is_broken()) {
+            verdicts = vec![cause.with_context(&context)];
+        }
+    }
+    if let Err(reason) = handshake {
+        let summary = format!("the certificate of {target} was not checked: {reason}");
+        verdicts.push(Verdict::Final(Finding::unknown("certificate.unchecked", summary)));
+    }
+    Ok(verdicts)
+}
+
+fn addresses(found: &Endpoints) -> Vec<HostPort> {
+    let healthy = endpoints::healthy(found).into_iter();
+    healthy.map(|endpoint| HostPort { address: endpoint.address, port: endpoint.port }).collect()
+}
+
+/// Builds the TLS configuration with which the source's sidecar calls `member`.
+async fn handshake(tracer: &Tracer<'_>, plan: &Plan, member: &Member) -> Result<Handshake, String> {
+    let Some(UpstreamTls::Mutual { identity, peer, sni, spiffe_ids }) = &member.cluster.tls else {
+        return Err("the upstream does not use mutual TLS".to_owned());
+    };
+    let bundle = plan.trust.upstream_bundle(peer).ok_or("the peer's CA roots are missing")?;
+    let leaf = Box::pin(tracer.agent.leaf_certs().get(tracer.caller, identity)).await;
+    let leaf = leaf.map_err(|error| format!("no leaf certificate for {identity}: {error}"))?;
+    let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());
+    let options = TlsOptions { parameters, ..TlsOptions::default() };
+    let config = ServiceIdentity::new(&leaf.chain_pem, &leaf.private_key)
+        .and_then(|own| own.client_config_with(bundle, spiffe_ids, &options))
+        .map_err(|error| error.to_string())?;
+    Ok(Handshake { config, server_name: pki::sni(sni) })
+}

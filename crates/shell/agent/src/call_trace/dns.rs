@@ -1,0 +1,76 @@
+//! The hops of a call that finds its destination by DNS and connects without a sidecar.
+
+use model::CheckServiceNode;
+use server::RpcError;
+use troubleshoot::{
+    call::{
+        Stopped, Verdict,
+        dns::{self, DnsAccess},
+        explain,
+    },
+    report::Finding,
+};
+
+use super::tracer::Tracer;
+
+pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
+    let request = tracer.request;
+    let target = &request.destination;
+    tracer.check_peering(target).await?;
+    let instances = tracer.instances(target, false).await?;
+    let mut nearby = tracer.nearby(target).await?;
+    nearby.is_complete = tracer.may_read(target) && tracer.may_read_nodes(target);
+    match dns::instances(target, &instances, &nearby) {
+        Verdict::Final(finding) => tracer.trail.push(finding)?,
+        Verdict::Symptom { finding, .. } => {
+            let mut hops = tracer.destination_hops(target).await;
+            // Sidecars, gateways and intentions play no part in this call.
+            hops.retain(|hop| {
+                hop.code.starts_with("export") || hop.code.starts_with("destination")
+            });
+            tracer.trail.extend(explain(finding, false, hops))?;
+        }
+    }
+    if instances.is_empty() {
+        return Ok(());
+    }
+    check_token(tracer, Some(&instances)).await?;
+    let source = request.source_target();
+    let sources = tracer.instances(&source, false).await?;
+    let own_node = tracer.own_node();
+    let mut dials = tracer.dial(target, dns::addresses(&instances), None).await;
+    // A source on this node is preferred, as it needs no caveat.
+    let nodes = sources.iter().map(|instance| &*instance.node.node);
+    dials.source_node = nodes.min_by_key(|node| *node != own_node);
+    tracer.trail.extend(dials.verdicts().iter().map(|verdict| verdict.finding().clone()))
+}
+
+/// Checks that this agent's DNS token sees one of the destination's `instances`. Without them, it
+/// checks the lookup of a virtual IP, which involves no node.
+pub(super) async fn check_token(
+    tracer: &mut Tracer<'_>,
+    instances: Option<&[CheckServiceNode]>,
+) -> Result<(), Stopped> {
+    let (cluster, target) = (tracer.agent.cluster(), &tracer.request.destination);
+    if !cluster.acls_enabled() {
+        return Ok(());
+    }
+    let caller = tracer.agent.agent_tokens().dns_caller();
+    cluster.prepare(&caller).await;
+    let (scope, service) = (target.scope(), &target.service);
+    let access = match cluster.identify(&caller) {
+        Ok(token) if !token.is_unresolved() => {
+            let reads_nodes = instances
+                .is_none_or(|all| all.iter().any(|it| token.can_read_node(&scope, &it.node.node)));
+            let reads = token.can_read_service(&scope, &service.tenancy.namespace, &service.name);
+            if reads && reads_nodes { DnsAccess::Allowed } else { DnsAccess::Denied }
+        }
+        Err(RpcError::TokenNotFound { .. }) => DnsAccess::UnknownToken,
+        _ => {
+            let summary = "the DNS token could not be resolved";
+            return tracer.trail.push(Finding::unknown("dns.unchecked", summary));
+        }
+    };
+    let finding = dns::token(target, tracer.own_node(), access, instances.is_some());
+    tracer.trail.push(finding)
+}

@@ -1,0 +1,133 @@
+//! Bounded connections that test an endpoint as the source's sidecar would call it.
+//!
+//! A probe sends no application data, and discards any that it receives.
+
+use std::{io, sync::Arc, time::Duration};
+
+use futures_util::future::join_all;
+use mesh::HostPort;
+use rustls::{ClientConfig, pki_types::ServerName};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
+    net::TcpStream,
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
+use troubleshoot::call::dial::{Outcome, TIMEOUT};
+
+/// Time for which a connection must stay open. In TLS 1.3 a server rejects the client's certificate
+/// only after the client has finished its handshake, and a sidecar dials its application later yet.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+
+pub(super) struct Handshake {
+    pub(super) config: Arc<ClientConfig>,
+    pub(super) server_name: ServerName<'static>,
+}
+
+pub(super) async fn dial_all(
+    addresses: Vec<HostPort>,
+    handshake: Option<&Handshake>,
+) -> Vec<(HostPort, Outcome)> {
+    let mut dials = Vec::new();
+    for address in &addresses {
+        dials.push(Box::pin(dial(address, handshake)));
+    }
+    let outcomes = join_all(dials).await;
+    addresses.into_iter().zip(outcomes).collect()
+}
+
+async fn dial(address: &HostPort, handshake: Option<&Handshake>) -> Outcome {
+    let connected = timeout(TIMEOUT, TcpStream::connect((&*address.address, address.port))).await;
+    match (connected, handshake) {
+        (Err(_), _) => Outcome::TimedOut,
+        (Ok(Err(error)), _) => Outcome::Unreachable(error.to_string()),
+        (Ok(Ok(_)), None) => Outcome::Connected,
+        (Ok(Ok(socket)), Some(handshake)) => shake_hands(socket, handshake).await,
+    }
+}
+
+async fn shake_hands(socket: impl AsyncRead + AsyncWrite + Unpin, tls: &Handshake) -> Outcome {
+    let connector = TlsConnector::from(Arc::clone(&tls.config));
+    let mut stream =
+        match timeout(TIMEOUT, connector.connect(tls.server_name.clone(), socket)).await {
+            Ok(Ok(stream)) => stream,
+            Ok(Err(error)) => return classify(&error).unwrap_or(Outcome::NoHandshake),
+            Err(_) => return Outcome::NoHandshake,
+        };
+    let mut byte = [0];
+    let outcome = match timeout(SETTLE_TIME, stream.read(&mut byte)).await {
+        Ok(Ok(0)) => Outcome::Closed,
+        Ok(Err(error)) => classify(&error).unwrap_or(Outcome::Closed),
+        Ok(Ok(_)) | Err(_) => Outcome::Verified,
+    };
+    // An orderly close keeps the probe out of the sidecar's error log.
+    drop(timeout(SETTLE_TIME, stream.shutdown()).await);
+    outcome
+}
+
+/// Returns `None` for an error of the connection rather than of TLS.
+fn classify(error: &io::Error) -> Option<Outcome> {
+    Some(match error.get_ref()?.downcast_ref::<rustls::Error>()? {
+        rustls::Error::InvalidCertificate(_) => {
+            Outcome::Untrusted(pki::describe_handshake_error(error))
+        }
+        rustls::Error::AlertReceived(alert) => Outcome::Alert(format!("{alert:?}")),
+        other => Outcome::InvalidHandshake(other.to_string()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use rustls::{AlertDescription, CertificateError, RootCertStore, crypto::aws_lc_rs};
+    use tokio::{io::duplex, net::TcpListener};
+
+    use super::*;
+
+    fn handshake() -> Handshake {
+        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty())
+            .with_no_client_auth();
+        Handshake { config: Arc::new(config), server_name: pki::sni("api.test") }
+    }
+
+    async fn outcome_of(response: &[u8]) -> Outcome {
+        let (client, mut server) = duplex(1 << 16);
+        server.write_all(response).await.unwrap();
+        let tls = handshake();
+        Box::pin(shake_hands(client, &tls)).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn tells_silence_from_another_protocol_and_from_an_alert() {
+        assert_eq!(outcome_of(b"").await, Outcome::NoHandshake);
+        let http = outcome_of(b"HTTP/1.1 400 Bad Request\r\n\r\n").await;
+        assert!(matches!(http, Outcome::InvalidHandshake(_)), "{http:?}");
+        let unknown_ca = [21, 3, 3, 0, 2, 2, 48];
+        assert_eq!(outcome_of(&unknown_ca).await, Outcome::Alert("UnknownCA".to_owned()));
+    }
+
+    #[test]
+    fn classifies_only_tls_errors() {
+        let tls = |error: rustls::Error| classify(&io::Error::other(error));
+        let untrusted = tls(CertificateError::UnknownIssuer.into());
+        assert!(matches!(untrusted, Some(Outcome::Untrusted(_))), "{untrusted:?}");
+        let alert = tls(rustls::Error::AlertReceived(AlertDescription::AccessDenied));
+        assert_eq!(alert, Some(Outcome::Alert("AccessDenied".to_owned())));
+        assert_eq!(classify(&io::ErrorKind::ConnectionReset.into()), None);
+    }
+
+    #[tokio::test]
+    async fn reports_each_address_with_its_own_outcome() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        // A bound socket that does not listen keeps its port, and refuses connections.
+        let closed = tokio::net::TcpSocket::new_v4().unwrap();
+        closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let ports = [closed.local_addr().unwrap().port(), listener.local_addr().unwrap().port()];
+        let addresses = ports.map(|port| HostPort { address: "127.0.0.1".into(), port });
+        let outcomes = dial_all(addresses.to_vec(), None).await;
+        assert!(matches!(outcomes[0].1, Outcome::Unreachable(_)), "{outcomes:?}");
+        assert_eq!(outcomes[1], (addresses[1].clone(), Outcome::Connected));
+    }
+}

@@ -1,0 +1,225 @@
+//! The state of one trace, and the reads that its hops share.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use mesh::HostPort;
+use model::{
+    Caller, CheckServiceNode, Scope, Str, Tenancy,
+    acl::{Access, Names, Permission, Resource},
+    intention,
+    service_list::is_same_service,
+};
+use server::{Identity, ReadOptions, RpcError, RpcQuery};
+use state::{ServiceQuery, query};
+use troubleshoot::{
+    call::{
+        CallRequest, Nearby, Stopped, Target, Trail, Verdict,
+        dial::{self, Dials},
+        explain,
+        peering::{self, PeeringFacts},
+    },
+    report::Finding,
+};
+
+use super::probe::{self, Handshake};
+use crate::{Agent, destination};
+
+pub(super) struct Tracer<'t> {
+    pub(super) agent: &'t Agent,
+    pub(super) caller: &'t Caller,
+    pub(super) request: &'t CallRequest,
+    pub(super) trail: Trail,
+    identity: Arc<Identity>,
+    options: ReadOptions,
+    /// Set once ACLs have removed rows from a result.
+    pub(super) was_filtered: bool,
+    /// The hops of each destination. A peer is asked once, whatever the number of branches.
+    destinations: BTreeMap<Target, Vec<Finding>>,
+}
+
+impl<'t> Tracer<'t> {
+    pub(super) fn new(
+        agent: &'t Agent,
+        caller: &'t Caller,
+        request: &'t CallRequest,
+    ) -> Result<Self, RpcError> {
+        Ok(Self {
+            agent,
+            caller,
+            request,
+            trail: Trail::default(),
+            identity: agent.cluster().identify(caller)?,
+            options: ReadOptions::default(),
+            was_filtered: false,
+            destinations: BTreeMap::new(),
+        })
+    }
+
+    pub(super) fn own_node(&self) -> &'t str {
+        &self.agent.local().node().node
+    }
+
+    /// Runs a query. Calls outlast the loss of the leader, so the trace then reads stale data.
+    pub(super) async fn try_read<Q: RpcQuery>(&mut self, query: &Q) -> Result<Q::Output, RpcError> {
+        let cluster = self.agent.cluster();
+        let mut read = Box::pin(cluster.query(self.caller, query, self.options)).await;
+        if matches!(read, Err(RpcError::NoLeader)) {
+            self.options = ReadOptions::STALE;
+            let summary = "the cluster has no leader, so this trace may use outdated data";
+            let finding = Finding::warning("trace.stale", summary).detail("Run `consul doctor`.");
+            // A warning never ends a trace.
+            let _ = self.trail.push(finding);
+            read = Box::pin(cluster.query(self.caller, query, self.options)).await;
+        }
+        let read = read?;
+        self.was_filtered |= read.filtered_by_acls;
+        Ok(read.result.into_value())
+    }
+
+    /// Runs a query without which the trace cannot go on.
+    pub(super) async fn read<Q: RpcQuery>(&mut self, query: &Q) -> Result<Q::Output, Stopped> {
+        self.try_read(query).await.map_err(|error| {
+            let summary = format!("the remaining hops were not checked: {error}");
+            self.trail.stop(Finding::unknown("trace.failed", summary))
+        })
+    }
+
+    pub(super) async fn instances(
+        &mut self,
+        target: &Target,
+        connect: bool,
+    ) -> Result<Vec<CheckServiceNode>, Stopped> {
+        let (scope, service) = (target.scope(), &target.service);
+        let (namespace, name) = (service.tenancy.namespace.clone(), service.name.clone());
+        self.read(&ServiceQuery { scope, namespace, name, connect, tags: Vec::new() }).await
+    }
+
+    pub(super) fn may_read(&self, target: &Target) -> bool {
+        let service = &target.service;
+        self.identity.can_read_service(&target.scope(), &service.tenancy.namespace, &service.name)
+    }
+
+    /// Returns `true` if ACLs cannot hide an instance of `target` because of its node.
+    pub(super) fn may_read_nodes(&self, target: &Target) -> bool {
+        if !target.is_local() {
+            return self.identity.can_read_node(&target.scope(), &Str::default());
+        }
+        let allows = |tenancy: Tenancy| {
+            let (resource, access, names) = (Resource::Node, Access::Read, Names::Every);
+            self.identity.allows(&Permission { resource, access, names, tenancy })
+        };
+        let tenancy = &target.service.tenancy;
+        allows(Tenancy::of_partition(&tenancy.partition)) || allows(tenancy.clone())
+    }
+
+    pub(super) async fn nearby(&mut self, target: &Target) -> Result<Nearby, Stopped> {
+        let Tenancy { partition, namespace } = target.service.tenancy.clone();
+        let scope = Scope::local(&partition);
+        let names = self.read(&query::ServiceList { scope, namespace: namespace.clone() }).await?;
+        let imported = self.read(&query::AllImportedInstances { partition, namespace }).await?;
+        let name = &target.service.name;
+        let is_namesake = |instance: &&CheckServiceNode| {
+            is_same_service(&instance.service.service, name)
+                || is_same_service(&instance.service.proxy.destination_service_name, name)
+        };
+        let exporters = imported.iter().filter(is_namesake).map(|it| it.service.peer_name.clone());
+        let exporters: BTreeSet<Str> = exporters.collect();
+        Ok(Nearby {
+            exporters: exporters.into_iter().collect(),
+            local_names: names.into_keys().collect(),
+            is_complete: self.may_read(&Target::local(&target.service)),
+        })
+    }
+
+    pub(super) async fn peering(
+        &mut self,
+        target: &Target,
+        has_instances: bool,
+    ) -> Result<Finding, Stopped> {
+        let stored = self.read(&query::PeerState { scope: target.scope() }).await?;
+        let mut facts =
+            PeeringFacts { is_visible: self.may_read(target), has_instances, ..Default::default() };
+        if let Some(stored) = stored {
+            facts.state = Some(stored.peering.state);
+            facts.trouble = stored.live.as_ref().and_then(|live| live.trouble.clone());
+        } else {
+            let list = query::PeeringList { partition: target.service.tenancy.partition.clone() };
+            if let Ok(peerings) = self.try_read(&list).await {
+                facts.is_visible = true;
+                facts.names = peerings.iter().map(|row| row.peering.name.clone()).collect();
+            }
+        }
+        Ok(peering::check(target, &facts))
+    }
+
+    /// Adds the hop of the peering, if the target is imported.
+    pub(super) async fn check_peering(&mut self, target: &Target) -> Result<(), Stopped> {
+        if target.is_local() {
+            return Ok(());
+        }
+        let has_instances = !self.instances(target, !self.request.uses_dns).await?.is_empty();
+        // Imports that ACLs hide must not make the peering look broken.
+        let has_instances = has_instances || !self.may_read_nodes(target);
+        let finding = self.peering(target, has_instances).await?;
+        self.trail.push(finding)
+    }
+
+    pub(super) async fn destination_hops(&mut self, target: &Target) -> Vec<Finding> {
+        if let Some(hops) = self.destinations.get(target) {
+            return hops.clone();
+        }
+        let CallRequest { source, source_peer, .. } = self.request;
+        let source = intention::Caller { peer: source_peer.clone(), service: source.clone() };
+        let peer = (!target.is_local()).then_some(&*target.peer);
+        let hops = destination::diagnose(self.agent, self.caller, &source, &target.service, peer);
+        let hops = Box::pin(hops).await;
+        self.destinations.insert(target.clone(), hops.clone());
+        hops
+    }
+
+    pub(super) async fn check_destination(&mut self, target: &Target) -> Result<(), Stopped> {
+        let hops = self.destination_hops(target).await;
+        self.trail.extend(hops)
+    }
+
+    /// Adds a verdict, after asking the destination for the cause of a symptom.
+    pub(super) async fn conclude(
+        &mut self,
+        target: &Target,
+        verdict: Verdict,
+    ) -> Result<(), Stopped> {
+        match verdict {
+            Verdict::Final(finding) => self.trail.push(finding),
+            Verdict::Symptom { finding, may_be_denial } => {
+                let hops = self.destination_hops(target).await;
+                self.trail.extend(explain(finding, may_be_denial, hops))
+            }
+        }
+    }
+
+    /// Dials the first [`dial::MAX_DIALS`] addresses.
+    pub(super) async fn dial<'d>(
+        &self,
+        target: &'d Target,
+        mut addresses: Vec<HostPort>,
+        handshake: Option<&Handshake>,
+    ) -> Dials<'d>
+    where
+        't: 'd,
+    {
+        let skipped = addresses.len().saturating_sub(dial::MAX_DIALS);
+        addresses.truncate(dial::MAX_DIALS);
+        Dials {
+            target,
+            is_local_gateway: false,
+            from: self.own_node(),
+            is_from_loopback: dial::is_loopback(&self.agent.local().node().address),
+            source_node: None,
+            outcomes: probe::dial_all(addresses, handshake).await,
+            skipped,
+        }
+    }
+}

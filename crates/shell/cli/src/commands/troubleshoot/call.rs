@@ -1,0 +1,134 @@
+//! `consul troubleshoot call`.
+
+use troubleshoot::call::CallReport;
+use troubleshoot::report::{EXIT_COULD_NOT_RUN, Status};
+
+use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::goflag::FlagSet;
+use crate::help::HelpPage;
+use crate::output::findings::format_findings;
+use crate::output::go_json::Layout;
+use crate::output::terminal::escape_line;
+use crate::report::{Failure, Report, ResultExt};
+use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
+
+#[derive(Default)]
+pub(crate) struct Call {
+    http: ClientFlags,
+    peer: String,
+    node: String,
+    dns: bool,
+    format: String,
+}
+
+impl Subcommand for Call {
+    const PAGE: HelpPage = HelpPage {
+        path: "troubleshoot call",
+        synopsis: "Find out why a call between two services fails",
+        usage: &["[options] SOURCE DESTINATION"],
+        about: &[
+            "Follow a call from the service SOURCE to the service DESTINATION: the source's \
+             sidecars and upstream, the discovery chain, the peering, gateways, reachability, \
+             certificates, the destination's health, and intentions. The command stops at the \
+             first broken hop, and prints its cause, the cluster that must act, and the fix.",
+            "$ consul troubleshoot call web db",
+            "A name has the form [[PARTITION/]NAMESPACE/]SERVICE, or peer:PEER/[NAMESPACE/]SERVICE \
+             for a service in a peer:",
+            "$ consul troubleshoot call web peer:east/api",
+            "The agent connects to the destination with the source's certificate, and sends no \
+             data. Use the agent on the source's node to test the network from there. With ACLs, \
+             the token needs service:write on the source; a hop that it may not read is unknown.",
+            "The exit code is 0 if the call works, 1 if a hop is broken, 2 if the command could \
+             not run, and 3 if no hop is broken but one could not be checked.",
+        ],
+    };
+    const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
+    const FLAG_ERROR_EXIT: u8 = EXIT_COULD_NOT_RUN;
+
+    fn flags<'a>(&'a mut self, set: &mut FlagSet<'a>) {
+        self.http.bind(set, FlagGroups::CLIENT_TENANCY);
+        set.string(&mut self.peer, "peer", "Peer from which the destination is imported.");
+        set.string(
+            &mut self.node,
+            "node",
+            "Trace only the source's instances on this node. Default: all instances.",
+        );
+        set.switch(
+            &mut self.dns,
+            "dns",
+            "Trace a call that finds the destination through this agent's DNS, and uses no sidecar.",
+        );
+        set.string(&mut self.format, "format", "Output format: pretty (default) or json.");
+    }
+
+    async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
+        self.trace(call).await.map_err(|failure| failure.exit(EXIT_COULD_NOT_RUN))
+    }
+}
+
+impl Call {
+    async fn trace(&self, call: &Invocation<'_>) -> Result<Report, Failure> {
+        const CONTEXT: &str = "Error tracing the call";
+        let [source, destination] = call.args.as_slice() else {
+            return Err(Failure::new(
+                "Error: command requires exactly two arguments, after any options: SOURCE and \
+                 DESTINATION",
+            ));
+        };
+        let is_json = match self.format.as_str() {
+            "" | "pretty" => false,
+            "json" => true,
+            _ => return Err(Failure::new("Invalid format, valid formats are {pretty|json}")),
+        };
+        let client = call.client(&self.http)?;
+        let request = client
+            .get("/v1/agent/troubleshoot/call")
+            .query("source", source)
+            .query("destination", destination)
+            .query_if_set("peer", &self.peer)
+            .query_if_set("node", &self.node)
+            .query_if_set("dns", if self.dns { "true" } else { "" });
+        let response = request.send_ok().await.context(CONTEXT)?;
+        let trace: CallReport = response.json().context(CONTEXT)?;
+        let report = match is_json {
+            true => Report::json(&response.value().context(CONTEXT)?, Layout::Compact),
+            false => Report::text(format_trace(&trace)),
+        };
+        Ok(report.exit(trace.status.exit_code()))
+    }
+}
+
+fn format_trace(trace: &CallReport) -> String {
+    let CallReport { source, destination, status, findings } = trace;
+    let verdict = match status {
+        Status::Ok => format!("{source} can call {destination}."),
+        Status::Warning => format!("{source} can call {destination}, with warnings."),
+        Status::Broken => format!("Calls from {source} to {destination} fail."),
+        Status::Unknown => {
+            format!(
+                "No hop from {source} to {destination} is known to be broken, but not all \
+                 could be checked."
+            )
+        }
+    };
+    format!("{}\n\n{}", format_findings(findings), escape_line(&verdict))
+}
+
+#[cfg(test)]
+mod tests {
+    use troubleshoot::report::Finding;
+
+    use super::*;
+
+    #[test]
+    fn claims_success_only_if_every_hop_was_checked() {
+        let text = |finding: Finding| {
+            let (source, destination) = ("web".to_owned(), "db".to_owned());
+            let status = finding.status;
+            format_trace(&CallReport { source, destination, status, findings: vec![finding] })
+        };
+        assert_eq!(text(Finding::ok("a", "fine")), "OK       fine\n\nweb can call db.");
+        assert!(text(Finding::broken("a.b", "")).ends_with("Calls from web to db fail."));
+        assert!(text(Finding::unknown("a.b", "")).ends_with("not all could be checked."));
+    }
+}

@@ -1,0 +1,112 @@
+//! The trace of a call between two services.
+
+use model::{Str, Tenancy, intention::Service};
+use troubleshoot::call::{CallRequest, Target};
+
+use super::{
+    ca::require_connect,
+    intention_names::{parse_service, parse_source},
+};
+use crate::{call::Call, error::HttpError, response::reply::Reply};
+
+/// `GET /v1/agent/troubleshoot/call`. Requires no permission: the hops that the token may not read
+/// are reported as unknown.
+pub(super) async fn trace(call: Call) -> Result<Reply, HttpError> {
+    call.require_datacenter()?;
+    call.identity()?;
+    let request = parse_request(&call)?;
+    if !request.uses_dns {
+        require_connect(&call)?;
+    }
+    let report = agent::troubleshoot_call(call.api.agent(), &call.caller, &request).await?;
+    call.json(&report)
+}
+
+fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
+    let required = |name: &str| {
+        let missing =
+            || HttpError::bad_request(format!("required query parameter '{name}' not set"));
+        call.params.value(name).ok_or_else(missing)
+    };
+    let (source, destination) = (required("source")?, required("destination")?);
+    let source = parse_source(call, source, false)?;
+    let destination = match imported_name(destination, call.peer())? {
+        None => Target::local(&parse_service(call, "destination", destination, false)?),
+        Some(Imported { peer, namespace, name }) => {
+            // The namespace is the peer's, so it need not exist here.
+            let Tenancy { partition, namespace: own } = source.service.tenancy.clone();
+            let tenancy = Tenancy { partition, namespace: namespace.map_or(own, Str::from) };
+            Target::new(peer, tenancy, &name.into())
+        }
+    };
+    let is_wildcard = |it: &Service| &*it.name == "*" || &*it.tenancy.namespace == "*";
+    if is_wildcard(&source.service) || is_wildcard(&destination.service) {
+        return Err(HttpError::bad_request("a wildcard cannot be traced; name one service"));
+    }
+    let (node, uses_dns) = (call.params.get("node"), call.flag_param("dns")?);
+    if !source.peer.is_empty() && (!destination.is_local() || uses_dns || !node.is_empty()) {
+        return Err(HttpError::bad_request(
+            "a source at a peer can be traced only to a local destination, without dns or node; \
+             trace the call in the source's cluster",
+        ));
+    }
+    if uses_dns && !node.is_empty() {
+        return Err(HttpError::bad_request(
+            "node has no effect with dns; send the request to the agent that the source asks",
+        ));
+    }
+    let (source_peer, source) = (source.peer, source.service);
+    Ok(CallRequest { source, source_peer, destination, node: node.into(), uses_dns })
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Imported<'t> {
+    peer: &'t str,
+    namespace: Option<&'t str>,
+    name: &'t str,
+}
+
+/// Parses `peer:PEER/[NAMESPACE/]NAME`, or `[NAMESPACE/]NAME` if `peer` is set. Returns `None` for
+/// a local destination.
+fn imported_name<'t>(text: &'t str, peer: &'t str) -> Result<Option<Imported<'t>>, HttpError> {
+    let (peer, rest) = match (text.strip_prefix("peer:"), peer) {
+        (None, "") => return Ok(None),
+        (None, peer) => (peer, text),
+        (Some(rest), "") => rest.split_once('/').unwrap_or((rest, "")),
+        (Some(_), _) => {
+            return Err(HttpError::bad_request(
+                "the peer is named twice; use either peer or a destination of the form peer:NAME/",
+            ));
+        }
+    };
+    let (namespace, name) = rest.split_once('/').map_or((None, rest), |(a, b)| (Some(a), b));
+    if peer.is_empty() || namespace == Some("") || name.is_empty() || name.contains('/') {
+        return Err(HttpError::bad_request(
+            "a destination at a peer must be of the form peer:PEER/[namespace/]service",
+        ));
+    }
+    Ok(Some(Imported { peer, namespace, name }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_both_forms_of_an_imported_destination() {
+        let parsed = |text, peer| imported_name(text, peer).ok();
+        let api = |namespace| Some(Some(Imported { peer: "east", namespace, name: "api" }));
+        assert_eq!(parsed("team/api", ""), Some(None));
+        assert_eq!(parsed("peer:east/api", ""), api(None));
+        assert_eq!(parsed("peer:east/team/api", ""), api(Some("team")));
+        assert_eq!(parsed("team/api", "east"), api(Some("team")));
+    }
+
+    #[test]
+    fn rejects_incomplete_or_ambiguous_destination() {
+        for text in ["peer:east", "peer:/api", "peer:east/", "peer:east//api", "peer:e/a/b/c"] {
+            assert!(imported_name(text, "").is_err(), "{text}");
+        }
+        assert!(imported_name("peer:east/api", "west").is_err());
+    }
+}
