@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mesh::builtin;
 use mesh::plan::{
     ChainMatch, Direction, Discovery, EndpointsQuery, FilterChain, Forwarding, Plan, UpstreamError,
 };
@@ -41,12 +42,19 @@ pub enum ClusterHealth {
 }
 
 /// Lists the upstreams of a plan. `errors` holds the endpoints that have no healthy member.
-pub fn from_plan(plan: &Plan, errors: &BTreeMap<EndpointsQuery, UpstreamError>) -> Vec<Upstream> {
+pub fn from_plan(
+    is_built_in: bool,
+    plan: &Plan,
+    errors: &BTreeMap<EndpointsQuery, UpstreamError>,
+) -> Vec<Upstream> {
     let mut upstreams = Vec::new();
     for listener in plan.listeners.iter().filter(|one| one.direction == Direction::Outbound) {
         let id = envoy_id(&listener.name);
         for chain in &listener.filter_chains {
-            let upstream = from_chain(plan, chain, errors);
+            let mut upstream = from_chain(plan, chain, errors);
+            if is_built_in && upstream.closed.is_none() {
+                upstream.closed = builtin::closed_reason(plan, chain);
+            }
             match &chain.matching {
                 _ if id != OUTBOUND_LISTENER => {
                     upstreams.push(Upstream { envoy_id: id.to_owned(), ..upstream });

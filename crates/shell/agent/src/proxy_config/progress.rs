@@ -129,7 +129,8 @@ impl Progress {
     }
 
     pub(super) fn upstreams(&self) -> Option<Vec<Upstream>> {
-        self.plan.as_ref().map(|plan| upstreams::from_plan(plan, &self.errors))
+        let is_built_in = self.software.starts_with(ProxyStatus::BUILT_IN);
+        self.plan.as_ref().map(|plan| upstreams::from_plan(is_built_in, plan, &self.errors))
     }
 
     fn hidden_upstreams(&self) -> Vec<String> {

@@ -6,7 +6,7 @@ mod effective_ca_config;
 mod envoy;
 mod expose;
 mod gateway;
-mod lookup;
+pub(super) mod lookup;
 mod proxy;
 mod redirect_traffic;
 

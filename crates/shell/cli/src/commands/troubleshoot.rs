@@ -1,8 +1,17 @@
-//! `consul troubleshoot`.
+//! `consul troubleshoot`: diagnoses the service mesh.
 
 mod call;
+mod ports;
+mod proxies;
+mod proxy;
+mod source;
+mod upstreams;
 
 pub(crate) use call::Call;
+pub(crate) use ports::Ports;
+pub(crate) use proxies::Proxies;
+pub(crate) use proxy::Proxy;
+pub(crate) use upstreams::Upstreams;
 
 use crate::help::HelpPage;
 
@@ -14,5 +23,10 @@ pub(crate) const GROUP: HelpPage = HelpPage {
         "Find the cause of a problem in the service mesh. To follow a call from one service to \
          another, also across a peering:",
         "$ consul troubleshoot call web peer:east/api",
+        "To check every sidecar and gateway of the cluster:",
+        "$ consul troubleshoot proxies",
+        "To list the upstreams of a local Envoy, and check one of them:",
+        "$ consul troubleshoot upstreams",
+        "$ consul troubleshoot proxy -upstream-envoy-id db",
     ],
 };

@@ -195,6 +195,14 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "",
         "ca key server client node cli days dc domain additional-dnsname additional-ipaddress",
     ),
+    ("troubleshoot ports", "", "host ports"),
+    ("troubleshoot proxies", "CSM", "service format"),
+    (
+        "troubleshoot proxy",
+        "CSM",
+        "upstream-envoy-id upstream-ip envoy-admin-endpoint proxy-id sidecar-for",
+    ),
+    ("troubleshoot upstreams", "CSM", "envoy-admin-endpoint proxy-id sidecar-for"),
     ("validate", "", "config-format quiet"),
     ("version", "", "format"),
     ("watch", "CS", "type key prefix service tag passingonly shell state name filter"),
@@ -229,6 +237,7 @@ const FLAG_CHECK_EXEMPTIONS: &[&str] = &[
     "tls",
     "tls ca",
     "tls cert",
+    "troubleshoot",
 ];
 
 #[test]

@@ -33,7 +33,7 @@ pub(super) struct ProxySettings {
 
 /// Returns the service ID of the sidecar proxy for `instance`. Fails unless exactly one such
 /// sidecar is registered.
-pub(super) async fn find_sidecar(client: &Client, instance: &str) -> Result<String, Failure> {
+pub(crate) async fn find_sidecar(client: &Client, instance: &str) -> Result<String, Failure> {
     let context = format!("Failed looking up sidecar proxy info for {instance}");
     let services: BTreeMap<String, Value> =
         client.get("/v1/agent/services").fetch().await.context(&context)?;
