@@ -71,6 +71,9 @@ async fn check(
             Ok(ReportContent::Diagnoses(agent.cluster().operate(caller, request).await?))
         }
         (ReportKind::Call, PageKind::Call(draft)) => {
+            if !agent.startup_config().connect.enabled {
+                return Err(HttpError::internal("the mesh is disabled; set connect.enabled"));
+            }
             let request = call_request(tenancy, draft)?;
             let report = agent::troubleshoot_call(agent, caller, &request).await?;
             Ok(ReportContent::Findings(report.findings))
@@ -101,13 +104,52 @@ fn call_request(tenancy: &Tenancy, draft: &CallDraft) -> Result<CallRequest, Htt
         ));
     }
     let or_own = |name: &Str, own: &Str| if name.is_empty() { own.clone() } else { name.clone() };
-    let service = Service {
-        name: draft.destination.clone(),
-        tenancy: Tenancy {
-            partition: or_own(&draft.partition, &tenancy.partition),
-            namespace: or_own(&draft.namespace, &tenancy.namespace),
-        },
+    let destination = Tenancy {
+        partition: or_own(&draft.partition, &tenancy.partition),
+        namespace: or_own(&draft.namespace, &tenancy.namespace),
     };
+    let names = [&draft.source, &draft.destination, &tenancy.namespace, &destination.namespace];
+    if names.iter().any(|name| &***name == "*") {
+        return Err(HttpError::bad_request("a wildcard cannot be traced; name one service"));
+    }
+    if draft.source.contains('/') || draft.destination.contains('/') {
+        return Err(HttpError::bad_request(
+            "a service name has no slash; choose the peer or namespace in its own field",
+        ));
+    }
     let source = Service { name: draft.source.clone(), tenancy: tenancy.clone() };
-    Ok(CallRequest::new(source, Target { peer: draft.peer.clone(), service }))
+    Ok(CallRequest::new(source, Target::new(&draft.peer, destination, &draft.destination)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request(query: &str) -> Result<CallRequest, HttpError> {
+        let page = Page::parse("_lab/~team/dc1/call", query).unwrap();
+        let PageKind::Call(draft) = &page.topic else { panic!("{page:?}") };
+        call_request(&page.location.tenancy, draft)
+    }
+
+    #[test]
+    fn destination_defaults_to_the_tenancy_of_the_page() {
+        let local = request("source=web&destination=api").unwrap();
+        assert_eq!(local.destination.service.tenancy, local.source.tenancy);
+        let query = "source=web&destination=api&destination-peer=East&destination-ns=shop";
+        let Target { peer, service } = request(query).unwrap().destination;
+        let Tenancy { partition, namespace } = service.tenancy;
+        assert_eq!([&*peer, &*partition, &*namespace], ["east", "lab", "shop"]);
+    }
+
+    #[test]
+    fn rejects_calls_that_cannot_be_traced() {
+        for query in [
+            "source=*&destination=api",
+            "source=web&destination=api&destination-ns=*",
+            "source=web&destination=peer:east/api",
+            "source=web&destination=api&destination-peer=east&destination-partition=lab",
+        ] {
+            assert!(request(query).is_err(), "{query}");
+        }
+    }
 }
