@@ -162,7 +162,12 @@ impl Dials<'_> {
                 return Verdict::Symptom { finding: self.closed(address), may_be_denial: true };
             }
         };
-        Verdict::Final(finding)
+        // A stopped proxy stays healthy in a catalog that its servers cannot write.
+        let is_unreachable = matches!(outcome, Outcome::Unreachable(_) | Outcome::TimedOut);
+        match is_unreachable && !self.is_local_gateway && !self.is_misexported(address) {
+            true => Verdict::symptom(finding),
+            false => Verdict::Final(finding),
+        }
     }
 
     fn closed(&self, address: &HostPort) -> Finding {

@@ -1,7 +1,7 @@
 //! The hop from a cluster of the plan to its endpoints: instances, imports or local gateways.
 
 use mesh::plan::{Discovery, Endpoint, Endpoints, EndpointsQuery, Health, UpstreamError};
-use model::{CheckServiceNode, CheckStatus, HealthCheck};
+use model::{CheckServiceNode, CheckStatus, HealthCheck, catalog::SERVICE_MAINTENANCE_PREFIX};
 use syntax::shell::quoted;
 
 use super::{
@@ -85,14 +85,7 @@ pub fn unusable(
             let summary = format!("{description} has no healthy instance");
             return Verdict::symptom(Finding::broken("endpoints.unhealthy", summary).actor(peer));
         }
-        UpstreamError::NoLocalGateway => {
-            let summary = format!("no local mesh gateway is healthy to reach {description}");
-            let finding = Finding::broken("local-gateway.unhealthy", summary);
-            Finding { details: failing_checks(&facts.gateways), ..finding }.detail(
-                "Start one with `consul connect envoy -gateway=mesh` or `consul connect proxy \
-                 -gateway=mesh`, or set the mesh gateway mode to \"remote\".",
-            )
-        }
+        UpstreamError::NoLocalGateway => without_gateway(description, &facts.gateways),
         UpstreamError::InvalidChain => match &facts.chain_error {
             Some(error) => plain("route.invalid").detail(error.as_str()),
             None => plain("route.invalid"),
@@ -105,6 +98,24 @@ pub fn unusable(
         UpstreamError::MissingTrustBundle => plain("certificate.no-roots").actor(peer),
         UpstreamError::TrustDomainConflict => plain("certificate.trust-domain").actor(peer),
     })
+}
+
+fn without_gateway(description: &str, gateways: &[CheckServiceNode]) -> Finding {
+    let summary = format!("no local mesh gateway is healthy to reach {description}");
+    let finding = Finding::broken("local-gateway.unhealthy", summary);
+    let finding = Finding { details: failing_checks(gateways), ..finding };
+    let is_in_maintenance = |gateway: &&CheckServiceNode| {
+        gateway.checks.iter().any(|check| check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX))
+    };
+    match gateways.iter().find(is_in_maintenance) {
+        Some(CheckServiceNode { node, service, .. }) => finding
+            .detail(format!("End the maintenance at the agent of node {}.", node.node))
+            .command(format!("consul maint -disable -service={}", quoted(&service.id))),
+        None => finding.detail(
+            "Start one with `consul connect envoy -gateway=mesh` or `consul connect proxy \
+             -gateway=mesh`, or set the mesh gateway mode to \"remote\".",
+        ),
+    }
 }
 
 fn without_instance(destination: &Target, member: &Member, facts: &Circumstances) -> Verdict {

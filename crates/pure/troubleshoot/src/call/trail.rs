@@ -77,7 +77,13 @@ impl Verdict {
 /// Returns the findings that stand for a symptom: the destination's hops up to its cause, or, if
 /// they show none, those that are in doubt followed by the symptom itself.
 pub fn explain(symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
-    let is_possible = |hop: &Finding| may_be_denial || !hop.code.starts_with("intention");
+    // The application and intentions come after the handshake, so they cannot prevent it.
+    let is_before_handshake = symptom.code.starts_with("reach");
+    let is_possible = |hop: &Finding| match hop.code.split('.').next() {
+        Some("intention") => may_be_denial,
+        Some("application") => !is_before_handshake,
+        _ => true,
+    };
     hops.retain(|hop| is_possible(hop) && hop.status != Status::Ok);
     let Some(cause) = hops.iter_mut().find(|hop| hop.is_broken()) else {
         hops.push(symptom);

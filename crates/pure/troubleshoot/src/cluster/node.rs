@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn unsafe_settings_depend_on_acls_and_members() {
         let address = || "0.0.0.0:1".to_owned();
-        let exposed = |has_acls, denies_by_default, has_other_members| {
+        let exposed = |has_acls: bool, denies_by_default, has_other_members| {
             codes(|_, it| {
                 it.exposure = Exposure {
                     api: vec![address()],

@@ -49,6 +49,10 @@ fn symptom_gives_way_only_to_a_cause_that_can_produce_it() {
     let denied = || hops(Finding::broken("intention.denied", ""));
     assert_eq!(codes(&explain(symptom(), false, denied())), ["symptom"]);
     assert_eq!(codes(&explain(symptom(), true, denied())), ["intention.denied"]);
+    let down = || hops(Finding::broken("application.down", ""));
+    assert_eq!(codes(&explain(symptom(), false, down())), ["application.down"]);
+    let dropped = Finding::broken("reach.timeout", "");
+    assert_eq!(codes(&explain(dropped, false, down())), ["reach.timeout"]);
     let unasked = explain(symptom(), true, hops(Finding::unknown("destination.unchecked", "")));
     assert_eq!(codes(&unasked), ["destination.unchecked", "symptom"]);
 }
