@@ -10,6 +10,7 @@ await import("./peering.js");
 await import("./keyboard.js");
 await import("./services.js");
 await import("./intentions.js");
+await import("./editors.js");
 await import("./updates.js");
 await import("./access.js");
 await import("./provider.js");

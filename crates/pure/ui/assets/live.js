@@ -20,6 +20,8 @@
 //         then           next step on success: `stay`, `result` or a URL
 //         success        notification shown on success
 //         conflict       error for the response `false`; if absent, the form is reloaded
+//         list, count    API path of a key list; the length that the user confirms
+//         reviewed       is submitted by the editors in `editor/main.js`
 //         login          logs in, then opens this URL or the one in the `then` parameter
 //         intention      shows its `confirmation` before replacing an intention, which the
 //                        `confirms` button accepts

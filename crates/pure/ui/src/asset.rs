@@ -31,6 +31,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
         include_str!("../assets/components.css"),
         include_str!("../assets/shell.css"),
         include_str!("../assets/pages.css"),
+        include_str!("../assets/editor.css"),
     );
     let uncommented: String = sheet
         .split("/*")
@@ -73,9 +74,29 @@ static SCRIPT: LazyLock<String> = LazyLock::new(|| {
     SCRIPTS.iter().flat_map(|script| script.lines()).filter_map(strip_module_syntax).collect()
 });
 
-static ASSETS: LazyLock<[Asset; 2]> = LazyLock::new(|| {
+/// The modules of `editor.js`, which only pages with an editor load.
+const EDITOR_SCRIPTS: [&str; 9] = [
+    include_str!("../assets/editor/host.js"),
+    include_str!("../assets/editor/diff.js"),
+    include_str!("../assets/editor/review.js"),
+    include_str!("../assets/editor/entry.js"),
+    include_str!("../assets/editor/permissions.js"),
+    include_str!("../assets/editor/source.js"),
+    include_str!("../assets/editor/syntax.js"),
+    include_str!("../assets/editor/highlight.js"),
+    include_str!("../assets/editor/main.js"),
+];
+
+static EDITOR_SCRIPT: LazyLock<String> = LazyLock::new(|| {
+    let lines = EDITOR_SCRIPTS.iter().flat_map(|script| script.lines());
+    let bundle: String = lines.filter_map(strip_module_syntax).collect();
+    bundle + "export { initEditors as default, submitReviewed };\n"
+});
+
+static ASSETS: LazyLock<[Asset; 3]> = LazyLock::new(|| {
     [
         Asset::new("live.js", "text/javascript; charset=utf-8", &SCRIPT),
+        Asset::new("editor.js", "text/javascript; charset=utf-8", &EDITOR_SCRIPT),
         Asset::new("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
     ]
 });

@@ -227,6 +227,8 @@ impl RenderContext<'_> {
             PageKind::Nodes | PageKind::Node { .. } => "nodes",
             PageKind::Intentions(_) => "intentions",
             PageKind::Keys { .. } | PageKind::Key { .. } | PageKind::NewKey { .. } => "kv",
+            PageKind::Config(_) => "config",
+            PageKind::Sessions => "sessions",
             PageKind::Acl(_) => "acls",
             PageKind::Login => "login",
         }

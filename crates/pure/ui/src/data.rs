@@ -7,6 +7,7 @@ mod acl;
 mod call;
 mod callers;
 mod catalog;
+mod config;
 mod entries;
 mod exports;
 mod intentions;
@@ -20,10 +21,11 @@ mod rule;
 mod search;
 mod service;
 mod service_row;
+mod sessions;
 mod sidecars;
 mod tenancies;
 
-use model::{Str, Tenancy, Timestamp, acl::Required};
+use model::{Str, Tenancy, Timestamp, acl::Required, config_entry::permissions::required_to_read};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
@@ -34,10 +36,12 @@ pub use acl::{AclData, LinkChoices, OidcProvider, TokenRow, UsedBy};
 pub use call::CallChoices;
 pub use callers::{CallerRow, Callers, Decision, PeerCallers};
 pub use catalog::NodeRow;
+pub(crate) use config::HIDDEN_KEY;
+pub use config::{ConfigData, ConfigDocument, ConfigDraft, ConfigList, ConfigRow};
 pub use exports::{ExportChoice, Exports};
 pub use intentions::Intentions;
 pub(crate) use keys::parent_folder;
-pub use keys::{KeyRow, KeySelection, Keys};
+pub use keys::{FolderContents, KeyRow, KeySelection, Keys};
 pub use node::Node;
 pub use overview::Overview;
 pub use peer::{ExportRow, Peer};
@@ -48,13 +52,14 @@ pub(crate) use search::MAX_HITS_PER_KIND;
 pub use search::{Hit, HitKind, SearchResults};
 pub use service::Service;
 pub use service_row::{Health, ServiceRow};
+pub use sessions::SessionRow;
 pub(crate) use sidecars::Sidecars;
 pub use tenancies::Tenancies;
 
 use crate::{
     live::LivePeerings,
     location::PageLocation,
-    page::{AclView, ListOptions, Page, PageKind},
+    page::{AclView, ConfigPage, ListOptions, Page, PageKind},
 };
 
 /// A snapshot of the data that one page displays.
@@ -88,6 +93,8 @@ pub enum Body {
     Intentions(Intentions),
     Exports(Exports),
     Keys(Keys),
+    Config(Box<ConfigData>),
+    Sessions(Vec<SessionRow>),
     Acls(Box<AclData>),
     /// The login page, with the available OIDC providers.
     Login(Vec<OidcProvider>),
@@ -122,8 +129,8 @@ impl Query for Page {
         self.data(reader, &live, leader.now())
     }
 
-    /// Returns the ACL permissions required for KV pages. Other pages require no permission,
-    /// because their results are filtered by ACLs instead.
+    /// Returns the ACL permissions required for KV pages and for a config entry. Other pages
+    /// require none, because their results are filtered by ACLs instead.
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
         let tenancy = || self.location.tenancy.clone();
         let list_permissions = |prefix: Str| {
@@ -140,6 +147,9 @@ impl Query for Page {
             }
             PageKind::Keys { folder } | PageKind::NewKey { folder } => {
                 list_permissions(folder.clone())
+            }
+            PageKind::Config(ConfigPage::Entry { kind, name }) => {
+                required_to_read(&config::tenancy_of_kind(&tenancy(), kind), kind, name)
             }
             _ => Required::Nothing,
         }
@@ -209,12 +219,23 @@ impl Page {
                 }
             }
             PageKind::Keys { .. } | PageKind::Key { .. } | PageKind::NewKey { .. } => {
-                match (Keys::read(reader, &self.location, &self.topic), &self.topic) {
+                match (Keys::read(reader, self), &self.topic) {
                     (Some(keys), _) => Body::Keys(keys),
                     (None, PageKind::Key { key }) => not_found("key", key),
                     (None, _) => not_found("folder", &"".into()),
                 }
             }
+            PageKind::Config(page) => {
+                match (ConfigData::read(reader, &self.location.tenancy, page), page) {
+                    (Some(config), _) => Body::Config(Box::new(config)),
+                    (None, ConfigPage::Entry { kind, name }) => {
+                        not_found("config entry", &format!("{kind}/{name}").into())
+                    }
+                    (None, ConfigPage::New { kind, .. }) => not_found("config entry kind", kind),
+                    (None, ConfigPage::List) => not_found("page", &"config".into()),
+                }
+            }
+            PageKind::Sessions => Body::Sessions(SessionRow::list(reader, &self.location.tenancy)),
             PageKind::Acl(acl) => {
                 match (AclData::read(reader, &self.location.tenancy, acl, now), &acl.open) {
                     (Some(acls), _) => Body::Acls(Box::new(acls)),

@@ -2,6 +2,7 @@
 
 mod acl;
 mod call;
+mod config;
 mod dialog;
 mod list;
 mod path;
@@ -11,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 pub use acl::{AclKind, AclPage, AclView};
 pub use call::CallDraft;
+pub use config::ConfigPage;
 pub use dialog::Dialog;
 pub(crate) use list::{LOCAL_CLUSTER, PAGE_SIZE};
 pub use list::{ListOptions, Sort};
@@ -64,6 +66,8 @@ pub enum PageKind {
     NewKey {
         folder: Str,
     },
+    Config(ConfigPage),
+    Sessions,
     Acl(AclPage),
     Login,
 }
@@ -124,6 +128,10 @@ impl Page {
                 destination: value("destination"),
             }),
             ["kv", rest @ ..] => parse_kv_path(rest),
+            ["config", rest @ ..] => {
+                PageKind::Config(ConfigPage::parse(rest, value("kind"), value("name"))?)
+            }
+            ["sessions"] | ["sessions", ""] => PageKind::Sessions,
             ["acls", rest @ ..] => PageKind::Acl(AclPage::parse(rest)?),
             ["login"] => PageKind::Login,
             _ => return None,

@@ -8,6 +8,9 @@ mod call;
 mod callers;
 mod checks;
 mod cluster;
+mod code_field;
+mod config;
+mod confirm;
 mod delete;
 mod error;
 mod exports;
@@ -18,6 +21,7 @@ mod freshness;
 mod intentions;
 mod key;
 mod keys;
+mod l7;
 mod login;
 mod menu;
 mod node;
@@ -35,6 +39,7 @@ mod search;
 mod servers;
 mod service;
 mod services;
+mod sessions;
 mod settings;
 mod sources;
 mod steps;
@@ -113,6 +118,8 @@ impl PageData {
             },
             Body::Exports(data) => render_template(&exports::View::new(context, data)),
             Body::Keys(data) => render_template(&keys::View::new(context, data)),
+            Body::Config(data) => config::render(context, data),
+            Body::Sessions(rows) => render_template(&sessions::View::new(context, rows)),
             Body::Acls(data) => acl::render(context, data),
             Body::Login(providers) => render_template(&login::View::new(context, providers)),
             Body::Error { message } => render_template(&error::View::new(context, message)),

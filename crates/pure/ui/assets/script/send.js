@@ -4,13 +4,20 @@
 import { all, fields, find, parseHtml, setText } from "./elements.js";
 import { body, requestPath, expandPattern, updateCommands, validate, showRuleError } from "./form.js";
 import { confirmReplace } from "./intention.js";
-import { navigate, restorePageUrl, refresh, showError, setStatus, toast } from "./page.js";
+import { loadPage, navigate, restorePageUrl, refresh, showError, setStatus, toast } from "./page.js";
 import { authFetch } from "./session.js";
 
 /** @param {HTMLFormElement} form @param {HTMLElement | null} submitter The button that was pressed. */
 export async function send(form, submitter) {
   showError(form, "");
+  showWarning(form, "");
   if (!validate(form)) return;
+  if (form.matches("[data-reviewed], :has([data-reviewed]:checked)")) {
+    return withButtonsDisabled(form, async () => {
+      const editor = /** @type {typeof import("../editor/main.js")} */ (await import(form.dataset.script ?? ""));
+      await editor.submitReviewed(form, submitter, { authFetch, showError, write, fetchLatestForm });
+    });
+  }
   const [method] = (form.dataset.send ?? "").split(" ");
   const path = requestPath(form);
   // Browsers normalize `a/../b`, so the request would address another object.
@@ -22,14 +29,63 @@ export async function send(form, submitter) {
   const data = method === "DELETE" ? undefined : raw ? lines : JSON.stringify(body(form));
   await withButtonsDisabled(form, async () => {
     if ("intention" in form.dataset && !(await confirmReplace(form, submitter?.hasAttribute("data-confirms") ?? false))) return;
-    const response = await authFetch(path, { method, body: data });
-    const text = (await response.text()).trim();
-    if (text === "ACL not found") showError(form, "Your token is no longer valid. Your input is preserved: log in from another tab, then submit it again.");
-    else if (!response.ok) showRuleError(form, text) || showError(form, text || `The server returned ${response.status} ${response.statusText}`);
-    else if (text === "false" && form.dataset.conflict) showError(form, form.dataset.conflict);
-    else if (text === "false") await resolveConflict(form);
-    else await handleSuccess(form, text);
+    if (!(await hasExpectedCount(form)) || (await write(form, path, { method, body: data }))) return;
+    if (form.dataset.conflict) showError(form, form.dataset.conflict);
+    else if (method === "DELETE") showError(form, "Not deleted: this was modified after you opened the dialog. Close it, review the change, then try again.");
+    else await resolveConflict(form);
   });
+}
+
+/**
+ * Sends a write and shows its outcome, except for a check-and-set conflict, which returns false.
+ * @param {HTMLFormElement} form
+ * @param {string} path
+ * @param {RequestInit} options
+ * @param {Record<string, any>} [names] Values for the placeholders in `data-then`.
+ */
+async function write(form, path, options, names = {}) {
+  const response = await authFetch(path, options);
+  const text = (await response.text()).trim();
+  if (text === "ACL not found") showError(form, "Your token is no longer valid. Your input is preserved: log in from another tab, then submit it again.");
+  else if (!response.ok) showRuleError(form, text) || showError(form, text || `The server returned ${response.status} ${response.statusText}`);
+  else if (text === "false") return false;
+  else {
+    // Browsers decode headers as Latin-1.
+    const warning = Uint8Array.from(response.headers.get("X-Consul-Warning") ?? "", (character) => character.charCodeAt(0));
+    await handleSuccess(form, text.startsWith("{") ? JSON.parse(text) : names, new TextDecoder().decode(warning));
+  }
+  return true;
+}
+
+/**
+ * Returns true unless the number of keys differs from the one that the user confirmed.
+ * @param {HTMLFormElement} form
+ */
+async function hasExpectedCount(form) {
+  if (!form.dataset.list) return true;
+  const response = await authFetch(form.dataset.list);
+  if (!response.ok && response.status !== 404) {
+    showError(form, `Not deleted: cannot count the keys. ${await response.text()}`);
+    return false;
+  }
+  const [count, stated] = [String(response.ok ? (await response.json()).length : 0), form.dataset.count];
+  if (count === stated) return true;
+  form.dataset.count = count;
+  setText(/** @type {HTMLElement} */ (find("button", form)), `Delete ${count} ${count === "1" ? "key" : "keys"}`);
+  showError(form, `Not deleted: the number of keys changed from ${stated} to ${count}. Confirm again to delete them.`);
+  return false;
+}
+
+/**
+ * Shows the server's warning about a successful write, or hides it if `text` is empty.
+ * @param {ParentNode | null} root
+ * @param {string} text
+ */
+function showWarning(root, text) {
+  const notice = find("[data-warning]", root);
+  if (!notice) return text ? toast(`Saved with a warning: ${text}`) : undefined;
+  setText(notice, text && `Saved with a warning: ${text}`);
+  notice.hidden = !text;
 }
 
 /**
@@ -55,13 +111,13 @@ const reloadAfterWrite = () => refresh().catch(() => setStatus("As of"));
 /**
  * Handles a successful write. `data-then` is `result`, `stay`, or the URL of the next page.
  * @param {HTMLFormElement} form
- * @param {string} text
+ * @param {Record<string, any>} response
+ * @param {string} warning
  */
-async function handleSuccess(form, text) {
+async function handleSuccess(form, response, warning) {
   const then = form.dataset.then ?? "stay";
   const dialog = /** @type {HTMLDialogElement | null} */ (form.closest("dialog"));
   const result = /** @type {HTMLTemplateElement | null} */ (dialog && find("template[data-result]", dialog));
-  const response = text.startsWith("{") ? JSON.parse(text) : {};
   if (then === "result" && dialog && result) {
     const part = document.importNode(result.content, true);
     for (const element of all("[data-value]", part)) element.textContent = response[element.dataset.value ?? ""];
@@ -76,14 +132,22 @@ async function handleSuccess(form, text) {
     return reloadAfterWrite();
   }
   const next = new URL(expandPattern(then, form, response), location.origin);
-  if (then !== "stay" && next.pathname !== location.pathname) return navigate(next);
+  if (then !== "stay" && next.pathname !== location.pathname) {
+    if (!warning) return navigate(next);
+    // A full page load would lose the warning.
+    history.pushState(null, "", next);
+    await loadPage().catch(() => setStatus("As of"));
+    return showWarning(find("main"), warning);
+  }
   dialog?.close();
   toast(form.dataset.success ?? "Saved");
   await reloadAfterWrite();
   const fresh = dialog ? null : await fetchLatestForm(form);
-  if (!fresh) return;
-  form.replaceWith(fresh);
-  updateCommands(fresh);
+  if (fresh) {
+    form.replaceWith(fresh);
+    updateCommands(fresh);
+  }
+  showWarning(fresh, warning);
 }
 
 /** Fetches the current version of a form from the server. @param {HTMLFormElement} form */
@@ -107,6 +171,7 @@ async function resolveConflict(form) {
     } else if (other && "defaultValue" in field && field.value !== field.defaultValue) other.value = field.value;
   }
   form.replaceWith(fresh);
+  find("details", fresh)?.setAttribute("open", "");
   const storedValue = find("[data-stored]", fresh);
   const value = fields(fresh).find((field) => field.name === fresh.dataset.raw);
   if (storedValue && value instanceof HTMLTextAreaElement) {

@@ -2,24 +2,39 @@
 
 use std::sync::Arc;
 
-use model::{KvEntry, Session, Str};
+use model::{
+    KvEntry, Str,
+    acl::{Access, Permission, Resource},
+};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
     query::{self, KvListItem},
 };
 
-use crate::{location::PageLocation, page::PageKind};
+use super::{SessionRow, permissions::describe_missing};
+use crate::page::{Dialog, Page, PageKind};
 
 /// A folder listing with an optional selected key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Keys {
     /// Path with a trailing slash; empty for the root.
     pub folder: Str,
-    /// The folder's direct children.
+    /// The folder's direct children, or the matching keys at any depth during a search.
     pub rows: Vec<KeyRow>,
     /// The content of the editor pane.
     pub open: KeySelection,
+    /// The permission needed to delete the whole folder, if the caller lacks it.
+    pub missing_to_delete: Option<Str>,
+    /// The content of the folder. It is counted only for the dialog that deletes the folder.
+    pub contents: Option<FolderContents>,
+}
+
+/// The numbers of keys in a folder, at any depth.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FolderContents {
+    pub keys: usize,
+    pub locked_keys: usize,
 }
 
 /// A row for a key or a subfolder.
@@ -29,6 +44,7 @@ pub struct KeyRow {
     pub key: Str,
     /// Size of the value in bytes; `None` for a folder.
     pub size: Option<usize>,
+    pub is_locked: bool,
 }
 
 /// The content of the editor pane next to the folder listing.
@@ -38,19 +54,16 @@ pub enum KeySelection {
     /// The form for a new key.
     New,
     /// An existing key, and the session that holds its lock.
-    Key(Arc<KvEntry>, Option<Arc<Session>>),
+    Key(Arc<KvEntry>, Option<SessionRow>),
 }
 
 impl Keys {
     /// Reads the folder, or returns `None` if the requested key does not exist.
-    pub(super) fn read(
-        reader: &Reader<'_>,
-        location: &PageLocation,
-        topic: &PageKind,
-    ) -> Option<Self> {
-        let (folder, open) = match topic {
+    pub(super) fn read(reader: &Reader<'_>, page: &Page) -> Option<Self> {
+        let tenancy = &page.location.tenancy;
+        let (folder, open): (Str, _) = match &page.topic {
             PageKind::Key { key } => {
-                let query = query::KvGet { tenancy: location.tenancy.clone(), key: key.clone() };
+                let query = query::KvGet { tenancy: tenancy.clone(), key: key.clone() };
                 let entry = &reader.query(&query)?;
                 (
                     parent_folder(key).into(),
@@ -62,18 +75,33 @@ impl Keys {
             _ => return None,
         };
         let query = query::KvListKeys {
-            tenancy: location.tenancy.clone(),
+            tenancy: tenancy.clone(),
             prefix: folder.clone(),
-            separator: "/".into(),
+            separator: if page.list.text.is_empty() { "/" } else { "" }.into(),
         };
-        let rows = rows(reader.query(&query));
-        Some(Self { folder, rows, open })
+        let mut rows = rows(reader.query(&query));
+        rows.retain(|row| page.list.matches("", row.key.get(folder.len()..)));
+        let delete = Permission::prefixed(Resource::Key, Access::Write, tenancy, &folder);
+        let missing_to_delete = reader.missing_permission(&delete).map(describe_missing);
+        let is_confirming = matches!(page.dialog, Some(Dialog::Delete(_)))
+            && open == KeySelection::Empty
+            && !folder.is_empty()
+            && missing_to_delete.is_none();
+        // A caller who may write every key in the folder may also read it, so the count is exact.
+        let contents = is_confirming.then(|| {
+            let list = query::KvList { tenancy: tenancy.clone(), prefix: folder.clone() };
+            let entries = reader.query(&list);
+            let locked_keys = entries.iter().filter(|entry| !entry.session.is_empty()).count();
+            FolderContents { keys: entries.len(), locked_keys }
+        });
+        Some(Self { folder, rows, open, missing_to_delete, contents })
     }
 }
 
-fn lock_holder(reader: &Reader<'_>, entry: &KvEntry) -> Option<Arc<Session>> {
+fn lock_holder(reader: &Reader<'_>, entry: &KvEntry) -> Option<SessionRow> {
     let id = Some(&entry.session).filter(|id| !id.is_empty())?.clone();
-    reader.query(&query::SessionGet { tenancy: entry.tenancy(), id })
+    let session = reader.query(&query::SessionGet { tenancy: entry.tenancy(), id })?;
+    Some(SessionRow::read(reader, session))
 }
 
 /// Returns the folder that contains `key`, including the folder's trailing slash. If `key` is
@@ -86,8 +114,11 @@ pub(crate) fn parent_folder(key: &str) -> &str {
 /// Converts a KV listing to rows, with folders before keys. If the listed folder also exists as a
 /// key, it gets a key row.
 fn rows(listed: Vec<KvListItem>) -> Vec<KeyRow> {
-    let row =
-        |KvListItem { name, entry }| KeyRow { key: name, size: entry.map(|key| key.value.len()) };
+    let row = |KvListItem { name, entry }| KeyRow {
+        key: name,
+        size: entry.as_ref().map(|key| key.value.len()),
+        is_locked: entry.is_some_and(|key| !key.session.is_empty()),
+    };
     let (folders, keys): (Vec<_>, Vec<_>) =
         listed.into_iter().map(row).partition(|row| row.size.is_none());
     folders.into_iter().chain(keys).collect()

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use model::{HealthCheck, Node as Row, NodeService, Session, Str};
+use model::{HealthCheck, Node as Row, NodeService, Str};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
+use super::SessionRow;
 use crate::location::PageLocation;
 
 /// A local or imported node.
@@ -16,7 +17,7 @@ pub struct Node {
     /// Node checks and the checks of the node's service instances.
     pub checks: Vec<Arc<HealthCheck>>,
     /// Sessions bound to the node; always empty for an imported node.
-    pub sessions: Vec<Arc<Session>>,
+    pub sessions: Vec<SessionRow>,
 }
 
 impl Node {
@@ -34,6 +35,7 @@ impl Node {
             query::NodeSessions { tenancy: location.tenancy.clone(), node: name.clone() };
         let mut sessions = reader.query(&sessions_query);
         sessions.retain(|_| location.peer.is_empty());
+        let sessions = sessions.into_iter().map(|row| SessionRow::read(reader, row)).collect();
         Some(Self { node, services, checks, sessions })
     }
 }

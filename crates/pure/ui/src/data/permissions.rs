@@ -111,6 +111,9 @@ impl PageKind {
             Self::Nodes | Self::Node { .. } => &[Resource::Node],
             Self::Intentions(_) => &[Resource::Intention],
             Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[Resource::Key],
+            // The resource depends on the kind, so the page reports hidden entries itself.
+            Self::Config(_) => &[],
+            Self::Sessions => &[Resource::Session],
             Self::Acl(_) => &[Resource::Acl],
             Self::Login => &[],
         }
@@ -126,6 +129,8 @@ impl PageKind {
             Self::Exports { .. } => &[UiAction::ExportServices],
             Self::Service { .. } | Self::Intentions(_) => &[UiAction::WriteIntentions],
             Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[UiAction::WriteKeys],
+            // Each row has its own permissions.
+            Self::Config(_) | Self::Sessions => &[],
             Self::Acl(_) => &[UiAction::ManageAcls],
             Self::Services | Self::Nodes | Self::Node { .. } | Self::Login => &[],
         }

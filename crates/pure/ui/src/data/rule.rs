@@ -5,6 +5,7 @@ use std::sync::Arc;
 use model::{
     ConfigEntry, Str,
     acl::{Access, Permission, Resource},
+    config_entry::IntentionPermission,
     intention::{Intention, Service, sorted_by_precedence},
     tenancy::DEFAULT,
 };
@@ -25,11 +26,15 @@ pub struct Rule {
     /// The source's partition. It is empty if the source is in the destination's partition or in a
     /// peer.
     pub source_partition: Str,
+    /// The sameness group whose members are the source; empty for a single cluster.
+    pub sameness_group: Str,
     /// Destination service name, or `*`.
     pub destination: Str,
     /// The destination's namespace.
     pub namespace: Str,
     pub effect: Effect,
+    /// L7 permissions, in the order in which they are evaluated.
+    pub permissions: Vec<IntentionPermission>,
     pub description: Str,
     /// The permission needed to edit the intention, if the caller lacks it.
     pub missing_permission: Option<Str>,
@@ -79,6 +84,8 @@ impl Rule {
                 (false, true) => Effect::Deny,
                 (false, false) => Effect::L7,
             },
+            sameness_group: intention.source.sameness_group.clone(),
+            permissions: intention.source.permissions.clone(),
             description: intention.source.description.clone(),
             missing_permission: None,
         }
@@ -88,6 +95,10 @@ impl Rule {
     pub(crate) fn element_id(&self) -> String {
         let Self { peer, source_namespace, source, namespace, destination, .. } = self;
         match &*self.source_partition {
+            _ if !self.sameness_group.is_empty() => {
+                let group = &self.sameness_group;
+                element_id("rg", &[group, source_namespace, source, namespace, destination])
+            }
             "" => element_id("r", &[peer, source_namespace, source, namespace, destination]),
             other => element_id("rp", &[other, source_namespace, source, namespace, destination]),
         }
@@ -109,12 +120,13 @@ impl Rule {
 
     /// Returns `true` if this intention can be edited in the form for `namespace`. The form has no
     /// namespace or partition fields, so it cannot edit intentions that refer to another namespace
-    /// or partition.
+    /// or partition, or to a sameness group.
     pub(crate) fn is_editable_in(&self, namespace: &str) -> bool {
         let source_namespace = if self.peer.is_empty() { namespace } else { DEFAULT };
         *self.namespace == *namespace
             && *self.source_namespace == *source_namespace
             && self.source_partition.is_empty()
+            && self.sameness_group.is_empty()
     }
 
     /// Formats the API's `destination` parameter.

@@ -22,6 +22,8 @@ pub enum Dialog {
     Delete(Str),
     /// `?clone=ID`: clones an ACL token.
     Clone(Str),
+    /// `?end-session=ID`: confirms the destruction of a session.
+    EndSession(Str),
 }
 
 impl Dialog {
@@ -34,7 +36,8 @@ impl Dialog {
             Some(_) => Some(Self::Generate { name }),
             None => non_empty_value("delete")
                 .map(Self::Delete)
-                .or_else(|| non_empty_value("clone").map(Self::Clone)),
+                .or_else(|| non_empty_value("clone").map(Self::Clone))
+                .or_else(|| non_empty_value("end-session").map(Self::EndSession)),
         }
     }
 
@@ -48,6 +51,7 @@ impl Dialog {
             Self::Generate { name } => add_query("generate", name),
             Self::Establish { name } => add_query("establish", name),
             Self::Delete(name) => format!("?delete={}", url::encode_segment(name)),
+            Self::EndSession(id) => format!("?end-session={}", url::encode_segment(id)),
             Self::Clone(name) => format!("?clone={}", url::encode_segment(name)),
         }
     }

@@ -31,6 +31,8 @@ impl Page {
             PageKind::Keys { folder: name } => folder(name, ""),
             PageKind::Key { key } => folder(key, "/edit"),
             PageKind::NewKey { folder: name } => folder(name, "create"),
+            PageKind::Config(config) => return self.with_prefix(&config.path(&self.list.query())),
+            PageKind::Sessions => "sessions".to_owned(),
             PageKind::Acl(acl) => acl.path(),
             PageKind::Login => "login".to_owned(),
         };

@@ -12,6 +12,7 @@ use super::{
     delete::DeleteDialog,
     footer::ListFooter,
     form_error::FormError,
+    l7::{PermissionFields, PermissionList},
     menu::Menu,
     rule::{display_name, effect_badge},
 };
@@ -19,7 +20,7 @@ use crate::{
     command::Commands,
     context::{Badge, RenderContext},
     data::{Effect, Intentions, Rule, UiAction},
-    page::{Dialog, IntentionDraft, ListOptions},
+    page::{ConfigPage, Dialog, IntentionDraft, ListOptions},
     url,
 };
 
@@ -34,8 +35,11 @@ pub(super) struct View<'a> {
     /// cannot list it. Otherwise the form would write an intention for a local source service of
     /// the same name.
     peers: Vec<&'a str>,
-    /// `true` if Deny is selected.
-    is_deny: bool,
+    /// The selected action: `allow`, `deny` or `l7`.
+    action: &'static str,
+    permissions: PermissionFields,
+    /// JSON of the source and destination whose stored permissions the form shows.
+    loaded: String,
     description: &'a str,
     may_write: bool,
     bar: FilterBar,
@@ -53,6 +57,7 @@ struct Row<'a> {
     caller: String,
     cluster: ClusterLabel,
     mark: Badge,
+    permissions: PermissionList,
     menu: Menu,
 }
 
@@ -66,14 +71,18 @@ impl<'a> View<'a> {
         let matches_search = |rule: &&Rule| {
             list.matches(&rule.peer, [&*rule.source, &*rule.destination, &*rule.description])
         };
-        let mut rows: Vec<Row<'a>> =
-            data.rules.iter().filter(matches_search).map(|rule| row(context, rule)).collect();
-        let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
-        rows.retain(|row| list.matches_status(row.mark.word));
+        let mut rules: Vec<&Rule> = data.rules.iter().filter(matches_search).collect();
+        let badges = rules.iter().map(|rule| effect_badge(rule.effect));
+        let statuses: Vec<_> = badges.map(|badge| (badge.word, badge.tone)).collect();
+        rules.retain(|rule| list.matches_status(effect_badge(rule.effect).word));
+        let footer = ListFooter::paginate(context, &mut rules);
         let deleted = match context.dialog() {
             Some(Dialog::Delete(id)) => {
-                let is_target =
-                    |rule: &&Rule| rule.element_id() == **id && rule.missing_permission.is_none();
+                let is_target = |rule: &&Rule| {
+                    rule.element_id() == **id
+                        && rule.missing_permission.is_none()
+                        && rule.sameness_group.is_empty()
+                };
                 data.rules.iter().find(is_target)
             }
             _ => None,
@@ -84,9 +93,13 @@ impl<'a> View<'a> {
                 && (&rule.peer, &rule.source) == (&draft.peer, &draft.source)
                 && is_same_service(&rule.destination, &draft.destination)
         });
-        // The form cannot represent L7 permissions, so preselect Deny, which grants no additional
-        // access.
-        let is_deny = edited.is_some_and(|rule| rule.effect != Effect::Allow);
+        let action = match edited.map(|rule| rule.effect) {
+            None | Some(Effect::Allow) => "allow",
+            Some(Effect::Deny) => "deny",
+            Some(Effect::L7) => "l7",
+        };
+        let permissions = edited.map(|rule| rule.permissions.as_slice()).unwrap_or_default();
+        let may_write = context.missing_permission(UiAction::WriteIntentions).is_none();
         let description = edited.map_or("", |rule| &*rule.description);
         let peer_names = context.data.peers.iter().map(|peer| &*peer.name);
         let mut peers: Vec<&str> =
@@ -95,9 +108,12 @@ impl<'a> View<'a> {
         peers.sort_unstable();
         Self {
             peers,
-            is_deny,
+            action,
+            permissions: PermissionFields::new(permissions, !may_write),
+            loaded: serde_json::json!([&*draft.peer, &*draft.source, &*draft.destination])
+                .to_string(),
             description,
-            may_write: context.missing_permission(UiAction::WriteIntentions).is_none(),
+            may_write,
             context,
             icons: ICONS,
             data,
@@ -105,13 +121,13 @@ impl<'a> View<'a> {
             bar: FilterBar::new(context, "intentions", "Search source or destination", &statuses)
                 .with_clusters(context, "intentions"),
             is_filtered: *list != ListOptions::default(),
-            footer: ListFooter::paginate(context, &mut rows),
-            rows,
+            footer,
+            rows: rules.into_iter().map(|rule| row(context, rule)).collect(),
             save: Button::submit(
                 "Save intention",
                 context.missing_permission(UiAction::WriteIntentions),
             ),
-            commands: commands(context, draft, if is_deny { "deny" } else { "allow" }),
+            commands: commands(context, draft, if action == "allow" { action } else { "deny" }),
             dialog: deleted
                 .map(|rule| delete_dialog(context, rule).to_string())
                 .unwrap_or_default(),
@@ -125,28 +141,32 @@ impl<'a> View<'a> {
 
 fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
     let id = rule.element_id();
-    let menu = Menu::new(format!("{id}.name"))
+    let mut menu = Menu::new(format!("{id}.name"))
         .with_missing_permission(rule.missing_permission.as_deref().map(str::to_owned));
-    // Offer editing only for L4 intentions in the page's namespace. The form would drop L7
-    // permissions, and it cannot write to another namespace.
-    let is_editable = rule.is_editable_in(&context.data.page.location.tenancy.namespace);
-    let menu = match rule.effect {
-        Effect::Allow | Effect::Deny if is_editable => {
-            let Rule { peer, source, destination, .. } = rule.clone();
-            let draft = IntentionDraft { peer, source, destination };
-            menu.with_edit_link("Edit", context.href("intentions") + &draft.query("?"))
-        }
-        _ => menu,
-    };
-    let menu =
-        menu.with_delete(context.href("intentions") + &Dialog::Delete(id.as_str().into()).query());
+    let namespace = &context.data.page.location.tenancy.namespace;
+    let is_editable = rule.is_editable_in(namespace);
+    if is_editable {
+        let (peer, source) = (rule.peer.clone(), rule.source.clone());
+        let draft = IntentionDraft { peer, source, destination: rule.destination.clone() };
+        menu = menu.with_edit_link("Edit", context.href("intentions") + &draft.query("?"));
+    }
+    if rule.namespace == *namespace {
+        let entry = ConfigPage::entry_path("service-intentions", &rule.destination);
+        menu = menu.with_link("Open config entry", context.href(&entry));
+    }
+    // The intention API cannot address a sameness group, and would delete the local source instead.
+    if rule.sameness_group.is_empty() {
+        let dialog = Dialog::Delete(id.as_str().into());
+        menu = menu.with_delete(context.href("intentions") + &dialog.query());
+    }
     Row {
         rule,
-        caller: if is_editable {
-            display_name(&rule.source)
-        } else {
-            display_name(&rule.source_name())
+        caller: match &*rule.sameness_group {
+            "" if is_editable => display_name(&rule.source),
+            "" => display_name(&rule.source_name()),
+            group => format!("{} (sameness group {group})", display_name(&rule.source_name())),
         },
+        permissions: PermissionList::new(&rule.permissions),
         cluster: ClusterLabel::new(context, &rule.peer),
         mark: effect_badge(rule.effect),
         menu,

@@ -1,14 +1,17 @@
 //! The forms that edit or create a key.
 
 use askama::{Template, filters::HtmlSafe};
-use model::{KvEntry, Session};
+use model::KvEntry;
 use syntax::shell::{quote_arguments, quoted};
 
-use super::{button::Button, delete::DeleteDialog, form_error::FormError};
+use super::{
+    button::Button, code_field::CodeField, delete::DeleteDialog, form_error::FormError,
+    sessions::end_url,
+};
 use crate::{
     command::Commands,
     context::RenderContext,
-    data::{UiAction, parent_folder},
+    data::{SessionRow, UiAction, parent_folder},
     page::Dialog,
     url,
 };
@@ -23,12 +26,15 @@ pub(super) struct KeyEditor<'a> {
     /// `false` if the key contains `.` or `..` segments. A browser would resolve those segments and
     /// request a different path.
     is_addressable: bool,
-    /// The value as text, or `None` if editing it in a text area would change its bytes.
-    text: Option<String>,
-    is_crlf: bool,
+    /// The value, or `None` if editing it in a text area would change its bytes.
+    field: Option<CodeField>,
     size: String,
-    /// The session that holds the key's lock.
-    holder: Option<&'a Session>,
+    /// ID of the session that holds the key's lock; empty if it is not locked.
+    session_id: &'a str,
+    /// That session, if the user can read it.
+    holder: Option<&'a SessionRow>,
+    end_session: Option<Button>,
+    page_url: String,
     index: u64,
     api_path: String,
     may_write: bool,
@@ -44,6 +50,8 @@ impl HtmlSafe for KeyEditor<'_> {}
 #[template(path = "new_key.html")]
 pub(super) struct NewKeyForm<'a> {
     folder: &'a str,
+    script_url: String,
+    field: CodeField,
     api_path: String,
     then: String,
     save: Button,
@@ -56,7 +64,7 @@ impl<'a> KeyEditor<'a> {
     pub(super) fn new(
         context: &'a RenderContext<'a>,
         entry: &'a KvEntry,
-        holder: Option<&'a Session>,
+        holder: Option<&'a SessionRow>,
     ) -> Self {
         let (key, index) = (&*entry.key, entry.modify_index);
         let (text, is_crlf) = editable_text(&entry.value);
@@ -64,23 +72,38 @@ impl<'a> KeyEditor<'a> {
         let flags = entry.flags;
         let api_path = context
             .api_path(&format!("/v1/kv/{}?cas={index}&flags={flags}", url::encode_api_path(key)));
+        let name = key.get(parent_folder(key).len()..).unwrap_or(key);
+        let size = format_size(entry.value.len());
+        let may_write =
+            url::is_normalized(key) && context.missing_permission(UiAction::WriteKeys).is_none();
+        let page_url = context.href(&format!("kv/{}/edit", url::encode_path(key)));
         Self {
             context,
             key,
-            name: key.get(parent_folder(key).len()..).unwrap_or(key),
+            name,
             is_addressable: url::is_normalized(key),
-            text,
-            is_crlf,
-            size: format_size(entry.value.len()),
+            field: text.map(|text| CodeField {
+                label: "Value",
+                text,
+                hint: format!("{size}. Saved only if the key has not changed since index {index}."),
+                syntax: "",
+                file_name: name.to_owned(),
+                is_crlf,
+                is_read_only: !may_write,
+            }),
+            size,
+            session_id: &entry.session,
             holder,
+            end_session: holder.map(|row| {
+                let missing_permission = row.missing_permission.as_deref().map(str::to_owned);
+                Button::dialog("End session", end_url(context, &row.session), missing_permission)
+            }),
             index,
-            may_write: url::is_normalized(key)
-                && context.missing_permission(UiAction::WriteKeys).is_none(),
+            may_write,
             save: Button::submit("Save", context.missing_permission(UiAction::WriteKeys)),
             delete: Button::dialog(
                 "Delete",
-                context.href(&format!("kv/{}/edit", url::encode_path(key)))
-                    + &Dialog::Delete(entry.key.clone()).query(),
+                page_url.clone() + &Dialog::Delete(entry.key.clone()).query(),
                 context.missing_permission(UiAction::WriteKeys),
             ),
             commands: Commands::new(format!(
@@ -99,6 +122,7 @@ impl<'a> KeyEditor<'a> {
                 &api_path,
             ),
             api_path,
+            page_url,
         }
     }
 }
@@ -109,6 +133,8 @@ impl<'a> NewKeyForm<'a> {
             context.api_path(&format!("/v1/kv/{}name?cas=0", url::encode_api_path(folder)));
         Self {
             folder,
+            script_url: context.asset("editor.js"),
+            field: CodeField { label: "Value", ..CodeField::default() },
             api_path: context.api_path("/v1/kv/{+Key}?cas=0"),
             then: context.href("kv/{+Key}/edit"),
             save: Button::submit("Save", context.missing_permission(UiAction::WriteKeys)),

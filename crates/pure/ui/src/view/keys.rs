@@ -1,18 +1,20 @@
 //! The KV browser: a folder listing next to the selected key.
 
 use askama::Template;
-use syntax::shell::quoted;
+use syntax::shell::{quote_arguments, quoted};
 
 use super::{
     ICONS,
     button::Button,
+    confirm::{ConfirmDialog, key_count},
     footer::ListFooter,
     key::{KeyEditor, NewKeyForm, delete_dialog, format_size},
+    sessions::end_dialog,
 };
 use crate::{
     command::Commands,
     context::RenderContext,
-    data::{KeyRow, KeySelection, Keys, UiAction},
+    data::{FolderContents, KeyRow, KeySelection, Keys, UiAction, parent_folder},
     page::{Dialog, ListOptions},
     url,
 };
@@ -26,6 +28,8 @@ pub(super) struct View<'a> {
     title: &'a str,
     /// Breadcrumbs: the name and URL of each parent folder.
     path: Vec<(&'a str, String)>,
+    /// The button that deletes the folder, on the page of a folder that has keys.
+    delete: Option<Button>,
     add: Button,
     search: String,
     rows: Vec<Row<'a>>,
@@ -42,6 +46,7 @@ struct Row<'a> {
     /// would resolve to another path.
     href: String,
     is_open: bool,
+    is_locked: bool,
     /// Formatted size of the value; empty for a folder.
     size: String,
 }
@@ -54,23 +59,38 @@ impl<'a> View<'a> {
             KeySelection::Key(entry, _) => &*entry.key,
             _ => "",
         };
-        let found = keys.rows.iter().filter(|row| list.matches("", [&*row.key]));
-        let mut rows: Vec<Row<'a>> = found.map(|key| row(context, folder, open, key)).collect();
+        let mut found: Vec<&KeyRow> = keys.rows.iter().collect();
+        let footer = ListFooter::paginate(context, &mut found);
+        let rows = found.into_iter().map(|key| row(context, folder, open, key)).collect();
         let mut path = breadcrumbs(folder);
         let title = path.pop().map(|(name, _)| name).unwrap_or_default();
         let editor = match &keys.open {
             KeySelection::New => NewKeyForm::new(context, folder).to_string(),
             KeySelection::Empty => String::new(),
             KeySelection::Key(entry, holder) => {
-                KeyEditor::new(context, entry, holder.as_deref()).to_string()
+                KeyEditor::new(context, entry, holder.as_ref()).to_string()
             }
         };
         let dialog = match (context.dialog(), &keys.open) {
             (Some(Dialog::Delete(_)), KeySelection::Key(entry, _)) => {
                 delete_dialog(context, entry).to_string()
             }
-            _ => String::new(),
+            (_, KeySelection::Key(_, holder)) => {
+                end_dialog(context, holder.as_slice(), Some(folder_url(folder)))
+            }
+            _ => match keys.contents {
+                Some(contents) if contents.keys > 0 => {
+                    delete_folder_dialog(context, folder, contents).to_string()
+                }
+                _ => String::new(),
+            },
         };
+        let is_deletable = editor.is_empty() && !folder.is_empty() && !keys.rows.is_empty();
+        let delete = is_deletable.then(|| {
+            let href = folder_url(folder) + &Dialog::Delete(keys.folder.clone()).query();
+            let missing_permission = keys.missing_to_delete.as_deref().map(str::to_owned);
+            Button::dialog("Delete folder", href, missing_permission)
+        });
         let commands = match editor.is_empty() {
             true => {
                 Commands::new(format!("consul kv get{} -keys {}", context.flags(), quoted(folder)))
@@ -92,18 +112,51 @@ impl<'a> View<'a> {
             icons: ICONS,
             title,
             path: path.into_iter().map(|(name, folder)| (name, folder_url(folder))).collect(),
+            delete,
             add: Button::link(
                 "Add key",
                 folder_url(folder) + "create",
                 context.missing_permission(UiAction::WriteKeys),
             ),
             search: format!("{}{page_path}{}", context.shell.base, list_without_search.query()),
-            footer: ListFooter::paginate(context, &mut rows),
+            footer,
             rows,
             editor,
             commands,
             dialog,
         }
+    }
+}
+
+fn delete_folder_dialog(
+    context: &RenderContext<'_>,
+    folder: &str,
+    contents: FolderContents,
+) -> ConfirmDialog {
+    let folder_url = |folder: &str| context.href(&format!("kv/{}", url::encode_path(folder)));
+    let api_path =
+        |query: &str| context.api_path(&format!("/v1/kv/{}?{query}", url::encode_api_path(folder)));
+    let keys = key_count(contents.keys);
+    let mut consequences =
+        vec![format!("This deletes {keys}, counting all subfolders. It cannot be undone.")];
+    if contents.locked_keys > 0 {
+        consequences.push(format!("Sessions hold locks on {} of them.", contents.locked_keys));
+    }
+    let flags = context.flags();
+    ConfirmDialog {
+        title: format!("Delete the folder {folder}?"),
+        consequences,
+        action: format!("Delete {keys}"),
+        request: format!("DELETE {}", api_path("recurse")),
+        expected_count: Some((api_path("keys"), contents.keys)),
+        back_url: folder_url(folder),
+        then: folder_url(parent_folder(folder)),
+        message: format!("Deleted {folder}"),
+        commands: Commands::new(format!(
+            "consul kv delete{flags} -recurse {}",
+            quote_arguments(&[folder])
+        ))
+        .add_curl_delete(context, &api_path("recurse")),
     }
 }
 
@@ -131,6 +184,7 @@ fn row<'a>(context: &RenderContext<'_>, folder: &str, open: &str, row: &'a KeyRo
         name: if name.is_empty() { "(this folder)" } else { name },
         href: if url::is_normalized(key) { context.href(&path) } else { String::new() },
         is_open: key == open,
+        is_locked: row.is_locked,
         size: row.size.map(format_size).unwrap_or_default(),
     }
 }

@@ -3,10 +3,17 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use model::{NodeService, Session};
+use model::NodeService;
 use syntax::shell::quoted;
 
-use super::{ICONS, checks::CheckTable, cluster::ClusterLabel, freshness::FreshnessLabel, joined};
+use super::{
+    ICONS,
+    checks::CheckTable,
+    cluster::ClusterLabel,
+    freshness::FreshnessLabel,
+    joined,
+    sessions::{SessionTable, end_dialog},
+};
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
@@ -29,7 +36,9 @@ pub(super) struct View<'a> {
     /// Age of the imported data; `None` for a local node.
     freshness: Option<FreshnessLabel>,
     checks: CheckTable<'a>,
+    sessions: SessionTable,
     commands: Commands,
+    dialog: String,
 }
 
 impl<'a> View<'a> {
@@ -74,16 +83,14 @@ impl<'a> View<'a> {
             cluster: ClusterLabel::new(context, &location.peer),
             freshness: peer.map(|peer| FreshnessLabel::new(context, peer)),
             checks: CheckTable::new(node.checks.iter().map(|check| &**check), is_stale),
+            sessions: SessionTable::of_node(context, &node.sessions),
+            dialog: end_dialog(context, &node.sessions, None),
             commands: commands.add_curl_get(context, &context.api_path(&path)),
         }
     }
 
     fn row_id(&self, service: &NodeService) -> String {
         url::element_id("i", &[&service.namespace, &service.id])
-    }
-
-    fn session_id(&self, session: &Session) -> String {
-        url::element_id("s", &[&session.id])
     }
 
     fn tags(&self, service: &NodeService) -> String {

@@ -34,7 +34,7 @@ impl<'a> AddPeerDialog<'a> {
         let (name, is_establish) = match context.dialog()? {
             Dialog::Generate { name } => (name, false),
             Dialog::Establish { name } => (name, true),
-            Dialog::Delete(_) | Dialog::Clone(_) => return None,
+            Dialog::Delete(_) | Dialog::Clone(_) | Dialog::EndSession(_) => return None,
         };
         let href = |dialog: Dialog| context.href("peers") + &dialog.query();
         let example_name = if name.is_empty() { "cluster-02" } else { name };

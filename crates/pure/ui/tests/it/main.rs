@@ -2,6 +2,7 @@
 
 mod access;
 mod decisions;
+mod editing;
 mod escaping;
 mod health;
 mod navigation;

@@ -51,7 +51,17 @@ impl SampleCluster {
             sample.put_key(key, value.as_bytes());
         }
         sample.put_key("blob", &[0, 159, 146, 150]);
+        sample.acquire_lock();
         sample
+    }
+
+    fn acquire_lock(&mut self) {
+        let session =
+            json!({"ID": "6d1f0b52", "Name": "shop", "Node": "fra1-app-04", "TTL": "15s"});
+        let entry = json!({"Key": "locks/leader", "Value": null, "Session": "6d1f0b52"});
+        for command in [json!({"SessionCreate": session}), json!({"KvAcquire": {"entry": entry}})] {
+            self.apply(serde_json::from_value(command).unwrap());
+        }
     }
 
     /// Reads the data of the page at `path`, without ACLs.

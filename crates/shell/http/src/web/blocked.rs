@@ -1,7 +1,8 @@
 //! Applies `http_config.block_endpoints` to UI pages, which are rendered without calling the API.
 
 use config::HttpAccess;
-use ui::page::PageKind;
+use model::config_entry::KINDS;
+use ui::page::{ConfigPage, PageKind};
 
 /// Returns `true` if an endpoint that serves the data of `page` is blocked.
 pub(super) fn is_blocked(access: &HttpAccess, page: &PageKind) -> bool {
@@ -28,6 +29,17 @@ pub(super) fn is_blocked(access: &HttpAccess, page: &PageKind) -> bool {
         PageKind::Keys { folder: key }
         | PageKind::NewKey { folder: key }
         | PageKind::Key { key } => (&["kv/"], key),
+        PageKind::Config(page) => {
+            let blocks = |path: &str| access.blocks(format!("/v1/config/{path}").as_bytes());
+            return match page {
+                ConfigPage::List => KINDS.into_iter().any(blocks),
+                ConfigPage::Entry { kind, name } | ConfigPage::New { kind, name } => {
+                    blocks(&format!("{kind}/{name}"))
+                }
+            };
+        }
+        // The list names the locked keys.
+        PageKind::Sessions => (&["session/list", "kv/"], ""),
         PageKind::Acl(_) => (&["acl/tokens", "acl/policies", "acl/roles"], ""),
         PageKind::Login => (&[], ""),
     };
