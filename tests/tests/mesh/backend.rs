@@ -91,9 +91,12 @@ pub(crate) struct HttpBackend {
 
 impl HttpBackend {
     pub(crate) fn start(name: &str) -> Self {
+        Self::start_on(name, ports::free_port())
+    }
+
+    pub(crate) fn start_on(name: &str, port: u16) -> Self {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
-        let port = ports::free_port();
         let listener = runtime.block_on(tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)));
         let listener = listener.unwrap();
         let state = Arc::<Mutex<HttpState>>::default();

@@ -17,6 +17,7 @@ mod consul;
 mod continuity;
 mod control_plane;
 mod edge;
+mod faults;
 mod gateways;
 mod intentions;
 mod namespaces;

@@ -1,0 +1,74 @@
+//! Faults of a call that passes through a mesh gateway in each cluster.
+
+use product_tests::ports;
+use serde_json::json;
+
+use super::fault::Fault;
+use super::system::Side::{Caller, Destination};
+use super::system::{Hop, System};
+
+const REMOTE: Hop = Hop::Gateway(Destination);
+
+/// Faults of the gateways themselves.
+pub(super) fn own() -> Vec<Fault> {
+    vec![
+        Fault::new("the local gateway is stopped", |system| system.stop(Hop::Gateway(Caller)))
+            .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "-gateway=mesh"])
+            .also(Caller, "troubleshoot proxies", &["mesh-gateway", "is disconnected"]),
+        Fault::new("the peer's gateway is stopped", |system| system.stop(REMOTE))
+            .broken(Destination, "gateway.down", &["mesh gateway", "is down", "consul connect"])
+            .peering_doctor(Destination, &["mesh gateway"]),
+        Fault::new("the token of the peer's gateway is deleted", |it| it.delete_token(REMOTE))
+            .broken(Destination, "gateway.config", &["token was rejected", "restart it"])
+            .also(Destination, "troubleshoot proxies", &["mesh-gateway", "rejected token"]),
+        Fault::new("the peer's gateway is in maintenance", |system| {
+            system.start_maintenance(Destination, "-service=mesh-gateway");
+        })
+        .broken(Destination, "gateway.maintenance", &["is in maintenance", "end it"])
+        .explained(&["kernel-upgrade", "consul maint -disable -service mesh-gateway"]),
+        Fault::new("the WAN address of the peer's gateway is closed", close_wan_address).broken(
+            Destination,
+            "reach.failed",
+            &["cannot connect", "refused", "address that it is registered with"],
+        ),
+    ]
+}
+
+fn close_wan_address(system: &mut System) {
+    let gateway = json!({
+        "Kind": "mesh-gateway", "Name": "mesh-gateway",
+        "Address": "127.0.0.1", "Port": system.proxy(REMOTE).port,
+        "TaggedAddresses": {"wan": {"Address": "127.0.0.1", "Port": ports::free_port()}},
+    });
+    system.cluster(Destination).request("PUT", "/v1/agent/service/register", &gateway);
+    system.on_restore(|system| system.start_proxy(REMOTE));
+}
+
+/// Faults that the peer's gateway hides from the caller.
+pub(super) fn behind() -> Vec<Fault> {
+    vec![
+        Fault::new("the sidecar behind the gateway is stopped", |system| {
+            system.stop(Hop::Sidecar(Destination));
+        })
+        .broken(
+            Destination,
+            "sidecar.down",
+            &["sidecar of api", "is down", "consul connect"],
+        ),
+        Fault::new("the gateway cannot reach the sidecar", |it| it.misdirect(ports::free_port()))
+            .broken(Destination, "reach.no-handshake", &["cannot reach the next hop"]),
+        Fault::new("the exporter's resolver redirects to a missing service", |system| {
+            let resolver =
+                json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "gone"}});
+            system.add_config(Destination, resolver);
+        })
+        .broken(Destination, "destination.unregistered", &["a target of api", "Register it"])
+        .explained(&["gone (a target of api)"]),
+        Fault::new("no intention allows a request that the gateway forwards", |system| {
+            system.use_http(&["api"]);
+            system.cluster(Destination).delete_config("service-intentions", "api");
+        })
+        .broken(Destination, "intention.missing", &["no intention allows web to call api"])
+        .fixed_by("consul intention create"),
+    ]
+}
