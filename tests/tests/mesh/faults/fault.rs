@@ -110,7 +110,7 @@ impl Fault {
                 (Witness::Destination, false) => (Side::Destination, "troubleshoot call web api"),
                 (Witness::Destination, true) => {
                     let told = finding.to_string();
-                    if texts.iter().all(|text| told.contains(text)) {
+                    if texts.iter().any(|text| told.contains(text)) {
                         return Err(format!("the peer was told {texts:?}: {finding}"));
                     }
                     (Side::Destination, "troubleshoot call peer:west/web api")

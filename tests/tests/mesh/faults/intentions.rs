@@ -31,7 +31,7 @@ pub(super) fn l4() -> Vec<Fault> {
             .fixed_by(CREATE),
         Fault::new("a wildcard denies the caller", |system| set_action(system, "*", "deny"))
             .broken(Destination, "intention.denied", &["an intention forbids web to call api"])
-            .explained(&["Intention:", "*"])
+            .explained(&["Intention: "])
             .fixed_by(CREATE),
         Fault::new("the intention's source is misspelled", |system| {
             set_action(system, "webb", "allow");
