@@ -21,6 +21,7 @@ mod faults;
 mod gateways;
 mod intentions;
 mod namespaces;
+mod proxy_status;
 mod renderings;
 mod sidecar;
 mod tls;
