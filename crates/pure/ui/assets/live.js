@@ -21,7 +21,8 @@
 //         success        notification shown on success
 //         conflict       error for the response `false`; if absent, the form is reloaded
 //         list, count    API path of a key list; the length that the user confirms
-//         reviewed       is submitted by the editors in `editor/main.js`
+//         script         URL of the editors' script; see `editor/main.js`
+//         reviewed       is submitted by that script
 //         login          logs in, then opens this URL or the one in the `then` parameter
 //         intention      shows its `confirmation` before replacing an intention, which the
 //                        `confirms` button accepts

@@ -158,6 +158,7 @@ export async function refresh() {
     for (const part of [".side", "#rights"]) merge(/** @type {HTMLElement} */ (find(part)), /** @type {HTMLElement} */ (find(part, fresh)));
   } else merge(old, fresh);
   refreshAges();
+  loadEditors();
   listen(page.body.dataset.updates);
 }
 
@@ -195,6 +196,12 @@ addEventListener("popstate", () => {
   if (!location.hash) loadPage().catch(() => setStatus("As of"));
 });
 
+/** Loads the editors' script, which is a separate asset, if a form needs it. */
+function loadEditors() {
+  const url = find("form[data-script]")?.dataset.script;
+  if (url) import(url).then((editors) => editors.default(), () => toast("Cannot load the editor. Reload the page."));
+}
+
 /** Initializes a newly loaded page. */
 export function initPage() {
   setClock(find("#fresh time")?.getAttribute("datetime"));
@@ -215,6 +222,7 @@ export function initPage() {
   // On a narrow screen the current link may be scrolled out of view.
   all(":is(.tabs, .facets) [aria-current]").forEach((link) => link.scrollIntoView({ block: "nearest", inline: "center" }));
   all("form").forEach((form) => updateCommands(/** @type {HTMLFormElement} */ (form)));
+  loadEditors();
   listen(document.body.dataset.updates);
   runDueReports();
 }

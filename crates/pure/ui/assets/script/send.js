@@ -164,8 +164,9 @@ async function fetchLatestForm(form) {
 async function resolveConflict(form) {
   const fresh = await fetchLatestForm(form);
   if (!fresh) return showError(form, "This was deleted after you opened it. Your input is preserved.");
+  const freshFields = new Map(fields(fresh).map((field) => [field.id, field]));
   for (const field of fields(form)) {
-    const other = fields(fresh).find((candidate) => candidate.id === field.id);
+    const other = freshFields.get(field.id);
     if (field instanceof HTMLInputElement && other instanceof HTMLInputElement && field.type === "checkbox") {
       if (field.checked !== field.defaultChecked) other.checked = field.checked;
     } else if (other && "defaultValue" in field && field.value !== field.defaultValue) other.value = field.value;

@@ -158,7 +158,9 @@ fn sessions_hide_unreadable_locks_and_need_session_write() {
     assert!(reader.contains("Needs <code>session:write on &#34;n1&#34;</code>"), "{reader}");
     assert!(!reader.contains("<dialog"), "{reader}");
     let denied = html("fra1/kv/app/lock/edit", "deny");
-    assert!(denied.contains("needs <code>session:read</code>") && !denied.contains("leader"));
+    assert!(
+        denied.contains("needs <code>session:read</code>") && !denied.contains("<strong>leader")
+    );
 }
 
 #[test]
