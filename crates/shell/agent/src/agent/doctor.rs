@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::BoxFuture;
 use model::Caller;
 use server::RpcError;
 use tokio::sync::Semaphore;
@@ -57,7 +58,16 @@ impl DoctorState {
 ///
 /// # Errors
 /// [`RpcError::PermissionDenied`] without `operator:read`, or [`RpcError::TokenNotFound`].
-pub async fn diagnose_cluster(
+pub fn diagnose_cluster<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    allow_cached: bool,
+) -> BoxFuture<'a, Result<ClusterReport, RpcError>> {
+    // Proving `Send` through the concrete future can exceed a caller's recursion limit.
+    Box::pin(diagnose(agent, caller, allow_cached))
+}
+
+async fn diagnose(
     agent: &Agent,
     caller: &Caller,
     allow_cached: bool,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use model::Caller;
 use troubleshoot::cluster::node::GAUGE_CODES;
 
@@ -14,9 +15,14 @@ use crate::{
 /// Maximum delay of a scrape while a client agent reaches no server.
 const TOKEN_WAIT: Duration = Duration::from_millis(500);
 
-pub(super) async fn collect_doctor_gauges(agent: &Agent) -> Vec<Gauge> {
+/// Erases the future's type: proving `Send` through it exceeds the compiler's recursion limit.
+pub(super) fn collect_doctor_gauges(agent: &Agent) -> BoxFuture<'_, Vec<Gauge>> {
+    Box::pin(collect(agent))
+}
+
+async fn collect(agent: &Agent) -> Vec<Gauge> {
     let Inspection { disk, status, findings } =
-        Box::pin(local::inspect(agent, &Caller::Agent, TOKEN_WAIT)).await;
+        local::inspect(agent, &Caller::Agent, TOKEN_WAIT).await;
     let mut gauges = vec![
         Gauge::new("agent.release", 1_u64).with_label("release", &local::release()),
         Gauge::new("agent.clock", local::clock_ms() / 1_000),

@@ -33,8 +33,7 @@ pub(super) async fn raft_configuration(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn doctor(call: Call) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
     let allow_cached = call.params.has("cached");
-    let diagnosis = agent::diagnose_cluster(call.api.agent(), &call.caller, allow_cached);
-    let report = Box::pin(diagnosis).await?;
+    let report = agent::diagnose_cluster(call.api.agent(), &call.caller, allow_cached).await?;
     call.json(&report)
 }
 
