@@ -115,7 +115,10 @@ impl Fault {
                     }
                     (Side::Destination, "troubleshoot call peer:west/web api")
                 }
-                (Witness::PeeringDoctor(side), true) => (side, "peering doctor"),
+                (Witness::PeeringDoctor(side), true) => match side {
+                    Side::Caller => (side, "peering doctor -name=east"),
+                    Side::Destination => (side, "peering doctor -name=west"),
+                },
                 (Witness::PeeringDoctor(_), false) => continue,
             };
             let agent = system.cluster(side).agent();

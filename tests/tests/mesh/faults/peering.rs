@@ -1,6 +1,6 @@
 //! Faults that only a call between peers can have.
 
-use product_tests::mesh;
+use product_tests::{mesh, ports};
 use serde_json::{Value, json};
 
 use super::disk;
@@ -70,15 +70,31 @@ pub(super) fn exports() -> Vec<Fault> {
             "destination.unregistered",
             &["no instance of api is registered", "consul services register"],
         ),
-        Fault::new("an exported loopback address leads to the caller's own sidecar", |system| {
-            system.misdirect(system.web.public_port);
-        })
-        .broken(
-            Destination,
-            "import.loopback",
-            &["loopback address", "a routable address"],
-        ),
+        Fault::new("the service is registered with 127.0.0.1", register_on_loopback)
+            .broken(Destination, "import.loopback", &["loopback address", "a routable address"])
+            .peering_doctor(Destination, &["Exported with a loopback address: api"])
+            .peering_doctor(Caller, &["Imported with a loopback address: api"]),
     ]
+}
+
+/// Moves `api` to a node on another machine, with an address at which callers find their own
+/// sidecar. The node's own address is never dialed.
+fn register_on_loopback(system: &mut System) {
+    system.deregister_destination();
+    let application = json!({"Service": "api", "Address": "127.0.0.1", "Port": ports::free_port()});
+    let sidecar = json!({
+        "Kind": "connect-proxy", "Service": "api-sidecar-proxy",
+        "Address": "127.0.0.1", "Port": system.web.public_port,
+        "Proxy": {"DestinationServiceName": "api", "DestinationServiceID": "api"},
+    });
+    for service in [application, sidecar] {
+        let registration = json!({"Node": "far", "Address": "192.0.2.7", "Service": service});
+        system.cluster(Destination).request("PUT", "/v1/catalog/register", &registration);
+    }
+    system.on_restore(|system| {
+        let node = json!({"Node": "far"});
+        system.cluster(Destination).request("PUT", "/v1/catalog/deregister", &node);
+    });
 }
 
 pub(super) fn servers() -> Vec<Fault> {
