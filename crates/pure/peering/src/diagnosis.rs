@@ -5,6 +5,7 @@
 //! imported and exported services. The resulting findings determine the verdict and are rendered as
 //! a summary, detail lines and suggested commands. This module does no I/O.
 
+mod endpoints;
 mod mesh;
 mod rejection;
 mod report;
@@ -17,6 +18,7 @@ use model::{
 use state::{Reader, Store};
 use syntax::spelling::closest;
 
+pub use endpoints::{has_stray_loopback, imported_endpoints, is_loopback};
 pub use rejection::classify_rejection;
 pub use report::{NO_GATEWAY_WARNING, peering_command};
 
@@ -34,6 +36,7 @@ pub struct DiagnosisInput<'a> {
     pub address_problems: Vec<String>,
     /// Set if the stream does not use a mesh gateway, although it is configured to.
     pub gateway_problem: Option<Finding>,
+    pub observed: Observations,
     /// Peer name that the suggested commands assign to this cluster on the remote side. Equal to
     /// the local datacenter name.
     pub local_name: &'a str,
@@ -43,6 +46,18 @@ pub struct DiagnosisInput<'a> {
     pub default_allow: bool,
     /// Current time, from the same clock as the stream timestamps.
     pub now: Timestamp,
+}
+
+/// Facts that are neither in the store nor about the stream's connection.
+#[derive(Clone, Debug, Default)]
+pub struct Observations {
+    /// The reason why the local leader cannot write.
+    pub write_failure: Option<String>,
+    pub peer_cannot_write: bool,
+    /// `true` if the requesting agent serves DNS with a token that may not read imported services.
+    pub is_dns_denied: bool,
+    /// Results of dialing the [`imported_endpoints`].
+    pub dial_findings: Vec<Finding>,
 }
 
 /// Observed state of the connection to a peer.
@@ -64,10 +79,17 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let imported = services::imported_service_health(&reader, input);
     let exported = services::exported_service_health(&reader, input);
     let mut findings = connection_findings(input);
-    let verdict = connection_verdict(&findings).unwrap_or_else(|| {
+    let (verdict, observed) = (connection_verdict(&findings), &input.observed);
+    findings.extend(observed.write_failure.clone().map(|reason| Finding::CannotWrite { reason }));
+    let verdict = verdict.unwrap_or_else(|| {
+        findings.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
         findings.extend(input.gateway_problem.clone());
         findings.extend(services::service_findings(&reader, input));
         findings.extend(mesh::mesh_findings(&reader, input));
+        findings.extend(endpoints::endpoint_findings(&reader, input));
+        findings.extend(observed.dial_findings.iter().cloned());
+        let is_dns_denied = observed.is_dns_denied && !imported.is_empty();
+        findings.extend(is_dns_denied.then_some(Finding::DnsTokenDenied));
         match findings.iter().all(is_informational) {
             true => Verdict::Ok,
             false => Verdict::Impaired,
@@ -200,14 +222,16 @@ fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
     })
 }
 
-/// Returns `true` if the finding describes a setup that may be intentional. Such a finding does not
-/// affect the verdict.
+/// Returns `true` if the finding describes a setup that may be intentional, or only adds detail to
+/// another finding. Such a finding does not affect the verdict.
 const fn is_informational(finding: &Finding) -> bool {
     matches!(
         finding,
         Finding::NoAllowingIntention { .. }
             | Finding::ChainsBypassed { .. }
             | Finding::NoMeshGateway
+            | Finding::ProxiesCritical { .. }
+            | Finding::EndpointsUnchecked { .. }
     )
 }
 

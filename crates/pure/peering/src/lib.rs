@@ -53,15 +53,15 @@ pub mod diagnosis;
 pub use backoff::Backoff;
 pub use code::Code;
 pub use diagnosis::{
-    ConnectionProbe, DiagnosisInput, NO_GATEWAY_WARNING, diagnose, diagnose_unknown_peer,
-    peering_command,
+    ConnectionProbe, DiagnosisInput, NO_GATEWAY_WARNING, Observations, diagnose,
+    diagnose_unknown_peer, peering_command,
 };
 pub use identity::{ClusterIdentity, ServiceName};
 pub use import::{ImportError, ImportRequest};
 pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};
 pub use link::{
-    Effect, Event, ExportsChanged, Link, LinkOptions, LinkStatus, NackRecord, Role, Ticket,
-    VerifiedProof,
+    Effect, Event, ExportsChanged, InquiryEffect, InquiryError, Link, LinkOptions, LinkStatus,
+    MAX_OPEN_INQUIRIES, NackRecord, Role, Ticket, VerifiedProof,
 };
 pub use peer_list::PeerList;
 pub use reported_state::{ConnectEvent, StreamRecord, reported_state};

@@ -9,7 +9,7 @@
 //!
 //! The caller must:
 //!
-//! - drain [`Link::poll_effect`] after every [`Link::handle`];
+//! - drain [`Link::poll_effect`] and [`Link::poll_inquiry`] after every [`Link::handle`];
 //! - call [`Link::poll_transmit`] whenever it can send;
 //! - deliver [`Event::Timer`] at [`Link::next_timeout`];
 //! - read frames from the peer only while [`Link::is_ready`] returns `true`. This is the only
@@ -22,6 +22,7 @@ mod export_list;
 mod exporter;
 mod frame;
 mod importer;
+mod inquiries;
 mod oversized;
 mod payload;
 mod queue;
@@ -40,10 +41,12 @@ use crate::import::LocalNames;
 use crate::{Code, ExportSource, StoredServices};
 
 pub use event::{Effect, Event, ExportsChanged, Ticket};
+pub use inquiries::{InquiryEffect, InquiryError, MAX_OPEN_INQUIRIES};
 pub use status::{LinkStatus, NackRecord, VerifiedProof};
 
 use exporter::Exporter;
 use importer::Importer;
+use inquiries::Inquiries;
 use timers::Timers;
 
 /// Time to wait for the peer to close the stream after a `Terminated` frame, in milliseconds.
@@ -90,6 +93,7 @@ pub struct Link {
     control: VecDeque<ReplicationMessage>,
     importer: Importer,
     exporter: Exporter,
+    inquiries: Inquiries,
     effects: VecDeque<Effect>,
     status: LinkStatus,
 }
@@ -129,6 +133,7 @@ impl Link {
             timers: Timers::new(now),
             control,
             exporter: Exporter::default(),
+            inquiries: Inquiries::default(),
             effects: VecDeque::new(),
             status: LinkStatus::new(now),
         }
@@ -147,6 +152,13 @@ impl Link {
                 self.importer.on_import_result(ticket, result, now, &mut self.status);
             }
             Event::RequestProof { number } => self.request_proof(number),
+            Event::Inquire { number, body } => self.inquiries.inquire(number, body),
+            Event::Reply { number, body } => self.inquiries.reply(number, body),
+            Event::WriteHealth { cannot_write } => {
+                if std::mem::replace(&mut self.status.cannot_write, cannot_write) != cannot_write {
+                    self.exporter.schedule_proof();
+                }
+            }
             Event::LocalDelete => self.on_local_delete(now),
             Event::PeerEof => self.on_peer_eof(),
             Event::Timer => self.on_timer(now),
@@ -158,6 +170,11 @@ impl Link {
     /// Returns the next action for the caller to perform.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
+    }
+
+    /// Returns the next inquiry from the peer, or the next result of an inquiry sent to it.
+    pub fn poll_inquiry(&mut self) -> Option<InquiryEffect> {
+        self.inquiries.poll_effect()
     }
 
     /// Returns the next frame to send. Heartbeats and acknowledgements take priority over exports.
@@ -180,14 +197,14 @@ impl Link {
         }
         if self.timers.take_heartbeat(now) {
             let proof = self.exporter.build_proof(&self.status);
-            return Some(frame::heartbeat(
-                proof,
-                self.exporter.take_oversized_report(&self.status),
-            ));
+            return Some(self.heartbeat(proof));
         }
         if let Some(ack) = self.importer.next_ack() {
             self.timers.set_reading(self.importer.is_ready(), now);
             return Some(frame::request(ack));
+        }
+        if let Some(payload) = self.inquiries.poll_transmit() {
+            return Some(frame::frame(payload));
         }
         if let Some(response) =
             self.exporter.next_response(source, &self.peer_name, &mut self.status)
@@ -197,7 +214,12 @@ impl Link {
         }
         let proof = self.exporter.take_due_proof(&self.status);
         (proof.is_some() || self.exporter.is_report_due(&self.status))
-            .then(|| frame::heartbeat(proof, self.exporter.take_oversized_report(&self.status)))
+            .then(|| self.heartbeat(proof))
+    }
+
+    fn heartbeat(&mut self, proof: Option<Proof>) -> ReplicationMessage {
+        let (oversized, cannot_write) = self.exporter.take_report(&self.status);
+        frame::heartbeat(proof, oversized, cannot_write)
     }
 
     /// Returns the time at which [`Event::Timer`] is due, or `None` once the stream has ended.
@@ -241,6 +263,7 @@ impl Link {
                     self.exporter.on_proof_request(heartbeat.ask);
                 } else {
                     self.status.too_large_at_peer = oversized::from_wire(&heartbeat.oversized);
+                    self.status.peer_cannot_write = heartbeat.cannot_write;
                 }
                 match heartbeat.proof {
                     Some(proof) => self.on_proof(&proof, now),
@@ -249,6 +272,8 @@ impl Link {
                     None => self.status.proof_withheld |= heartbeat.ask == 0,
                 }
             }
+            Some(Payload::Inquiry(inquiry)) => self.inquiries.on_inquiry(inquiry, now),
+            Some(Payload::InquiryReply(reply)) => self.inquiries.on_reply(reply),
             Some(Payload::Terminated(_)) => self.on_terminated(now),
             // Ignore a repeated `Open` message and any frame without a payload.
             Some(Payload::Open(_)) | None => {}
@@ -270,6 +295,7 @@ impl Link {
             Ok(request::RequestKind::Subscription(resource)) => {
                 let abilities = request.abilities.unwrap_or_default();
                 self.exporter.subscribe(resource, &abilities, &request.stored);
+                self.inquiries.is_supported |= abilities.inquiries;
                 if abilities.proofs {
                     self.importer.expect_proxies_first();
                 }

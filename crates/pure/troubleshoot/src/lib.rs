@@ -6,5 +6,6 @@
 
 pub mod call;
 pub mod cluster;
+pub mod destination;
 pub mod proxies;
 pub mod report;

@@ -40,6 +40,7 @@ mod telemetry;
 mod tls;
 
 pub mod checks;
+pub mod destination;
 pub mod local;
 pub mod metrics_backend;
 pub mod proxy_config;

@@ -65,6 +65,7 @@ mod sessions;
 mod status;
 
 // Modules shared by all components.
+mod applications;
 mod command_metrics;
 mod error;
 mod fetch;
@@ -76,6 +77,7 @@ mod throttled_log;
 pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
 };
+pub use applications::dial_local_applications;
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
 pub use cluster_client::{ClientOptions, ClusterClient, RpcLimits};
@@ -89,8 +91,8 @@ pub use operation::{
 };
 pub use options::{Bootstrap, ServerOptions};
 pub use peers::operations::{
-    DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, RequestProof,
-    RetryPeering,
+    DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, InquireOfPeer,
+    RequestProof, RetryPeering,
 };
 pub use proxy_status::ReportProxies;
 pub use query_engine::{Consistency, LeaderContact, QueryResult, ReadOptions};

@@ -1,7 +1,11 @@
 //! An agent's connections to the other agents of its cluster. The agent implements gossip, so that
 //! a server can also be tested without it.
 
-use std::{fmt, io, net::SocketAddr, sync::Arc};
+use std::{
+    fmt, io,
+    net::SocketAddr,
+    sync::{Arc, OnceLock},
+};
 
 use model::{Secret, member::Members};
 use raft::rt::channel::watch;
@@ -21,6 +25,8 @@ pub trait Gossip: Send + Sync + 'static {
 /// A source of the current agent token, which can change at run time.
 pub type AgentToken = Arc<dyn Fn() -> Option<Secret<String>> + Send + Sync>;
 
+type DefaultAllow = Box<dyn Fn() -> bool + Send + Sync>;
+
 /// The RPC client and the gossip pool of an agent. Clones share both.
 #[derive(Clone)]
 pub struct ClusterLinks {
@@ -28,11 +34,18 @@ pub struct ClusterLinks {
     pub gossip: Arc<dyn Gossip>,
     agent_token: Option<AgentToken>,
     pub(crate) peer_dial: PeerDial,
+    default_allow: Arc<OnceLock<DefaultAllow>>,
 }
 
 impl ClusterLinks {
     pub fn new(rpc: rpc::Client, gossip: Arc<dyn Gossip>) -> Self {
-        Self { rpc, gossip, agent_token: None, peer_dial: PeerDial::default() }
+        Self {
+            rpc,
+            gossip,
+            agent_token: None,
+            peer_dial: PeerDial::default(),
+            default_allow: Arc::default(),
+        }
     }
 
     /// Returns the links of an agent that knows no other agent.
@@ -59,6 +72,17 @@ impl ClusterLinks {
     #[must_use]
     pub fn with_peer_dial(self, dial: Arc<dyn rpc::Dial>) -> Self {
         Self { peer_dial: PeerDial(Some(dial)), ..self }
+    }
+
+    /// Sets, for all clones, the source that says whether `default_intention_policy` is `allow`.
+    /// Only the first call has an effect.
+    pub fn set_default_allow(&self, current: impl Fn() -> bool + Send + Sync + 'static) {
+        drop(self.default_allow.set(Box::new(current)));
+    }
+
+    /// Returns `true` if a peer's service may make calls that match no intention.
+    pub(crate) fn allows_peers_by_default(&self) -> bool {
+        self.default_allow.get().is_some_and(|current| current())
     }
 
     pub(crate) fn agent_token(&self) -> Option<Secret<String>> {

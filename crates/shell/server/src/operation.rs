@@ -23,6 +23,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{RequestId, Store};
+use troubleshoot::destination::{Facts, Unchecked};
 
 use crate::{
     RpcError,
@@ -37,8 +38,8 @@ use crate::{
         PeeringManager,
         operations::{
             DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken,
-            RequestProof, RetryPeering, delete_peering, diagnose_peerings, establish,
-            generate_token, request_proof, retry_peering,
+            InquireOfPeer, RequestProof, RetryPeering, delete_peering, diagnose_peerings,
+            establish, generate_token, inquire_of_peer, request_proof, retry_peering,
         },
     },
     proxy_status::{ProxyStatuses, ReportProxies},
@@ -110,6 +111,8 @@ operations! {
     RequestProof => u64,
     /// Diagnoses peerings.
     DiagnosePeerings => Vec<Diagnosis>,
+    /// Asks a peer for the state of one of its exported services.
+    InquireOfPeer => Result<Facts, Unchecked>,
     /// Dials a peer immediately. Returns `false` if the peering does not exist.
     RetryPeering => bool,
     /// Deletes a peering.
@@ -152,6 +155,7 @@ impl Operation {
         match self {
             Self::RequestProof(_)
             | Self::DiagnosePeerings(_)
+            | Self::InquireOfPeer(_)
             | Self::RetryPeering(_)
             | Self::RenewSession(_)
             | Self::UpdateCoordinate(_)
@@ -196,6 +200,7 @@ impl Operation {
             // Checking the freshness of imported data requires only read access to the peering.
             Self::RequestProof(request) => peering_permission(Read, &request.partition),
             Self::DiagnosePeerings(request) => request.required_permissions(),
+            Self::InquireOfPeer(request) => request.required_permissions(),
             Self::RetryPeering(request) => peering_permission(Write, &request.partition),
             Self::DeletePeering(request) => peering_permission(Write, &request.partition),
             Self::ChangeIntention(request) => request.required_permissions(store),
@@ -261,6 +266,9 @@ impl OperationRouter {
             }
             Operation::DiagnosePeerings(params) => {
                 Outcome::DiagnosePeerings(diagnose_peerings(&self.peerings, params).await?)
+            }
+            Operation::InquireOfPeer(params) => {
+                Outcome::InquireOfPeer(inquire_of_peer(&self.peerings, params).await)
             }
             Operation::RetryPeering(params) => {
                 Outcome::RetryPeering(retry_peering(&self.peerings, params).await?)

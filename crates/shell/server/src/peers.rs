@@ -31,12 +31,14 @@ mod channel;
 mod dial_order;
 mod dialer;
 mod gateways;
+mod inquiries;
 mod mirror;
 pub(crate) mod operations;
 mod overlay;
 mod pending_routes;
 mod probe;
 mod pump;
+mod reachability;
 mod reconcile;
 mod relay;
 mod streams;
@@ -62,6 +64,7 @@ use crate::{
     tasks::{Tasks, Term},
 };
 use addresses::peering_address_lister;
+use inquiries::InquiryRouter;
 use mirror::StreamMirror;
 use pending_routes::PendingRoutes;
 use streams::{Control, StreamRegistry};
@@ -83,6 +86,7 @@ pub(crate) struct PeeringManager {
     streams: Arc<StreamRegistry>,
     mirror: Arc<StreamMirror>,
     pending_routes: PendingRoutes,
+    inquiries: Arc<InquiryRouter>,
 }
 
 impl PeeringManager {
@@ -91,8 +95,8 @@ impl PeeringManager {
         let metrics = Arc::clone(&options.metrics);
         let forwarder = Forwarder::new(options.links.clone(), options.rpc_hold_timeout, metrics);
         let mirror = Arc::new(StreamMirror::new(replica.clone()));
-        let (streams, pending_routes) = Default::default();
-        Self { replica, ca, tasks, forwarder, streams, mirror, pending_routes }
+        let (streams, pending_routes, inquiries) = Default::default();
+        Self { replica, ca, tasks, forwarder, streams, mirror, pending_routes, inquiries }
     }
 
     /// Starts the tasks that run on followers too.

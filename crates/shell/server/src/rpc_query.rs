@@ -159,6 +159,7 @@ rpc_queries! {
     ReleasedProxyPlan: mesh::released::ReleasedPlanQuery,
     ProxyStatusList: troubleshoot::proxies::ProxyStatusQuery,
     ServiceCallers: mesh::CallersQuery,
+    CallDestination: troubleshoot::destination::DestinationQuery,
     MergedServiceInstances: query::MergeCentralConfig<state::ServiceQuery>,
     MergedIngressInstances: query::MergeCentralConfig<query::IngressInstances>,
     MergedNodeServices: query::MergeCentralConfig<query::NodeServicesByNameOrId>,

@@ -2,6 +2,7 @@
 
 mod commands;
 mod connection;
+mod environment;
 mod services;
 
 use model::{
@@ -83,8 +84,9 @@ pub(super) fn render(
         Verdict::Ok => reports.fold(services::render_healthy(context), Report::merge),
         Verdict::Impaired => {
             let problems = findings.iter().filter(|finding| !is_informational(finding));
-            let problems: Vec<String> =
+            let mut problems: Vec<String> =
                 problems.map(|finding| render_finding(finding, context).summary).collect();
+            problems.dedup();
             reports.fold(Report::new(problems.join(", and ")), Report::merge)
         }
         Verdict::Broken | Verdict::Waiting | Verdict::Ended | Verdict::Missing => {
@@ -115,7 +117,16 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::ExportsUncallable { .. }
         | Finding::ImportsUncallable { .. }
         | Finding::ChainsBypassed { .. }
+        | Finding::ProxiesCritical { .. }
         | Finding::NoAllowingIntention { .. } => services::render_finding(finding, context),
+        Finding::CannotWrite { .. }
+        | Finding::PeerCannotWrite
+        | Finding::EndpointUnreachable { .. }
+        | Finding::EndpointsUnchecked { .. }
+        | Finding::LoopbackExported { .. }
+        | Finding::LoopbackImported { .. }
+        | Finding::ExportsOutsideMesh { .. }
+        | Finding::DnsTokenDenied => environment::render_finding(finding, context),
         _ => connection::render_finding(finding, context),
     }
 }

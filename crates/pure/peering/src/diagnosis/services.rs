@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Scope, Str, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, SIDECAR_SUFFIX},
+    catalog::{CONSUL_SERVICE_NAME, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
     intention::{PeerIntentions, Service},
     peering::{
         FailingCheck, Finding, ServiceHealth, UnhealthyInstance, UnhealthyService,
@@ -60,6 +60,8 @@ pub(super) fn service_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) 
     let (imported, exported) =
         (imported_instances(reader, input), exported_instances(reader, input));
     let trouble = input.row.live.as_ref().and_then(|live| live.trouble.clone());
+    // A peer that cannot write has its own finding, and is the cause of the trouble.
+    let trouble = trouble.filter(|_| !input.observed.peer_cannot_write);
     let rejected = trouble.map(|reason| Finding::ResourceRejected { reason });
     let critical = |by_service: &InstancesByService| -> Vec<UnhealthyService> {
         let critical = by_service.iter().filter(|(_, instances)| instances.iter().all(is_critical));
@@ -136,7 +138,7 @@ fn is_critical(instance: &CheckServiceNode) -> bool {
     instance.status() >= CheckStatus::Critical
 }
 
-fn summarize_unhealthy_service(
+pub(super) fn summarize_unhealthy_service(
     name: &QualifiedName,
     instances: &[CheckServiceNode],
 ) -> UnhealthyService {
@@ -164,7 +166,11 @@ fn summarize_unhealthy_service(
 }
 
 fn summarize_check(check: &HealthCheck) -> FailingCheck {
-    let first = check.output.lines().map(str::trim).find(|line| !line.is_empty());
+    // A maintenance check has the operator's reason in its notes.
+    let is_maintenance = &*check.check_id == NODE_MAINTENANCE
+        || check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX);
+    let text = if is_maintenance { &check.notes } else { &check.output };
+    let first = text.lines().map(str::trim).find(|line| !line.is_empty());
     let visible = |c: &char| !c.is_control();
     let output = first.unwrap_or_default().chars().filter(visible).take(MAX_OUTPUT_CHARS).collect();
     let name = if check.name.is_empty() { &check.check_id } else { &check.name };

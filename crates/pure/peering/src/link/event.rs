@@ -34,6 +34,13 @@ pub enum Event {
         /// number or a higher one.
         number: u64,
     },
+    /// Sends an inquiry to the peer. Numbers must increase.
+    Inquire { number: u64, body: Vec<u8> },
+    /// Replies to an inquiry of the peer.
+    Reply { number: u64, body: Vec<u8> },
+    /// The local store stopped or resumed accepting writes. While it accepts none, its data may be
+    /// outdated, so the link sends no freshness proofs and tells the peer the reason.
+    WriteHealth { cannot_write: bool },
     /// The peering was deleted locally. The link notifies the peer and ends the stream.
     LocalDelete,
     /// The peer closed its side of the stream. An acceptor sees this as a half-close, and a dialer

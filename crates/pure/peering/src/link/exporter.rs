@@ -42,6 +42,8 @@ pub(super) struct Exporter {
     proof_requested: bool,
     /// Oversized resources reported in the last heartbeat.
     reported_oversized: Vec<Oversized>,
+    /// Write health reported in the last heartbeat.
+    reported_cannot_write: bool,
     /// Highest sequence number among the peer's requests for a freshness proof.
     last_proof_request: u64,
     /// Store index up to which every change has been queued or sent.
@@ -168,7 +170,7 @@ impl Exporter {
         }
         // A heartbeat without a freshness proof tells the peer that data is pending. A proof must
         // therefore follow later, even if no further resource is sent.
-        self.proof_due = !self.is_settled(status);
+        self.proof_due = !self.is_settled(status) || status.cannot_write;
         if self.proof_due {
             return None;
         }
@@ -183,9 +185,14 @@ impl Exporter {
         self.last_proof_request = self.last_proof_request.max(number);
     }
 
+    /// Schedules a freshness proof for the time when one can be built.
+    pub(super) const fn schedule_proof(&mut self) {
+        self.proof_due = true;
+    }
+
     /// Returns `true` if a heartbeat without a freshness proof should be sent now. That is the case
-    /// when the exporter is idle and either the peer requested a proof or the set of oversized
-    /// resources changed.
+    /// when the exporter is idle and the peer requested a proof, or the write health or the set of
+    /// oversized resources changed.
     ///
     /// No proof can be built while a resource is oversized or rejected. Without this heartbeat, the
     /// peer would mistake the silence for a hung server.
@@ -194,16 +201,19 @@ impl Exporter {
         self.supports_proofs
             && is_idle
             && (self.proof_requested
+                || self.reported_cannot_write != status.cannot_write
                 || self.reported_oversized != oversized::to_wire(&status.too_large))
     }
 
-    /// Returns the oversized resources to include in a heartbeat, and marks them as reported.
-    pub(super) fn take_oversized_report(&mut self, status: &LinkStatus) -> Vec<Oversized> {
+    /// Returns the oversized resources and the write health for a heartbeat, and marks them as
+    /// reported.
+    pub(super) fn take_report(&mut self, status: &LinkStatus) -> (Vec<Oversized>, bool) {
         self.proof_requested = false;
         if self.supports_proofs {
             self.reported_oversized = oversized::to_wire(&status.too_large);
+            self.reported_cannot_write = status.cannot_write;
         }
-        self.reported_oversized.clone()
+        (self.reported_oversized.clone(), self.reported_cannot_write)
     }
 
     /// Returns a freshness proof to send ahead of the next regular heartbeat, if one is due and can

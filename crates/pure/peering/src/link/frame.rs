@@ -42,7 +42,7 @@ pub(super) fn initial_frames(
         request(Request {
             peer_id: peer_id.clone(),
             resource_url: resource.url().to_owned(),
-            abilities: Some(Abilities { namespaces: true, proofs: true }),
+            abilities: Some(Abilities { namespaces: true, proofs: true, inquiries: true }),
             stored: if resource == Resource::ExportedService {
                 stored.encode()
             } else {
@@ -57,13 +57,19 @@ pub(super) fn initial_frames(
 pub(super) const fn heartbeat(
     proof: Option<Proof>,
     oversized: Vec<Oversized>,
+    cannot_write: bool,
 ) -> ReplicationMessage {
-    frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized }))
+    frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized, cannot_write }))
 }
 
 /// Builds a heartbeat that asks the peer for an immediate freshness proof.
 pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
-    frame(Payload::Heartbeat(Heartbeat { proof: None, ask: number, oversized: Vec::new() }))
+    frame(Payload::Heartbeat(Heartbeat {
+        proof: None,
+        ask: number,
+        oversized: Vec::new(),
+        cannot_write: false,
+    }))
 }
 
 pub(super) const fn terminated() -> ReplicationMessage {
@@ -78,6 +84,6 @@ pub(super) const fn response(response: Response) -> ReplicationMessage {
     frame(Payload::Response(response))
 }
 
-const fn frame(payload: Payload) -> ReplicationMessage {
+pub(super) const fn frame(payload: Payload) -> ReplicationMessage {
     ReplicationMessage { payload: Some(payload) }
 }

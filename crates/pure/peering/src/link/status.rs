@@ -81,6 +81,12 @@ pub struct LinkStatus {
     pub too_large: BTreeMap<Str, usize>,
     /// Resources that the peer reports as too large to send, with their sizes in bytes.
     pub too_large_at_peer: BTreeMap<Str, u64>,
+    /// `true` while the local store accepts no writes.
+    #[serde(default)]
+    pub cannot_write: bool,
+    /// `true` if the peer's last heartbeat said that its store accepts no writes.
+    #[serde(default)]
+    pub peer_cannot_write: bool,
 }
 
 impl LinkStatus {

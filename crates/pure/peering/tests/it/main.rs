@@ -4,6 +4,7 @@
 mod catalog;
 mod ending;
 mod flow;
+mod inquiries;
 mod lists;
 mod namespaces;
 mod oversized;

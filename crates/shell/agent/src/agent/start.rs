@@ -153,6 +153,10 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         .map_err(StartError::Dns)?;
     let config = Arc::new(config);
     let (startup_config, config) = (Arc::clone(&config), watch::Sender::new(config));
+    let current = config.subscribe();
+    node.links.set_default_allow(move || {
+        current.borrow().default_intention_policy.is_some_and(|policy| policy.is_allow())
+    });
     let proxy_configs = ProxyConfigs::new(
         node.cluster.clone(),
         leaf_certs.clone(),

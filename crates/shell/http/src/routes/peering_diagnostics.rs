@@ -2,8 +2,8 @@
 //! Both are Proconsul extensions.
 
 use mesh::DefaultPolicy;
-use model::{Str, peering::Finding};
-use server::{DiagnosePeerings, RetryPeering};
+use model::{Scope, Str, peering::Finding, tenancy::default_name};
+use server::{DiagnosePeerings, RetryPeering, RpcError};
 
 use super::intentions::default_policy;
 use crate::{call::Call, error::HttpError, response::reply::Reply};
@@ -13,8 +13,10 @@ use crate::{call::Call, error::HttpError, response::reply::Reply};
 pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     let config = call.api.agent().config();
     let name: Str = call.path_suffix.as_str().into();
+    let partition = call.partition()?;
     let request = DiagnosePeerings {
-        partition: call.partition()?,
+        is_dns_denied: !config.listeners.dns.is_empty() && is_dns_denied(&call, &partition).await,
+        partition,
         name: name.clone(),
         domain: config.dns.domain.trim_end_matches('.').into(),
         default_allow: matches!(default_policy(&call), DefaultPolicy::Explicit(true)),
@@ -29,6 +31,20 @@ pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     match diagnosis.findings.iter().any(is_unknown) {
         true => Err(HttpError::not_found(format!("{name}: {}", diagnosis.summary))),
         false => call.json(&diagnosis),
+    }
+}
+
+/// Returns `true` if the agent's DNS token is unknown or may not read imported services. That
+/// permission depends on neither the peer nor the name.
+async fn is_dns_denied(call: &Call, partition: &str) -> bool {
+    let (cluster, dns) = (call.api.agent().cluster(), call.api.agent().agent_tokens().dns_caller());
+    cluster.prepare(&dns).await;
+    let (scope, any) = (Scope::peer(partition, "peer"), default_name());
+    match cluster.identify(&dns) {
+        Ok(token) => {
+            !token.can_read_service(&scope, &any, &any) || !token.can_read_node(&scope, &any)
+        }
+        Err(error) => matches!(error, RpcError::TokenNotFound { .. }),
     }
 }
 

@@ -60,9 +60,17 @@ async fn peering_and_mesh_operations_survive() {
     assert_survives(&Operation::from(establish));
     for name in [name(), "missing".into()] {
         let (partition, domain) = (partition(), "consul".into());
-        let diagnose = DiagnosePeerings { partition, name, domain, default_allow: true };
+        let diagnose =
+            DiagnosePeerings { partition, name, domain, default_allow: true, is_dns_denied: false };
         assert_eq!(run(cluster, diagnose).await.len(), 1);
     }
+    let web = model::QualifiedName::in_default_namespace("web");
+    let inquiry = troubleshoot::destination::Inquiry { source: web.clone(), destination: web };
+    let inquire = crate::InquireOfPeer { partition: partition(), peer: name(), inquiry };
+    assert_eq!(
+        run(cluster, inquire).await,
+        Err(troubleshoot::destination::Unchecked::NotConnected)
+    );
     run(cluster, RequestProof { partition: partition(), peering_id: name() }).await;
     run(cluster, RetryPeering { partition: partition(), name: "missing".into() }).await;
     run(cluster, DeletePeering { partition: partition(), name: name() }).await;

@@ -5,6 +5,7 @@ mod diagnose;
 mod establish;
 mod exchange;
 mod generate;
+mod inquire;
 mod proof;
 mod retry;
 
@@ -16,6 +17,8 @@ pub use establish::Establish;
 pub(crate) use establish::establish;
 pub(crate) use generate::generate_token;
 pub use generate::{GenerateToken, GeneratedToken};
+pub use inquire::InquireOfPeer;
+pub(crate) use inquire::inquire_of_peer;
 pub use proof::RequestProof;
 pub(crate) use proof::request_proof;
 pub use retry::RetryPeering;

@@ -181,6 +181,13 @@ fn live_status(
             )
         })
     };
+    let peer_cannot_write = |link: &LinkStatus| {
+        link.peer_cannot_write.then(|| {
+            "the peer's leader cannot write, so imported data may be outdated; run `consul doctor` \
+             there"
+                .to_owned()
+        })
+    };
     LiveStatus {
         freshness,
         previous_proof: to_freshness(record.previous_verified),
@@ -193,6 +200,7 @@ fn live_status(
             }),
         trouble: dial_error
             .or_else(|| record.last_error.clone())
+            .or_else(|| link.and_then(peer_cannot_write))
             .or_else(|| link.and_then(too_large))
             .or_else(|| link.and_then(too_large_at_peer))
             .or_else(|| link.and_then(rejected)),

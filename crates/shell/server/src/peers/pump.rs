@@ -1,7 +1,7 @@
 //! I/O driver for a [`Link`] and its [`ImportWriter`]. It feeds them frames, store changes, commit
 //! results and timers, and executes their effects. It contains no protocol logic.
 
-use std::{future::Future, pin::Pin};
+use std::{future::Future, pin::Pin, sync::Arc};
 
 use futures_util::{FutureExt, StreamExt, stream::BoxStream};
 use model::{Elapsed, Str};
@@ -20,7 +20,12 @@ use state::exports::Affected;
 use tonic::{Code, Status};
 use wire::peerstream::ReplicationMessage;
 
-use super::{PeeringManager, gateways::AdvertisedGateways, streams::Control};
+use super::{
+    PeeringManager,
+    gateways::AdvertisedGateways,
+    inquiries::{InquiryDriver, StreamIdentity},
+    streams::Control,
+};
 use crate::RpcError;
 
 /// Capacity of the outbound frame queue.
@@ -106,7 +111,14 @@ impl Pump {
         // subscription.
         let index = self.peerings.replica.store().index();
         self.handle(Event::ExportsChanged(ExportsChanged { index, ..ExportsChanged::default() }));
+        let mut inquiries = self.new_inquiry_driver();
+        let mut health = self.peerings.replica.consensus().health();
         loop {
+            inquiries.drain(&mut self.link);
+            let cannot_write = health.borrow_and_update().rejection_reason().is_some();
+            if cannot_write != self.link.status().cannot_write {
+                self.handle(Event::WriteHealth { cannot_write });
+            }
             let blocked = match self.flush_during_commit(&mut writer, &mut commit).await {
                 Ok(blocked) => blocked,
                 Err(StreamEnd::Done { .. }) => {
@@ -160,6 +172,8 @@ impl Pump {
                     }
                     Some(Control::Replaced) | None => return StreamEnd::Replaced,
                 },
+                event = inquiries.next() => event,
+                Ok(()) = health.changed() => continue,
                 () = sleep_until(timeout) => Event::Timer,
                 () = wait_for_capacity(self.outbound.as_ref()), if blocked => continue,
                 () = self.peerings.tasks.stopping() => return StreamEnd::Replaced,
@@ -178,6 +192,17 @@ impl Pump {
                 pki::canonical_roots(pems).map(drop).map_err(|error| error.to_string())
             },
         })
+    }
+
+    fn new_inquiry_driver(&self) -> InquiryDriver {
+        let stream = StreamIdentity {
+            id: self.id.clone(),
+            epoch: self.epoch,
+            partition: self.partition.clone(),
+            peer_name: self.peer_name.clone(),
+        };
+        let PeeringManager { inquiries, replica, .. } = &self.peerings;
+        InquiryDriver::new(Arc::clone(inquiries), replica.clone(), stream)
     }
 
     fn handle(&mut self, event: Event) {

@@ -157,6 +157,13 @@ fn check_mesh(checker: &mut RoundTripChecker) {
         overrides: Overrides::default(),
     });
     checker.check(mesh::CallersQuery { service: Service::in_default_tenancy("web"), source: None });
+    let destination = Service::in_default_tenancy("web");
+    checker.check(troubleshoot::destination::DestinationQuery {
+        source: model::intention::Caller { peer: "".into(), service: destination.clone() },
+        destination,
+        datacenter: "dc1".into(),
+        default: mesh::DefaultPolicy::Explicit(false),
+    });
     let proxy = mesh::planner::ProxyRef::Registered {
         tenancy: tenancy(),
         node: "node-1".into(),

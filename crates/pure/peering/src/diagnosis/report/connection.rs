@@ -211,7 +211,7 @@ fn describe_remaining_imports(context: &ReportContext<'_>) -> String {
 }
 
 /// Splits an address into host and port, stripping IPv6 brackets.
-fn split_host_port(address: &str) -> (&str, &str) {
+pub(super) fn split_host_port(address: &str) -> (&str, &str) {
     let (host, port) = address.rsplit_once(':').unwrap_or((address, "8503"));
     (host.trim_start_matches('[').trim_end_matches(']'), port)
 }

@@ -79,6 +79,10 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 "",
             )
         }
+        Finding::ProxiesCritical { proxies } => with_truncated_details(
+            proxies.iter().flat_map(format_failing_instances).collect(),
+            Report::default(),
+        ),
         Finding::NoAllowingIntention { services } => Report::default().with_detail(format!(
             "No intention allows a service of {peer} to call these through the mesh: {}.",
             join_names(services.iter().map(|name| &**name))

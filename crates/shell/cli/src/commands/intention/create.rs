@@ -89,9 +89,10 @@ impl Subcommand for Create {
             match client.post("/v1/connect/intentions").json(&body).send_ok().await {
                 // Intentions for peers are usually defined in config entries, which the legacy
                 // endpoint cannot edit, so fall back to an upsert. The legacy endpoint checks for
-                // duplicates first, so the upsert cannot replace an existing intention.
+                // duplicates first, so the upsert cannot replace an existing intention. `-replace`
+                // asks for an upsert in any case.
                 Err(error)
-                    if !row.source_peer.is_empty()
+                    if (self.replace || !row.source_peer.is_empty())
                         && error.api_error_kind() == Some(ApiErrorKind::IntentionInConfigEntry) =>
                 {
                     upsert_intention(&client, endpoints, &body).await

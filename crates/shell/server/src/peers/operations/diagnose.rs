@@ -9,7 +9,7 @@ use model::{
     acl::{Access::Read, Permission, Required, Resource},
     peering::{Diagnosis, Finding, StoredPeering},
 };
-use peering::{ConnectionProbe, DiagnosisInput, diagnose, diagnose_unknown_peer};
+use peering::{ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer};
 use serde::{Deserialize, Serialize};
 use state::{Store, query};
 
@@ -21,6 +21,7 @@ use crate::{
         dial_order::dial_order_of,
         gateways,
         probe::{dial_now, is_responsive, probe_addresses},
+        reachability::dial_imports,
     },
 };
 
@@ -38,6 +39,9 @@ pub struct DiagnosePeerings {
     pub domain: Str,
     /// `true` if the requesting agent allows connections that match no intention.
     pub default_allow: bool,
+    /// `true` if the requesting agent serves DNS with a token that may not read imported services.
+    #[serde(default)]
+    pub is_dns_denied: bool,
 }
 
 impl DiagnosePeerings {
@@ -108,6 +112,18 @@ async fn diagnose_peering(
     row: &Arc<StoredPeering>,
 ) -> Diagnosis {
     let probe = probe_connection(peerings, row).await;
+    let dial_findings = match probe {
+        ConnectionProbe::Responsive => dial_imports(peerings, row).await,
+        _ => Vec::new(),
+    };
+    let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
+    let health = peerings.replica.consensus().health().borrow().clone();
+    let observed = Observations {
+        write_failure: health.rejection_reason().map(ToString::to_string),
+        peer_cannot_write: link.is_some_and(|link| link.peer_cannot_write),
+        is_dns_denied: params.is_dns_denied,
+        dial_findings,
+    };
     let store = peerings.replica.store();
     // Reload the row: the probe may have revealed that the peer terminated the peering.
     let latest = store.peering_by_id(&row.peering.id);
@@ -120,6 +136,7 @@ async fn diagnose_peering(
         probe,
         address_problems: reachability_warnings(options, &store, &addresses),
         gateway_problem: gateway_problem(peerings, &store, &row),
+        observed,
         local_name: &options.datacenter,
         domain: &params.domain,
         default_allow: params.default_allow,

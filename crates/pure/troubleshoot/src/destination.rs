@@ -1,0 +1,27 @@
+//! The hops at a call's destination: export, mesh gateways, sidecars, application and intentions.
+//!
+//! ```text
+//! DestinationQuery ──► Facts ──► dial applications ──┬──────────────────────────────► findings
+//!                                                    └─► Facts::to_reply ─► peer ─┐
+//!                                       findings ◄── Facts::from_reply ◄──────────┘
+//! ```
+//!
+//! A peer sends facts, never text or commands. The cluster that asked words the findings and builds
+//! the commands itself, from a closed set of faults and from names that it has validated.
+
+mod access;
+mod disclosure;
+mod facts;
+mod findings;
+mod gather;
+mod paths;
+mod wording;
+
+pub use disclosure::{Inquiry, MAX_REPLY_BYTES};
+pub use facts::{Facts, Host};
+pub use findings::Unchecked;
+pub use gather::DestinationQuery;
+pub use wording::Subject;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,108 @@
+//! Evaluates the intentions of a destination for one source, and finds the near misses.
+
+use mesh::{DefaultPolicy, Rule, decide, rules, rules_for};
+use model::{
+    config_entry::{Action, IntentionPermission},
+    intention::{Caller, Service, matches_name},
+};
+use state::{Reader, query::IntentionsTo};
+use syntax::spelling::closest;
+
+use super::facts::{Access, Verdict};
+
+/// Maximum number of near misses, and of L7 permissions, that are listed.
+const MAX_LINES: usize = 8;
+
+/// Decides as the proxies do. Only the near misses are filtered by ACLs: `service:read` on the
+/// destination entitles a token to the deciding intention, as in `consul intention check`.
+pub(super) fn read(
+    reader: &Reader<'_>,
+    source: &Caller,
+    destination: &Service,
+    default: DefaultPolicy,
+) -> Access {
+    let all = rules_for(reader, destination);
+    let allows_by_default = decide(&[], source, default).allowed;
+    let Some(rule) = decide(&all, source, default).rule.and_then(|index| all.get(index)) else {
+        return match allows_by_default {
+            true => Access { verdict: Verdict::AllowedByDefault, evidence: Vec::new() },
+            false => Access {
+                verdict: Verdict::DeniedByDefault,
+                evidence: near_misses(reader, source, destination),
+            },
+        };
+    };
+    let permissions = &rule.source.permissions;
+    let allows_some = permissions.iter().any(|it| it.action == Some(Action::Allow));
+    let verdict = match permissions.is_empty() {
+        true if rule.allows() => Verdict::Allowed,
+        true => Verdict::Denied,
+        false if allows_some || allows_by_default => Verdict::PerRequest,
+        false => Verdict::NoRequestAllowed,
+    };
+    let mut evidence = vec![format!("Intention: {rule}")];
+    evidence.extend(permissions.iter().take(MAX_LINES).map(describe_permission));
+    if permissions.len() > MAX_LINES {
+        evidence.push(format!("and {} more permissions", permissions.len() - MAX_LINES));
+    }
+    if !permissions.is_empty() {
+        let effect = if allows_by_default { "allowed" } else { "denied" };
+        evidence.push(format!("Any other request is {effect}."));
+    }
+    if verdict == Verdict::Denied {
+        evidence.extend(near_misses(reader, source, destination));
+    }
+    Access { verdict, evidence }
+}
+
+fn near_misses(reader: &Reader<'_>, source: &Caller, destination: &Service) -> Vec<String> {
+    let entries = reader.query(&IntentionsTo { services: vec![destination.clone()] });
+    let readable = rules(entries.iter().map(|entry| &**entry), destination);
+    let granting = readable.iter().filter(|rule| rule.source.action != Some(Action::Deny));
+    let describe = |rule: &Rule| Some(format!("Near miss: {rule} {}.", difference(rule, source)?));
+    granting.filter_map(describe).take(MAX_LINES).collect()
+}
+
+/// Returns the one respect in which `rule` misses `source`, or `None` if there are several.
+fn difference(rule: &Rule, source: &Caller) -> Option<String> {
+    let Caller { peer, service } = Caller::from_source(&rule.source, &rule.tenancy);
+    let is_same_name = matches_name(&service.name, &source.service.name);
+    let is_same_peer = peer.eq_ignore_ascii_case(&source.peer);
+    match (is_same_name, is_same_peer, service.tenancy_matches(&source.service)) {
+        (true, true, true) => Some("has a lower precedence".to_owned()),
+        (true, true, false) => Some("names another namespace or partition".to_owned()),
+        (true, false, _) if peer.is_empty() => {
+            Some("lacks Peer, so it matches only local services".to_owned())
+        }
+        (true, false, _) if source.peer.is_empty() => {
+            Some(format!("names peer {peer}, but the source is local"))
+        }
+        (true, false, _) => Some(format!("names peer {peer}, not {}", source.peer)),
+        (false, true, true) => closest(&source.service.name, [&*service.name])
+            .map(|name| format!("names the source {name}, not {}", source.service.name)),
+        (false, _, _) => None,
+    }
+}
+
+/// Omits the values of headers, which may be secrets.
+fn describe_permission(permission: &IntentionPermission) -> String {
+    let mut conditions = Vec::new();
+    if let Some(http) = &permission.http {
+        if !http.methods.is_empty() {
+            conditions.push(format!("method {}", http.methods.join(" or ")));
+        }
+        let paths = [
+            ("path", &http.path_exact),
+            ("path prefix", &http.path_prefix),
+            ("path regex", &http.path_regex),
+        ];
+        let paths = paths.into_iter().filter(|(_, path)| !path.is_empty());
+        conditions.extend(paths.map(|(kind, path)| format!("{kind} {path}")));
+        conditions.extend(http.header.iter().map(|header| format!("header {}", header.name)));
+    }
+    let effect = if permission.action == Some(Action::Allow) { "Allows" } else { "Denies" };
+    match conditions.is_empty() {
+        true => format!("{effect} every request."),
+        false => format!("{effect} requests with {}", conditions.join(", ")),
+    }
+}

@@ -1,0 +1,142 @@
+//! The inquiry that a cluster sends to its peer, and the limits of the reply.
+//!
+//! A reply says no more than the peering already replicates, plus the kind of each fault and the
+//! effect of the intentions on the source that was named. It has no free text and no address. The
+//! same restriction is applied to a reply that arrives, because the peer may not have applied it.
+
+use mesh::DefaultPolicy;
+use model::{
+    QualifiedName, Str, Tenancy,
+    intention::{Caller, Service},
+    tenancy::default_name,
+};
+use serde::{Deserialize, Serialize};
+use state::{Reader, Store};
+
+use super::{
+    facts::{Access, Facts, MAX_PATHS, MAX_TARGETS, Path, PathKind, Paths, Target},
+    gather::DestinationQuery,
+};
+
+/// Maximum size of a reply, in bytes.
+pub const MAX_REPLY_BYTES: usize = 64 << 10;
+/// Maximum length of a name in an inquiry or a reply, in bytes.
+const MAX_NAME_BYTES: usize = 256;
+
+/// A request for the facts about a service that the peer exports to the sender.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Inquiry {
+    /// A service of the sender. The stream, not the inquiry, determines its peer.
+    pub source: QualifiedName,
+    pub destination: QualifiedName,
+}
+
+impl Inquiry {
+    pub fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
+    /// Returns `None` unless the inquiry names two single services.
+    pub fn decode(bytes: &[u8]) -> Option<Self> {
+        let inquiry: Self = serde_json::from_slice(bytes).ok()?;
+        let Self { source, destination } = &inquiry;
+        let names = [&source.namespace, &source.name, &destination.namespace, &destination.name];
+        let is_single = |name: &Str| (1..=MAX_NAME_BYTES).contains(&name.len()) && &**name != "*";
+        let is_valid = names.into_iter().all(is_single);
+        is_valid.then_some(inquiry)
+    }
+
+    /// Reads the facts for the peering named `peer` in `partition`.
+    pub fn read(
+        self,
+        store: &Store,
+        (partition, peer): (Str, Str),
+        datacenter: Str,
+        default: DefaultPolicy,
+    ) -> Facts {
+        let service = |partition, QualifiedName { namespace, name }| Service {
+            name,
+            tenancy: Tenancy { partition, namespace },
+        };
+        let source = Caller { peer, service: service(default_name(), self.source) };
+        let destination = service(partition, self.destination);
+        DestinationQuery { source, destination, datacenter, default }
+            .read_without_export_hints(&Reader::new(store))
+    }
+}
+
+impl Facts {
+    /// Encodes the part that the source's peer is entitled to.
+    pub fn to_reply(&self) -> Vec<u8> {
+        serde_json::to_vec(&self.restricted()).unwrap_or_default()
+    }
+
+    /// Decodes a peer's reply. Returns `None` if it is too large or malformed.
+    pub fn from_reply(bytes: &[u8]) -> Option<Self> {
+        if bytes.len() > MAX_REPLY_BYTES {
+            return None;
+        }
+        serde_json::from_slice::<Self>(bytes).ok().as_ref().map(Self::restricted)
+    }
+
+    /// Names every field, so that a new one is not disclosed by default.
+    fn restricted(&self) -> Self {
+        let target = |target: &Target| Target {
+            name: None,
+            is_destination: target.is_destination,
+            is_registered: target.is_registered,
+            requires_jwt: target.requires_jwt,
+            paths: restricted_paths(&target.paths, target.is_destination),
+            access: (target.access.as_ref())
+                .map(|access| Access { verdict: access.verdict, evidence: Vec::new() }),
+            hints: Vec::new(),
+        };
+        Self {
+            consumer: plain_name(&self.consumer),
+            partition: plain_name(&self.partition),
+            is_exported: self.is_exported,
+            cannot_write: self.cannot_write,
+            gateways: restricted_paths(&self.gateways, true),
+            targets: self.targets.iter().take(MAX_TARGETS).map(target).collect(),
+            has_more_targets: self.has_more_targets || self.targets.len() > MAX_TARGETS,
+            hints: Vec::new(),
+        }
+    }
+}
+
+/// Keeps only the names that the peer imports anyway: those of the export's own instances and their
+/// nodes, and the nodes of mesh gateways.
+fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
+    let path = |path: &Path| {
+        let is_replicated = is_exported
+            && match path.kind {
+                PathKind::Sidecar | PathKind::Native => !path.instance.is_empty(),
+                PathKind::MeshGateway => true,
+                PathKind::TerminatingGateway => false,
+            };
+        let name = |name: &Str| if is_replicated { plain_name(name) } else { Str::default() };
+        Path {
+            kind: path.kind,
+            node: name(&path.node),
+            instance: name(&path.instance),
+            is_in_service: path.is_in_service,
+            fault: path.fault,
+            internal: None,
+        }
+    };
+    Paths {
+        total: paths.total,
+        in_service: paths.in_service,
+        listed: paths.listed.iter().take(MAX_PATHS).map(path).collect(),
+        is_hidden: paths.is_hidden,
+    }
+}
+
+/// Returns an empty name unless `name` is harmless in a terminal, a sentence and a command.
+fn plain_name(name: &Str) -> Str {
+    let is_plain = name.len() <= MAX_NAME_BYTES
+        && !name.starts_with('-')
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
+    if is_plain { name.clone() } else { Str::default() }
+}

@@ -1,0 +1,214 @@
+//! Facts about a destination, as the cluster that runs it knows them.
+
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, SocketAddr},
+};
+
+use model::{QualifiedName, Str};
+use serde::{Deserialize, Serialize};
+
+/// Maximum number of discovery chain targets that are diagnosed.
+pub(super) const MAX_TARGETS: usize = 8;
+/// Maximum number of proxies listed for one target, and of mesh gateways.
+pub(super) const MAX_PATHS: usize = 8;
+/// Maximum number of applications dialed for one diagnosis.
+const MAX_DIALS: usize = 8;
+
+/// The state of the hops at one destination, for one source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Facts {
+    /// The destination cluster's name for the source's peer. Empty for a local source.
+    pub(super) consumer: Str,
+    pub(super) partition: Str,
+    /// `false` if the source is in a peer to which the destination is not exported.
+    pub(super) is_exported: bool,
+    /// `true` if the leader cannot write, so that the other facts may be outdated.
+    pub(super) cannot_write: bool,
+    /// The mesh gateways through which a peer's calls arrive.
+    pub(super) gateways: Paths,
+    /// The services at which calls end. Empty if a discovery chain leaves the cluster.
+    pub(super) targets: Vec<Target>,
+    /// `true` if the chain has further targets, which were not examined.
+    pub(super) has_more_targets: bool,
+    /// Advice about a missing export. Never sent to a peer.
+    pub(super) hints: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Target {
+    /// `None` if the name is withheld.
+    pub(super) name: Option<QualifiedName>,
+    /// `false` if a discovery chain leads here from another name.
+    pub(super) is_destination: bool,
+    pub(super) is_registered: bool,
+    /// `true` if an intention requires a JWT, which closes every inbound listener.
+    pub(super) requires_jwt: bool,
+    pub(super) paths: Paths,
+    /// `None` if the token may not read the service.
+    pub(super) access: Option<Access>,
+    /// Advice about a missing registration. Never sent to a peer.
+    pub(super) hints: Vec<String>,
+}
+
+/// A sample of proxies, with those that need attention first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Paths {
+    pub(super) total: usize,
+    /// Number of proxies that callers regard as healthy.
+    pub(super) in_service: usize,
+    pub(super) listed: Vec<Path>,
+    /// `true` if the token may not read some of the proxies or instances. None is listed then.
+    pub(super) is_hidden: bool,
+}
+
+/// One proxy, and the application behind it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Path {
+    pub(super) kind: PathKind,
+    /// Node on which the fault is. Empty if withheld.
+    pub(super) node: Str,
+    /// ID of the application's instance. Empty if withheld or unknown.
+    pub(super) instance: Str,
+    /// `true` if callers send calls here.
+    pub(super) is_in_service: bool,
+    pub(super) fault: Option<Fault>,
+    /// Never sent to a peer.
+    pub(super) internal: Option<Internal>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum PathKind {
+    Sidecar,
+    Native,
+    TerminatingGateway,
+    MeshGateway,
+}
+
+/// The first thing that is wrong on a path. The names are part of the protocol between peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Fault {
+    NodeMaintenance,
+    NodeDown,
+    ProxyMaintenance,
+    ListenerClosed,
+    ProxyConfig,
+    ProxyDown,
+    Loopback,
+    Maintenance,
+    ApplicationDown,
+    /// The address to which the sidecar forwards refused a connection.
+    Refused,
+    /// Like `Refused`, and the instance is registered with another port.
+    WrongPort,
+    /// The application has no health check, and was not dialed.
+    NoCheck,
+    /// The sidecar forwards to a port other than the instance's, which was not dialed.
+    OtherPort,
+    /// A fault that only a later version knows.
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Internal {
+    pub(super) proxy_id: Str,
+    /// Check output, a maintenance reason, or the addresses concerned.
+    pub(super) evidence: Vec<String>,
+    pub(super) application: Option<Application>,
+}
+
+/// An application that can be dialed from its sidecar's machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Application {
+    pub(super) node_address: Str,
+    pub(super) ip: IpAddr,
+    pub(super) port: u16,
+    pub(super) is_registered_port: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Access {
+    pub(super) verdict: Verdict,
+    /// The deciding intention, its permissions and near misses. Never sent to a peer.
+    pub(super) evidence: Vec<String>,
+}
+
+/// The effect of the intentions. The names are part of the protocol between peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Verdict {
+    Allowed,
+    AllowedByDefault,
+    Denied,
+    DeniedByDefault,
+    PerRequest,
+    NoRequestAllowed,
+    #[serde(other)]
+    Other,
+}
+
+/// The agent that dials applications.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Host {
+    pub node: Str,
+    pub address: IpAddr,
+}
+
+impl Fault {
+    /// Returns `true` if the path may well work.
+    pub(super) const fn is_doubt(self) -> bool {
+        matches!(self, Self::NoCheck | Self::OtherPort | Self::Other)
+    }
+}
+
+impl Path {
+    /// Returns the application's address if it is worth dialing and `host` shares its machine.
+    fn application_on(&self, host: &Host) -> Option<SocketAddr> {
+        let application = self.internal.as_ref()?.application.as_ref()?;
+        let is_same_machine = self.node.eq_ignore_ascii_case(&host.node)
+            || application.node_address.parse::<IpAddr>().is_ok_and(|node| {
+                node == host.address || (node.is_loopback() && host.address.is_loopback())
+            });
+        (is_same_machine && self.is_in_service && self.fault.is_none_or(Fault::is_doubt))
+            .then(|| SocketAddr::new(application.ip, application.port))
+    }
+}
+
+impl Facts {
+    /// Returns the addresses on `host`'s own machine to which sidecars forward calls.
+    pub fn applications_on(&self, host: &Host) -> Vec<SocketAddr> {
+        let paths = self.targets.iter().flat_map(|target| &target.paths.listed);
+        let addresses: BTreeSet<_> = paths.filter_map(|path| path.application_on(host)).collect();
+        addresses.into_iter().take(MAX_DIALS).collect()
+    }
+
+    /// Records that one of [`Self::applications_on`] accepted or refused a connection.
+    pub fn record_dial(&mut self, host: &Host, address: SocketAddr, is_accepted: bool) {
+        let paths = self.targets.iter_mut().flat_map(|target| &mut target.paths.listed);
+        for path in paths.filter(|path| path.application_on(host) == Some(address)) {
+            let Some(internal) = &mut path.internal else { continue };
+            let is_registered_port =
+                internal.application.as_ref().is_some_and(|it| it.is_registered_port);
+            path.fault = match (is_accepted, is_registered_port) {
+                (true, _) => None,
+                (false, true) => Some(Fault::Refused),
+                (false, false) => Some(Fault::WrongPort),
+            };
+            if !is_accepted {
+                internal.evidence.push(format!("{address} refused a connection from the agent."));
+            }
+        }
+    }
+
+    /// Records that the leader cannot write. The reply about a missing export never varies.
+    pub const fn record_write_failure(&mut self) {
+        self.cannot_write = self.is_exported;
+    }
+}

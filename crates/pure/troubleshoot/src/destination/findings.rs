@@ -1,0 +1,326 @@
+//! Turns the facts about a destination into findings, in the order of a call's path.
+
+use model::{QualifiedName, Tenancy, intention::Service, tenancy::DEFAULT};
+use serde::{Deserialize, Serialize};
+use syntax::shell::{quote_arguments, quoted};
+
+use super::{
+    facts::{Access, Facts, Fault, Path, PathKind, Paths, Target, Verdict},
+    wording::{Owner, Subject, describe_fault},
+};
+use crate::report::{Finding, Status};
+
+/// The reason why a peer supplied no facts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unchecked {
+    NotConnected,
+    /// The peer runs Consul, or a version of Proconsul without inquiries.
+    Unsupported,
+    RateLimited,
+    Timeout,
+    /// The peer rejected the inquiry, or its reply cannot be decoded.
+    Invalid,
+}
+
+impl Subject {
+    /// Reports that the peer's hops are unknown, with commands that Consul has too.
+    pub fn unchecked(&self, reason: Unchecked) -> Finding {
+        let (peer, name) = (&self.peer, qualified(&self.destination));
+        let reason = match reason {
+            Unchecked::NotConnected => "it is not connected",
+            Unchecked::Unsupported => "it runs Consul or an earlier Proconsul, and cannot be asked",
+            Unchecked::RateLimited => "it was asked too often; try again in a second",
+            Unchecked::Timeout => "it did not reply in time",
+            Unchecked::Invalid => "it sent no valid reply",
+        };
+        let summary = format!("the state of {name} in {peer} is unknown: {reason}");
+        Finding::unknown("destination.unchecked", summary)
+            .detail(format!(
+                "In {peer}, check that {name} is exported to this cluster, that its sidecars and \
+                 instances are healthy, and that an intention with this cluster as its Peer allows \
+                 {}.",
+                qualified(&self.source.service)
+            ))
+            .actor(&**peer)
+            .command("consul config read -kind exported-services -name default")
+            .command("consul peering list")
+            .command("consul watch -type checks -state critical")
+            .command(format!("consul intention match -destination {}", quote_arguments(&[&name])))
+    }
+}
+
+impl Facts {
+    /// Returns the findings up to and including the first broken hop.
+    pub fn findings(&self, subject: &Subject) -> Vec<Finding> {
+        let view = View { facts: self, subject };
+        let mut findings = view.all();
+        if let Some(broken) = findings.iter().position(Finding::is_broken) {
+            findings.truncate(broken + 1);
+        }
+        for finding in findings.iter_mut().filter(|finding| finding.status != Status::Ok) {
+            finding.actor = subject.peer.to_string();
+            if !subject.peer.is_empty() && finding.is_broken() {
+                finding.details.extend(view.pointer_to_details());
+            }
+        }
+        findings
+    }
+}
+
+#[derive(Clone, Copy)]
+struct View<'a> {
+    facts: &'a Facts,
+    subject: &'a Subject,
+}
+
+impl View<'_> {
+    fn all(self) -> Vec<Finding> {
+        let Self { facts, subject } = self;
+        let name = qualified(&subject.destination);
+        let mut findings = Vec::new();
+        if self.crosses_peering() {
+            findings.push(self.export(&name));
+        }
+        if facts.cannot_write {
+            let summary = format!("the servers of {} cannot write", subject.peer);
+            findings.push(Finding::broken("destination.cannot-write", summary).detail(
+                "Their catalog is frozen, so failed instances still appear healthy. Free disk \
+                 space or fix the disk; `consul doctor` names the server.",
+            ));
+        }
+        if facts.gateways != Paths::default() {
+            let owner = Owner { label: "the mesh gateways", namespace: DEFAULT };
+            findings.extend(judge(&facts.gateways, owner));
+        }
+        if facts.targets.is_empty() {
+            let summary = format!("the discovery chain of {name} leads to no local service");
+            findings.push(Finding::broken("destination.chain", summary).detail(
+                "A mesh gateway forwards only to its own partition. Correct the service's \
+                 resolver, splitter or router, or export it from where it runs.",
+            ));
+        }
+        findings.extend(facts.targets.iter().flat_map(|target| self.target(target, &name)));
+        if facts.has_more_targets {
+            let summary = format!("the discovery chain of {name} has too many targets to check");
+            findings.push(Finding::unknown("destination.unchecked", summary));
+        }
+        findings
+    }
+
+    fn crosses_peering(self) -> bool {
+        !self.subject.peer.is_empty() || !self.subject.source.peer.is_empty()
+    }
+
+    /// Returns the source as the destination's cluster writes it, if its name for the peer is known.
+    fn source_argument(self) -> Option<String> {
+        let (source, peer) = (&self.subject.source.service, &self.facts.consumer);
+        match self.crosses_peering() {
+            true => (!peer.is_empty()).then(|| format!("peer:{peer}/{}", qualified(source))),
+            false if source.tenancy == self.subject.destination.tenancy => Some(in_full(source)),
+            false => {
+                let Tenancy { partition, namespace } = &source.tenancy;
+                Some(format!("{partition}/{namespace}/{}", source.name))
+            }
+        }
+    }
+
+    /// Returns the source and `destination` as the arguments of a command.
+    fn arguments(self, destination: &QualifiedName) -> Option<String> {
+        let QualifiedName { namespace, name } = destination.clone();
+        let partition = Some(self.facts.partition.clone()).filter(|name| !name.is_empty())?;
+        let destination = in_full(&Service { name, tenancy: Tenancy { partition, namespace } });
+        Some(quote_arguments(&[&self.source_argument()?, &destination]))
+    }
+
+    fn destination(self) -> QualifiedName {
+        let Service { name, tenancy } = &self.subject.destination;
+        QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
+    }
+
+    fn pointer_to_details(self) -> Option<String> {
+        Some(format!(
+            "A peer is not told check output, reasons or near misses. To see them, run in {}: \
+             consul troubleshoot call {}",
+            self.subject.peer,
+            self.arguments(&self.destination())?
+        ))
+    }
+
+    fn export(self, name: &str) -> Finding {
+        let Self { facts, subject } = self;
+        let (exporter, consumer) = match &*subject.peer {
+            "" => ("this cluster", &*subject.source.peer),
+            peer => (peer, "this cluster"),
+        };
+        if facts.is_exported {
+            return Finding::ok("export", format!("{exporter} exports {name} to {consumer}"));
+        }
+        let summary = format!("{name} is not exported by {exporter} to {consumer}");
+        let mut finding = Finding::broken("export.missing", summary);
+        finding.details.extend(facts.hints.iter().cloned());
+        finding.details.push("Check the name too: `*` exports only registered services.".into());
+        if facts.consumer.is_empty() || facts.partition.is_empty() {
+            return finding;
+        }
+        let flag = |flag: &str, value: &str| match value {
+            DEFAULT => String::new(),
+            value => format!(" -{flag} {}", quoted(value)),
+        };
+        finding.command(format!(
+            "consul services export{}{} -name {} -consumer-peers {}",
+            flag("partition", &facts.partition),
+            flag("namespace", &subject.destination.tenancy.namespace),
+            quoted(&subject.destination.name),
+            quoted(&facts.consumer)
+        ))
+    }
+
+    fn target(self, target: &Target, destination: &str) -> Vec<Finding> {
+        let own_name = target.is_destination.then(|| self.destination());
+        let name = own_name.or_else(|| target.name.clone());
+        let label = match &name {
+            Some(_) if target.is_destination => destination.to_owned(),
+            Some(name) => format!("{name} (a target of {destination})"),
+            None => format!("a target of {destination}"),
+        };
+        let namespace = name.as_ref().map_or(DEFAULT, |name| &*name.namespace);
+        let mut findings = if target.requires_jwt {
+            let summary = format!("the sidecars of {label} close every connection");
+            vec![Finding::broken("listener.closed", summary).detail(
+                "A service-intentions entry requires a JWT, which cannot be verified. Remove JWT \
+                 from the entry.",
+            )]
+        } else if target.paths.is_hidden || target.paths.total > 0 {
+            judge(&target.paths, Owner { label: &label, namespace })
+        } else if target.is_registered {
+            vec![Finding::broken("sidecar.missing", format!("{label} has no sidecar")).detail(
+                "It is outside the mesh. Add `connect { sidecar_service {} }` to its registration \
+                 and start the proxy, or link it to a terminating gateway.",
+            )]
+        } else {
+            let summary = format!("no instance of {label} is registered");
+            let mut finding = Finding::broken("destination.unregistered", summary);
+            finding.details.extend(target.hints.iter().cloned());
+            vec![finding.detail("Register it with `consul services register`.")]
+        };
+        findings.push(match &target.access {
+            Some(access) => self.intention(access, &label, name.as_ref()),
+            None => {
+                let subject = format!("the intention for {label}");
+                Finding::needs("intention.unreadable", &subject, "service:read on it")
+            }
+        });
+        findings
+    }
+
+    fn intention(self, access: &Access, label: &str, name: Option<&QualifiedName>) -> Finding {
+        let source = match &*self.subject.source.peer {
+            "" => qualified(&self.subject.source.service),
+            peer => format!("{} of peer {peer}", qualified(&self.subject.source.service)),
+        };
+        let call = format!("{source} to call {label}");
+        let (mut finding, advice) = match access.verdict {
+            Verdict::Allowed => {
+                return Finding::ok("intention", format!("an intention allows {call}"));
+            }
+            Verdict::AllowedByDefault => {
+                return Finding::ok("intention", format!("the default policy allows {call}"));
+            }
+            Verdict::DeniedByDefault => (
+                Finding::broken("intention.missing", format!("no intention allows {call}")),
+                match self.crosses_peering() {
+                    true => {
+                        "An intention matches a peer's service only if its Peer names the peer."
+                    }
+                    false => "The default policy denies calls that no intention matches.",
+                },
+            ),
+            Verdict::Denied => (
+                Finding::broken("intention.denied", format!("an intention forbids {call}")),
+                "If that is not intended, allow this source.",
+            ),
+            Verdict::NoRequestAllowed => (
+                Finding::broken(
+                    "intention.l7-denied",
+                    format!("an L7 intention allows no request from {source} to {label}"),
+                ),
+                "Add a permission that allows requests, or replace the permissions with an allow.",
+            ),
+            Verdict::PerRequest => (
+                Finding::unknown(
+                    "intention.l7",
+                    format!("an L7 intention decides each request from {source} to {label}"),
+                ),
+                "A denied request gets status 403. Test one with `consul intention explain`.",
+            ),
+            Verdict::Other => (
+                Finding::unknown(
+                    "intention.unchecked",
+                    format!("the intention for {label} is unknown"),
+                ),
+                "The peer gave a verdict that this version does not know.",
+            ),
+        };
+        finding.details.extend(access.evidence.iter().cloned());
+        let arguments = name.filter(|_| finding.is_broken()).and_then(|name| self.arguments(name));
+        finding
+            .commands
+            .extend(arguments.map(|it| format!("consul intention create -replace {it}")));
+        finding.detail(advice)
+    }
+}
+
+/// Judges the proxies of one service, or the mesh gateways.
+fn judge(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
+    let subject = format!("the health of {}", owner.label);
+    if paths.is_hidden {
+        let needed = "service:read on the instances and proxies, and node:read on their nodes";
+        return vec![Finding::needs("destination.unreadable", &subject, needed)];
+    }
+    let first = |is_wanted: &dyn Fn(&Path, Fault) -> bool| {
+        paths.listed.iter().find_map(|path| {
+            let fault = path.fault.filter(|fault| is_wanted(path, *fault))?;
+            Some(describe_fault(path, fault, owner))
+        })
+    };
+    let count = format!("{} of {} proxies get calls.", paths.in_service, paths.total);
+    let with_count =
+        |finding: Finding| if paths.total > 1 { finding.detail(&count) } else { finding };
+    if let Some(failing) = first(&|path, fault| path.is_in_service && !fault.is_doubt()) {
+        return vec![with_count(failing)];
+    }
+    let idle = first(&|path, _| !path.is_in_service).map(with_count);
+    let Some(serving) = paths.listed.iter().find(|path| path.is_in_service) else {
+        let unknown = || Finding::unknown("destination.unchecked", format!("{subject} is unknown"));
+        return vec![idle.unwrap_or_else(unknown)];
+    };
+    let (kind, ratio) = (serving.kind, format!("{} of {}", paths.in_service, paths.total));
+    let healthy = match kind {
+        PathKind::MeshGateway => format!("{ratio} mesh gateways are healthy"),
+        _ => format!("{ratio} {}s of {} are healthy", kind.label(), owner.label),
+    };
+    let mut findings = vec![Finding::ok(kind.hop(), healthy)];
+    findings.extend(idle.map(|finding| Finding { status: Status::Warning, ..finding }));
+    if kind != PathKind::MeshGateway {
+        let running =
+            || Finding::ok("application", format!("the application of {} is up", owner.label));
+        findings.push(first(&|path, _| path.is_in_service).unwrap_or_else(running));
+    }
+    findings
+}
+
+/// Formats `[namespace/]name`.
+fn qualified(service: &Service) -> String {
+    match &*service.tenancy.namespace {
+        DEFAULT => service.name.to_string(),
+        namespace => format!("{namespace}/{}", service.name),
+    }
+}
+
+/// Formats `[[partition/]namespace/]name`.
+fn in_full(service: &Service) -> String {
+    match &*service.tenancy.partition {
+        DEFAULT => qualified(service),
+        partition => format!("{partition}/{}/{}", service.tenancy.namespace, service.name),
+    }
+}

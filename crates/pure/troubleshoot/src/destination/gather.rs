@@ -1,0 +1,334 @@
+//! Reads the facts about a destination from the store.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mesh::{
+    DefaultPolicy, InboundPolicy,
+    plan::{Direction, Forwarding},
+    planner::{PlanQuery, ProxyRef, plan},
+};
+use model::{
+    CheckServiceNode, QualifiedName, Scope, Str, Tenancy,
+    acl::{Access::Read, Permission, Required, Resource},
+    catalog::{SIDECAR_SUFFIX, selectors::InstanceFilter},
+    config_entry::{Entries, Subset},
+    intention::{Caller, Service},
+    mesh::discovery_chain::{ChainNode, ChainTarget},
+};
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader,
+    exports::{export_chain, is_mesh_service, terminating_gateways},
+    query::{ExportedServices, KeyListPolicy, LeaderView, Query, ServiceList},
+};
+use syntax::spelling::closest;
+
+use super::{
+    access,
+    facts::{Facts, Fault, MAX_TARGETS, Path, PathKind, Paths, Target},
+    paths::Rows,
+};
+
+/// Query for the [`Facts`] about a service of this cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct DestinationQuery {
+    /// A local service, or one in a peer. The discovery chain applies only to a peer's calls here,
+    /// because a local source resolves it itself.
+    pub source: Caller,
+    pub destination: Service,
+    /// The agent's datacenter, which the store does not record.
+    pub datacenter: Str,
+    /// Policy for connections that match no intention, from the agent's configuration.
+    pub default: DefaultPolicy,
+}
+
+impl Query for DestinationQuery {
+    type Output = Facts;
+
+    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Facts {
+        self.read(reader)
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        let Service { name, tenancy } = &self.destination;
+        let mut required = vec![Permission::named(Resource::Service, Read, tenancy, name)];
+        if !self.source.peer.is_empty() {
+            let partition = Tenancy::of_partition(&tenancy.partition);
+            required.push(Permission::unnamed(Resource::Mesh, Read, &partition));
+        }
+        Required::All(required)
+    }
+
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    /// Returns `false`, because the links of terminating gateways are not tracked.
+    fn is_cacheable(&self) -> bool {
+        false
+    }
+
+    fn row_count(_: &Facts) -> usize {
+        1
+    }
+}
+
+impl DestinationQuery {
+    /// Reads the facts, with advice that only this cluster's operators may see.
+    pub fn read(&self, reader: &Reader<'_>) -> Facts {
+        let mut facts = self.read_without_export_hints(reader);
+        if !facts.is_exported {
+            facts.hints = self.export_hints(reader);
+        }
+        facts
+    }
+
+    /// Reads nothing else about a service that is not exported to the source's peer.
+    pub(super) fn read_without_export_hints(&self, reader: &Reader<'_>) -> Facts {
+        let (partition, peer, name) = (self.partition(), &self.source.peer, self.name());
+        let candidates = BTreeSet::from([name.case_folded()]);
+        let is_exported =
+            peer.is_empty() || !reader.exports_among(partition, peer, &candidates).is_empty();
+        let mut facts = Facts {
+            consumer: peer.clone(),
+            partition: partition.clone(),
+            is_exported,
+            cannot_write: false,
+            gateways: Paths::default(),
+            targets: Vec::new(),
+            has_more_targets: false,
+            hints: Vec::new(),
+        };
+        if !is_exported {
+            return facts;
+        }
+        let gateways = match !peer.is_empty() && is_mesh_service(reader, partition, &name) {
+            true => reader.mesh_gateways(partition),
+            false => Vec::new(),
+        };
+        if gateways.is_empty() {
+            facts.targets = vec![self.target(reader, &name, &Subset::default(), !peer.is_empty())];
+            return facts;
+        }
+        let examine = |proxy| {
+            let kind = PathKind::MeshGateway;
+            Rows { kind, proxy, application: None, is_dialed_by_peer: true, only_passing: false }
+                .examine()
+        };
+        facts.gateways = match self.may_read_all(reader, &gateways) {
+            true => Paths::sample(gateways.iter().map(examine).collect()),
+            false => Paths { is_hidden: true, ..Paths::default() },
+        };
+        (facts.targets, facts.has_more_targets) = self.chain_targets(reader);
+        facts
+    }
+
+    const fn partition(&self) -> &Str {
+        &self.destination.tenancy.partition
+    }
+
+    fn name(&self) -> QualifiedName {
+        let Service { name, tenancy } = &self.destination;
+        QualifiedName { namespace: tenancy.namespace.clone(), name: name.clone() }
+    }
+
+    fn tenancy(&self, namespace: &Str) -> Tenancy {
+        Tenancy { partition: self.partition().clone(), namespace: namespace.clone() }
+    }
+
+    fn may_read(
+        &self,
+        reader: &Reader<'_>,
+        resource: Resource,
+        namespace: &Str,
+        name: &Str,
+    ) -> bool {
+        let required = Permission::named(resource, Read, &self.tenancy(namespace), name);
+        reader.missing_permission(&required).is_none()
+    }
+
+    fn may_read_all(&self, reader: &Reader<'_>, rows: &[CheckServiceNode]) -> bool {
+        rows.iter().all(|CheckServiceNode { node, service, .. }| {
+            self.may_read(reader, Resource::Service, &service.namespace, &service.service)
+                && self.may_read(reader, Resource::Node, &service.namespace, &node.node)
+        })
+    }
+
+    /// Returns the target that a mesh gateway uses for each resolver of the chain, and whether some
+    /// were omitted. There are none if any resolver has no target in this partition.
+    fn chain_targets(&self, reader: &Reader<'_>) -> (Vec<Target>, bool) {
+        let Some(chain) = export_chain(reader, self.partition(), &self.name(), &self.datacenter)
+        else {
+            return (Vec::new(), false);
+        };
+        let is_local = |target: &&ChainTarget| {
+            target.peer.is_empty()
+                && target.datacenter == self.datacenter
+                && target.partition == *self.partition()
+        };
+        let read = |target: &ChainTarget| {
+            let (namespace, name) = (target.namespace.clone(), target.service.clone());
+            self.target(reader, &QualifiedName { namespace, name }, &target.subset, false)
+        };
+        let mut resolvers = chain.nodes.values().filter_map(|node| match node {
+            ChainNode::Resolver { resolver, .. } => Some(resolver),
+            ChainNode::Router { .. } | ChainNode::Splitter { .. } => None,
+        });
+        let mut targets = Vec::new();
+        for resolver in resolvers.by_ref().take(MAX_TARGETS) {
+            let failover = resolver.failover.iter().flat_map(|failover| &failover.targets);
+            let ids = std::iter::once(&resolver.target).chain(failover);
+            let candidates = ids.filter_map(|id| chain.targets.get(id)).filter(is_local);
+            let mut candidates = candidates.take(MAX_TARGETS).map(read);
+            let Some(primary) = candidates.next() else { return (Vec::new(), false) };
+            let is_used = |target: &Target| target.paths.in_service > 0 || target.paths.is_hidden;
+            let failover = if is_used(&primary) { None } else { candidates.find(is_used) };
+            targets.push(failover.unwrap_or(primary));
+        }
+        (targets, resolvers.next().is_some())
+    }
+
+    fn target(
+        &self,
+        reader: &Reader<'_>,
+        name: &QualifiedName,
+        subset: &Subset,
+        is_dialed_by_peer: bool,
+    ) -> Target {
+        let mut target = Target {
+            name: None,
+            is_destination: name.case_folded() == self.name().case_folded(),
+            is_registered: false,
+            requires_jwt: false,
+            paths: Paths { is_hidden: true, ..Paths::default() },
+            access: None,
+            hints: Vec::new(),
+        };
+        if !self.may_read(reader, Resource::Service, &name.namespace, &name.name) {
+            return target;
+        }
+        let service = Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };
+        target.name = Some(name.clone());
+        target.requires_jwt = InboundPolicy::read(reader, &service).requires_jwt;
+        target.access = Some(access::read(reader, &self.source, &service, self.default));
+
+        let instances = reader.exported_instances(self.partition(), name);
+        let sidecars = reader.sidecars(self.partition(), name);
+        let gateways = terminating_gateways(reader, self.partition(), name);
+        if ![&instances, &sidecars, &gateways].iter().all(|rows| self.may_read_all(reader, rows)) {
+            return target;
+        }
+        let (only_passing, is_selected) = (subset.only_passing, selector(subset));
+        let rows = |kind, proxy, application| Rows {
+            kind,
+            proxy,
+            application,
+            is_dialed_by_peer,
+            only_passing,
+        };
+        let applications = Applications::new(&instances);
+        let sidecars = sidecars.iter().filter(|row| is_selected(row) && row.service.port != 0);
+        let mut paths: Vec<Path> = sidecars
+            .map(|proxy| match proxy.service.kind.is_empty() {
+                true => rows(PathKind::Native, proxy, Some(proxy)).examine(),
+                false => rows(PathKind::Sidecar, proxy, applications.behind(proxy)).examine(),
+            })
+            .collect();
+        let best = instances.iter().filter(|row| is_selected(row)).min_by_key(|row| row.status());
+        let defaults = reader.service_defaults(&service.tenancy, &service.name);
+        if best.is_some() || defaults.is_some_and(|defaults| defaults.destination.is_some()) {
+            let examine = |proxy| rows(PathKind::TerminatingGateway, proxy, best).examine();
+            paths.extend(gateways.iter().map(examine));
+        }
+        target.is_registered = best.is_some() || !paths.is_empty();
+        target.paths = Paths::sample(paths);
+        for path in &mut target.paths.listed {
+            self.explain_closed_listener(reader, &service.tenancy, path);
+        }
+        if !target.is_registered {
+            target.hints = self.registration_hint(reader, name, subset).into_iter().collect();
+        }
+        target
+    }
+
+    /// The check that reports a broken configuration does not tell its causes apart.
+    fn explain_closed_listener(&self, reader: &Reader<'_>, tenancy: &Tenancy, path: &mut Path) {
+        let is_suspect = path.kind == PathKind::Sidecar && path.fault == Some(Fault::ProxyConfig);
+        let Some(internal) = path.internal.as_mut().filter(|_| is_suspect) else { return };
+        let (tenancy, node, id) = (tenancy.clone(), path.node.clone(), internal.proxy_id.clone());
+        let proxy = ProxyRef::Registered { tenancy, node, id };
+        let query = PlanQuery::new(proxy, self.datacenter.clone(), self.default);
+        let Ok(plan) = plan(&Reader::new(reader.store()), &query) else { return };
+        let inbound = plan.listeners.iter().filter(|it| it.direction == Direction::Inbound);
+        let mut chains = inbound.flat_map(|listener| &listener.filter_chains);
+        if chains.any(|chain| matches!(chain.forwarding, Forwarding::Closed { .. })) {
+            path.fault = Some(Fault::ListenerClosed);
+        }
+    }
+
+    fn registration_hint(
+        &self,
+        reader: &Reader<'_>,
+        name: &QualifiedName,
+        subset: &Subset,
+    ) -> Option<String> {
+        if !subset.filter.is_empty() {
+            return Some(format!("Only instances that match this filter count: {}", subset.filter));
+        }
+        let (scope, namespace) = (Scope::local(self.partition()), name.namespace.clone());
+        let registered = reader.query(&ServiceList { scope, namespace });
+        let names = registered.keys().map(|name| &**name);
+        let names = names.filter(|it| **it != *name.name && !it.ends_with(SIDECAR_SUFFIX));
+        closest(&name.name, names).map(|name| format!("Did you mean {name}?"))
+    }
+
+    fn export_hints(&self, reader: &Reader<'_>) -> Vec<String> {
+        let (name, peer) = (self.name().case_folded(), &self.source.peer);
+        let mut hints = Vec::new();
+        for export in reader.query(&ExportedServices { partition: self.partition().clone() }) {
+            let exported = QualifiedName { namespace: export.namespace, name: export.service };
+            let peers = export.consumers.peers;
+            if exported.case_folded() == name && !peers.is_empty() {
+                let peers: Vec<Str> = peers.into_iter().collect();
+                hints.push(format!("It is exported only to: {}.", peers.join(", ")));
+            } else if peers.contains(peer) && closest(&name.name, [&*exported.name]).is_some() {
+                hints.push(format!("Near miss: {exported} is exported to {peer}."));
+            }
+        }
+        hints.truncate(MAX_TARGETS);
+        hints
+    }
+}
+
+/// An invalid filter selects nothing, as it does for proxies.
+fn selector(subset: &Subset) -> impl Fn(&CheckServiceNode) -> bool + use<> {
+    let filter = (!subset.filter.is_empty()).then(|| InstanceFilter::new(&subset.filter).ok());
+    move |row| match &filter {
+        None => true,
+        Some(filter) => filter.as_ref().and_then(|filter| filter.matches(row)) == Some(true),
+    }
+}
+
+/// The instances of a service, by node.
+struct Applications<'r>(BTreeMap<&'r str, Vec<&'r CheckServiceNode>>);
+
+impl<'r> Applications<'r> {
+    fn new(instances: &'r [CheckServiceNode]) -> Self {
+        let mut by_node: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for instance in instances {
+            by_node.entry(&instance.node.node).or_default().push(instance);
+        }
+        Self(by_node)
+    }
+
+    /// A sidecar that names no instance is matched by the port to which it forwards.
+    fn behind(&self, sidecar: &CheckServiceNode) -> Option<&'r CheckServiceNode> {
+        let proxy = &sidecar.service.proxy;
+        let mut on_node = self.0.get(&*sidecar.node.node)?.iter().copied();
+        on_node.find(|instance| match &*proxy.destination_service_id {
+            "" => instance.service.port == proxy.local_service_port,
+            id => instance.service.id.eq_ignore_ascii_case(id),
+        })
+    }
+}

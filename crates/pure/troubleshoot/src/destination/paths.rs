@@ -1,0 +1,206 @@
+//! Finds the first fault of a proxy, and of the application behind it, in their catalog rows.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use model::{
+    CheckServiceNode, CheckStatus, HealthCheck,
+    catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
+};
+use peering::diagnosis::{has_stray_loopback, is_loopback};
+
+use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
+
+/// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
+const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
+/// Type of the check with which a sidecar repeats the health of its application.
+const ALIAS: &str = "alias";
+/// Maximum length of check output or of a maintenance reason, in characters.
+const MAX_OUTPUT_CHARS: usize = 300;
+
+#[derive(Clone, Copy)]
+pub(super) struct Rows<'r> {
+    pub(super) kind: PathKind,
+    pub(super) proxy: &'r CheckServiceNode,
+    pub(super) application: Option<&'r CheckServiceNode>,
+    /// `true` if a peer's proxies dial `proxy` themselves.
+    pub(super) is_dialed_by_peer: bool,
+    pub(super) only_passing: bool,
+}
+
+type Found<'r> = (Fault, &'r CheckServiceNode, String);
+
+impl Paths {
+    /// Lists the paths that fail while they get calls first, then those that get calls, so that the
+    /// sample decides like the whole. Some places are reserved for paths that get none.
+    pub(super) fn sample(mut all: Vec<Path>) -> Self {
+        all.sort_by_key(|path| (path.fault.is_none_or(Fault::is_doubt), path.fault.is_none()));
+        let total = all.len();
+        let (mut listed, idle): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.is_in_service);
+        let in_service = listed.len();
+        listed.truncate(MAX_PATHS - idle.len().min(MAX_PATHS / 2));
+        listed.extend(idle);
+        listed.truncate(MAX_PATHS);
+        Self { total, in_service, listed, is_hidden: false }
+    }
+}
+
+impl<'r> Rows<'r> {
+    pub(super) fn examine(self) -> Path {
+        let is_in_service = self.gets_calls(self.proxy)
+            && (self.kind != PathKind::TerminatingGateway
+                || self.application.is_none_or(|it| self.gets_calls(it)));
+        let found = match is_in_service {
+            true => self.loopback().or_else(|| self.application_fault()),
+            false => Some(self.exclusion()),
+        };
+        let found = found.or_else(|| self.doubt());
+        let at_fault = found.as_ref().map_or(self.proxy, |(_, row, _)| *row);
+        Path {
+            kind: self.kind,
+            node: at_fault.node.node.clone(),
+            instance: self.application.map(|it| it.service.id.clone()).unwrap_or_default(),
+            is_in_service,
+            fault: found.as_ref().map(|(fault, ..)| *fault),
+            internal: Some(Internal {
+                proxy_id: self.proxy.service.id.clone(),
+                evidence: found.map(|(.., evidence)| evidence).into_iter().collect(),
+                application: self.dialable_application(),
+            }),
+        }
+    }
+
+    fn gets_calls(self, row: &CheckServiceNode) -> bool {
+        row.status() < self.failing_status(row)
+    }
+
+    /// Returns the best status that keeps calls from `row`.
+    fn failing_status(self, row: &CheckServiceNode) -> CheckStatus {
+        match self.only_passing || row.service.weights.warning == 0 {
+            true => CheckStatus::Warning,
+            false => CheckStatus::Critical,
+        }
+    }
+
+    fn failing(
+        self,
+        row: &'r CheckServiceNode,
+        fault: Fault,
+        is_wanted: impl Fn(&HealthCheck) -> bool,
+    ) -> Option<Found<'r>> {
+        let fails = |check: &HealthCheck| {
+            CheckStatus::parse(&check.status).is_none_or(|it| it >= self.failing_status(row))
+        };
+        let check = row.checks.iter().find(|check| fails(check) && is_wanted(check))?;
+        Some((fault, row, describe_check(check)))
+    }
+
+    fn node_fault(self, row: &'r CheckServiceNode) -> Option<Found<'r>> {
+        self.failing(row, Fault::NodeMaintenance, |check| &*check.check_id == NODE_MAINTENANCE)
+            .or_else(|| self.failing(row, Fault::NodeDown, |check| check.service_id.is_empty()))
+    }
+
+    /// Returns the reason why the path gets no calls.
+    fn exclusion(self) -> Found<'r> {
+        let proxy = self.proxy;
+        let own_fault = || {
+            let is_config = |check: &HealthCheck| check.check_id.starts_with(PROXY_CHECK_PREFIX);
+            self.failing(proxy, Fault::ProxyMaintenance, is_maintenance)
+                .or_else(|| self.failing(proxy, Fault::ProxyConfig, is_config))
+                .or_else(|| self.failing(proxy, Fault::ProxyDown, |check| &*check.kind != ALIAS))
+        };
+        let maintenance = || self.failing(self.application?, Fault::Maintenance, is_maintenance);
+        self.node_fault(proxy)
+            .or_else(maintenance)
+            .or_else(|| if self.kind == PathKind::Native { None } else { own_fault() })
+            .or_else(|| self.node_fault(self.application?))
+            .or_else(|| self.application_fault())
+            .or_else(|| self.failing(proxy, Fault::ApplicationDown, |_| true))
+            .unwrap_or_else(|| (Fault::ProxyDown, proxy, "It has a failing check.".to_owned()))
+    }
+
+    /// Ignores maintenance, which does not stop an application that still gets calls, and warnings
+    /// that do not take the path out of service.
+    fn application_fault(self) -> Option<Found<'r>> {
+        let application = self.application?;
+        let is_excluded = !self.gets_calls(self.proxy) || self.kind != PathKind::Sidecar;
+        self.failing(application, Fault::ApplicationDown, |check| {
+            !is_maintenance(check) && (is_excluded || &*check.status != "warning")
+        })
+    }
+
+    fn loopback(self) -> Option<Found<'r>> {
+        let (address, port) = self.proxy.dial_address(self.is_dialed_by_peer);
+        let node = &self.proxy.node.address;
+        (self.is_dialed_by_peer && has_stray_loopback(self.proxy)).then(|| {
+            let evidence = format!("It is registered at {address}:{port}, on a node at {node}.");
+            (Fault::Loopback, self.proxy, evidence)
+        })
+    }
+
+    /// Returns the reason why passing checks do not show that the application is listening.
+    fn doubt(self) -> Option<Found<'r>> {
+        if !matches!(self.kind, PathKind::Sidecar | PathKind::TerminatingGateway) {
+            return None;
+        }
+        if let Some(registered) = self.other_registered_port() {
+            let port = self.proxy.service.proxy.local_service_port;
+            let evidence =
+                format!("local_service_port is {port}, and the instance's port is {registered}.");
+            return Some((Fault::OtherPort, self.proxy, evidence));
+        }
+        let has_check =
+            |row: &CheckServiceNode| row.checks.iter().any(|check| !check.service_id.is_empty());
+        let evidence = "The instance has no health check.";
+        (!self.application.is_some_and(has_check))
+            .then(|| (Fault::NoCheck, self.application.unwrap_or(self.proxy), evidence.to_owned()))
+    }
+
+    fn other_registered_port(self) -> Option<u16> {
+        let (proxy, port) = (&self.proxy.service.proxy, self.application?.service.port);
+        let is_tcp_sidecar =
+            self.kind == PathKind::Sidecar && proxy.local_service_socket_path.is_empty();
+        (is_tcp_sidecar && port != 0 && port != proxy.local_service_port).then_some(port)
+    }
+
+    /// Returns `None` unless the application is on the node's own machine. A sidecar with an
+    /// address of its own has its own network namespace, in which `127.0.0.1` is another host.
+    fn dialable_application(self) -> Option<Application> {
+        let CheckServiceNode { node, service, .. } = self.proxy;
+        let is_on_node =
+            |address: &str| address.is_empty() || is_loopback(address) || *address == *node.address;
+        let proxy = &service.proxy;
+        let ip = match &*proxy.local_service_address {
+            "" | "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
+            address => address.parse().ok()?,
+        };
+        let is_dialable = self.kind == PathKind::Sidecar
+            && proxy.local_service_socket_path.is_empty()
+            && is_on_node(&service.address)
+            && is_on_node(&proxy.local_service_address);
+        is_dialable.then(|| Application {
+            node_address: node.address.clone(),
+            ip,
+            port: proxy.local_service_port,
+            is_registered_port: self.other_registered_port().is_none(),
+        })
+    }
+}
+
+fn is_maintenance(check: &HealthCheck) -> bool {
+    check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX) || &*check.check_id == NODE_MAINTENANCE
+}
+
+fn describe_check(check: &HealthCheck) -> String {
+    let first_line = |text: &str| -> String {
+        let line = text.lines().map(str::trim).find(|line| !line.is_empty());
+        line.unwrap_or_default().chars().take(MAX_OUTPUT_CHARS).collect()
+    };
+    if is_maintenance(check) {
+        return format!("Reason: {}", first_line(&check.notes));
+    }
+    let name = if check.name.is_empty() { &check.check_id } else { &check.name };
+    match first_line(&check.output).as_str() {
+        "" => format!("Check \"{name}\" is {}.", check.status),
+        output => format!("Check \"{name}\" is {}: {output}", check.status),
+    }
+}

@@ -1,0 +1,318 @@
+//! Tests that each fault at a destination is named, and that a peer learns nothing else.
+
+use std::net::{Ipv4Addr, SocketAddr};
+
+use mesh::DefaultPolicy;
+use model::{
+    ConfigEntry, QualifiedName, Tenancy,
+    acl::{self, Authorizer, Rules},
+    intention::{Caller, Service},
+};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, Store};
+
+use super::*;
+use crate::report::{Finding, Status};
+
+const DENY: DefaultPolicy = DefaultPolicy::Implied(false);
+
+/// The cluster `east`, which runs `api` and calls its peer `west`.
+#[derive(Default)]
+struct East(Store);
+
+fn check(id: &str, service: &str, status: &str) -> Value {
+    json!({
+        "Node": "n1", "CheckID": id, "Name": id, "Status": status, "ServiceID": service,
+        "Output": "dial 10.9.9.9: no route", "Notes": "new disks",
+    })
+}
+
+fn caller(peer: &str) -> Caller {
+    Caller { peer: peer.into(), service: Service::in_default_tenancy("web") }
+}
+
+fn subject(source_peer: &str, peer: &str) -> Subject {
+    let destination = Service::in_default_tenancy("api");
+    Subject { source: caller(source_peer), destination, peer: peer.into() }
+}
+
+fn query(peer: &str) -> DestinationQuery {
+    let (source, destination) = (caller(peer), Service::in_default_tenancy("api"));
+    DestinationQuery { source, destination, datacenter: "dc1".into(), default: DENY }
+}
+
+fn last(findings: &[Finding]) -> &Finding {
+    findings.last().unwrap()
+}
+
+impl East {
+    fn healthy() -> Self {
+        let mut east = Self::default();
+        east.application(&[check("alive", "api-1", "passing")]);
+        east.sidecar(8080, "", &[]);
+        east.export("west");
+        let sources = json!([
+            {"Name": "web", "Action": "allow"},
+            {"Name": "web", "Peer": "west", "Action": "allow"},
+        ]);
+        east.intentions(&sources);
+        east
+    }
+
+    fn apply(&mut self, command: Command) {
+        let index = self.0.index() + 1;
+        let request_id = RequestId(index, 1);
+        let envelope = Envelope { format: FORMAT, now: index, request_id, command };
+        let reply = self.0.apply(index, &envelope).reply;
+        assert!(!matches!(reply, Reply::Rejected(_)), "{reply:?}");
+    }
+
+    fn register(&mut self, service: &Value, checks: &[Value]) {
+        let command = json!({"Register": {
+            "scope": {"partition": "default", "peer": ""},
+            "node": {"Node": "n1", "Address": "10.9.0.1"}, "service": service, "checks": checks,
+        }});
+        self.apply(serde_json::from_value(command).unwrap());
+    }
+
+    fn application(&mut self, checks: &[Value]) {
+        self.register(&json!({"ID": "api-1", "Service": "api", "Port": 8080}), checks);
+    }
+
+    fn sidecar(&mut self, local_port: u16, address: &str, checks: &[Value]) {
+        let service = json!({
+            "Kind": "connect-proxy", "ID": "envoy-7", "Service": "api-sidecar-proxy",
+            "Address": address, "Port": 21000,
+            "Proxy": {
+                "DestinationServiceName": "api", "DestinationServiceID": "api-1",
+                "LocalServicePort": local_port,
+            },
+        });
+        self.register(&service, checks);
+    }
+
+    fn gateway(&mut self, status: &str) {
+        let service = json!({"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443});
+        self.register(&service, &[check("gw", "gw", status)]);
+    }
+
+    fn write(&mut self, entry: &Value) {
+        let (mut entry, tenancy) = (ConfigEntry::decode(entry).unwrap(), Tenancy::default());
+        entry.set_tenancy(&tenancy);
+        entry.normalize().unwrap();
+        self.apply(Command::ConfigPut { tenancy, entry, cas: None });
+    }
+
+    fn export(&mut self, peer: &str) {
+        let services = json!([{"Name": "api", "Consumers": [{"Peer": peer}]}]);
+        self.write(&json!({"Kind": "exported-services", "Name": "default", "Services": services}));
+    }
+
+    fn intentions(&mut self, sources: &Value) {
+        self.write(&json!({"Kind": "service-intentions", "Name": "api", "Sources": sources}));
+    }
+
+    /// Returns what an operator of `east` sees about a source in `peer`.
+    fn own_view(&self, peer: &str) -> Vec<Finding> {
+        query(peer).read(&Reader::new(&self.0)).findings(&subject(peer, ""))
+    }
+
+    fn reply(&self) -> String {
+        let name = QualifiedName::in_default_namespace;
+        let inquiry = Inquiry { source: name("web"), destination: name("api") };
+        let inquiry = Inquiry::decode(&inquiry.encode()).unwrap();
+        let facts = inquiry.read(&self.0, ("default".into(), "west".into()), "dc1".into(), DENY);
+        String::from_utf8(facts.to_reply()).unwrap()
+    }
+
+    fn peer_view(&self) -> Vec<Finding> {
+        Facts::from_reply(self.reply().as_bytes()).unwrap().findings(&subject("", "east"))
+    }
+}
+
+#[test]
+fn healthy_destination_passes_every_hop() {
+    let mut east = East::healthy();
+    let codes = |findings: Vec<Finding>| {
+        assert_eq!(Status::of(&findings), Status::Ok, "{findings:?}");
+        findings.into_iter().map(|finding| finding.code).collect::<Vec<_>>()
+    };
+    assert_eq!(codes(east.own_view("")), ["sidecar", "application", "intention"]);
+    east.gateway("passing");
+    let expected = ["export", "gateway", "sidecar", "application", "intention"];
+    assert_eq!(codes(east.peer_view()), expected);
+}
+
+#[test]
+fn names_each_failing_check_and_keeps_its_text_from_the_peer() {
+    let mut alias = check("alias", "envoy-7", "critical");
+    alias["Type"] = json!("alias");
+    for (id, service, code, evidence) in [
+        ("tcp", "envoy-7", "sidecar.down", "no route"),
+        ("_proxy_config:envoy-7", "envoy-7", "sidecar.config", "no route"),
+        ("alive", "api-1", "application.down", "no route"),
+        ("serfHealth", "", "node.down", "no route"),
+        ("_node_maintenance", "", "node.maintenance", "Reason: new disks"),
+        ("_service_maintenance:api-1", "api-1", "application.maintenance", "Reason: new disks"),
+    ] {
+        let mut east = East::healthy();
+        east.sidecar(8080, "", &[alias.clone(), check(id, service, "critical")]);
+        let (own, theirs) = (east.own_view(""), east.peer_view());
+        assert_eq!((&*last(&own).code, last(&own).status), (code, Status::Broken));
+        assert!(last(&own).details.concat().contains(evidence), "{own:?}");
+        assert_eq!((&*last(&theirs).code, &*last(&theirs).actor), (code, "east"));
+        assert_eq!(last(&theirs).commands, last(&own).commands);
+        for secret in ["10.9.", "disks", "envoy-7", "8080"] {
+            assert!(!east.reply().contains(secret), "{}", east.reply());
+        }
+    }
+}
+
+#[test]
+fn reply_does_not_reveal_an_unexported_service() {
+    let mut east = East::healthy();
+    east.export("north");
+    assert_eq!(east.reply(), East::default().reply());
+    let command = "consul services export -name api -consumer-peers west";
+    assert_eq!(last(&east.peer_view()).commands, [command]);
+    assert_eq!(last(&east.own_view("west")).details[0], "It is exported only to: north.");
+}
+
+#[test]
+fn tells_missing_sidecar_from_missing_instance() {
+    let mut east = East::default();
+    east.export("west");
+    assert_eq!(last(&east.peer_view()).code, "destination.unregistered");
+    east.application(&[]);
+    assert_eq!(last(&east.peer_view()).code, "sidecar.missing");
+}
+
+#[test]
+fn lists_near_misses_only_in_the_destination_cluster() {
+    let mut east = East::healthy();
+    east.intentions(&json!([{"Name": "billing", "Action": "allow"}]));
+    let unrelated = east.reply();
+    east.intentions(&json!([
+        {"Name": "web", "Action": "allow"},
+        {"Name": "web", "Peer": "north", "Action": "allow"},
+        {"Name": "webb", "Peer": "west", "Action": "allow"},
+        {"Name": "billing", "Peer": "west", "Action": "allow"},
+    ]));
+    assert_eq!(east.reply(), unrelated);
+    let details = last(&east.own_view("west")).details.concat();
+    for expected in ["lacks Peer", "names peer north, not west", "names the source webb"] {
+        assert!(details.contains(expected), "{details}");
+    }
+    assert!(!details.contains("billing"), "{details}");
+    let command = "consul intention create -replace peer:west/web api";
+    assert_eq!(last(&east.peer_view()).commands, [command]);
+}
+
+#[test]
+fn l7_intention_is_never_ok() {
+    let mut east = East::healthy();
+    east.write(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
+    for (action, status) in [("allow", Status::Unknown), ("deny", Status::Broken)] {
+        let http = json!({"PathPrefix": "/v1", "Header": [{"Name": "key", "Exact": "hunter2"}]});
+        east.intentions(
+            &json!([{"Name": "web", "Permissions": [{"Action": action, "HTTP": http}]}]),
+        );
+        let findings = east.own_view("");
+        let details = last(&findings).details.concat();
+        assert_eq!(last(&findings).status, status);
+        assert!(details.contains("path prefix /v1") && !details.contains("hunter2"), "{details}");
+    }
+}
+
+#[test]
+fn loopback_address_breaks_only_direct_calls_from_a_peer() {
+    let mut east = East::healthy();
+    east.sidecar(8080, "127.0.0.1", &[]);
+    assert_eq!(last(&east.peer_view()).code, "sidecar.loopback");
+    assert_eq!(Status::of(&east.own_view("")), Status::Ok);
+    east.gateway("critical");
+    assert_eq!(last(&east.peer_view()).code, "gateway.down");
+}
+
+#[test]
+fn chain_target_stays_anonymous_to_the_peer() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    let redirect = json!({"Service": "ledger"});
+    east.write(&json!({"Kind": "service-resolver", "Name": "api", "Redirect": redirect}));
+    assert_eq!(last(&east.peer_view()).code, "destination.unregistered");
+    assert!(!east.reply().contains("ledger"));
+    assert!(last(&east.own_view("west")).summary.contains("ledger"));
+}
+
+#[test]
+fn dials_application_only_on_its_own_machine() {
+    let mut east = East::healthy();
+    east.sidecar(9090, "", &[]);
+    let facts = query("").read(&Reader::new(&east.0));
+    let host = |last| Host { node: "other".into(), address: Ipv4Addr::new(10, 9, 0, last).into() };
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 9090));
+    assert_eq!(facts.applications_on(&host(2)), []);
+    assert_eq!(facts.applications_on(&host(1)), [address]);
+    assert_eq!(Status::of(&facts.findings(&subject("", ""))), Status::Unknown);
+    for (is_accepted, code) in [(true, "intention"), (false, "application.port")] {
+        let mut facts = facts.clone();
+        facts.record_dial(&host(1), address, is_accepted);
+        assert_eq!(last(&facts.findings(&subject("", ""))).code, code);
+    }
+}
+
+#[test]
+fn hidden_rows_are_unknown() {
+    let mut east = East::healthy();
+    east.sidecar(8080, "", &[check("tcp", "envoy-7", "critical")]);
+    let rules = Rules::parse(r#"service "api" { policy = "read" }"#).unwrap();
+    let authorizer = Authorizer::new(rules, acl::DefaultPolicy::Deny);
+    let facts = query("").read(&Reader::with_authorizer(&east.0, &authorizer));
+    assert!(!format!("{facts:?}").contains("n1"));
+    let findings = facts.findings(&subject("", ""));
+    assert_eq!(
+        (&*findings[0].code, Status::of(&findings)),
+        ("destination.unreadable", Status::Unknown)
+    );
+}
+
+#[test]
+fn drops_text_and_odd_names_from_a_reply() {
+    let mut east = East::healthy();
+    east.application(&[check("alive", "api-1", "critical")]);
+    let mut reply = serde_json::to_value(query("west").read(&Reader::new(&east.0))).unwrap();
+    reply["Consumer"] = json!("west; echo");
+    reply["Targets"][0]["Paths"]["Listed"][0]["Node"] = json!("\u{1b}[2J");
+    let facts = Facts::from_reply(reply.to_string().as_bytes()).unwrap();
+    let text = format!("{:?}", facts.findings(&subject("", "east")));
+    assert!(text.contains("application.down"), "{text}");
+    assert!(["echo", "[2J", "no route"].iter().all(|it| !text.contains(it)), "{text}");
+    let padded = format!("{reply}{}", " ".repeat(MAX_REPLY_BYTES));
+    assert_eq!(Facts::from_reply(padded.as_bytes()), None);
+    assert_eq!(Facts::from_reply(b"{}"), None);
+}
+
+#[test]
+fn rejects_inquiry_with_wildcard() {
+    let name = QualifiedName::in_default_namespace;
+    let inquiry = Inquiry { source: name("web"), destination: name("*") };
+    assert_eq!(Inquiry::decode(&inquiry.encode()), None);
+}
+
+proptest! {
+    #[test]
+    fn damaged_reply_yields_no_control_character(damage: Vec<(prop::sample::Index, u8)>) {
+        let mut bytes = East::healthy().reply().into_bytes();
+        for (position, byte) in damage.iter().take(3) {
+            *position.get_mut(&mut bytes) = *byte;
+        }
+        drop(Inquiry::decode(&bytes));
+        let facts = Facts::from_reply(&bytes);
+        for finding in facts.iter().flat_map(|facts| facts.findings(&subject("", "east"))) {
+            let text = [finding.summary, finding.details.concat(), finding.commands.concat()];
+            prop_assert!(!text.concat().contains(char::is_control));
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Words the fault of one path, with its remedy.
+
+use model::{
+    Str,
+    intention::{Caller, Service},
+    tenancy::DEFAULT,
+};
+use syntax::shell::quoted;
+
+use super::facts::{Fault, Path, PathKind};
+use crate::report::Finding;
+
+/// The call that is diagnosed, as the cluster that reports the findings names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Subject {
+    pub source: Caller,
+    pub destination: Service,
+    /// Local name of the destination's peer. Empty if the destination is in this cluster.
+    pub peer: Str,
+}
+
+/// The service whose paths are described.
+#[derive(Clone, Copy)]
+pub(super) struct Owner<'a> {
+    /// Name or description of the service.
+    pub(super) label: &'a str,
+    pub(super) namespace: &'a str,
+}
+
+impl PathKind {
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Sidecar => "sidecar",
+            Self::Native => "Connect-native instance",
+            Self::TerminatingGateway => "terminating gateway",
+            Self::MeshGateway => "mesh gateway",
+        }
+    }
+
+    pub(super) const fn hop(self) -> &'static str {
+        match self {
+            Self::Sidecar | Self::Native => "sidecar",
+            Self::TerminatingGateway | Self::MeshGateway => "gateway",
+        }
+    }
+}
+
+/// Returns a finding with the status `Broken`, or `Unknown` for a doubt.
+pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Finding {
+    let (code, summary, advice) = words(path, fault, owner.label);
+    let mut finding = match fault.is_doubt() {
+        true => Finding::unknown(code, summary),
+        false => Finding::broken(code, summary),
+    };
+    finding.details.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));
+    finding.details.push(advice);
+    finding.commands.extend(maintenance_command(path, fault, owner.namespace));
+    finding
+}
+
+/// Returns the code, the summary and the advice.
+fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
+    let (hop, kind) = (path.kind.hop(), path.kind.label());
+    let (node, on_node) = match &*path.node {
+        "" => ("its node".to_owned(), String::new()),
+        node => (format!("node {node}"), format!(" on node {node}")),
+    };
+    let proxy = match path.kind {
+        PathKind::MeshGateway => format!("the {kind}"),
+        _ => format!("the {kind} of {service}"),
+    };
+    let application = format!("the application of {service}{on_node}");
+    let end_maintenance = format!("When the work is done, end it through the agent of {node}.");
+    let (code, summary, advice): (String, String, &str) = match fault {
+        Fault::NodeMaintenance => (
+            "node.maintenance".into(),
+            format!("{proxy} gets no calls, because {node} is in maintenance"),
+            &end_maintenance,
+        ),
+        Fault::NodeDown => (
+            "node.down".into(),
+            format!("{proxy} gets no calls, because a check of {node} fails"),
+            "Start the node's agent if it has stopped, or fix the cause of the failing check.",
+        ),
+        Fault::ProxyMaintenance => (
+            format!("{hop}.maintenance"),
+            format!("{proxy}{on_node} is in maintenance"),
+            &end_maintenance,
+        ),
+        Fault::ListenerClosed => (
+            "listener.closed".into(),
+            format!("{proxy}{on_node} closes every connection"),
+            "A protective setting, such as an Envoy extension, cannot be enforced. Remove it.",
+        ),
+        Fault::ProxyConfig => (
+            format!("{hop}.config"),
+            format!("{proxy}{on_node} has no working configuration"),
+            "Its token was rejected, or it rejected its configuration. Fix that and restart it.",
+        ),
+        Fault::ProxyDown => (
+            format!("{hop}.down"),
+            format!("{proxy}{on_node} is down"),
+            "Start it with `consul connect envoy` or `consul connect proxy`.",
+        ),
+        Fault::Loopback => (
+            format!("{hop}.loopback"),
+            format!("{proxy}{on_node} is exported with a loopback address"),
+            "A caller on another machine dials itself. Register an address that it can reach, or \
+             none to use the node's.",
+        ),
+        Fault::Maintenance => (
+            "application.maintenance".into(),
+            format!("{service}{on_node} is in maintenance"),
+            &end_maintenance,
+        ),
+        Fault::ApplicationDown => (
+            "application.down".into(),
+            format!("{application} fails its health check"),
+            "Start the application, or fix the cause of the failing check.",
+        ),
+        Fault::Refused => (
+            "application.refused".into(),
+            format!("{application} is not listening"),
+            "Start the application, or correct the sidecar's local_service_address.",
+        ),
+        Fault::WrongPort => (
+            "application.port".into(),
+            format!("{proxy}{on_node} forwards to a closed port that is not the instance's"),
+            "Correct local_service_port, and register the service again.",
+        ),
+        Fault::NoCheck => (
+            "application.unchecked".into(),
+            format!("the state of {application} is unknown: it has no health check"),
+            "Add a health check. An application is dialed only on the diagnosing agent's machine.",
+        ),
+        Fault::OtherPort => (
+            "application.unchecked".into(),
+            format!("{proxy}{on_node} forwards to a port that no health check is known to cover"),
+            "Compare local_service_port with the port on which the application listens.",
+        ),
+        Fault::Other => (
+            "destination.unchecked".into(),
+            format!("{proxy}{on_node} has a problem that this version does not know"),
+            "Upgrade this cluster, or diagnose the call in the destination's cluster.",
+        ),
+    };
+    (code, summary, advice.to_owned())
+}
+
+fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<String> {
+    let id = match fault {
+        Fault::NodeMaintenance => return Some("consul maint -disable".to_owned()),
+        Fault::Maintenance => &path.instance,
+        Fault::ProxyMaintenance => &path.internal.as_ref()?.proxy_id,
+        _ => return None,
+    };
+    // `consul maint` has no flag for the namespace.
+    let environment = match namespace {
+        DEFAULT => String::new(),
+        namespace => format!("CONSUL_NAMESPACE={} ", quoted(namespace)),
+    };
+    (!id.is_empty()).then(|| format!("{environment}consul maint -disable -service {}", quoted(id)))
+}

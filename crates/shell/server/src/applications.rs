@@ -1,0 +1,36 @@
+//! Dials the applications behind sidecars on this machine, which health checks may not cover.
+
+use std::{io::ErrorKind, net::SocketAddr, time::Duration};
+
+use futures_util::future::join_all;
+use raft::rt;
+use troubleshoot::destination::{Facts, Host};
+
+use crate::links::PeerDial;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Opens and closes a connection to each application on `host`, and records the results.
+pub async fn dial_local_applications(facts: &mut Facts, host: &Host) {
+    dial_applications(facts, host, &PeerDial::default()).await;
+}
+
+pub(crate) async fn dial_applications(facts: &mut Facts, host: &Host, dial: &PeerDial) {
+    let addresses = facts.applications_on(host);
+    let results = join_all(addresses.iter().map(|address| is_accepted(dial, *address))).await;
+    for (address, result) in addresses.into_iter().zip(results) {
+        if let Some(is_accepted) = result {
+            facts.record_dial(host, address, is_accepted);
+        }
+    }
+}
+
+/// Returns `None` for a failure that says nothing about the application.
+async fn is_accepted(dial: &PeerDial, address: SocketAddr) -> Option<bool> {
+    let ip = address.ip().to_string();
+    let connecting = dial.connect(&ip, address.port());
+    match rt::timeout_at(rt::now() + CONNECT_TIMEOUT, connecting).await.ok()? {
+        Ok(_) => Some(true),
+        Err(error) => (error.kind() == ErrorKind::ConnectionRefused).then_some(false),
+    }
+}
