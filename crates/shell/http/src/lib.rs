@@ -27,6 +27,7 @@ mod error;
 mod filter;
 mod intention_policy;
 mod live_views;
+mod peering_doctor;
 mod request;
 mod response;
 mod routes;

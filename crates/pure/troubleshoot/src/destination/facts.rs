@@ -105,6 +105,8 @@ pub(super) enum Fault {
     Refused,
     /// Like `Refused`, and the instance is registered with another port.
     WrongPort,
+    /// The proxy gets calls, but serves only a part of its configuration.
+    ConfigWarning,
     /// The application has no health check, and was not dialed.
     NoCheck,
     /// The sidecar forwards to a port other than the instance's, which was not dialed.
@@ -164,7 +166,7 @@ pub struct Host {
 impl Fault {
     /// Returns `true` if the path may well work.
     pub(super) const fn is_doubt(self) -> bool {
-        matches!(self, Self::NoCheck | Self::OtherPort | Self::Other)
+        matches!(self, Self::ConfigWarning | Self::NoCheck | Self::OtherPort | Self::Other)
     }
 }
 
@@ -176,7 +178,8 @@ impl Path {
             || application.node_address.parse::<IpAddr>().is_ok_and(|node| {
                 node == host.address || (node.is_loopback() && host.address.is_loopback())
             });
-        (is_same_machine && self.is_in_service && self.fault.is_none_or(Fault::is_doubt))
+        let is_undecided = matches!(self.fault, None | Some(Fault::NoCheck | Fault::OtherPort));
+        (is_same_machine && self.is_in_service && is_undecided)
             .then(|| SocketAddr::new(application.ip, application.port))
     }
 }

@@ -59,7 +59,7 @@ impl Facts {
         }
         for finding in findings.iter_mut().filter(|finding| finding.status != Status::Ok) {
             finding.actor = subject.peer.to_string();
-            if !subject.peer.is_empty() && finding.is_broken() {
+            if !subject.peer.is_empty() {
                 finding.details.extend(view.pointer_to_details());
             }
         }
@@ -111,7 +111,7 @@ impl View<'_> {
         !self.subject.peer.is_empty() || !self.subject.source.peer.is_empty()
     }
 
-    /// Returns the source as the destination's cluster writes it, if its name for the peer is known.
+    /// Returns the source as the destination's cluster writes it, if that is known.
     fn source_argument(self) -> Option<String> {
         let (source, peer) = (&self.subject.source.service, &self.facts.consumer);
         match self.crosses_peering() {
@@ -301,11 +301,9 @@ fn judge(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     };
     let mut findings = vec![Finding::ok(kind.hop(), healthy)];
     findings.extend(idle.map(|finding| Finding { status: Status::Warning, ..finding }));
-    if kind != PathKind::MeshGateway {
-        let running =
-            || Finding::ok("application", format!("the application of {} is up", owner.label));
-        findings.push(first(&|path, _| path.is_in_service).unwrap_or_else(running));
-    }
+    let running = (kind != PathKind::MeshGateway)
+        .then(|| Finding::ok("application", format!("the application of {} is up", owner.label)));
+    findings.extend(first(&|path, _| path.is_in_service).or(running));
     findings
 }
 

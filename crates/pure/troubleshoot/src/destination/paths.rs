@@ -53,7 +53,7 @@ impl<'r> Rows<'r> {
             true => self.loopback().or_else(|| self.application_fault()),
             false => Some(self.exclusion()),
         };
-        let found = found.or_else(|| self.doubt());
+        let found = found.or_else(|| self.config_warning()).or_else(|| self.doubt());
         let at_fault = found.as_ref().map_or(self.proxy, |(_, row, _)| *row);
         Path {
             kind: self.kind,
@@ -135,6 +135,13 @@ impl<'r> Rows<'r> {
             let evidence = format!("It is registered at {address}:{port}, on a node at {node}.");
             (Fault::Loopback, self.proxy, evidence)
         })
+    }
+
+    fn config_warning(self) -> Option<Found<'r>> {
+        let mut checks = self.proxy.checks.iter();
+        let check = checks.find(|it| it.check_id.starts_with(PROXY_CHECK_PREFIX))?;
+        (&*check.status != "passing")
+            .then(|| (Fault::ConfigWarning, self.proxy, describe_check(check)))
     }
 
     /// Returns the reason why passing checks do not show that the application is listening.

@@ -236,6 +236,16 @@ fn loopback_address_breaks_only_direct_calls_from_a_peer() {
 }
 
 #[test]
+fn gateway_with_partial_configuration_is_unknown() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    east.sidecar(8080, "", &[check("_proxy_config:gw", "gw", "warning")]);
+    let findings = east.peer_view();
+    assert_eq!(Status::of(&findings), Status::Unknown);
+    assert!(findings.iter().any(|finding| finding.code == "gateway.config"), "{findings:?}");
+}
+
+#[test]
 fn chain_target_stays_anonymous_to_the_peer() {
     let mut east = East::healthy();
     east.gateway("passing");

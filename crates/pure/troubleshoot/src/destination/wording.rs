@@ -97,6 +97,11 @@ fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
             format!("{proxy}{on_node} has no working configuration"),
             "Its token was rejected, or it rejected its configuration. Fix that and restart it.",
         ),
+        Fault::ConfigWarning => (
+            format!("{hop}.config"),
+            format!("{proxy}{on_node} serves only a part of its configuration"),
+            "The call may need the missing part. The proxy's _proxy_config check names it.",
+        ),
         Fault::ProxyDown => (
             format!("{hop}.down"),
             format!("{proxy}{on_node} is down"),

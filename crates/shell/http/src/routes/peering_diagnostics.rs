@@ -1,26 +1,16 @@
 //! `/v1/peering/doctor/` and `/v1/peering/retry/`: diagnose a peering, and redial it immediately.
 //! Both are Proconsul extensions.
 
-use mesh::DefaultPolicy;
-use model::{Scope, Str, peering::Finding, tenancy::default_name};
-use server::{DiagnosePeerings, RetryPeering, RpcError};
+use model::{Str, peering::Finding};
+use server::RetryPeering;
 
-use super::intentions::default_policy;
-use crate::{call::Call, error::HttpError, response::reply::Reply};
+use crate::{call::Call, error::HttpError, peering_doctor, response::reply::Reply};
 
 /// `GET /v1/peering/doctor/NAME`: returns the peering's [`model::peering::Diagnosis`]. Without a
 /// name, returns the diagnoses of all peerings in the partition.
 pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
-    let config = call.api.agent().config();
     let name: Str = call.path_suffix.as_str().into();
-    let partition = call.partition()?;
-    let request = DiagnosePeerings {
-        is_dns_denied: !config.listeners.dns.is_empty() && is_dns_denied(&call, &partition).await,
-        partition,
-        name: name.clone(),
-        domain: config.dns.domain.trim_end_matches('.').into(),
-        default_allow: matches!(default_policy(&call), DefaultPolicy::Explicit(true)),
-    };
+    let request = peering_doctor::request(call.api.agent(), call.partition()?, name.clone()).await;
     let mut diagnoses = call.operate(request).await?;
     if name.is_empty() {
         return call.json(&diagnoses);
@@ -31,20 +21,6 @@ pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     match diagnosis.findings.iter().any(is_unknown) {
         true => Err(HttpError::not_found(format!("{name}: {}", diagnosis.summary))),
         false => call.json(&diagnosis),
-    }
-}
-
-/// Returns `true` if the agent's DNS token is unknown or may not read imported services. That
-/// permission depends on neither the peer nor the name.
-async fn is_dns_denied(call: &Call, partition: &str) -> bool {
-    let (cluster, dns) = (call.api.agent().cluster(), call.api.agent().agent_tokens().dns_caller());
-    cluster.prepare(&dns).await;
-    let (scope, any) = (Scope::peer(partition, "peer"), default_name());
-    match cluster.identify(&dns) {
-        Ok(token) => {
-            !token.can_read_service(&scope, &any, &any) || !token.can_read_node(&scope, &any)
-        }
-        Err(error) => matches!(error, RpcError::TokenNotFound { .. }),
     }
 }
 

@@ -1,8 +1,7 @@
 //! Runs the checks of a page's diagnostic report, with the permissions of the page's caller.
 
-use mesh::DefaultPolicy;
 use model::{Caller, Str, Tenancy, intention::Service};
-use server::{DiagnosePeerings, ServerHealth};
+use server::ServerHealth;
 use troubleshoot::call::{CallRequest, Target};
 use ui::{
     Page,
@@ -10,7 +9,7 @@ use ui::{
     report::{Report, ReportContent, ReportKind, ServerRow},
 };
 
-use crate::{api::HttpApi, error::HttpError, intention_policy};
+use crate::{api::HttpApi, error::HttpError, peering_doctor};
 
 /// Runs the checks. A failure to run them is part of the report.
 pub(super) async fn run(api: &HttpApi, caller: &Caller, page: &Page, kind: ReportKind) -> Report {
@@ -61,13 +60,7 @@ async fn check(
             Ok(ReportContent::Findings(report.findings))
         }
         (ReportKind::Peerings, _) => {
-            let request = DiagnosePeerings {
-                partition: tenancy.partition.clone(),
-                name: peer,
-                domain: agent.config().dns.domain.trim_end_matches('.').into(),
-                default_allow: intention_policy::effective_default(agent)
-                    == DefaultPolicy::Explicit(true),
-            };
+            let request = peering_doctor::request(agent, tenancy.partition.clone(), peer).await;
             Ok(ReportContent::Diagnoses(agent.cluster().operate(caller, request).await?))
         }
         (ReportKind::Call, PageKind::Call(draft)) => {

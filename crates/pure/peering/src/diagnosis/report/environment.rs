@@ -24,12 +24,13 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             )
             .with_step(&format!("On {peer}:"), "consul doctor", "shows each server's disk"),
         Finding::EndpointUnreachable { address, services, reason } => {
+            let services = names(services);
             let (host, port) = split_host_port(address);
             let command = format!("nc -vz -w 5 -- {} {}", quoted(host), quoted(port));
             Report::new("an imported sidecar or mesh gateway is unreachable".into())
-                .with_detail(format!("{}: cannot connect to {address} ({reason}).", names(services)))
+                .with_detail(format!("{services}: cannot connect to {address} ({reason})."))
                 .with_detail(format!(
-                    "Its checks pass in {peer}: a firewall blocks the port, or its address is wrong."
+                    "Its checks pass in {peer}: check the firewall and the address."
                 ))
                 .with_step("From a caller's machine:", command, "tests TCP connectivity")
         }
