@@ -1,0 +1,65 @@
+//! Data for the topology, routing, instance and proxy pages.
+//!
+//! A topology is read in two steps. `links` derives the pairs of services from upstreams, discovery
+//! chains, gateways and intentions. `calls` then adds health and the effective intention, only for
+//! the pairs that the page shows.
+
+mod calls;
+mod directory;
+mod instance;
+mod links;
+mod proxies;
+mod routing;
+mod topology;
+
+use model::Str;
+use serde::{Deserialize, Serialize};
+use state::Reader;
+
+pub use calls::{Call, Gateway, GatewayRole, Verdict};
+pub use directory::{Party, Presence, ServiceRef};
+pub use instance::{Instance, UpstreamRow};
+pub use links::Origin;
+pub use proxies::ProxyRow;
+pub use routing::{Route, Routing, Split, Target};
+pub use topology::{PeerTopology, ServiceTopology};
+
+use crate::{location::PageLocation, page::MeshPage};
+
+/// The data of a [`MeshPage`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MeshData {
+    Topology(Box<PeerTopology>),
+    Proxies(Vec<ProxyRow>),
+    ServiceTopology(Box<ServiceTopology>),
+    Routing(Box<Routing>),
+    Instance(Box<Instance>),
+}
+
+impl MeshData {
+    /// Reads a page's data. The error is the type and name of an object that does not exist or that
+    /// ACLs hide.
+    pub(super) fn read<'p>(
+        reader: &Reader<'_>,
+        location: &PageLocation,
+        page: &'p MeshPage,
+    ) -> Result<Self, (&'static str, &'p Str)> {
+        match page {
+            MeshPage::Topology => {
+                Ok(Self::Topology(Box::new(PeerTopology::read(reader, location))))
+            }
+            MeshPage::Proxies => Ok(Self::Proxies(ProxyRow::list(reader, &location.tenancy))),
+            MeshPage::ServiceTopology { name } => ServiceTopology::read(reader, location, name)
+                .map(|topology| Self::ServiceTopology(Box::new(topology)))
+                .ok_or(("service", name)),
+            MeshPage::Routing { name } => Routing::read(reader, location, name)
+                .map(|routing| Self::Routing(Box::new(routing)))
+                .ok_or(("discovery chain", name)),
+            MeshPage::Instance { name, node, id } => {
+                Instance::read(reader, location, name, node, id)
+                    .map(|instance| Self::Instance(Box::new(instance)))
+                    .ok_or(("instance", id))
+            }
+        }
+    }
+}

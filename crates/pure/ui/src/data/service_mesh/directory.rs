@@ -1,0 +1,225 @@
+//! Names a service anywhere in the mesh, and looks up its health.
+
+use std::{collections::BTreeMap, rc::Rc};
+
+use model::{
+    CheckServiceNode, Scope, Str, Tenancy,
+    acl::{Access, Names, Permission, Required, Resource},
+    catalog::TERMINATING_GATEWAY,
+    mesh::discovery_chain::ChainTarget,
+};
+use serde::{Deserialize, Serialize};
+use state::{Reader, ServiceQuery};
+
+use crate::{
+    data::{
+        service_row::Health,
+        sidecars::{Sidecars, is_sidecar, mesh_endpoints_query},
+    },
+    location::PageLocation,
+};
+
+pub(super) const WILDCARD: &str = "*";
+
+/// The source or destination of a call.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ServiceRef {
+    /// Lowercase; empty for a local service.
+    pub peer: Str,
+    /// Empty for the local datacenter and for peers.
+    pub datacenter: Str,
+    /// For a peer's service, the partition of the peering.
+    pub partition: Str,
+    pub namespace: Str,
+    /// A service, a prepared query or `*`.
+    pub name: Str,
+    pub is_query: bool,
+}
+
+impl ServiceRef {
+    pub(super) fn new(peer: &str, partition: &Str, namespace: &Str, name: &Str) -> Self {
+        Self {
+            peer: peer.to_ascii_lowercase().into(),
+            datacenter: "".into(),
+            partition: partition.clone(),
+            namespace: namespace.clone(),
+            name: name.clone(),
+            is_query: false,
+        }
+    }
+
+    pub(super) fn at(location: &PageLocation, name: &Str) -> Self {
+        Self::new(&location.peer, &location.tenancy.partition, &location.tenancy.namespace, name)
+    }
+
+    pub(super) fn from_target(target: &ChainTarget, local_datacenter: &str) -> Self {
+        Self::new(&target.peer, &target.partition, &target.namespace, &target.service)
+            .in_datacenter(&target.datacenter, local_datacenter)
+    }
+
+    pub(super) fn in_datacenter(self, datacenter: &Str, local_datacenter: &str) -> Self {
+        if **datacenter == *local_datacenter || !self.peer.is_empty() {
+            return self;
+        }
+        Self { datacenter: datacenter.clone(), ..self }
+    }
+
+    /// Returns a copy for comparisons, because service names match in any case.
+    pub(crate) fn key(&self) -> Self {
+        Self { name: self.name.to_lowercase().into(), ..self.clone() }
+    }
+
+    pub(crate) fn is_wildcard(&self) -> bool {
+        &*self.name == WILDCARD
+    }
+
+    /// Returns `true` if this cluster's catalog can hold the instances.
+    pub(crate) fn is_in_catalog(&self) -> bool {
+        self.datacenter.is_empty() && !self.is_query && !self.is_wildcard()
+    }
+
+    pub(super) fn tenancy(&self) -> Tenancy {
+        Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() }
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        match &*self.peer {
+            "" => Scope::local(&self.partition),
+            peer => Scope::peer(&self.partition, peer),
+        }
+    }
+
+    /// Returns `true` if the token has `service:read` on the local service of this name.
+    pub(super) fn is_readable(&self, reader: &Reader<'_>) -> bool {
+        let read = Permission::named(Resource::Service, Access::Read, &self.tenancy(), &self.name);
+        reader.missing_permission(&read).is_none()
+    }
+
+    /// Explains an empty list of instances. The result depends only on the token's rules, so it
+    /// does not reveal that hidden instances exist.
+    pub(super) fn absence(&self, reader: &Reader<'_>) -> Presence {
+        let reads_every = |resource| {
+            let (access, names) = (Access::Read, Names::Every);
+            let tenancy = match self.peer.is_empty() {
+                true => self.tenancy(),
+                false => Tenancy::all_namespaces(&self.partition),
+            };
+            let required = Required::Permission(Permission { resource, access, names, tenancy });
+            reader.missing_permission(&required).is_none()
+        };
+        if reads_every(Resource::Service) && reads_every(Resource::Node) {
+            Presence::Absent
+        } else {
+            Presence::Hidden
+        }
+    }
+}
+
+/// The state of a service's instances, as far as the token may know it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Presence {
+    Known {
+        status: Health,
+        /// Number of instances that can receive traffic.
+        healthy: usize,
+        instances: usize,
+    },
+    Absent,
+    /// No instance is visible, and ACLs may be the reason.
+    Hidden,
+    /// The instances are outside this cluster's catalog.
+    Untracked,
+}
+
+impl Presence {
+    /// Summarizes the status of each instance; `None` if there is none. An instance is healthy if
+    /// its status is better than `limit`.
+    pub(super) fn tally(statuses: &[Health], limit: Health) -> Option<Self> {
+        let status = statuses.iter().copied().max()?;
+        let healthy = statuses.iter().filter(|status| **status < limit).count();
+        Some(Self::Known { status, healthy, instances: statuses.len() })
+    }
+
+    pub(super) fn of<'i>(
+        instances: impl IntoIterator<Item = &'i CheckServiceNode>,
+    ) -> Option<Self> {
+        let statuses: Vec<Health> =
+            instances.into_iter().map(|instance| Health::worst(&instance.checks)).collect();
+        Self::tally(&statuses, Health::Critical)
+    }
+
+    /// Returns `true` if it is certain that no instance can receive traffic.
+    pub(crate) const fn is_down(self) -> bool {
+        matches!(self, Self::Absent | Self::Known { healthy: 0, .. })
+    }
+}
+
+/// A service with its health.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Party {
+    pub service: ServiceRef,
+    /// Service kind, such as `ingress-gateway`; empty for a typical service.
+    pub kind: Str,
+    pub presence: Presence,
+}
+
+/// The catalog's knowledge of one service.
+#[derive(Debug)]
+pub(super) struct Listing {
+    pub(super) party: Party,
+    /// `true` if it has instances, and certainly none that accepts mesh connections.
+    pub(super) is_outside_mesh: bool,
+    pub(super) terminating_gateways: Option<Presence>,
+}
+
+/// Reads each service once per page.
+#[derive(Debug, Default)]
+pub(super) struct Directory(BTreeMap<ServiceRef, Rc<Listing>>);
+
+impl Directory {
+    pub(super) fn get(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Rc<Listing> {
+        Rc::clone(self.0.entry(service.key()).or_insert_with(|| Rc::new(read(reader, service))))
+    }
+}
+
+fn read(reader: &Reader<'_>, service: &ServiceRef) -> Listing {
+    let mut party =
+        Party { service: service.clone(), kind: "".into(), presence: Presence::Untracked };
+    if !service.is_in_catalog() {
+        return Listing { party, is_outside_mesh: false, terminating_gateways: None };
+    }
+    let query = mesh_endpoints_query(service.scope(), &service.namespace, &service.name);
+    let endpoints = reader.query(&query);
+    let instances = reader.query(&ServiceQuery { connect: false, ..query });
+    let sidecars = Sidecars::from_instances(&endpoints);
+    let status = |instance: &CheckServiceNode| {
+        let proxies = sidecars.for_instance(instance);
+        Health::worst(instance.checks.iter().chain(proxies.iter().flat_map(|proxy| &proxy.checks)))
+    };
+    let statuses: Vec<Health> = instances.iter().map(status).collect();
+    let absence = service.absence(reader);
+    let reachable = Presence::of(&endpoints);
+    let sidecars_only = Presence::of(endpoints.iter().filter(|endpoint| is_sidecar(endpoint)));
+    party.presence = match (Presence::tally(&statuses, Health::Critical), sidecars_only) {
+        // Sidecars need not be on their instance's node; an imported one may be a mesh gateway.
+        (Some(Presence::Known { instances, .. }), Some(_))
+            if reachable.is_some_and(Presence::is_down) =>
+        {
+            Presence::Known { status: Health::Critical, healthy: 0, instances }
+        }
+        (Some(presence), _) => presence,
+        (None, _) => reachable.unwrap_or(absence),
+    };
+    if let Some(instance) = instances.first() {
+        party.kind = instance.service.kind.clone();
+    }
+    let gateways = endpoints.iter().filter(|item| &*item.service.kind == TERMINATING_GATEWAY);
+    Listing {
+        is_outside_mesh: endpoints.is_empty()
+            && !instances.is_empty()
+            && party.kind.is_empty()
+            && absence == Presence::Absent,
+        terminating_gateways: Presence::of(gateways),
+        party,
+    }
+}

@@ -1,0 +1,83 @@
+//! Data for the page of one service instance.
+
+use model::{
+    CheckServiceNode, Str,
+    catalog::Upstream,
+    mesh::central_config::merge_central_config,
+};
+use serde::{Deserialize, Serialize};
+use state::{Reader, ServiceQuery};
+
+use super::{
+    calls::{Call, Calls},
+    links::Chains,
+};
+use crate::{
+    data::sidecars::{Sidecars, mesh_endpoints_query},
+    location::PageLocation,
+};
+
+/// An instance with its sidecars.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Instance {
+    pub instance: CheckServiceNode,
+    pub sidecars: Vec<CheckServiceNode>,
+    /// The upstreams of the sidecars, or of the instance if it is a sidecar itself.
+    pub upstreams: Vec<UpstreamRow>,
+}
+
+/// One destination of an upstream.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UpstreamRow {
+    /// The address or socket path at which the application reaches the upstream.
+    pub listener: String,
+    pub call: Call,
+}
+
+impl Instance {
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        location: &PageLocation,
+        name: &Str,
+        node: &str,
+        id: &str,
+    ) -> Option<Self> {
+        let query = mesh_endpoints_query(location.scope(), &location.tenancy.namespace, name);
+        let endpoints = reader.query(&query);
+        let instances = reader.query(&ServiceQuery { connect: false, ..query });
+        let instance = instances.into_iter().find(|instance| {
+            instance.node.node.eq_ignore_ascii_case(node)
+                && instance.service.id.eq_ignore_ascii_case(id)
+        })?;
+        let sidecars: Vec<CheckServiceNode> = Sidecars::from_instances(&endpoints)
+            .for_instance(&instance)
+            .into_iter()
+            .cloned()
+            .collect();
+        let partition = &location.tenancy.partition;
+        let mut chains = Chains::new(&location.datacenter);
+        let (mut calls, mut upstreams) = (Calls::new(reader, partition), Vec::new());
+        // The upstreams of an imported proxy refer to the peer's catalog.
+        for proxy in sidecars.iter().chain([&instance]).filter(|_| location.peer.is_empty()) {
+            let Some(proxy) = merge_central_config(reader, &proxy.service) else { continue };
+            for upstream in proxy.proxy.upstreams.iter().filter(|it| !it.centrally_configured) {
+                for link in chains.upstream_links(reader, partition, &proxy, upstream) {
+                    let call = calls.resolve(reader, link);
+                    upstreams.push(UpstreamRow { listener: listener(upstream), call });
+                }
+            }
+        }
+        Some(Self { instance, sidecars, upstreams })
+    }
+}
+
+fn listener(upstream: &Upstream) -> String {
+    let port = upstream.local_bind_port;
+    match (&*upstream.local_bind_socket_path, &*upstream.local_bind_address) {
+        ("", _) if port == 0 => String::new(),
+        ("", "") => format!("127.0.0.1:{port}"),
+        ("", host) if host.contains(':') => format!("[{host}]:{port}"),
+        ("", host) => format!("{host}:{port}"),
+        (path, _) => path.to_owned(),
+    }
+}

@@ -1,0 +1,241 @@
+//! Derives the pairs of services that are configured to talk to each other.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{
+    NodeService, Scope, Str, Tenancy,
+    catalog::{CONNECT_PROXY, INGRESS_GATEWAY, ServiceName, Upstream},
+    intention::iter_intentions,
+    mesh::discovery_chain::{Chain, ChainError, ChainNode, ChainRequest, Overrides, ServiceId},
+    tenancy::default_name,
+};
+use serde::{Deserialize, Serialize};
+use state::{Reader, query};
+
+use super::directory::{ServiceRef, WILDCARD};
+
+/// The configuration that links two services, most specific first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Origin {
+    Upstream,
+    /// The discovery chain of this upstream sends traffic to the destination.
+    Routed(Str),
+    /// The destination is a failover target in the discovery chain of this upstream.
+    Failover(Str),
+    /// The discovery chain of the upstream does not compile, for this reason.
+    BrokenChain(Str),
+    /// The source is a terminating gateway, and the destination one of its linked services.
+    Linked,
+    /// An intention names a source whose upstreams are not in the catalog: a service of a peer or
+    /// of another partition, or one with a transparent proxy.
+    Intention,
+    /// The destination is exported to a peer that none of its intentions names.
+    Export,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Link {
+    pub(super) source: ServiceRef,
+    pub(super) destination: ServiceRef,
+    pub(super) origin: Origin,
+    /// Mesh gateway mode: `local`, `remote`, `none` or empty.
+    pub(super) mode: Str,
+}
+
+/// The links of a partition.
+#[derive(Debug)]
+pub(super) struct Links {
+    /// One link per pair of services, in a stable order.
+    pub(super) all: Vec<Link>,
+    /// Keys of the services that have a transparent proxy.
+    pub(super) transparent: BTreeSet<ServiceRef>,
+}
+
+impl Links {
+    /// Reads the links. With `focus`, an intention for a wildcard destination that covers that
+    /// service links to the service itself.
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        partition: &Str,
+        datacenter: &Str,
+        focus: Option<&ServiceRef>,
+    ) -> Self {
+        let (mut chains, mut all) = (Chains::new(datacenter), Vec::new());
+        let mut transparent = BTreeSet::new();
+        let proxies =
+            query::InstancesOfKind { scope: Scope::local(partition), kind: CONNECT_PROXY.into() };
+        for instance in reader.query(&query::MergeCentralConfig(proxies)) {
+            let proxy = &instance.service;
+            if &*proxy.proxy.mode == "transparent" {
+                transparent.insert(source_of(partition, proxy).key());
+            }
+            for upstream in proxy.proxy.upstreams.iter().filter(|it| !it.centrally_configured) {
+                all.extend(chains.upstream_links(reader, partition, proxy, upstream));
+            }
+        }
+        let local = |name: &ServiceName| {
+            let or_own = if name.partition.is_empty() { partition } else { &name.partition };
+            ServiceRef::new("", or_own, &name.namespace, &name.name)
+        };
+        for link in reader.query(&query::AllGatewayServices { partition: partition.clone() }) {
+            let (source, destination) = (local(&link.gateway), local(&link.service));
+            if destination.is_wildcard() || !source.is_readable(reader) {
+                continue;
+            }
+            if &*link.gateway_kind == INGRESS_GATEWAY {
+                let origin = Origin::Upstream;
+                let link = Link { source, destination, origin, mode: "".into() };
+                all.extend(chains.expand(reader, link));
+            } else if focus.is_some_and(|focus| focus.key() == source.key()) {
+                // On other pages, a terminating gateway is a hop of the calls that it serves.
+                all.push(Link { source, destination, origin: Origin::Linked, mode: "".into() });
+            }
+        }
+        all.extend(intention_links(reader, partition, focus, &transparent));
+        all.sort_by_cached_key(|link| {
+            (link.source.key(), link.destination.key(), link.origin.clone())
+        });
+        all.dedup_by_key(|link| (link.source.key(), link.destination.key()));
+        Self { all, transparent }
+    }
+}
+
+fn intention_links(
+    reader: &Reader<'_>,
+    partition: &Str,
+    focus: Option<&ServiceRef>,
+    transparent: &BTreeSet<ServiceRef>,
+) -> Vec<Link> {
+    let tenancy = Tenancy::all_namespaces(partition);
+    let entries = reader.query(&query::IntentionList { tenancy, keep_groups: false });
+    let mut links = Vec::new();
+    for intention in iter_intentions(entries.iter().map(|entry| &**entry)) {
+        let (caller, to) = (intention.caller(), intention.destination());
+        let from = &caller.service;
+        let is_local = caller.peer.is_empty();
+        let source_partition = if is_local { &from.tenancy.partition } else { partition };
+        let source =
+            ServiceRef::new(&caller.peer, source_partition, &from.tenancy.namespace, &from.name);
+        let mut destination = ServiceRef::new("", partition, &to.tenancy.namespace, &to.name);
+        if let Some(focus) = focus
+            && destination.is_wildcard()
+            && focus.peer.is_empty()
+            && focus.key() != source.key()
+            && (&*destination.namespace == WILDCARD || destination.namespace == focus.namespace)
+        {
+            destination = focus.clone();
+        }
+        if !is_local || source_partition != partition || transparent.contains(&source.key()) {
+            links.push(Link { source, destination, origin: Origin::Intention, mode: "".into() });
+        }
+    }
+    links
+}
+
+fn source_of(partition: &Str, proxy: &NodeService) -> ServiceRef {
+    ServiceRef::new("", partition, &proxy.namespace, &proxy.proxy.destination_service_name)
+}
+
+/// Compiles a service's discovery chain without checking ACLs.
+pub(super) fn compile(
+    reader: &Reader<'_>,
+    service: &ServiceRef,
+    datacenter: &Str,
+) -> Result<Chain, ChainError> {
+    let request = ChainRequest {
+        service: ServiceId { tenancy: service.tenancy(), name: service.name.clone() },
+        datacenter: datacenter.clone(),
+        overrides: Overrides::default(),
+    };
+    // No page shows an SNI, so the trust domain is irrelevant and the CA need not exist.
+    request.compile(reader, &"".into())
+}
+
+/// A destination of a discovery chain, with its mesh gateway mode.
+type Reach = (ServiceRef, Origin, Str);
+
+/// Compiles each upstream's discovery chain once per page.
+#[derive(Debug)]
+pub(super) struct Chains {
+    datacenter: Str,
+    reach: BTreeMap<ServiceRef, Vec<Reach>>,
+}
+
+impl Chains {
+    pub(super) fn new(datacenter: &Str) -> Self {
+        Self { datacenter: datacenter.clone(), reach: BTreeMap::new() }
+    }
+
+    /// Returns a link to each service that can receive an upstream's traffic.
+    pub(super) fn upstream_links(
+        &mut self,
+        reader: &Reader<'_>,
+        partition: &Str,
+        proxy: &NodeService,
+        upstream: &Upstream,
+    ) -> Vec<Link> {
+        let or = |name: &Str, other: &Str| if name.is_empty() { other } else { name }.clone();
+        let peer = &upstream.destination_peer;
+        let own_namespace = if peer.is_empty() { proxy.namespace.clone() } else { default_name() };
+        let mut destination = ServiceRef::new(
+            peer,
+            &or(&upstream.destination_partition, partition),
+            &or(&upstream.destination_namespace, &own_namespace),
+            &upstream.destination_name,
+        )
+        .in_datacenter(&upstream.datacenter, &self.datacenter);
+        destination.is_query = &*upstream.destination_type == "prepared_query";
+        let mode = or(&upstream.mesh_gateway.mode, &proxy.proxy.mesh_gateway.mode);
+        let source = source_of(partition, proxy);
+        self.expand(reader, Link { source, destination, origin: Origin::Upstream, mode })
+    }
+
+    /// Replaces a link's destination with the targets of its discovery chain, because intentions
+    /// apply to those.
+    fn expand(&mut self, reader: &Reader<'_>, link: Link) -> Vec<Link> {
+        let upstream = &link.destination;
+        if !upstream.peer.is_empty() || !upstream.is_in_catalog() || !upstream.is_readable(reader) {
+            return vec![link];
+        }
+        let datacenter = &self.datacenter;
+        let targets =
+            self.reach.entry(upstream.key()).or_insert_with(|| reach(reader, upstream, datacenter));
+        let to_link = |(destination, origin, mode): &Reach| Link {
+            source: link.source.clone(),
+            destination: destination.clone(),
+            origin: origin.clone(),
+            mode: if link.mode.is_empty() { mode } else { &link.mode }.clone(),
+        };
+        targets.iter().map(to_link).collect()
+    }
+}
+
+fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Reach> {
+    let chain = match compile(reader, upstream, datacenter) {
+        Ok(chain) => chain,
+        Err(error) => {
+            let origin = Origin::BrokenChain(error.to_string().into());
+            return vec![(upstream.clone(), origin, "".into())];
+        }
+    };
+    let mut primary = BTreeSet::new();
+    for node in chain.nodes.values() {
+        if let ChainNode::Resolver { resolver, .. } = node {
+            primary.insert(&resolver.target);
+        }
+    }
+    let mut found: Vec<Reach> = Vec::new();
+    for (id, target) in &chain.targets {
+        let service = ServiceRef::from_target(target, datacenter);
+        let origin = match (primary.contains(id), service.key() == upstream.key()) {
+            (true, true) => Origin::Upstream,
+            (true, false) => Origin::Routed(upstream.name.clone()),
+            (false, _) => Origin::Failover(upstream.name.clone()),
+        };
+        found.push((service, origin, target.mesh_gateway.mode.clone()));
+    }
+    found.sort();
+    found.dedup_by(|a, b| a.0 == b.0);
+    found.sort_by(|a, b| a.1.cmp(&b.1));
+    found
+}

@@ -1,0 +1,102 @@
+//! The calls of one service, and the calls that cross a peering.
+
+use std::collections::BTreeMap;
+
+use model::{Str, tenancy::{default_name, namespace_matches}};
+use serde::{Deserialize, Serialize};
+use state::Reader;
+
+use super::{
+    calls::{Call, Calls},
+    directory::{Party, Presence, ServiceRef, WILDCARD},
+    links::{Link, Links, Origin},
+};
+use crate::{data::{catalog::export_consumers, service::Service}, location::PageLocation};
+
+/// A service with its downstreams and upstreams.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceTopology {
+    pub party: Party,
+    pub downstreams: Vec<Call>,
+    pub upstreams: Vec<Call>,
+    /// `true` if the service can also call services that are not among its upstreams.
+    pub is_transparent: bool,
+}
+
+impl ServiceTopology {
+    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, name: &Str) -> Option<Self> {
+        let (partition, service) = (&location.tenancy.partition, ServiceRef::at(location, name));
+        let links = Links::read(reader, partition, &location.datacenter, Some(&service));
+        let key = service.key();
+        let (mut inbound, mut outbound) = (Vec::new(), Vec::new());
+        for link in links.all {
+            if link.destination.key() == key {
+                inbound.push(link);
+            } else if link.source.key() == key {
+                outbound.push(link);
+            }
+        }
+        let mut calls = Calls::new(reader, partition);
+        let party = calls.party(reader, &service);
+        if service.peer.is_empty() {
+            let mut exports = export_consumers(reader, &location.tenancy);
+            for peer in exports.remove(name).unwrap_or_default() {
+                let source = ServiceRef::new(&peer, partition, &default_name(), &WILDCARD.into());
+                if !inbound.iter().any(|link| link.source.peer == source.peer) {
+                    let (destination, origin) = (service.clone(), Origin::Export);
+                    inbound.push(Link { source, destination, origin, mode: "".into() });
+                }
+            }
+        }
+        // A wildcard intention matches any name, so it is no evidence that the service exists.
+        let exists = matches!(party.presence, Presence::Known { .. })
+            || inbound.iter().chain(&outbound).any(|link| link.origin != Origin::Intention)
+            || Service::read(reader, location, name).is_some();
+        let mut resolve = |links: Vec<Link>| -> Vec<Call> {
+            links.into_iter().map(|link| calls.resolve(reader, link)).collect()
+        };
+        exists.then(|| Self {
+            party,
+            downstreams: resolve(inbound),
+            upstreams: resolve(outbound),
+            is_transparent: links.transparent.contains(&key),
+        })
+    }
+}
+
+/// The calls between the services of one namespace and all peers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PeerTopology {
+    pub calls: Vec<Call>,
+    /// Number of the namespace's services that are exported to each peer.
+    pub exports: Vec<(Str, usize)>,
+    pub mesh_gateways: Presence,
+}
+
+impl PeerTopology {
+    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation) -> Self {
+        let tenancy = &location.tenancy;
+        let is_here = |service: &ServiceRef| {
+            namespace_matches(&tenancy.namespace, &service.namespace)
+                || &*service.namespace == WILDCARD
+        };
+        let crosses = |link: &Link| match (&*link.source.peer, &*link.destination.peer) {
+            ("", "") => false,
+            ("", _) => is_here(&link.source),
+            _ => is_here(&link.destination),
+        };
+        let links = Links::read(reader, &tenancy.partition, &location.datacenter, None).all;
+        let mut resolver = Calls::new(reader, &tenancy.partition);
+        let calls =
+            links.into_iter().filter(crosses).map(|link| resolver.resolve(reader, link)).collect();
+        let mut exports: BTreeMap<Str, usize> = BTreeMap::new();
+        for peer in export_consumers(reader, tenancy).into_values().flatten() {
+            *exports.entry(peer).or_default() += 1;
+        }
+        Self {
+            calls,
+            exports: exports.into_iter().collect(),
+            mesh_gateways: resolver.mesh_gateways,
+        }
+    }
+}
