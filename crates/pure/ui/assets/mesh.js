@@ -1,0 +1,127 @@
+// @ts-check
+// Request and error rates for the topology pages, from Prometheus through the agent's metrics proxy.
+// Envoy and the built-in proxy use the same metric names. A call without a series shows "No data".
+
+const QUERY_PATH = "/v1/internal/ui/metrics-proxy/api/v1/query";
+const WINDOW = "2m";
+const INTERVAL_MS = 10_000;
+/** Services per query, which bounds the length of the URL. */
+const BATCH = 40;
+
+/** @typedef {(path: string, options?: RequestInit) => Promise<Response>} Fetch */
+/** @typedef {{ metric: Record<string, string>, value: [number, string] }} Sample */
+/** @typedef {{ requests: Sample[], connections: Sample[], failures: Sample[] }} Samples */
+
+/**
+ * Returns the destination of a series as `PEER/NAMESPACE/SERVICE`, or the name of a cluster that is no service.
+ * @param {Record<string, string>} labels
+ */
+function destination(labels) {
+  // Envoy shortens the cluster's name, and has the whole one in a tag.
+  const name = labels.consul_destination_full_target ?? labels.envoy_cluster_name ?? "";
+  const parts = name.toLowerCase().replace(/\.consul$/, "").replace(/^.*~/, "").split(".");
+  if (parts.length < 5) return name;
+  const [cluster, routing] = parts.splice(-3);
+  if (routing === "external") return `${cluster}/${parts[1]}/${parts[0]}`;
+  if (routing === "internal-v1") parts.pop();
+  return `/${parts.at(-1)}/${parts.at(-2)}`;
+}
+
+/** @param {number} rate */
+const format = (rate) => (rate >= 1000 ? `${(rate / 1000).toFixed(1)}k` : rate > 0 && rate < 0.01 ? "<0.01" : String(Number(rate.toPrecision(3))));
+
+/**
+ * Describes the rates of one call, in a long and a short form. Returns null if it has no series.
+ * @param {Samples} samples The series of the call's source and destination.
+ * @param {string} namespace
+ */
+function describe(samples, namespace) {
+  // The built-in proxy has no label for its namespace.
+  const own = (/** @type {Sample[]} */ list) => list.filter(({ metric }) => (metric.consul_source_namespace ?? namespace) === namespace);
+  const sum = (/** @type {Sample[]} */ list) => list.reduce((total, { value }) => total + Number(value[1]), 0);
+  const [requests, connections, failures] = [own(samples.requests), own(samples.connections), own(samples.failures)];
+  const isHttp = requests.length > 0;
+  if (!isHttp && !connections.length) return null;
+  const total = sum(isHttp ? requests : connections);
+  const text = `${format(total)} ${isHttp ? "req" : "conn"}/s`;
+  if (!isHttp) {
+    const failed = sum(failures);
+    return failed > 0 ? [`${text}, ${format(failed)} failed/s`, `${format(failed)} failed/s`] : [text, text];
+  }
+  if (total === 0) return [text, text];
+  const errors = (100 * sum(requests.filter(({ metric }) => metric.envoy_response_code_class === "5"))) / total;
+  const percent = errors > 0 && errors < 1 ? "<1" : errors.toFixed(0);
+  return [`${text}, ${percent}% errors`, `${format(total)}/s · ${percent}% err`];
+}
+
+/**
+ * Reads the series of these services' proxies, by source and destination. Throws a message for the user.
+ * @param {Fetch} authFetch
+ * @param {string[]} services
+ * @param {string} datacenter
+ */
+async function read(authFetch, services, datacenter) {
+  const anyOf = (/** @type {string[]} */ names) => JSON.stringify(names.map((name) => name.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&")).join("|"));
+  const metrics = /** @type {const} */ ([
+    ["requests", "envoy_cluster_upstream_rq_xx"],
+    ["connections", "envoy_cluster_upstream_cx_total"],
+    ["failures", "envoy_cluster_upstream_cx_connect_fail"],
+    ["failures", "envoy_cluster_upstream_cx_none_healthy"],
+  ]);
+  const labels = "local_cluster,consul_source_namespace,envoy_cluster_name,consul_destination_full_target,envoy_response_code_class";
+  /** @type {Map<string, Samples>} */
+  const found = new Map();
+  for (let start = 0; start < services.length; start += BATCH) {
+    const filter = `local_cluster=~${anyOf(services.slice(start, start + BATCH))},consul_source_datacenter=~${anyOf([datacenter, ""])}`;
+    const queries = metrics.map(async ([kind, metric]) => {
+      const query = new URLSearchParams({ query: `sum by (${labels}) (rate(${metric}{${filter}}[${WINDOW}]))` });
+      const response = await authFetch(`${QUERY_PATH}?${query}`, { signal: AbortSignal.timeout(INTERVAL_MS) });
+      if (!response.ok) throw new Error(`${response.status} ${(await response.text()).slice(0, 300)}`);
+      /** @type {Sample[] | undefined} */
+      const result = (await response.json().catch(() => null))?.data?.result;
+      if (!Array.isArray(result)) throw new Error("the backend's response is not a Prometheus result");
+      for (const sample of result.filter(({ value }) => Number.isFinite(Number(value?.[1])))) {
+        const key = JSON.stringify([sample.metric.local_cluster, destination(sample.metric)]);
+        const samples = found.get(key) ?? { requests: [], connections: [], failures: [] };
+        found.set(key, samples);
+        samples[kind].push(sample);
+      }
+    });
+    await Promise.all(queries);
+  }
+  return found;
+}
+
+/** @param {Fetch} authFetch @param {HTMLElement} note */
+async function update(authFetch, note) {
+  const cells = [...document.querySelectorAll("[data-rate]")].map((element) => {
+    const [service, namespace, cluster] = JSON.parse(element.getAttribute("data-rate") ?? "[]");
+    return { element, service, namespace, cluster };
+  });
+  /** @type {Map<string, Samples> | undefined} */
+  let found;
+  try {
+    found = await read(authFetch, [...new Set(cells.map(({ service }) => service))], note.dataset.datacenter ?? "");
+    note.textContent = "Rates are averages over 2 minutes, measured at the caller's proxy. Errors are 5xx responses.";
+  } catch (error) {
+    note.textContent = `Rates are unknown: ${error instanceof Error ? error.message : error}`;
+  }
+  for (const { element, service, namespace, cluster } of cells) {
+    const samples = found?.get(JSON.stringify([service, cluster]));
+    const texts = samples && describe(samples, namespace);
+    element.textContent = texts ? texts[Number(element.hasAttribute("data-short"))] : found ? "No data" : "Unknown";
+  }
+}
+
+let generation = 0;
+
+/** Updates the rates until another page replaces this one. @param {{ authFetch: Fetch }} page */
+export default async function start({ authFetch }) {
+  const [own, body] = [++generation, document.body];
+  for (let isFirst = true; own === generation && body === document.body; isFirst = false) {
+    const note = document.getElementById("rates");
+    const isPaused = document.querySelector("[data-pause]")?.getAttribute("aria-pressed") === "true";
+    if (note && (isFirst || (!document.hidden && !isPaused))) await update(authFetch, note);
+    await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+  }
+}

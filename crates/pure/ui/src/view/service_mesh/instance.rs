@@ -1,0 +1,117 @@
+//! The page of one service instance.
+
+use askama::Template;
+use model::{CheckServiceNode, Str};
+
+use super::{call::CallRow, proxies::ProxyTable};
+use crate::{
+    command::Commands,
+    context::{Badge, RenderContext},
+    data::{Health, Instance},
+    url::encode_segment,
+    view::{
+        ICONS, checks::CheckTable, cluster::ClusterLabel, footer::ListFooter,
+        freshness::FreshnessLabel, joined, service::address,
+    },
+};
+
+#[derive(Template)]
+#[template(path = "instance.html")]
+pub(super) struct View<'a> {
+    context: &'a RenderContext<'a>,
+    icons: &'static str,
+    data: &'a Instance,
+    mark: Badge,
+    service_url: String,
+    node_url: String,
+    cluster: ClusterLabel,
+    /// Age of the imported data; `None` for a local instance.
+    freshness: Option<FreshnessLabel>,
+    facts: Vec<(&'static str, String)>,
+    proxies: ProxyTable<'a>,
+    /// Each upstream's listener, with one of its destinations.
+    upstreams: Vec<(&'a str, CallRow)>,
+    footer: ListFooter,
+    checks: CheckTable<'a>,
+    /// Titles and rows of the tables of names and values. None is empty.
+    tables: Vec<(&'static str, Vec<(String, String)>)>,
+    commands: Commands,
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(context: &'a RenderContext<'a>, data: &'a Instance) -> Self {
+        let peer_name = &context.data.page.location.peer;
+        let peer = context.data.peer(peer_name);
+        let is_stale = peer.is_some_and(|peer| peer.is_stale());
+        let CheckServiceNode { node, service, .. } = &data.instance;
+        let checks = || data.sidecars.iter().chain([&data.instance]).flat_map(|it| &it.checks);
+        let mut upstreams: Vec<(&str, CallRow)> = data
+            .upstreams
+            .iter()
+            .map(|upstream| (upstream.listener.as_str(), CallRow::new(context, &upstream.call)))
+            .collect();
+        let mut api_path = format!("/v1/health/service/{}", encode_segment(&service.service));
+        if !peer_name.is_empty() {
+            api_path += &format!("?peer={}", encode_segment(peer_name));
+        }
+        Self {
+            context,
+            icons: ICONS,
+            data,
+            mark: Badge::health((!is_stale).then(|| Health::worst(checks()))),
+            service_url: context.service_url(peer_name, &service.service),
+            node_url: context.node_url(peer_name, &node.node),
+            cluster: ClusterLabel::new(context, peer_name),
+            freshness: peer.map(|peer| FreshnessLabel::new(context, peer)),
+            facts: facts(data),
+            proxies: ProxyTable::new(context, &data.proxies),
+            footer: ListFooter::paginate(context, &mut upstreams),
+            upstreams,
+            checks: CheckTable::new(checks().map(|check| &**check), is_stale),
+            tables: tables(data),
+            commands: Commands::default().add_curl_get(context, &context.api_path(&api_path)),
+        }
+    }
+}
+
+fn facts(data: &Instance) -> Vec<(&'static str, String)> {
+    let service = &data.instance.service;
+    let (weights, proxy) = (&service.weights, &service.proxy);
+    let mut facts = vec![
+        ("Address", address(&data.instance)),
+        ("Kind", service.kind.replace('-', " ")),
+        ("Sidecar of", proxy.destination_service_name.to_string()),
+        ("Mesh", if service.connect.native { "Native" } else { "" }.to_owned()),
+        ("Weights", format!("{} passing, {} warning", weights.passing, weights.warning)),
+        ("Tags", joined(&service.tags)),
+    ];
+    facts.retain(|(_, value)| !value.is_empty());
+    facts
+}
+
+fn tables(data: &Instance) -> Vec<(&'static str, Vec<(String, String)>)> {
+    let CheckServiceNode { node, service, .. } = &data.instance;
+    let pair = |(name, value): (&Str, &Str)| (name.to_string(), value.to_string());
+    let addresses = service.tagged_addresses.iter().map(|(name, tagged)| {
+        let value = match tagged.address.contains(':') {
+            true => format!("[{}]:{}", tagged.address, tagged.port),
+            false => format!("{}:{}", tagged.address, tagged.port),
+        };
+        (name.to_string(), value)
+    });
+    let ports = service.ports.iter().map(|port| (port.name.to_string(), port.port.to_string()));
+    let proxies = data.sidecars.iter().chain([&data.instance]);
+    let exposed = proxies.flat_map(|proxy| &proxy.service.proxy.expose.paths).map(|path| {
+        let (outer, inner) = (path.listener_port, path.local_path_port);
+        (path.path.to_string(), format!("port {outer} to local port {inner}"))
+    });
+    let mut tables: Vec<(&'static str, Vec<(String, String)>)> = vec![
+        ("Service metadata", service.meta.iter().map(pair).collect()),
+        ("Node metadata", node.meta.iter().map(pair).collect()),
+        ("Tagged addresses", addresses.collect()),
+        ("Named ports", ports.collect()),
+        ("Exposed paths", exposed.collect()),
+    ];
+    tables.retain(|(_, rows)| !rows.is_empty());
+    tables
+}

@@ -1,0 +1,93 @@
+//! The name, link and health of a service in a topology or a discovery chain.
+
+use askama::{Template, filters::HtmlSafe};
+
+use crate::{
+    context::{Badge, RenderContext, Tone},
+    data::{Party, Presence, ServiceRef},
+    page::MeshPage,
+    view::rule::display_name,
+};
+
+pub(super) const UNKNOWN: Badge = Badge::small(Tone::None, "unknown", "Unknown");
+
+/// Renders as the service's name, with its cluster if that is not the local one.
+#[derive(Clone, Debug, Template)]
+#[template(
+    source = r#"{% if href.is_empty() %}{{ name }}{% else %}<a href="{{ href }}">{{ name }}</a>{% endif %}{% if !cluster.is_empty() %} <span class="soft">in {{ cluster }}</span>{% endif %}"#,
+    ext = "html"
+)]
+pub(super) struct PartyLabel {
+    pub(super) name: String,
+    /// The peer or datacenter; empty for the local cluster.
+    pub(super) cluster: String,
+    /// URL of the service's topology; empty if it has no page.
+    pub(super) href: String,
+    /// The presence, unless it is the last state of a peer that is not connected.
+    pub(super) presence: Presence,
+    pub(super) is_stale: bool,
+    pub(super) mark: Badge,
+    /// Such as `2 of 3 healthy`; empty if unknown.
+    pub(super) count: String,
+}
+
+impl HtmlSafe for PartyLabel {}
+
+impl PartyLabel {
+    pub(super) fn new(context: &RenderContext<'_>, party: &Party) -> Self {
+        let service = &party.service;
+        let is_stale = context.data.peer(&service.peer).is_some_and(|peer| peer.is_stale());
+        let presence = if is_stale { Presence::Untracked } else { party.presence };
+        let has_page = matches!(party.presence, Presence::Known { .. });
+        Self {
+            name: name(context, service),
+            cluster: format!("{}{}", service.peer, service.datacenter),
+            href: if has_page { url(context, service) } else { String::new() },
+            presence,
+            is_stale,
+            mark: presence_badge(presence),
+            count: match presence {
+                Presence::Known { healthy, instances, .. } => {
+                    format!("{healthy} of {instances} healthy")
+                }
+                _ => String::new(),
+            },
+        }
+    }
+}
+
+pub(super) const fn presence_badge(presence: Presence) -> Badge {
+    match presence {
+        Presence::Known { status, .. } => Badge::health(Some(status)),
+        Presence::Absent => Badge::small(Tone::Bad, "critical", "No instances"),
+        Presence::Hidden | Presence::Untracked => UNKNOWN,
+    }
+}
+
+/// Returns the name, with as much of its tenancy as differs from the page's.
+fn name(context: &RenderContext<'_>, service: &ServiceRef) -> String {
+    let ServiceRef { partition, namespace, name, .. } = service;
+    let here = &context.data.page.location.tenancy;
+    if service.is_query {
+        format!("{name} (prepared query)")
+    } else if *partition != here.partition {
+        format!("{partition}/{namespace}/{name}")
+    } else if *namespace != here.namespace {
+        format!("{namespace}/{name}")
+    } else {
+        display_name(name)
+    }
+}
+
+fn url(context: &RenderContext<'_>, service: &ServiceRef) -> String {
+    let page = MeshPage::ServiceTopology { name: service.name.clone() };
+    prefix(context, service, &service.peer) + &page.path()
+}
+
+/// Returns the start of the URL of a page in the tenancy of `service`.
+pub(super) fn prefix(context: &RenderContext<'_>, service: &ServiceRef, peer: &str) -> String {
+    let mut location = context.data.page.location.clone();
+    location.tenancy.partition = service.partition.clone();
+    location.tenancy.namespace = service.namespace.clone();
+    format!("{}{}", context.shell.base, location.prefix(peer))
+}
