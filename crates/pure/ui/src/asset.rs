@@ -32,6 +32,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
         include_str!("../assets/shell.css"),
         include_str!("../assets/pages.css"),
         include_str!("../assets/editor.css"),
+        include_str!("../assets/mesh.css"),
     );
     let uncommented: String = sheet
         .split("/*")
@@ -93,10 +94,11 @@ static EDITOR_SCRIPT: LazyLock<String> = LazyLock::new(|| {
     bundle + "export { initEditors as default, submitReviewed };\n"
 });
 
-static ASSETS: LazyLock<[Asset; 3]> = LazyLock::new(|| {
+static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {
     [
         Asset::new("live.js", "text/javascript; charset=utf-8", &SCRIPT),
         Asset::new("editor.js", "text/javascript; charset=utf-8", &EDITOR_SCRIPT),
+        Asset::new("mesh.js", "text/javascript; charset=utf-8", include_str!("../assets/mesh.js")),
         Asset::new("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
     ]
 });

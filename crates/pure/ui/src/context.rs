@@ -224,6 +224,7 @@ impl RenderContext<'_> {
             PageKind::Settings => "settings",
             PageKind::Peers | PageKind::Peer { .. } | PageKind::Exports { .. } => "peers",
             PageKind::Services | PageKind::Service { .. } => "services",
+            PageKind::Mesh(ref page) => page.section(),
             PageKind::Nodes | PageKind::Node { .. } => "nodes",
             PageKind::Intentions(_) => "intentions",
             PageKind::Keys { .. } | PageKind::Key { .. } | PageKind::NewKey { .. } => "kv",

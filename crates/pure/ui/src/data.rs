@@ -20,6 +20,7 @@ mod permissions;
 mod rule;
 mod search;
 mod service;
+mod service_mesh;
 mod service_row;
 mod sessions;
 mod sidecars;
@@ -51,6 +52,10 @@ pub use rule::{Effect, Rule};
 pub(crate) use search::MAX_HITS_PER_KIND;
 pub use search::{Hit, HitKind, SearchResults};
 pub use service::Service;
+pub use service_mesh::{
+    Call, Gateway, GatewayRole, Instance, MeshData, Origin, Party, PeerTopology, Presence,
+    ProxyRow, Route, Routing, ServiceRef, ServiceTopology, Split, Target, UpstreamRow, Verdict,
+};
 pub use service_row::{Health, ServiceRow};
 pub use sessions::SessionRow;
 pub(crate) use sidecars::Sidecars;
@@ -88,6 +93,7 @@ pub enum Body {
     Peer(Box<Peer>),
     Services(Vec<ServiceRow>),
     Service(Box<Service>),
+    Mesh(MeshData),
     Nodes(Vec<NodeRow>),
     Node(Box<Node>),
     Intentions(Intentions),
@@ -126,7 +132,7 @@ impl Query for Page {
         let partition = self.location.tenancy.partition.clone();
         let stored = reader.query(&query::PeeringList { partition });
         let live = LivePeerings::new(stored.iter().map(|row| leader.with_stream_status(row)));
-        self.data(reader, &live, leader.now())
+        self.data(reader, &live, leader)
     }
 
     /// Returns the ACL permissions required for KV pages and for a config entry. Other pages
@@ -169,9 +175,15 @@ impl Query for Page {
 }
 
 impl Page {
-    /// Reads the page's data. `live` is the leader's peering stream state, and `now` the current
-    /// time.
-    pub fn data(&self, reader: &Reader<'_>, live: &LivePeerings, now: Timestamp) -> PageData {
+    /// Reads the page's data. `live` is the leader's peering stream state; `leader` supplies the
+    /// time and the status of proxies.
+    pub fn data(
+        &self,
+        reader: &Reader<'_>,
+        live: &LivePeerings,
+        leader: &dyn LeaderView,
+    ) -> PageData {
+        let now = leader.now();
         let partition = self.location.tenancy.partition.clone();
         let stored = reader.query(&query::PeeringList { partition });
         let peers: Vec<PeerRow> =
@@ -204,6 +216,8 @@ impl Page {
                 Some(service) => Body::Service(Box::new(service)),
                 None => not_found("service", name),
             },
+            PageKind::Mesh(page) => MeshData::read(reader, leader, &self.location, page)
+                .map_or_else(|(kind, name)| not_found(kind, name), Body::Mesh),
             PageKind::Nodes => Body::Nodes(catalog::nodes(reader, self)),
             PageKind::Node { name } => match Node::read(reader, &self.location, name) {
                 Some(node) => Body::Node(Box::new(node)),

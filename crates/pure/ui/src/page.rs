@@ -5,11 +5,13 @@ mod call;
 mod config;
 mod dialog;
 mod list;
+mod mesh;
 mod path;
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 
+pub use self::mesh::MeshPage;
 pub use acl::{AclKind, AclPage, AclView};
 pub use call::CallDraft;
 pub use config::ConfigPage;
@@ -52,6 +54,7 @@ pub enum PageKind {
     Service {
         name: Str,
     },
+    Mesh(MeshPage),
     Nodes,
     Node {
         name: Str,
@@ -109,6 +112,9 @@ impl Page {
         };
         let topic = match parts.as_slice() {
             [] | [""] | ["services"] | ["services", ""] => PageKind::Services,
+            ["topology" | "proxies" | "routing-config", ..]
+            | ["services", _, "topology" | "routing" | "upstreams" | "services", ..]
+            | ["services", _, "instances", _, _, ..] => PageKind::Mesh(MeshPage::parse(&parts)?),
             ["services", name, ..] => PageKind::Service { name: (*name).into() },
             ["overview", ..] => PageKind::Overview,
             ["call"] => PageKind::Call(CallDraft::from_query(value)),

@@ -2,6 +2,9 @@
 
 use model::Str;
 
+const METRICS_SETTING: &str =
+    r#"ui_config { metrics_provider = "prometheus" metrics_proxy { base_url = "URL" } }"#;
+
 /// Per-request rendering settings: the serving agent's configuration and the user's identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Shell {
@@ -13,6 +16,8 @@ pub struct Shell {
     pub address: Str,
     /// The state of `peering.enabled`.
     pub peering: FeatureState,
+    /// `On` if the metrics proxy leads to Prometheus.
+    pub metrics: FeatureState,
     pub visitor: UserIdentity,
     /// Default policy for calls that match no intention.
     pub intention_policy: IntentionPolicy,
@@ -66,6 +71,7 @@ impl Shell {
             base: "/ui/".into(),
             address: "http://127.0.0.1:8500".into(),
             peering: FeatureState::On,
+            metrics: FeatureState::Off { setting: METRICS_SETTING.into() },
             visitor: UserIdentity::AclsDisabled,
             intention_policy: IntentionPolicy { allows_local: true, allows_peers: false },
         }

@@ -38,6 +38,8 @@ mod rule;
 mod search;
 mod servers;
 mod service;
+mod service_header;
+mod service_mesh;
 mod services;
 mod sessions;
 mod settings;
@@ -108,6 +110,7 @@ impl PageData {
             },
             Body::Services(rows) => render_template(&services::View::new(context, rows)),
             Body::Service(service) => render_template(&service::View::new(context, service)),
+            Body::Mesh(data) => service_mesh::render(context, data),
             Body::Nodes(rows) => render_template(&nodes::View::new(context, rows)),
             Body::Node(node) => render_template(&node::View::new(context, node)),
             Body::Intentions(data) => match &self.page.topic {

@@ -108,6 +108,7 @@ impl PageKind {
             }
             Self::Peers | Self::Peer { .. } | Self::Exports { .. } => &[Resource::Peering],
             Self::Services | Self::Service { .. } => &[Resource::Service, Resource::Node],
+            Self::Mesh(_) => &[Resource::Service, Resource::Node],
             Self::Nodes | Self::Node { .. } => &[Resource::Node],
             Self::Intentions(_) => &[Resource::Intention],
             Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[Resource::Key],
@@ -127,6 +128,7 @@ impl PageKind {
             Self::Peers => &[UiAction::ManagePeerings],
             Self::Peer { .. } => &[UiAction::ManagePeerings, UiAction::ExportServices],
             Self::Exports { .. } => &[UiAction::ExportServices],
+            Self::Mesh(_) => &[],
             Self::Service { .. } | Self::Intentions(_) => &[UiAction::WriteIntentions],
             Self::Keys { .. } | Self::Key { .. } | Self::NewKey { .. } => &[UiAction::WriteKeys],
             // Each row has its own permissions.

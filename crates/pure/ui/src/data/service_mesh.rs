@@ -14,7 +14,7 @@ mod topology;
 
 use model::Str;
 use serde::{Deserialize, Serialize};
-use state::Reader;
+use state::{Reader, query::LeaderView};
 
 pub use calls::{Call, Gateway, GatewayRole, Verdict};
 pub use directory::{Party, Presence, ServiceRef};
@@ -41,6 +41,7 @@ impl MeshData {
     /// ACLs hide.
     pub(super) fn read<'p>(
         reader: &Reader<'_>,
+        leader: &dyn LeaderView,
         location: &PageLocation,
         page: &'p MeshPage,
     ) -> Result<Self, (&'static str, &'p Str)> {
@@ -48,7 +49,9 @@ impl MeshData {
             MeshPage::Topology => {
                 Ok(Self::Topology(Box::new(PeerTopology::read(reader, location))))
             }
-            MeshPage::Proxies => Ok(Self::Proxies(ProxyRow::list(reader, &location.tenancy))),
+            MeshPage::Proxies => {
+                Ok(Self::Proxies(ProxyRow::list(reader, leader, &location.tenancy)))
+            }
             MeshPage::ServiceTopology { name } => ServiceTopology::read(reader, location, name)
                 .map(|topology| Self::ServiceTopology(Box::new(topology)))
                 .ok_or(("service", name)),
@@ -56,7 +59,7 @@ impl MeshData {
                 .map(|routing| Self::Routing(Box::new(routing)))
                 .ok_or(("discovery chain", name)),
             MeshPage::Instance { name, node, id } => {
-                Instance::read(reader, location, name, node, id)
+                Instance::read(reader, leader, location, name, node, id)
                     .map(|instance| Self::Instance(Box::new(instance)))
                     .ok_or(("instance", id))
             }

@@ -74,7 +74,7 @@ impl MeshPage {
     pub fn endpoints(&self) -> (&'static [&'static str], &str) {
         match self {
             Self::Topology => (&["internal/ui/service-topology/", "internal/ui/services"], ""),
-            Self::Proxies => (&["internal/ui/services"], ""),
+            Self::Proxies => (&["connect/proxy-status"], ""),
             Self::ServiceTopology { name } => {
                 (&["internal/ui/service-topology/", "health/service/"], &**name)
             }

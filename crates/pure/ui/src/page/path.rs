@@ -21,6 +21,7 @@ impl Page {
             PageKind::Exports { peer } => with_name("peers", peer) + "/export",
             PageKind::Services => "services".to_owned(),
             PageKind::Service { name } => with_name("services", name),
+            PageKind::Mesh(page) => page.path(),
             PageKind::Nodes => "nodes".to_owned(),
             PageKind::Node { name } => with_name("nodes", name),
             PageKind::Intentions(draft) => {

@@ -5,11 +5,17 @@ use model::HealthCheck;
 
 use crate::{context::Badge, data::Health, url::element_id};
 
+/// Maximum number of checks shown, and of characters in the preview of a check's output.
+const MAX_ROWS: usize = 200;
+const PREVIEW_CHARS: usize = 100;
+
 /// The checks of a node, or of all instances of a service.
 #[derive(Clone, Debug, Template)]
 #[template(path = "checks.html")]
 pub(super) struct CheckTable<'a> {
     rows: Vec<Row<'a>>,
+    /// Number of checks over the limit.
+    omitted: usize,
 }
 
 impl HtmlSafe for CheckTable<'_> {}
@@ -22,6 +28,8 @@ struct Row<'a> {
     mark: Badge,
     /// The instance or node that the check applies to.
     subject: String,
+    /// The start of an output that is shown collapsed; `None` if it is one short line.
+    preview: Option<String>,
 }
 
 impl<'a> CheckTable<'a> {
@@ -35,12 +43,21 @@ impl<'a> CheckTable<'a> {
                 "" => check.node.to_string(),
                 service => format!("{service} on {}", check.node),
             },
+            preview: preview(&check.output),
             check,
         };
         let mut rows: Vec<Row<'a>> = checks.into_iter().map(row).collect();
         rows.sort_by(|a, b| (a.mark.tone.sort_key(), &a.id).cmp(&(b.mark.tone.sort_key(), &b.id)));
         // Remove duplicates, because each instance on a node repeats that node's checks.
         rows.dedup_by(|a, b| a.id == b.id);
-        Self { rows }
+        let omitted = rows.len().saturating_sub(MAX_ROWS);
+        rows.truncate(MAX_ROWS);
+        Self { rows, omitted }
     }
+}
+
+fn preview(output: &str) -> Option<String> {
+    let output = output.trim();
+    let start: String = output.lines().next()?.chars().take(PREVIEW_CHARS).collect();
+    (start.len() < output.len()).then(|| start + " …")
 }

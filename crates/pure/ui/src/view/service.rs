@@ -8,13 +8,13 @@ use syntax::shell::quoted;
 
 use super::{
     ICONS, button::Button, callers::CallerTable, checks::CheckTable, cluster::ClusterLabel,
-    footer::ListFooter, freshness::FreshnessLabel, joined,
+    footer::ListFooter, freshness::FreshnessLabel, joined, service_header::ServiceHeader,
 };
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
     data::{Health, Service, Sidecars, UiAction},
-    page::IntentionDraft,
+    page::{IntentionDraft, ListOptions, MeshPage},
     url,
 };
 
@@ -24,7 +24,9 @@ pub(super) struct View<'a> {
     context: &'a RenderContext<'a>,
     icons: &'static str,
     service: &'a Service,
-    mark: Badge,
+    header: ServiceHeader,
+    /// URL of the status of the service's proxies; empty if it has none in this cluster.
+    proxies_url: String,
     count_label: String,
     cluster: ClusterLabel,
     /// Age of the imported data; `None` for a local service.
@@ -46,6 +48,7 @@ pub(super) struct View<'a> {
 struct Row<'a> {
     id: String,
     instance: &'a CheckServiceNode,
+    href: String,
     mark: Badge,
     status: Health,
     address: String,
@@ -63,7 +66,7 @@ impl<'a> View<'a> {
         let mut rows: Vec<Row<'a>> = service
             .instances
             .iter()
-            .map(|item| row(item, &sidecars.for_instance(item), is_stale))
+            .map(|item| row(context, item, &sidecars.for_instance(item), is_stale))
             .collect();
         rows.sort_by(|a, b| b.status.cmp(&a.status).then_with(|| a.id.cmp(&b.id)));
         let passing = rows.iter().filter(|row| !row.status.is_failing()).count();
@@ -94,7 +97,12 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             service,
-            mark: Badge::health(worst.filter(|_| !is_stale)),
+            header: ServiceHeader::new(
+                context,
+                &service.name,
+                Badge::health(worst.filter(|_| !is_stale)),
+            ),
+            proxies_url: proxies_url(context, service),
             count_label: match rows.len() - passing {
                 0 => rows.len().to_string(),
                 _ => format!("{passing} of {} passing", rows.len()),
@@ -134,7 +142,29 @@ impl<'a> View<'a> {
     }
 }
 
+fn proxies_url(context: &RenderContext<'_>, service: &Service) -> String {
+    let is_proxy = |instance: &CheckServiceNode| !instance.service.kind.is_empty();
+    let has_proxies = service.sidecars.iter().chain(&service.instances).any(is_proxy);
+    if !has_proxies || !context.data.page.location.peer.is_empty() {
+        return String::new();
+    }
+    let list = ListOptions { text: service.name.clone(), ..ListOptions::default() };
+    context.list_url("proxies", &list)
+}
+
+/// Returns the instance's socket path, or its host and port.
+pub(super) fn address(CheckServiceNode { node, service, .. }: &CheckServiceNode) -> String {
+    let host = if service.address.is_empty() { &node.address } else { &service.address };
+    match (&*service.socket_path, service.port) {
+        ("", 0) => host.to_string(),
+        ("", port) if host.contains(':') => format!("[{host}]:{port}"),
+        ("", port) => format!("{host}:{port}"),
+        (path, _) => path.to_owned(),
+    }
+}
+
 fn row<'a>(
+    context: &RenderContext<'_>,
     instance: &'a CheckServiceNode,
     sidecars: &[&CheckServiceNode],
     is_stale: bool,
@@ -148,20 +178,17 @@ fn row<'a>(
         sidecars.iter().flat_map(|item| &item.checks).filter(|item| !item.service_id.is_empty());
     let checks: Vec<_> = instance.checks.iter().chain(sidecar_checks).collect();
     let passing = checks.iter().filter(|check| health(check) == Health::Passing).count();
-    let host = if service.address.is_empty() { &node.address } else { &service.address };
+    let (name, id) = (service.service.clone(), service.id.clone());
+    let page = MeshPage::Instance { name, node: node.node.clone(), id };
     Row {
+        href: context.href_in_peer(&service.peer_name, &page.path()),
         id: url::element_id("i", &[&node.node, &service.namespace, &service.id]),
         instance,
         sidecar: (!sidecars.is_empty())
             .then(|| Badge::health((!is_stale).then_some(sidecar_health))),
         mark: Badge::health((!is_stale).then_some(status)),
         status,
-        address: match (&*service.socket_path, service.port) {
-            ("", 0) => host.to_string(),
-            ("", port) if host.contains(':') => format!("[{host}]:{port}"),
-            ("", port) => format!("{host}:{port}"),
-            (path, _) => path.to_owned(),
-        },
+        address: address(instance),
         checks: match checks.len() - passing {
             0 => passing.to_string(),
             _ => format!("{passing} of {}", checks.len()),

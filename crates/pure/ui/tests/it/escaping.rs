@@ -128,8 +128,11 @@ fn page_data_round_trips_through_msgpack() {
 
 #[test]
 fn every_string_in_page_data_is_escaped() {
-    let sample = SampleCluster::new();
-    for path in PAGES {
+    assert_every_string_is_escaped(&SampleCluster::new(), PAGES);
+}
+
+pub(crate) fn assert_every_string_is_escaped(sample: &SampleCluster, pages: &[&str]) {
+    for path in pages {
         let data = serde_json::to_value(sample.data(path)).unwrap();
         let is_replaceable: Vec<bool> = (0..count_strings(&data))
             .map(|position| {

@@ -5,6 +5,7 @@ mod decisions;
 mod editing;
 mod escaping;
 mod health;
+mod mesh_pages;
 mod navigation;
 mod rendered;
 mod reports;

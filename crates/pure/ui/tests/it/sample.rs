@@ -1,12 +1,13 @@
 //! A sample cluster with peers in every state.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
-    ConfigEntry, HealthCheck, KvEntry, Node, NodeService, PeeringState, Scope, Secret, Tenancy,
-    Timestamp,
+    CheckServiceNode, ConfigEntry, HealthCheck, KvEntry, Node, NodeService, PeeringState, Scope,
+    Secret, Tenancy, Timestamp,
     acl::{Authorizer, DefaultPolicy, Rules},
     catalog::Registration,
+    mesh::proxy_status::{ProxyStatus, ReportedStatus},
     peering::{Freshness, LiveStatus as Stream, StoredPeering},
 };
 use serde_json::{Value, json};
@@ -26,12 +27,33 @@ const NOW_MS: u64 = 1_797_590_467_000;
 pub(crate) struct SampleCluster {
     store: Store,
     live: LivePeerings,
+    /// The status that agents have reported, by proxy ID.
+    pub(crate) proxies: BTreeMap<String, ProxyStatus>,
+}
+
+impl query::LeaderView for SampleCluster {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(NOW_MS)
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        row.clone()
+    }
+
+    fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+        Arc::clone(row)
+    }
+
+    fn proxy_status(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
+        let status = Arc::new(self.proxies.get(&*proxy.service.id)?.clone());
+        Some(ReportedStatus { status, reported_at: self.now(), is_expired: false })
+    }
 }
 
 impl SampleCluster {
     /// Creates an empty cluster.
     pub(crate) fn empty() -> Self {
-        Self { store: Store::default(), live: LivePeerings::default() }
+        Self { store: Store::default(), live: LivePeerings::default(), proxies: BTreeMap::new() }
     }
 
     /// Creates a cluster with services, peers, config entries, ACL objects and keys.
@@ -77,12 +99,12 @@ impl SampleCluster {
         let page = Page::parse(path, query).unwrap_or_else(|| panic!("no page {path}"));
         let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
         let reader = state::Reader::with_authorizer(&self.store, &authorizer);
-        page.data(&reader, &self.live, Timestamp::from_millis(NOW_MS))
+        page.data(&reader, &self.live, self)
     }
 
     pub(crate) fn data_for_page(&self, page: &Page) -> PageData {
         let reader = state::Reader::new(&self.store);
-        page.data(&reader, &self.live, Timestamp::from_millis(NOW_MS))
+        page.data(&reader, &self.live, self)
     }
 
     pub(crate) fn html(&self, path: &str) -> String {

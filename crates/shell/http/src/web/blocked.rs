@@ -23,6 +23,7 @@ pub(super) fn is_blocked(access: &HttpAccess, page: &PageKind) -> bool {
         PageKind::Exports { .. } => (&["config/exported-services"], ""),
         PageKind::Services => (&["internal/ui/services"], ""),
         PageKind::Service { name } => (&["health/service/"], name),
+        PageKind::Mesh(page) => page.endpoints(),
         PageKind::Nodes => (&["internal/ui/nodes"], ""),
         PageKind::Node { name } => (&["internal/ui/node/"], name),
         PageKind::Intentions(_) => (&["connect/intentions"], ""),

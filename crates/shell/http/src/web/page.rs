@@ -121,7 +121,8 @@ async fn query_exact_page(
 /// Returns the cache key of the rendering context (`shell`). The key covers all inputs to a page's
 /// HTML other than the page's data.
 pub(super) fn cache_key(shell: &Shell) -> String {
-    format!("html {} {} {:?}", shell.address, shell.peering == ui::FeatureState::On, shell.visitor)
+    let features = [&shell.peering, &shell.metrics].map(|state| *state == ui::FeatureState::On);
+    format!("html {} {features:?} {:?}", shell.address, shell.visitor)
 }
 
 fn html_reply(body: impl Into<Bytes>) -> Reply {

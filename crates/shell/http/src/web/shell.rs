@@ -25,13 +25,18 @@ impl UiRequest {
         let address = format!("{}://{host}", self.api.views().scheme());
         let policy = intention_policy::effective_default(self.api.agent());
         let allows_peers = policy == DefaultPolicy::Explicit(true);
+        let defaults = Shell::new(self.datacenter(), env!("CARGO_PKG_VERSION"));
+        let config = self.api.agent().config();
+        let has_metrics = config.ui.metrics_provider == "prometheus"
+            && config.ui.metrics_proxy.base_url.is_some();
         Shell {
+            metrics: if has_metrics { FeatureState::On } else { defaults.metrics.clone() },
             intention_policy: IntentionPolicy { allows_local: policy.allows(), allows_peers },
             base: self.content_path().into(),
             address: address.into(),
             peering,
             visitor,
-            ..Shell::new(self.datacenter(), env!("CARGO_PKG_VERSION"))
+            ..defaults
         }
     }
 }

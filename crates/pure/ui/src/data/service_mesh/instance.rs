@@ -1,16 +1,13 @@
 //! Data for the page of one service instance.
 
-use model::{
-    CheckServiceNode, Str,
-    catalog::Upstream,
-    mesh::central_config::merge_central_config,
-};
+use model::{CheckServiceNode, Str, catalog::Upstream, mesh::central_config::merge_central_config};
 use serde::{Deserialize, Serialize};
-use state::{Reader, ServiceQuery};
+use state::{Reader, ServiceQuery, query::LeaderView};
 
 use super::{
     calls::{Call, Calls},
     links::Chains,
+    proxies::ProxyRow,
 };
 use crate::{
     data::sidecars::{Sidecars, mesh_endpoints_query},
@@ -22,7 +19,8 @@ use crate::{
 pub struct Instance {
     pub instance: CheckServiceNode,
     pub sidecars: Vec<CheckServiceNode>,
-    /// The upstreams of the sidecars, or of the instance if it is a sidecar itself.
+    /// The sidecars, or the instance itself if it is a proxy. Empty for an imported instance.
+    pub proxies: Vec<ProxyRow>,
     pub upstreams: Vec<UpstreamRow>,
 }
 
@@ -37,6 +35,7 @@ pub struct UpstreamRow {
 impl Instance {
     pub(super) fn read(
         reader: &Reader<'_>,
+        leader: &dyn LeaderView,
         location: &PageLocation,
         name: &Str,
         node: &str,
@@ -57,8 +56,12 @@ impl Instance {
         let partition = &location.tenancy.partition;
         let mut chains = Chains::new(&location.datacenter);
         let (mut calls, mut upstreams) = (Calls::new(reader, partition), Vec::new());
-        // The upstreams of an imported proxy refer to the peer's catalog.
-        for proxy in sidecars.iter().chain([&instance]).filter(|_| location.peer.is_empty()) {
+        let mut proxies = Vec::new();
+        // The peer has the status of an imported proxy, and its upstreams refer to that catalog.
+        let is_local_proxy =
+            |proxy: &&CheckServiceNode| location.peer.is_empty() && !proxy.service.kind.is_empty();
+        for proxy in sidecars.iter().chain([&instance]).filter(is_local_proxy) {
+            proxies.push(ProxyRow::new(proxy, leader));
             let Some(proxy) = merge_central_config(reader, &proxy.service) else { continue };
             for upstream in proxy.proxy.upstreams.iter().filter(|it| !it.centrally_configured) {
                 for link in chains.upstream_links(reader, partition, &proxy, upstream) {
@@ -67,7 +70,7 @@ impl Instance {
                 }
             }
         }
-        Some(Self { instance, sidecars, upstreams })
+        Some(Self { instance, sidecars, proxies, upstreams })
     }
 }
 

@@ -79,7 +79,8 @@ impl Routing {
         if !service.peer.is_empty() || !service.is_readable(reader) {
             return None;
         }
-        let has_entry = |kind: &&str| Entries::entry(reader, &location.tenancy, kind, name).is_some();
+        let has_entry =
+            |kind: &&str| Entries::entry(reader, &location.tenancy, kind, name).is_some();
         let mut routing = Self {
             party: Directory::default().get(reader, &service).party.clone(),
             protocol: "".into(),

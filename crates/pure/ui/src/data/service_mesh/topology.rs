@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use model::{Str, tenancy::{default_name, namespace_matches}};
+use model::{
+    Str,
+    tenancy::{default_name, namespace_matches},
+};
 use serde::{Deserialize, Serialize};
 use state::Reader;
 
@@ -11,7 +14,10 @@ use super::{
     directory::{Party, Presence, ServiceRef, WILDCARD},
     links::{Link, Links, Origin},
 };
-use crate::{data::{catalog::export_consumers, service::Service}, location::PageLocation};
+use crate::{
+    data::{catalog::export_consumers, service::Service},
+    location::PageLocation,
+};
 
 /// A service with its downstreams and upstreams.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -249,7 +249,8 @@ fn check_url(context: &RenderContext<'_>, from: &ServiceRef, to: &ServiceRef) ->
         format!("{}/{}", to.namespace, to.name)
     };
     let (source, destination) = (encode_segment(&from.name), encode_segment(&destination));
-    let url = format!("{}call?source={source}&destination={destination}", prefix(context, from, ""));
+    let url =
+        format!("{}call?source={source}&destination={destination}", prefix(context, from, ""));
     match &*to.peer {
         "" => url,
         peer => format!("{url}&destination-peer={}", encode_segment(peer)),

@@ -126,7 +126,12 @@ fn cluster_hub(context: &RenderContext<'_>, data: &PeerTopology, rows: &[CallRow
         let exported = exports.map_or(0, |(_, count)| *count);
         let is_caller = exported > 0 || !from_peer.is_empty();
         if is_caller {
-            inbound.push(peer_spoke(context, peer, format!("{exported} exported to it"), &from_peer));
+            inbound.push(peer_spoke(
+                context,
+                peer,
+                format!("{exported} exported to it"),
+                &from_peer,
+            ));
         }
         if !is_caller || !to_peer.is_empty() || peer.imported.is_some_and(|count| count > 0) {
             let detail = peer.imported.map(|count| format!("{count} imported from it"));

@@ -107,8 +107,7 @@ impl<'a> ProxyTable<'a> {
 
 fn row<'a>(context: &RenderContext<'_>, proxy: &'a ProxyRow) -> Row<'a> {
     let (report, status) = (&proxy.report, proxy.report.current());
-    let (name, node, id) =
-        (report.name.clone(), report.node.clone(), report.id.clone());
+    let (name, node, id) = (report.name.clone(), report.node.clone(), report.id.clone());
     let rejection = status.and_then(|status| status.last_rejection.as_ref());
     Row {
         id: element_id("x", &[&report.node, &report.namespace, &report.id]),

@@ -100,6 +100,9 @@ mod tests {
 
     #[test]
     fn percentages_have_no_trailing_zeros() {
-        assert_eq!([10_000, 3_333, 1_050, 5, 0].map(percent), ["100", "33.33", "10.5", "0.05", "0"]);
+        assert_eq!(
+            [10_000, 3_333, 1_050, 5, 0].map(percent),
+            ["100", "33.33", "10.5", "0.05", "0"]
+        );
     }
 }
