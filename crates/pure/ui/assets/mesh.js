@@ -117,11 +117,17 @@ let generation = 0;
 
 /** Updates the rates until another page replaces this one. @param {{ authFetch: Fetch }} page */
 export default async function start({ authFetch }) {
-  const [own, body] = [++generation, document.body];
-  for (let isFirst = true; own === generation && body === document.body; isFirst = false) {
+  const [own, body, requested] = [++generation, document.body, new WeakSet()];
+  for (let dueAt = 0; own === generation && body === document.body; ) {
     const note = document.getElementById("rates");
     const isPaused = document.querySelector("[data-pause]")?.getAttribute("aria-pressed") === "true";
-    if (note && (isFirst || (!document.hidden && !isPaused))) await update(authFetch, note);
-    await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
+    // A live update or a search can add calls, which need not wait for the next interval.
+    const added = [...document.querySelectorAll("[data-rate]")].filter((cell) => !requested.has(cell));
+    if (note && !document.hidden && (dueAt === 0 || added.length > 0 || (!isPaused && Date.now() >= dueAt))) {
+      added.forEach((cell) => requested.add(cell));
+      await update(authFetch, note);
+      dueAt = Date.now() + INTERVAL_MS;
+    }
+    await new Promise((resolve) => setTimeout(resolve, 1000));
   }
 }

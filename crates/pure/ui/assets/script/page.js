@@ -224,6 +224,8 @@ export function initPage() {
   all("form").forEach((form) => updateCommands(/** @type {HTMLFormElement} */ (form)));
   loadEditors();
   listen(document.body.dataset.updates);
+  const ratesScript = find("[data-rates-script]")?.dataset.ratesScript;
+  if (ratesScript) import(ratesScript).then((rates) => rates.default({ authFetch }), () => setStatus("As of"));
   runDueReports();
 }
 

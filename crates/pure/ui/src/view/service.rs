@@ -14,7 +14,7 @@ use crate::{
     command::Commands,
     context::{Badge, RenderContext},
     data::{Health, Service, Sidecars, UiAction},
-    page::{IntentionDraft, ListOptions, MeshPage},
+    page::{CallDraft, IntentionDraft, ListOptions, MeshPage},
     url,
 };
 
@@ -27,6 +27,8 @@ pub(super) struct View<'a> {
     header: ServiceHeader,
     /// URL of the status of the service's proxies; empty if it has none in this cluster.
     proxies_url: String,
+    /// URL of the form that checks a call to the service.
+    check_url: String,
     count_label: String,
     cluster: ClusterLabel,
     /// Age of the imported data; `None` for a local service.
@@ -77,6 +79,8 @@ impl<'a> View<'a> {
             service.instances.iter().flat_map(|instance| &instance.service.tags).cloned().collect();
         let draft =
             IntentionDraft { destination: service.name.clone(), ..IntentionDraft::default() };
+        let (destination, call_peer) = (service.name.clone(), location.peer.clone());
+        let call = CallDraft { destination, peer: call_peer, ..CallDraft::default() };
         let escaped = url::encode_segment(&service.name);
         let (peer_query, dns) = match &*location.peer {
             "" => (String::new(), format!("{}.service.consul", service.name)),
@@ -103,6 +107,7 @@ impl<'a> View<'a> {
                 Badge::health(worst.filter(|_| !is_stale)),
             ),
             proxies_url: proxies_url(context, service),
+            check_url: context.href("call") + &call.query(),
             count_label: match rows.len() - passing {
                 0 => rows.len().to_string(),
                 _ => format!("{passing} of {} passing", rows.len()),

@@ -5,14 +5,15 @@
 //! works.
 
 use askama::{Template, filters::HtmlSafe};
-use model::tenancy::DEFAULT;
+use model::Str;
 
 use super::party::{PartyLabel, UNKNOWN, prefix};
 use crate::{
     context::{Badge, RenderContext, Tone},
     data::{Call, Effect, Gateway, GatewayRole, Health, Origin, Presence, ServiceRef, Verdict},
+    page::CallDraft,
     shell::FeatureState,
-    url::{element_id, encode_segment},
+    url::element_id,
     view::rule::effect_badge,
 };
 
@@ -239,22 +240,16 @@ pub(super) fn rate_selector(
 }
 
 fn check_url(context: &RenderContext<'_>, from: &ServiceRef, to: &ServiceRef) -> String {
-    let is_plain = to.peer.is_empty() && to.namespace == from.namespace
-        || !to.peer.is_empty() && &*to.namespace == DEFAULT;
-    let destination = if to.peer.is_empty() && to.partition != from.partition {
-        format!("{}/{}/{}", to.partition, to.namespace, to.name)
-    } else if is_plain {
-        to.name.to_string()
-    } else {
-        format!("{}/{}", to.namespace, to.name)
+    let unless =
+        |name: &Str, implied: &str| if **name == *implied { "".into() } else { name.clone() };
+    let draft = CallDraft {
+        source: from.name.clone(),
+        destination: to.name.clone(),
+        peer: to.peer.clone(),
+        namespace: unless(&to.namespace, if to.peer.is_empty() { &from.namespace } else { "" }),
+        partition: unless(&to.partition, &from.partition),
     };
-    let (source, destination) = (encode_segment(&from.name), encode_segment(&destination));
-    let url =
-        format!("{}call?source={source}&destination={destination}", prefix(context, from, ""));
-    match &*to.peer {
-        "" => url,
-        peer => format!("{url}&destination-peer={}", encode_segment(peer)),
-    }
+    format!("{}call{}", prefix(context, from, ""), draft.query())
 }
 
 #[derive(Clone, Debug, Template)]
