@@ -20,6 +20,11 @@ export const PAGES = {
   services: "services",
   "services-none": "services?filter=nothing-like-this",
   service: "services/backend-service",
+  "service-topology": "services/storefront/topology",
+  "service-routing": "services/inventory/routing",
+  instance: "services/storefront/instances/mesh-01/storefront",
+  topology: "topology",
+  proxies: "proxies",
   nodes: "nodes",
   node: "nodes/server-01",
   intentions: "intentions",
@@ -92,11 +97,48 @@ export async function seedClusters() {
   await exportTo(second, first, ["frontend-service"]);
   const Sources = [{ Name: "frontend-service", Peer: second.name, Action: "allow", Description: "The shop shows stock" }];
   await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "backend-service", Sources });
+  await seedMesh(first);
   await first.request("PUT", "/v1/kv/greeting", "hello");
   await first.request("PUT", "/v1/kv/app/mode", "fast");
   const arrived = (/** @type {any[]} */ rows) => rows.length === 1;
   await first.waitFor("/v1/health/service/frontend-service?peer=cluster-02", arrived);
   await second.waitFor("/v1/health/service/backend-service?peer=cluster-01", arrived);
+}
+
+/**
+ * Registers an instance and its sidecar in the catalog. No proxy runs.
+ * @param {import("./cluster.js").Cluster} cluster
+ * @param {string} name
+ * @param {{ Upstreams?: object[], Status?: string }} [sidecar]
+ */
+export async function registerInMesh(cluster, name, { Upstreams = [], Status = "passing" } = {}) {
+  const node = { Node: "mesh-01", Address: "127.0.0.1" };
+  const Meta = { version: "1" };
+  const Check = { Name: name, ServiceID: name, Status: "passing", Notes: "Owned by the shop team", Output: "HTTP 200\nall shards are up" };
+  await cluster.request("PUT", "/v1/catalog/register", { ...node, Service: { ID: name, Service: name, Port: 9100, Meta }, Check });
+  const ID = `${name}-sidecar-proxy`;
+  const Proxy = { DestinationServiceName: name, DestinationServiceID: name, Upstreams };
+  const Service = { ID, Service: ID, Kind: "connect-proxy", Port: 9101, Meta, Proxy };
+  await cluster.request("PUT", "/v1/catalog/register", { ...node, Service, Check: { Name: ID, ServiceID: ID, Status } });
+}
+
+/** Adds `storefront`, which calls a peer's service and `inventory`, whose traffic is split. @param {import("./cluster.js").Cluster} cluster */
+export async function seedMesh(cluster) {
+  const Upstreams = [
+    { DestinationName: "inventory", LocalBindPort: 9191 },
+    { DestinationName: "frontend-service", DestinationPeer: second.name, LocalBindPort: 9192 },
+  ];
+  await registerInMesh(cluster, "storefront", { Upstreams });
+  await registerInMesh(cluster, "inventory");
+  const Subsets = { v1: { Filter: 'Service.Meta.version == "1"' }, v2: { Filter: 'Service.Meta.version == "2"' } };
+  for (const entry of [
+    { Kind: "service-defaults", Protocol: "http" },
+    { Kind: "service-resolver", Subsets },
+    { Kind: "service-splitter", Splits: [{ Weight: 90, ServiceSubset: "v1" }, { Weight: 10, ServiceSubset: "v2" }] },
+    { Kind: "service-intentions", Sources: [{ Name: "storefront", Action: "allow" }] },
+  ]) {
+    await cluster.request("PUT", "/v1/config", { Name: "inventory", ...entry });
+  }
 }
 
 /** Exports exactly these services. @param {import("./cluster.js").Cluster} from @param {import("./cluster.js").Cluster} to @param {string[]} names */

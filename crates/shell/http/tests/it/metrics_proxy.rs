@@ -56,6 +56,22 @@ async fn proxies_only_allowed_paths_to_configured_backend() {
 }
 
 #[tokio::test]
+async fn topology_loads_rates_only_from_prometheus() {
+    let mut tasks = JoinSet::new();
+    let (port, _) = start_backend(&mut tasks).await;
+    for (provider, has_rates) in [("prometheus", true), ("other", false)] {
+        let cluster = Cluster::with_config(&format!(
+            "ui_config {{ enabled = true metrics_provider = \"{provider}\" metrics_proxy {{
+                base_url = \"http://127.0.0.1:{port}\" }} }}"
+        ))
+        .await;
+        let page = cluster.get("/ui/dc1/services/consul/topology").await.body;
+        assert_eq!(page.contains("data-rates-script="), has_rates, "{page}");
+        assert_eq!(page.contains("No request or error rates"), !has_rates, "{page}");
+    }
+}
+
+#[tokio::test]
 async fn returns_404_when_proxy_or_ui_is_disabled() {
     let cluster = Cluster::with_config("").await;
     let disabled = cluster.get(&format!("{PROXY_PATH}/x")).await;
