@@ -17,7 +17,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   const page = await open();
   await page.goto(first.page("services/storefront"));
   await page.getByRole("navigation", { name: "Service" }).getByRole("link", { name: "Topology" }).click();
-  await expect(callTo(page, "inventory").getByText("Available")).isVisible();
+  await expect(callTo(page, "inventory").getByText("The subset v2 has no healthy instance.")).isVisible();
   await expect(page.getByText("No request or error rates.")).isVisible();
   const Sources = [{ Name: "storefront", Action: "deny" }];
   await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "inventory", Sources });
@@ -27,7 +27,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   await registerInMesh(first, "inventory", { Status: "critical" });
   await expect(callTo(page, "inventory").getByText("No instance of inventory is healthy.")).isVisible();
   await seedMesh(first);
-  await expect(callTo(page, "inventory").getByText("Available")).isVisible();
+  await expect(callTo(page, "inventory").getByText("1 of 1 healthy")).isVisible();
   assertNoPageErrors();
 });
 
@@ -98,7 +98,7 @@ async function showRates(status, series) {
     (await import(script)).default({ authFetch });
   };
   await page.evaluate(run, { status, series, script: "/ui/assets/mesh.js" });
-  await expect(page.locator("#rates").getByText("Rates are")).isVisible();
+  await expect(page.locator("#rates", { hasText: "Rates are" })).isVisible();
   return page.locator("[data-rate], #rates").allTextContents();
 }
 

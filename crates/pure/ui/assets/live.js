@@ -120,12 +120,18 @@ function isPage({ href, target, pathname, search, hash, origin }) {
   return href && !target && !isAnchor && origin === location.origin && pathname.startsWith(document.body.dataset.base ?? "/ui/");
 }
 
+/** Converts a link in an SVG graph, which lacks the URL properties. @param {Element | null} link */
+function asHtmlLink(link) {
+  if (!link || link instanceof HTMLAnchorElement) return link;
+  return Object.assign(document.createElement("a"), { href: link.getAttribute("href") ?? "" });
+}
+
 document.addEventListener("click", (event) => {
   const target = /** @type {Element} */ (event.target);
   const closest = (/** @type {string} */ selector) => /** @type {HTMLElement | null} */ (target.closest(selector));
   if (event.button || event.ctrlKey || event.metaKey || event.shiftKey) return;
   const [dialogLink, closeButton, copyButton] = [closest("a[data-dialog]"), closest("dialog [data-close]"), closest("[data-copy]")];
-  const [showButton, provider, link] = [closest("[data-show]"), closest("[data-provider]"), /** @type {HTMLAnchorElement | null} */ (closest("a"))];
+  const [showButton, provider, link] = [closest("[data-show]"), closest("[data-provider]"), asHtmlLink(target.closest("a"))];
   if (dialogLink) {
     event.preventDefault();
     openDialog(/** @type {HTMLAnchorElement} */ (dialogLink).href, dialogLink).catch(reportOffline);

@@ -27,12 +27,16 @@ const PAGES: &[&str] = &[
 
 fn register(sample: &mut SampleCluster, service: Value, status: &str) {
     let service: NodeService = serde_json::from_value(service).unwrap();
+    let scope = match &*service.peer_name {
+        "" => Scope::default(),
+        peer => Scope::peer("default", peer),
+    };
     let mut check = HealthCheck::new("n1".into(), service.id.clone());
     (check.service_id, check.service_name) = (service.id.clone(), service.service.clone());
     (check.status, check.notes) = (status.into(), "Page the shop team".into());
     check.output = "first line\nsecond line".into();
     sample.apply(Command::Register(Registration {
-        scope: Scope::default(),
+        scope,
         node: serde_json::from_value(json!({"Node": "n1", "Address": "10.1.4.21"})).unwrap(),
         skip_node_update: false,
         service: Some(service),
@@ -62,6 +66,9 @@ fn shop() -> SampleCluster {
     let mut sample = SampleCluster::new();
     let upstreams = json!([upstream("api", ""), upstream("stock", "ams1")]);
     mesh_service(&mut sample, "web", "passing", &upstreams);
+    let imported = json!({"ID": "stock-proxy", "Service": "stock-proxy", "Kind": "connect-proxy",
+        "PeerName": "ams1", "Port": 21_000, "Proxy": {"DestinationServiceName": "stock"}});
+    register(&mut sample, imported, "passing");
     for name in ["api", "admin"] {
         mesh_service(&mut sample, name, "passing", &json!([]));
         let defaults = json!({"Kind": "service-defaults", "Name": name, "Protocol": "http"});
@@ -113,7 +120,8 @@ fn call(html: &str, start: &str) -> String {
 #[test]
 fn intentions_are_evaluated_for_the_targets_of_the_chain() {
     let html = shop().html("fra1/services/web/topology");
-    assert!(call(&html, "web → calls api").starts_with("Available Allow 1 of 1 healthy"));
+    let api = call(&html, "web → calls api");
+    assert!(api.starts_with("Degraded Allow 1 of 1 healthy The subset v2 has no"), "{api}");
     let admin = call(&html, "web → calls admin");
     assert!(admin.starts_with("Broken Deny") && admin.contains("routed from api"), "{admin}");
     assert!(rows(&html)[0].starts_with("web → calls admin"));
@@ -152,6 +160,7 @@ fn allowed_call_is_broken_if_a_hop_is_missing_or_down() {
         "No instance of db is healthy",
         "No instance of nosuch is registered",
         "checkout has no sidecar",
+        "labels has no sidecar",
         "No instance of nosuch is imported from ams1",
         "No local mesh gateway is registered",
     ] {
@@ -182,6 +191,10 @@ fn acls_hide_routing_decisions_and_callers() {
     let api = call(&html, "web → calls api");
     assert!(api.starts_with("Unknown Unknown") && api.contains("service:read on api"), "{api}");
     assert!(!html.contains("admin"), "{html}");
+    let wider = format!(r#"{rules} service "api" {{ policy = "read" }}"#);
+    let html = sample.data_with_rules("fra1/services/web/topology", &wider).html(&shell());
+    let api = call(&html, "web → calls api");
+    assert!(api.starts_with("Unknown Allow") && api.contains("hide the sidecars"), "{api}");
     assert!(!sample.data_with_rules("fra1/services/api/routing", rules).is_found());
     let html = sample.data_with_rules("fra1/proxies", rules).html(&shell());
     assert!(html.contains("web-sidecar-proxy") && !html.contains("api-sidecar-proxy"));
@@ -223,7 +236,7 @@ fn routing_marks_the_failover_target_that_takes_over() {
 #[test]
 fn instance_page_has_upstreams_metadata_and_notes() {
     let html = shop().html("fra1/services/web/instances/n1/web-1/health-checks");
-    assert!(row(&html, "api").starts_with("api Available 127.0.0.1:9191 Allow"), "{html}");
+    assert!(row(&html, "api").starts_with("api Degraded 127.0.0.1:9191 Allow"), "{html}");
     assert!(html.contains("<dt>version</dt><dd>1</dd>") && html.contains("Page the shop team"));
     assert!(html.contains("first line …</code></summary>") && html.contains("line\nsecond line"));
 }

@@ -24,6 +24,10 @@ pub struct Call {
     pub origin: Origin,
     pub verdict: Verdict,
     pub gateway: Option<Gateway>,
+    /// Subsets of the destination that get a part of the traffic and have no healthy instance.
+    pub empty_subsets: Vec<Str>,
+    /// `true` if the destination's instances are visible, but ACLs may hide their sidecars.
+    pub may_hide_sidecars: bool,
 }
 
 /// The authorization of a call.
@@ -62,6 +66,8 @@ pub(super) struct Calls {
     rules: BTreeMap<ServiceRef, Vec<mesh::Rule>>,
     /// The peers of each exported service, not filtered by ACLs.
     exports: BTreeMap<ServiceRef, BTreeSet<Str>>,
+    /// `true` for each subset that is down, by service and name.
+    subsets: BTreeMap<(ServiceRef, Str), bool>,
     pub(super) mesh_gateways: Presence,
 }
 
@@ -81,6 +87,7 @@ impl Calls {
             directory: Directory::default(),
             rules: BTreeMap::new(),
             exports,
+            subsets: BTreeMap::new(),
             mesh_gateways: Presence::of(&gateways).unwrap_or_else(|| gateway.absence(reader)),
         }
     }
@@ -98,15 +105,24 @@ impl Calls {
         }
         let to = &link.destination;
         let is_remote = !to.peer.is_empty() || !to.datacenter.is_empty();
-        let verdict = if is_remote || to.is_query || link.origin == Origin::Linked {
+        let verdict = if link.origin == Origin::Linked {
             Verdict::Elsewhere
-        } else if !to.is_readable(reader) {
-            Verdict::Hidden
-        } else if destination.is_outside_mesh {
+        } else if destination.missing_sidecars == Some(Presence::Absent) {
             Verdict::NotInMesh
-        } else {
+        } else if is_remote || to.is_query {
+            Verdict::Elsewhere
+        } else if to.is_readable(reader) {
             self.decide(reader, &link)
+        } else {
+            Verdict::Hidden
         };
+        let mut empty_subsets = Vec::new();
+        for (name, subset) in &link.subsets {
+            let is_down = || to.subset_presence(reader, subset).is_none_or(Presence::is_down);
+            if *self.subsets.entry((to.key(), name.clone())).or_insert_with(is_down) {
+                empty_subsets.push(name.clone());
+            }
+        }
         let local = Gateway { role: GatewayRole::LocalMesh, presence: self.mesh_gateways };
         let is_inbound = !link.source.peer.is_empty();
         let gateway = match &*link.mode {
@@ -120,8 +136,15 @@ impl Calls {
                 .terminating_gateways
                 .map(|presence| Gateway { role: GatewayRole::Terminating, presence }),
         };
-        let destination = destination.party.clone();
-        Call { source, destination, origin: link.origin, verdict, gateway }
+        Call {
+            source,
+            destination: destination.party.clone(),
+            origin: link.origin,
+            verdict,
+            gateway,
+            empty_subsets,
+            may_hide_sidecars: destination.missing_sidecars == Some(Presence::Hidden),
+        }
     }
 
     /// Decides as the destination's proxies do, with all intentions. `service:read` on the

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, rc::Rc};
 use model::{
     CheckServiceNode, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
-    catalog::TERMINATING_GATEWAY,
+    catalog::{TERMINATING_GATEWAY, selectors::InstanceFilter},
+    config_entry::Subset,
     mesh::discovery_chain::ChainTarget,
 };
 use serde::{Deserialize, Serialize};
@@ -95,6 +96,17 @@ impl ServiceRef {
         reader.missing_permission(&read).is_none()
     }
 
+    /// Returns the health of a subset's mesh endpoints, or `None` if its filter is invalid.
+    pub(super) fn subset_presence(&self, reader: &Reader<'_>, subset: &Subset) -> Option<Presence> {
+        if !self.is_in_catalog() {
+            return Some(Presence::Untracked);
+        }
+        let query = mesh_endpoints_query(self.scope(), &self.namespace, &self.name);
+        let statuses = subset_statuses(&reader.query(&query), &subset.filter)?;
+        let limit = if subset.only_passing { Health::Warning } else { Health::Critical };
+        Some(Presence::tally(&statuses, limit).unwrap_or_else(|| self.absence(reader)))
+    }
+
     /// Explains an empty list of instances. The result depends only on the token's rules, so it
     /// does not reveal that hidden instances exist.
     pub(super) fn absence(&self, reader: &Reader<'_>) -> Presence {
@@ -113,6 +125,25 @@ impl ServiceRef {
             Presence::Hidden
         }
     }
+}
+
+/// Returns the status of each endpoint in a subset, or `None` if the filter is invalid.
+fn subset_statuses(endpoints: &[CheckServiceNode], filter: &str) -> Option<Vec<Health>> {
+    let filter = (!filter.is_empty()).then(|| InstanceFilter::new(filter)).transpose().ok()?;
+    let mut statuses = Vec::new();
+    for endpoint in endpoints {
+        // A terminating gateway applies the filter to the instances behind it.
+        let is_member = match &filter {
+            Some(filter) if &*endpoint.service.kind != TERMINATING_GATEWAY => {
+                filter.matches(endpoint)?
+            }
+            _ => true,
+        };
+        if is_member {
+            statuses.push(Health::worst(&endpoint.checks));
+        }
+    }
+    Some(statuses)
 }
 
 /// The state of a service's instances, as far as the token may know it.
@@ -167,8 +198,8 @@ pub struct Party {
 #[derive(Debug)]
 pub(super) struct Listing {
     pub(super) party: Party,
-    /// `true` if it has instances, and certainly none that accepts mesh connections.
-    pub(super) is_outside_mesh: bool,
+    /// Set if the service has instances, but no visible one that accepts mesh connections.
+    pub(super) missing_sidecars: Option<Presence>,
     pub(super) terminating_gateways: Option<Presence>,
 }
 
@@ -186,7 +217,7 @@ fn read(reader: &Reader<'_>, service: &ServiceRef) -> Listing {
     let mut party =
         Party { service: service.clone(), kind: "".into(), presence: Presence::Untracked };
     if !service.is_in_catalog() {
-        return Listing { party, is_outside_mesh: false, terminating_gateways: None };
+        return Listing { party, missing_sidecars: None, terminating_gateways: None };
     }
     let query = mesh_endpoints_query(service.scope(), &service.namespace, &service.name);
     let endpoints = reader.query(&query);
@@ -214,11 +245,9 @@ fn read(reader: &Reader<'_>, service: &ServiceRef) -> Listing {
         party.kind = instance.service.kind.clone();
     }
     let gateways = endpoints.iter().filter(|item| &*item.service.kind == TERMINATING_GATEWAY);
+    let lacks_sidecars = endpoints.is_empty() && !instances.is_empty() && party.kind.is_empty();
     Listing {
-        is_outside_mesh: endpoints.is_empty()
-            && !instances.is_empty()
-            && party.kind.is_empty()
-            && absence == Presence::Absent,
+        missing_sidecars: lacks_sidecars.then_some(absence),
         terminating_gateways: Presence::of(gateways),
         party,
     }

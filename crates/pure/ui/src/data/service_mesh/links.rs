@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{
     NodeService, Scope, Str, Tenancy,
     catalog::{CONNECT_PROXY, INGRESS_GATEWAY, ServiceName, Upstream},
+    config_entry::Subset,
     intention::iter_intentions,
     mesh::discovery_chain::{Chain, ChainError, ChainNode, ChainRequest, Overrides, ServiceId},
     tenancy::default_name,
@@ -40,6 +41,14 @@ pub(super) struct Link {
     pub(super) origin: Origin,
     /// Mesh gateway mode: `local`, `remote`, `none` or empty.
     pub(super) mode: Str,
+    /// The destination's subsets that get a part of the traffic, with their names.
+    pub(super) subsets: Vec<(Str, Subset)>,
+}
+
+impl Link {
+    pub(super) fn new(source: ServiceRef, destination: ServiceRef, origin: Origin) -> Self {
+        Self { source, destination, origin, mode: "".into(), subsets: Vec::new() }
+    }
 }
 
 /// The links of a partition.
@@ -83,12 +92,11 @@ impl Links {
                 continue;
             }
             if &*link.gateway_kind == INGRESS_GATEWAY {
-                let origin = Origin::Upstream;
-                let link = Link { source, destination, origin, mode: "".into() };
+                let link = Link::new(source, destination, Origin::Upstream);
                 all.extend(chains.expand(reader, link));
             } else if focus.is_some_and(|focus| focus.key() == source.key()) {
                 // On other pages, a terminating gateway is a hop of the calls that it serves.
-                all.push(Link { source, destination, origin: Origin::Linked, mode: "".into() });
+                all.push(Link::new(source, destination, Origin::Linked));
             }
         }
         all.extend(intention_links(reader, partition, focus, &transparent));
@@ -126,7 +134,7 @@ fn intention_links(
             destination = focus.clone();
         }
         if !is_local || source_partition != partition || transparent.contains(&source.key()) {
-            links.push(Link { source, destination, origin: Origin::Intention, mode: "".into() });
+            links.push(Link::new(source, destination, Origin::Intention));
         }
     }
     links
@@ -151,14 +159,12 @@ pub(super) fn compile(
     request.compile(reader, &"".into())
 }
 
-/// A destination of a discovery chain, with its mesh gateway mode.
-type Reach = (ServiceRef, Origin, Str);
-
 /// Compiles each upstream's discovery chain once per page.
 #[derive(Debug)]
 pub(super) struct Chains {
     datacenter: Str,
-    reach: BTreeMap<ServiceRef, Vec<Reach>>,
+    /// Links from each upstream to the targets of its chain.
+    reach: BTreeMap<ServiceRef, Vec<Link>>,
 }
 
 impl Chains {
@@ -187,7 +193,7 @@ impl Chains {
         destination.is_query = &*upstream.destination_type == "prepared_query";
         let mode = or(&upstream.mesh_gateway.mode, &proxy.proxy.mesh_gateway.mode);
         let source = source_of(partition, proxy);
-        self.expand(reader, Link { source, destination, origin: Origin::Upstream, mode })
+        self.expand(reader, Link { mode, ..Link::new(source, destination, Origin::Upstream) })
     }
 
     /// Replaces a link's destination with the targets of its discovery chain, because intentions
@@ -200,22 +206,21 @@ impl Chains {
         let datacenter = &self.datacenter;
         let targets =
             self.reach.entry(upstream.key()).or_insert_with(|| reach(reader, upstream, datacenter));
-        let to_link = |(destination, origin, mode): &Reach| Link {
+        let to_link = |target: &Link| Link {
             source: link.source.clone(),
-            destination: destination.clone(),
-            origin: origin.clone(),
-            mode: if link.mode.is_empty() { mode } else { &link.mode }.clone(),
+            mode: if link.mode.is_empty() { &target.mode } else { &link.mode }.clone(),
+            ..target.clone()
         };
         targets.iter().map(to_link).collect()
     }
 }
 
-fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Reach> {
+fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Link> {
     let chain = match compile(reader, upstream, datacenter) {
         Ok(chain) => chain,
         Err(error) => {
             let origin = Origin::BrokenChain(error.to_string().into());
-            return vec![(upstream.clone(), origin, "".into())];
+            return vec![Link::new(upstream.clone(), upstream.clone(), origin)];
         }
     };
     let mut primary = BTreeSet::new();
@@ -224,7 +229,7 @@ fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Re
             primary.insert(&resolver.target);
         }
     }
-    let mut found: Vec<Reach> = Vec::new();
+    let mut found: BTreeMap<ServiceRef, Link> = BTreeMap::new();
     for (id, target) in &chain.targets {
         let service = ServiceRef::from_target(target, datacenter);
         let origin = match (primary.contains(id), service.key() == upstream.key()) {
@@ -232,10 +237,16 @@ fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Re
             (true, false) => Origin::Routed(upstream.name.clone()),
             (false, _) => Origin::Failover(upstream.name.clone()),
         };
-        found.push((service, origin, target.mesh_gateway.mode.clone()));
+        let link = found.entry(service.key()).or_insert_with(|| Link {
+            mode: target.mesh_gateway.mode.clone(),
+            ..Link::new(upstream.clone(), service, origin.clone())
+        });
+        link.origin = origin.min(link.origin.clone());
+        if primary.contains(id) && !target.service_subset.is_empty() {
+            link.subsets.push((target.service_subset.clone(), target.subset.clone()));
+        }
     }
-    found.sort();
-    found.dedup_by(|a, b| a.0 == b.0);
-    found.sort_by(|a, b| a.1.cmp(&b.1));
-    found
+    let mut links: Vec<Link> = found.into_values().collect();
+    links.sort_by(|a, b| a.origin.cmp(&b.origin));
+    links
 }

@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, Str,
-    catalog::{TERMINATING_GATEWAY, selectors::InstanceFilter},
+    Str,
     config_entry::{Entries, HttpRouteMatch, RouteDestination, ServiceRoute},
     mesh::discovery_chain::{Chain, ChainNode, ChainTarget},
 };
@@ -16,10 +15,7 @@ use super::{
     directory::{Directory, Party, Presence, ServiceRef},
     links::compile,
 };
-use crate::{
-    data::{service::Service, service_row::Health, sidecars::mesh_endpoints_query},
-    location::PageLocation,
-};
+use crate::{data::service::Service, location::PageLocation};
 
 /// Maximum number of targets on a page. Routes can share a splitter, so the unfolded chain can be
 /// much larger than its config entries.
@@ -175,43 +171,15 @@ impl Walk<'_> {
 
 fn read_target(reader: &Reader<'_>, target: &ChainTarget, datacenter: &str) -> Target {
     let service = ServiceRef::from_target(target, datacenter);
-    let (filter, only_passing) = (&target.subset.filter, target.subset.only_passing);
-    let (mut presence, mut has_invalid_filter) = (Presence::Untracked, false);
-    if service.is_in_catalog() {
-        let query = mesh_endpoints_query(service.scope(), &service.namespace, &service.name);
-        let statuses = subset_statuses(&reader.query(&query), filter);
-        has_invalid_filter = statuses.is_none();
-        let limit = if only_passing { Health::Warning } else { Health::Critical };
-        presence = Presence::tally(&statuses.unwrap_or_default(), limit)
-            .unwrap_or_else(|| service.absence(reader));
-    }
+    let found = service.subset_presence(reader, &target.subset);
     Target {
-        party: Party { service, kind: "".into(), presence },
+        party: Party { service, kind: "".into(), presence: found.unwrap_or(Presence::Absent) },
         subset: target.service_subset.clone(),
-        filter: filter.clone(),
-        only_passing,
-        has_invalid_filter,
+        filter: target.subset.filter.clone(),
+        only_passing: target.subset.only_passing,
+        has_invalid_filter: found.is_none(),
         gateway_mode: target.mesh_gateway.mode.clone(),
     }
-}
-
-/// Returns the status of each endpoint in a subset, or `None` if the filter is invalid.
-fn subset_statuses(endpoints: &[CheckServiceNode], filter: &str) -> Option<Vec<Health>> {
-    let filter = (!filter.is_empty()).then(|| InstanceFilter::new(filter)).transpose().ok()?;
-    let mut statuses = Vec::new();
-    for endpoint in endpoints {
-        // A terminating gateway applies the filter to the instances behind it.
-        let is_member = match &filter {
-            Some(filter) if &*endpoint.service.kind != TERMINATING_GATEWAY => {
-                filter.matches(endpoint)?
-            }
-            _ => true,
-        };
-        if is_member {
-            statuses.push(Health::worst(&endpoint.checks));
-        }
-    }
-    Some(statuses)
 }
 
 fn conditions(http: &HttpRouteMatch) -> Vec<String> {

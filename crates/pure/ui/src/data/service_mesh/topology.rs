@@ -49,8 +49,7 @@ impl ServiceTopology {
             for peer in exports.remove(name).unwrap_or_default() {
                 let source = ServiceRef::new(&peer, partition, &default_name(), &WILDCARD.into());
                 if !inbound.iter().any(|link| link.source.peer == source.peer) {
-                    let (destination, origin) = (service.clone(), Origin::Export);
-                    inbound.push(Link { source, destination, origin, mode: "".into() });
+                    inbound.push(Link::new(source, service.clone(), Origin::Export));
                 }
             }
         }

@@ -53,6 +53,12 @@ impl CallRow {
         reasons.extend(peering(context, &from.peer).or_else(|| peering(context, &to.peer)));
         reasons.extend(call.gateway.and_then(gateway_reason));
         reasons.extend(destination_reason(call, &destination));
+        for subset in &call.empty_subsets {
+            reasons.push((DEGRADED, format!("The subset {subset} has no healthy instance.")));
+        }
+        if call.may_hide_sidecars {
+            reasons.push((UNKNOWN, format!("ACLs may hide the sidecars of {}.", to.name)));
+        }
         if from.peer.is_empty() && matches!(source.presence, Presence::Known { healthy: 0, .. }) {
             reasons.push((DEGRADED, "No instance of the source is healthy.".to_owned()));
         }
