@@ -169,7 +169,7 @@ impl System {
         self.reversals.push(Box::new(reversal));
     }
 
-    /// Returns an intention source with the fields of `rule`, for a service of the caller's cluster.
+    /// Returns an intention source in the caller's cluster, with the fields of `rule`.
     pub(super) fn source(&self, name: &str, rule: &Value) -> Value {
         let mut source = rule.clone();
         source["Name"] = json!(name);
