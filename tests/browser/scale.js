@@ -33,7 +33,11 @@ const MEASURED_PAGES = [
   "search?filter=00",
 ];
 
-/** @template T @param {number} length @param {(number: string, index: number) => T} create */
+/**
+ * @template T
+ * @param {number} length
+ * @param {(number: string, index: number) => T} create
+ */
 const numbered = (length, create) => Array.from({ length }, (_, index) => create(String(index).padStart(4, "0"), index));
 
 /** Adds the services, keys and pending peerings to the first cluster. */
@@ -48,7 +52,11 @@ async function seed() {
   for (const PeerName of numbered(PEERS - 1, (number) => `peer-${number}`)) await first.request("POST", "/v1/peering/token", { PeerName });
 }
 
-/** Opens a page with an empty cache that records its long tasks. @param {string} path @param {number} [width] */
+/**
+ * Opens a page with an empty cache that records its long tasks.
+ * @param {string} path
+ * @param {number} [width]
+ */
 async function openMeasured(path, width) {
   const page = await open({ width });
   await page.addInitScript(() => {
