@@ -14,8 +14,8 @@ await import("./editors.js");
 await import("./updates.js");
 await import("./access.js");
 await import("./provider.js");
-await import("./shell.js");
 await import("./mesh.js");
+await import("./shell.js");
 await import("./accessible.js");
 // This suite is last, because its data would push the rows of the others off their first page.
 await import("./scale.js");
