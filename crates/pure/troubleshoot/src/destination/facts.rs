@@ -30,7 +30,7 @@ pub struct Facts {
     pub(super) gateways: Paths,
     /// The services at which calls end. Empty if a discovery chain leaves the cluster.
     pub(super) targets: Vec<Target>,
-    /// `true` if the chain has further targets, which were not examined.
+    /// `true` if the chain has further targets, which were not diagnosed.
     pub(super) has_more_targets: bool,
     /// Advice about a missing export. Never sent to a peer.
     pub(super) hints: Vec<String>,

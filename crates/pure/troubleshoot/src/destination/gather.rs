@@ -111,13 +111,13 @@ impl DestinationQuery {
             facts.targets = vec![self.target(reader, &name, &Subset::default(), !peer.is_empty())];
             return facts;
         }
-        let examine = |proxy| {
+        let diagnose = |proxy| {
             let kind = PathKind::MeshGateway;
             Rows { kind, proxy, application: None, is_dialed_by_peer: true, only_passing: false }
-                .examine()
+                .diagnose()
         };
         facts.gateways = match self.may_read_all(reader, &gateways) {
-            true => Paths::sample(gateways.iter().map(examine).collect()),
+            true => Paths::sample(gateways.iter().map(diagnose).collect()),
             false => Paths { is_hidden: true, ..Paths::default() },
         };
         (facts.targets, facts.has_more_targets) = self.chain_targets(reader);
@@ -231,15 +231,15 @@ impl DestinationQuery {
         let sidecars = sidecars.iter().filter(|row| is_selected(row) && row.service.port != 0);
         let mut paths: Vec<Path> = sidecars
             .map(|proxy| match proxy.service.kind.is_empty() {
-                true => rows(PathKind::Native, proxy, Some(proxy)).examine(),
-                false => rows(PathKind::Sidecar, proxy, applications.behind(proxy)).examine(),
+                true => rows(PathKind::Native, proxy, Some(proxy)).diagnose(),
+                false => rows(PathKind::Sidecar, proxy, applications.behind(proxy)).diagnose(),
             })
             .collect();
         let best = instances.iter().filter(|row| is_selected(row)).min_by_key(|row| row.status());
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
         if best.is_some() || defaults.is_some_and(|defaults| defaults.destination.is_some()) {
-            let examine = |proxy| rows(PathKind::TerminatingGateway, proxy, best).examine();
-            paths.extend(gateways.iter().map(examine));
+            let diagnose = |proxy| rows(PathKind::TerminatingGateway, proxy, best).diagnose();
+            paths.extend(gateways.iter().map(diagnose));
         }
         target.is_registered = best.is_some() || !paths.is_empty();
         target.paths = Paths::sample(paths);

@@ -45,7 +45,7 @@ impl Paths {
 }
 
 impl<'r> Rows<'r> {
-    pub(super) fn examine(self) -> Path {
+    pub(super) fn diagnose(self) -> Path {
         let is_in_service = self.gets_calls(self.proxy)
             && (self.kind != PathKind::TerminatingGateway
                 || self.application.is_none_or(|it| self.gets_calls(it)));
