@@ -31,12 +31,16 @@ test("the topology follows an intention and a sidecar's health live", async () =
   assertNoPageErrors();
 });
 
-test("graphs fit 360 px without shrinking their text", async () => {
+test("pages fit 360 px, and graphs do so without shrinking their text", async () => {
   const page = await open({ width: 360, height: 800 });
   for (const path of ["services/storefront/topology", "topology"]) {
     await page.goto(first.page(path));
     const widths = await page.locator(".graph svg:visible rect").evaluateAll((cards) => cards.map((card) => card.getBoundingClientRect().width));
     assert.ok(widths.length > 1 && widths.every((width) => width >= 195), `${path}: ${widths}`);
+    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
+  }
+  for (const path of ["services/inventory/routing", "services/storefront/instances/mesh-01/storefront", "proxies"]) {
+    await page.goto(first.page(path));
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
   }
   assertNoPageErrors();

@@ -7,6 +7,7 @@ use crate::{
     command::Commands,
     context::RenderContext,
     data::{Presence, Route, Routing, Split, Target},
+    page::ConfigPage,
     url::encode_segment,
     view::{ICONS, service_header::ServiceHeader},
 };
@@ -56,8 +57,7 @@ impl<'a> View<'a> {
             catch_all,
             splits: route.splits.iter().map(|split| split_row(context, split)).collect(),
         };
-        let entry_url =
-            |kind: &str| context.href(&format!("config/{}/{escaped}", encode_segment(kind)));
+        let entry_url = |kind: &str| context.href(&ConfigPage::entry_path(kind, name));
         let api_path = context.api_path(&format!("/v1/discovery-chain/{escaped}"));
         Self {
             context,
