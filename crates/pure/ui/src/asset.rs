@@ -177,7 +177,8 @@ mod tests {
             let line = line.strip_prefix("async ").unwrap_or(line);
             let (kind, rest) = line.split_once(' ').unwrap_or_default();
             if ["const", "let", "function", "function*"].contains(&kind) {
-                let end = rest.find(|c: char| !c.is_alphanumeric()).unwrap_or(rest.len());
+                let end =
+                    rest.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(rest.len());
                 assert!(names.insert(&rest[..end]), "{line}");
             }
         }
