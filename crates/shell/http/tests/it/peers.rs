@@ -8,8 +8,8 @@ use crate::cluster::Cluster;
 /// Starts two peered clusters: `beta` imports `web` from `alpha`, under the peer name `east`.
 pub(crate) async fn start_peered_clusters() -> (Cluster, Cluster) {
     let (alpha, beta) = (
-        Cluster::start_matching_fixtures("alpha").await,
-        Cluster::start_matching_fixtures("beta").await,
+        Box::pin(Cluster::start_matching_fixtures("alpha")).await,
+        Box::pin(Cluster::start_matching_fixtures("beta")).await,
     );
     let service =
         r#"{"Name":"web","Port":80,"Tags":["t"],"Check":{"TTL":"10m","Status":"passing"}}"#;
