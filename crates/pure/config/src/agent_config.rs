@@ -222,7 +222,7 @@ impl AgentConfig {
             peering: connect::read_peering_enabled(&settings),
             connect: ConnectConfig::build(&settings)?,
             default_intention_policy: IntentionPolicy::build(&settings)?,
-            ui: UiConfig::build(&settings)?,
+            ui: UiConfig::build(&settings, &mut warnings)?,
             dns: DnsConfig::build(&resolved, &node.datacenter)?,
             http_use_cache: is_enabled(&settings, "http_config.use_cache"),
             response_headers: settings.map("http_config.response_headers"),

@@ -100,6 +100,8 @@ pub enum Warning {
     JoinTargetSkipped { index: usize, cause: DiscoveryError },
     /// A `telemetry.prefix_filter` rule that starts with neither `+` nor `-`.
     PrefixFilter { rule: String },
+    /// An entry of `ui_config.dashboard_url_templates` that the UI cannot use.
+    DashboardIgnored { name: String },
 }
 
 impl fmt::Display for Warning {
@@ -111,6 +113,10 @@ impl fmt::Display for Warning {
             Self::DeprecatedFlag { old, new } => {
                 write!(f, "The flag '-{old}' is deprecated. Use the '-{new}' flag instead.")
             }
+            Self::DashboardIgnored { name } => write!(
+                f,
+                "ui_config.dashboard_url_templates: {name:?} has no effect; the UI uses only \"service\", which must be an http or https URL"
+            ),
             Self::ObsoleteKey { key } => {
                 write!(f, "config key \"{key}\" is deprecated and should be removed")
             }

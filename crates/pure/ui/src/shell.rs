@@ -18,6 +18,8 @@ pub struct Shell {
     pub peering: FeatureState,
     /// `On` if the metrics proxy leads to Prometheus.
     pub metrics: FeatureState,
+    /// Template of the URL of a service's dashboard, which starts with `http://` or `https://`.
+    pub service_dashboard: Option<Str>,
     pub visitor: UserIdentity,
     /// Default policy for calls that match no intention.
     pub intention_policy: IntentionPolicy,
@@ -72,6 +74,7 @@ impl Shell {
             address: "http://127.0.0.1:8500".into(),
             peering: FeatureState::On,
             metrics: FeatureState::Off { setting: METRICS_SETTING.into() },
+            service_dashboard: None,
             visitor: UserIdentity::AclsDisabled,
             intention_policy: IntentionPolicy { allows_local: true, allows_peers: false },
         }

@@ -57,7 +57,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "ui_config.dashboard_url_templates",
         StringMap,
-        "URL templates for links to external dashboards.",
+        "URL templates for links to external dashboards. Only `service` is used.",
     )
-    .unimplemented("links to dashboards"),
+    .reloadable(),
 ];

@@ -6,6 +6,7 @@ use model::Str;
 use crate::{
     context::{Badge, RenderContext},
     page::{MeshPage, PageKind},
+    url::encode_segment,
 };
 
 #[derive(Clone, Debug, Template)]
@@ -14,6 +15,7 @@ pub(super) struct ServiceHeader {
     name: Str,
     mark: Badge,
     list_url: String,
+    dashboard_url: Option<String>,
     tabs: Vec<TabLink>,
 }
 
@@ -51,6 +53,22 @@ impl ServiceHeader {
             let is_current = matches!(topic, PageKind::Mesh(MeshPage::Routing { .. }));
             tabs.push(tab("Routing", MeshPage::Routing { name: name.clone() }, is_current));
         }
-        Self { name: name.clone(), mark, list_url: context.href("services"), tabs }
+        let (list_url, dashboard_url) = (context.href("services"), dashboard_url(context, name));
+        Self { name: name.clone(), mark, list_url, dashboard_url, tabs }
     }
+}
+
+/// Fills in the placeholders of the dashboard's URL. An imported service has none, because the
+/// URL would lead to the local service of the same name.
+fn dashboard_url(context: &RenderContext<'_>, name: &str) -> Option<String> {
+    let location = &context.data.page.location;
+    let template = context.shell.service_dashboard.as_ref().filter(|_| location.peer.is_empty())?;
+    let values = [
+        ("{{Service.Name}}", name),
+        ("{{Service.Namespace}}", &*location.tenancy.namespace),
+        ("{{Service.Partition}}", &*location.tenancy.partition),
+        ("{{Datacenter}}", &**context.local_name()),
+    ];
+    let fill = |url: String, (key, value): (&str, &str)| url.replace(key, &encode_segment(value));
+    Some(values.into_iter().fold(template.to_string(), fill))
 }

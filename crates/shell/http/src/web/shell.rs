@@ -31,6 +31,7 @@ impl UiRequest {
             && config.ui.metrics_proxy.base_url.is_some();
         Shell {
             metrics: if has_metrics { FeatureState::On } else { defaults.metrics.clone() },
+            service_dashboard: config.ui.service_dashboard.as_deref().map(Into::into),
             intention_policy: IntentionPolicy { allows_local: policy.allows(), allows_peers },
             base: self.content_path().into(),
             address: address.into(),

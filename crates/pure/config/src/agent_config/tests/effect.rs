@@ -35,6 +35,7 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "recursors" => json!(["8.8.8.8"]),
         "ui_config.metrics_proxy.base_url" => json!("http://other"),
         "ui_config.metrics_proxy.path_allowlist" => json!(["/other"]),
+        "ui_config.dashboard_url_templates" => json!({"service": "https://other"}),
         "encrypt" => json!("pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="),
         "watches" => json!([{"type": "nodes", "args": ["other"]}]),
         "telemetry.prefix_filter" => json!(["-other"]),

@@ -26,3 +26,18 @@ fn warns_about_audit_log_without_sink() {
         "{warnings:?}"
     );
 }
+
+#[test]
+fn ignores_dashboard_that_is_unused_or_no_web_address() {
+    for (entry, is_used) in [
+        ("service = \"https://grafana/{{Service.Name}}\"", true),
+        ("service = \"javascript:alert(1)\"", false),
+        ("node = \"https://grafana\"", false),
+    ] {
+        let hcl = format!("ui_config {{ dashboard_url_templates {{ {entry} }} }}");
+        let (config, warnings) = build(&["-data-dir", "/d"], &hcl).unwrap();
+        assert_eq!(config.ui.service_dashboard.is_some(), is_used, "{entry}");
+        let has_warning = warnings.iter().any(|text| text.contains("dashboard_url_templates"));
+        assert_eq!(has_warning, !is_used, "{warnings:?}");
+    }
+}
