@@ -54,7 +54,8 @@ pub use search::{Hit, HitKind, SearchResults};
 pub use service::Service;
 pub use service_mesh::{
     Call, Gateway, GatewayRole, Instance, MeshData, Origin, Party, PeerTopology, Presence,
-    ProxyRow, Route, Routing, ServiceRef, ServiceTopology, Split, Target, UpstreamRow, Verdict,
+    ProxyFault, ProxyRow, Route, Routing, ServiceRef, ServiceTopology, Split, Target, UpstreamRow,
+    Verdict,
 };
 pub use service_row::{Health, ServiceRow};
 pub use sessions::SessionRow;

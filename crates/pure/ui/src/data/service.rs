@@ -55,7 +55,9 @@ impl Service {
         let is_in_mesh = !sidecars.is_empty()
             || !instances.is_empty() && !reader.query_unfiltered(&query).is_empty();
         sidecars.retain(is_sidecar);
-        let exists = !(instances.is_empty() && exported_to.is_empty() && callers.rows.is_empty());
+        // A wildcard intention matches any name, so it is no evidence that the service exists.
+        let is_named = callers.rows.iter().any(|row| &*row.rule.destination != "*");
+        let exists = is_named || !instances.is_empty() || !exported_to.is_empty();
         let name = instances.first().map_or(name, |instance| &instance.service.service).clone();
         exists.then_some(Self { name, instances, exported_to, sidecars, is_in_mesh, callers })
     }

@@ -20,7 +20,7 @@ pub use calls::{Call, Gateway, GatewayRole, Verdict};
 pub use directory::{Party, Presence, ServiceRef};
 pub use instance::{Instance, UpstreamRow};
 pub use links::Origin;
-pub use proxies::ProxyRow;
+pub use proxies::{ProxyFault, ProxyRow};
 pub use routing::{Route, Routing, Split, Target};
 pub use topology::{PeerTopology, ServiceTopology};
 
@@ -47,15 +47,17 @@ impl MeshData {
     ) -> Result<Self, (&'static str, &'p Str)> {
         match page {
             MeshPage::Topology => {
-                Ok(Self::Topology(Box::new(PeerTopology::read(reader, location))))
+                Ok(Self::Topology(Box::new(PeerTopology::read(reader, leader, location))))
             }
             MeshPage::Proxies => {
                 Ok(Self::Proxies(ProxyRow::list(reader, leader, &location.tenancy)))
             }
-            MeshPage::ServiceTopology { name } => ServiceTopology::read(reader, location, name)
-                .map(|topology| Self::ServiceTopology(Box::new(topology)))
-                .ok_or(("service", name)),
-            MeshPage::Routing { name } => Routing::read(reader, location, name)
+            MeshPage::ServiceTopology { name } => {
+                ServiceTopology::read(reader, leader, location, name)
+                    .map(|topology| Self::ServiceTopology(Box::new(topology)))
+                    .ok_or(("service", name))
+            }
+            MeshPage::Routing { name } => Routing::read(reader, leader, location, name)
                 .map(|routing| Self::Routing(Box::new(routing)))
                 .ok_or(("discovery chain", name)),
             MeshPage::Instance { name, node, id } => {

@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::url::encode_segment;
 
+const PROXY_STATUS: &str = "connect/proxy-status";
+
 /// A page about the service mesh.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum MeshPage {
@@ -73,13 +75,15 @@ impl MeshPage {
     /// completes each of them.
     pub fn endpoints(&self) -> (&'static [&'static str], &str) {
         match self {
-            Self::Topology => (&["internal/ui/service-topology/", "internal/ui/services"], ""),
-            Self::Proxies => (&["connect/proxy-status"], ""),
+            Self::Topology => {
+                (&["internal/ui/service-topology/", "internal/ui/services", PROXY_STATUS], "")
+            }
+            Self::Proxies => (&[PROXY_STATUS], ""),
             Self::ServiceTopology { name } => {
-                (&["internal/ui/service-topology/", "health/service/"], &**name)
+                (&["internal/ui/service-topology/", "health/service/", PROXY_STATUS], &**name)
             }
             Self::Routing { name } => (&["discovery-chain/"], &**name),
-            Self::Instance { name, .. } => (&["health/service/"], &**name),
+            Self::Instance { name, .. } => (&["health/service/", PROXY_STATUS], &**name),
         }
     }
 }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use model::NodeService;
+use model::{NodeService, catalog::CONNECT_PROXY};
 use syntax::shell::quoted;
 
 use super::{
     ICONS,
     checks::CheckTable,
     cluster::ClusterLabel,
+    footer::ListFooter,
     freshness::FreshnessLabel,
     joined,
     sessions::{SessionTable, end_dialog},
@@ -18,6 +19,7 @@ use crate::{
     command::Commands,
     context::{Badge, RenderContext},
     data::{Health, Node},
+    page::MeshPage,
     url,
 };
 
@@ -29,9 +31,10 @@ pub(super) struct View<'a> {
     node: &'a Node,
     /// The status of the node checks.
     mark: Badge,
-    /// Each service instance, with a badge for the worst status among the instance's checks and the
-    /// node's checks.
-    instances: Vec<(&'a NodeService, Badge)>,
+    /// Each service instance, with the worst status among its own, its sidecars' and the node's
+    /// checks, and its URL.
+    instances: Vec<(&'a NodeService, Badge, String)>,
+    footer: ListFooter,
     cluster: ClusterLabel,
     /// Age of the imported data; `None` for a local node.
     freshness: Option<FreshnessLabel>,
@@ -54,12 +57,30 @@ impl<'a> View<'a> {
         }
         let node_health =
             Health::worst(node.checks.iter().filter(|check| check.service_id.is_empty()));
-        let health = |service: &NodeService| {
+        let own_health = |service: &NodeService| {
             let key = (service.id.to_lowercase(), &*service.namespace);
-            let worst = by_instance.get(&key).map_or(node_health, |worst| node_health.max(*worst));
-            Badge::health((!is_stale).then_some(worst))
+            by_instance.get(&key).map_or(node_health, |worst| node_health.max(*worst))
         };
-        let instances = node.services.iter().map(|service| (&**service, health(service))).collect();
+        let mut sidecars: BTreeMap<_, Vec<&NodeService>> = BTreeMap::new();
+        for proxy in node.services.iter().filter(|service| &*service.kind == CONNECT_PROXY) {
+            let key = (proxy.proxy.destination_service_name.to_lowercase(), &*proxy.namespace);
+            sidecars.entry(key).or_default().push(proxy);
+        }
+        let row = |service: &'a NodeService| {
+            let is_own = |proxy: &&NodeService| {
+                let id = &proxy.proxy.destination_service_id;
+                id.is_empty() || id.eq_ignore_ascii_case(&service.id)
+            };
+            let proxies = sidecars.get(&(service.service.to_lowercase(), &*service.namespace));
+            let proxies = proxies.into_iter().flatten().copied().filter(is_own);
+            let worst = proxies.chain([service]).map(own_health).max();
+            let (name, id) = (service.service.clone(), service.id.clone());
+            let page = MeshPage::Instance { name, node: node.node.node.clone(), id };
+            let href = context.href_in_peer(&location.peer, &page.path());
+            (service, Badge::health(worst.filter(|_| !is_stale)), href)
+        };
+        let mut instances: Vec<_> = node.services.iter().map(|service| row(service)).collect();
+        instances.sort_by_key(|(_, mark, _)| mark.tone.sort_key());
         let name = &node.node.node;
         let commands = match location.peer.is_empty() {
             true => Commands::new(format!(
@@ -79,6 +100,7 @@ impl<'a> View<'a> {
             icons: ICONS,
             node,
             mark: Badge::health((!is_stale).then_some(node_health)),
+            footer: ListFooter::paginate(context, &mut instances),
             instances,
             cluster: ClusterLabel::new(context, &location.peer),
             freshness: peer.map(|peer| FreshnessLabel::new(context, peer)),

@@ -3,6 +3,7 @@
 mod call;
 mod graph;
 mod instance;
+mod judgement;
 mod party;
 mod peer_topology;
 mod proxies;

@@ -1,18 +1,25 @@
 //! Adds health, gateways and the effective intention to a pair of services.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use model::{
     Scope, Str, Tenancy,
+    acl::{Access, Permission, Resource},
     catalog::MESH_GATEWAY,
+    config_entry::Action,
     intention::{Caller, Service},
 };
 use serde::{Deserialize, Serialize};
-use state::{Reader, query};
+use state::{
+    Reader,
+    exports::Consumers,
+    query::{self, LeaderView},
+};
 
 use super::{
     directory::{Directory, Party, Presence, ServiceRef},
     links::{Link, Origin},
+    proxies::ProxyFault,
 };
 use crate::data::rule::Effect;
 
@@ -23,11 +30,13 @@ pub struct Call {
     pub destination: Party,
     pub origin: Origin,
     pub verdict: Verdict,
-    pub gateway: Option<Gateway>,
+    pub gateways: Vec<Gateway>,
     /// Subsets of the destination that get a part of the traffic and have no healthy instance.
     pub empty_subsets: Vec<Str>,
     /// `true` if the destination's instances are visible, but ACLs may hide their sidecars.
     pub may_hide_sidecars: bool,
+    /// `true` if the token lacks `peering:read`.
+    pub may_hide_peering: bool,
 }
 
 /// The authorization of a call.
@@ -36,6 +45,8 @@ pub enum Verdict {
     Intention(Effect),
     /// No intention matches, so the serving agent's default policy applies.
     DefaultPolicy,
+    /// No L7 permission allows a request, and the default policy decides those that match none.
+    NoPermissionAllows,
     NotExported,
     /// The destination accepts no mesh connections.
     NotInMesh,
@@ -46,10 +57,11 @@ pub enum Verdict {
 }
 
 /// A gateway on the path of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gateway {
     pub role: GatewayRole,
     pub presence: Presence,
+    pub proxy_fault: Option<ProxyFault>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,35 +72,36 @@ pub enum GatewayRole {
 }
 
 /// Turns the links of one page into calls.
-#[derive(Debug)]
-pub(super) struct Calls {
-    directory: Directory,
+pub(super) struct Calls<'l> {
+    directory: Directory<'l>,
     rules: BTreeMap<ServiceRef, Vec<mesh::Rule>>,
-    /// The peers of each exported service, not filtered by ACLs.
-    exports: BTreeMap<ServiceRef, BTreeSet<Str>>,
+    /// The consumers of each exported service, by its partition. Not filtered by ACLs.
+    exports: BTreeMap<Str, BTreeMap<ServiceRef, Consumers>>,
     /// `true` for each subset that is down, by service and name.
     subsets: BTreeMap<(ServiceRef, Str), bool>,
-    pub(super) mesh_gateways: Presence,
+    may_hide_peering: bool,
+    pub(super) mesh_gateways: Gateway,
 }
 
-impl Calls {
-    pub(super) fn new(reader: &Reader<'_>, partition: &Str) -> Self {
-        let mut exports = BTreeMap::new();
-        let query = query::ExportedServices { partition: partition.clone() };
-        for export in reader.query_unfiltered(&query) {
-            let service = ServiceRef::new("", partition, &export.namespace, &export.service);
-            exports.insert(service.key(), export.consumers.peers);
-        }
+impl<'l> Calls<'l> {
+    pub(super) fn new(reader: &Reader<'_>, leader: &'l dyn LeaderView, partition: &Str) -> Self {
         let kind: Str = MESH_GATEWAY.into();
         let gateway = ServiceRef::new("", partition, &Tenancy::default().namespace, &kind);
         let gateways =
             reader.query(&query::InstancesOfKind { scope: Scope::local(partition), kind });
+        let tenancy = Tenancy::of_partition(partition);
+        let read_peerings = Permission::unnamed(Resource::Peering, Access::Read, &tenancy);
         Self {
-            directory: Directory::default(),
+            directory: Directory::new(leader),
             rules: BTreeMap::new(),
-            exports,
+            exports: BTreeMap::new(),
             subsets: BTreeMap::new(),
-            mesh_gateways: Presence::of(&gateways).unwrap_or_else(|| gateway.absence(reader)),
+            may_hide_peering: reader.missing_permission(&read_peerings).is_some(),
+            mesh_gateways: Gateway {
+                role: GatewayRole::LocalMesh,
+                presence: Presence::of(&gateways).unwrap_or_else(|| gateway.absence(reader)),
+                proxy_fault: ProxyFault::of(&gateways, leader),
+            },
         }
     }
 
@@ -104,8 +117,10 @@ impl Calls {
             source.presence = Presence::Untracked;
         }
         let to = &link.destination;
-        let is_remote = !to.peer.is_empty() || !to.datacenter.is_empty();
-        let verdict = if link.origin == Origin::Linked {
+        let is_remote = to.is_remote();
+        let verdict = if to.is_hidden() {
+            Verdict::Hidden
+        } else if link.origin == Origin::Linked {
             Verdict::Elsewhere
         } else if destination.missing_sidecars == Some(Presence::Absent) {
             Verdict::NotInMesh
@@ -123,27 +138,28 @@ impl Calls {
                 empty_subsets.push(name.clone());
             }
         }
-        let local = Gateway { role: GatewayRole::LocalMesh, presence: self.mesh_gateways };
+        let local = &self.mesh_gateways;
+        let other = |role, presence| Gateway { role, presence, proxy_fault: None };
         let is_inbound = !link.source.peer.is_empty();
         let gateway = match &*link.mode {
-            "local" if is_remote => Some(local),
-            "remote" if is_remote => {
-                Some(Gateway { role: GatewayRole::RemoteMesh, presence: Presence::Untracked })
-            }
-            _ if is_inbound && matches!(local.presence, Presence::Known { .. }) => Some(local),
-            _ if link.origin == Origin::Linked => None,
-            _ => destination
-                .terminating_gateways
-                .map(|presence| Gateway { role: GatewayRole::Terminating, presence }),
+            _ if verdict == Verdict::NotInMesh && !is_remote => None,
+            "local" if is_remote => Some(local.clone()),
+            "remote" if is_remote => Some(other(GatewayRole::RemoteMesh, Presence::Untracked)),
+            _ if is_inbound && local.presence != Presence::Absent => Some(local.clone()),
+            _ => None,
         };
+        let terminating =
+            destination.terminating_gateways.filter(|_| link.origin != Origin::Linked);
+        let terminating = terminating.map(|presence| other(GatewayRole::Terminating, presence));
         Call {
             source,
             destination: destination.party.clone(),
             origin: link.origin,
             verdict,
-            gateway,
+            gateways: gateway.into_iter().chain(terminating).collect(),
             empty_subsets,
             may_hide_sidecars: destination.missing_sidecars == Some(Presence::Hidden),
+            may_hide_peering: self.may_hide_peering,
         }
     }
 
@@ -151,11 +167,8 @@ impl Calls {
     /// destination entitles a token to the decision, as in `consul intention check`.
     fn decide(&mut self, reader: &Reader<'_>, link: &Link) -> Verdict {
         let (from, to) = (&link.source, &link.destination);
-        if !from.peer.is_empty() && !to.is_wildcard() {
-            let mut peers = self.exports.get(&to.key()).into_iter().flatten();
-            if !peers.any(|peer| peer.eq_ignore_ascii_case(&from.peer)) {
-                return Verdict::NotExported;
-            }
+        if !to.is_wildcard() && !self.is_exported(reader, from, to) {
+            return Verdict::NotExported;
         }
         let rules = self.rules.entry(to.key()).or_insert_with(|| {
             let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
@@ -169,11 +182,35 @@ impl Calls {
         };
         let service = Service { name: from.name.clone(), tenancy };
         let caller = Caller { peer: from.peer.clone(), service };
+        let allows_some = |rule: &mesh::Rule| {
+            rule.source.permissions.iter().any(|it| it.action == Some(Action::Allow))
+        };
         match rules.iter().find(|rule| rule.matches_caller(&caller)) {
             None => Verdict::DefaultPolicy,
             Some(rule) if rule.allows() => Verdict::Intention(Effect::Allow),
             Some(rule) if rule.source.permissions.is_empty() => Verdict::Intention(Effect::Deny),
-            Some(_) => Verdict::Intention(Effect::L7),
+            Some(rule) if allows_some(rule) => Verdict::Intention(Effect::L7),
+            Some(_) => Verdict::NoPermissionAllows,
         }
+    }
+
+    /// Returns `true` if `to` is exported to the peer or partition of `from`, or need not be.
+    fn is_exported(&mut self, reader: &Reader<'_>, from: &ServiceRef, to: &ServiceRef) -> bool {
+        if from.peer.is_empty() && from.partition == to.partition {
+            return true;
+        }
+        let exports = self.exports.entry(to.partition.clone()).or_insert_with(|| {
+            let query = query::ExportedServices { partition: to.partition.clone() };
+            let exports = reader.query_unfiltered(&query).into_iter().map(|export| {
+                let service =
+                    ServiceRef::new("", &to.partition, &export.namespace, &export.service);
+                (service.key(), export.consumers)
+            });
+            exports.collect()
+        });
+        exports.get(&to.key()).is_some_and(|consumers| match &*from.peer {
+            "" => consumers.partitions.contains(&from.partition),
+            peer => consumers.peers.iter().any(|other| other.eq_ignore_ascii_case(peer)),
+        })
     }
 }

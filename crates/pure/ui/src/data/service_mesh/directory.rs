@@ -6,12 +6,13 @@ use model::{
     CheckServiceNode, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
     catalog::{TERMINATING_GATEWAY, selectors::InstanceFilter},
-    config_entry::Subset,
+    config_entry::{Entries, Subset},
     mesh::discovery_chain::ChainTarget,
 };
 use serde::{Deserialize, Serialize};
-use state::{Reader, ServiceQuery};
+use state::{Reader, ServiceQuery, query::LeaderView};
 
+use super::proxies::ProxyFault;
 use crate::{
     data::{
         service_row::Health,
@@ -32,7 +33,7 @@ pub struct ServiceRef {
     /// For a peer's service, the partition of the peering.
     pub partition: Str,
     pub namespace: Str,
-    /// A service, a prepared query or `*`.
+    /// A service, a prepared query or `*`; empty for the services that ACLs hide.
     pub name: Str,
     pub is_query: bool,
 }
@@ -74,9 +75,17 @@ impl ServiceRef {
         &*self.name == WILDCARD
     }
 
+    pub(crate) fn is_hidden(&self) -> bool {
+        self.name.is_empty()
+    }
+
+    pub(crate) fn is_remote(&self) -> bool {
+        !self.peer.is_empty() || !self.datacenter.is_empty()
+    }
+
     /// Returns `true` if this cluster's catalog can hold the instances.
     pub(crate) fn is_in_catalog(&self) -> bool {
-        self.datacenter.is_empty() && !self.is_query && !self.is_wildcard()
+        self.datacenter.is_empty() && !self.is_query && !self.is_wildcard() && !self.is_hidden()
     }
 
     pub(super) fn tenancy(&self) -> Tenancy {
@@ -90,8 +99,13 @@ impl ServiceRef {
         }
     }
 
-    /// Returns `true` if the token has `service:read` on the local service of this name.
+    /// Returns `true` if the token may read the service. Imported services have no rules of their
+    /// own.
     pub(super) fn is_readable(&self, reader: &Reader<'_>) -> bool {
+        if !self.peer.is_empty() {
+            return self.permits(reader, Resource::Service, Access::Read, Names::Every)
+                || self.permits(reader, Resource::Service, Access::Write, Names::Any);
+        }
         let read = Permission::named(Resource::Service, Access::Read, &self.tenancy(), &self.name);
         reader.missing_permission(&read).is_none()
     }
@@ -110,20 +124,27 @@ impl ServiceRef {
     /// Explains an empty list of instances. The result depends only on the token's rules, so it
     /// does not reveal that hidden instances exist.
     pub(super) fn absence(&self, reader: &Reader<'_>) -> Presence {
-        let reads_every = |resource| {
-            let (access, names) = (Access::Read, Names::Every);
-            let tenancy = match self.peer.is_empty() {
-                true => self.tenancy(),
-                false => Tenancy::all_namespaces(&self.partition),
-            };
-            let required = Required::Permission(Permission { resource, access, names, tenancy });
-            reader.missing_permission(&required).is_none()
-        };
+        let reads_every = |resource| self.permits(reader, resource, Access::Read, Names::Every);
         if reads_every(Resource::Service) && reads_every(Resource::Node) {
             Presence::Absent
         } else {
             Presence::Hidden
         }
+    }
+
+    fn permits(
+        &self,
+        reader: &Reader<'_>,
+        resource: Resource,
+        access: Access,
+        names: Names,
+    ) -> bool {
+        let tenancy = match self.peer.is_empty() {
+            true => self.tenancy(),
+            false => Tenancy::all_namespaces(&self.partition),
+        };
+        let required = Required::Permission(Permission { resource, access, names, tenancy });
+        reader.missing_permission(&required).is_none()
     }
 }
 
@@ -192,6 +213,14 @@ pub struct Party {
     /// Service kind, such as `ingress-gateway`; empty for a typical service.
     pub kind: Str,
     pub presence: Presence,
+    /// The worst fault of the service's local sidecars, or of the gateway that it is.
+    pub proxy_fault: Option<ProxyFault>,
+}
+
+impl Party {
+    pub(super) fn new(service: ServiceRef, presence: Presence) -> Self {
+        Self { service, kind: "".into(), presence, proxy_fault: None }
+    }
 }
 
 /// The catalog's knowledge of one service.
@@ -204,18 +233,25 @@ pub(super) struct Listing {
 }
 
 /// Reads each service once per page.
-#[derive(Debug, Default)]
-pub(super) struct Directory(BTreeMap<ServiceRef, Rc<Listing>>);
+pub(super) struct Directory<'l> {
+    leader: &'l dyn LeaderView,
+    listings: BTreeMap<ServiceRef, Rc<Listing>>,
+}
 
-impl Directory {
+impl<'l> Directory<'l> {
+    pub(super) fn new(leader: &'l dyn LeaderView) -> Self {
+        Self { leader, listings: BTreeMap::new() }
+    }
+
     pub(super) fn get(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Rc<Listing> {
-        Rc::clone(self.0.entry(service.key()).or_insert_with(|| Rc::new(read(reader, service))))
+        let read = || Rc::new(read(reader, self.leader, service));
+        Rc::clone(self.listings.entry(service.key()).or_insert_with(read))
     }
 }
 
-fn read(reader: &Reader<'_>, service: &ServiceRef) -> Listing {
-    let mut party =
-        Party { service: service.clone(), kind: "".into(), presence: Presence::Untracked };
+fn read(reader: &Reader<'_>, leader: &dyn LeaderView, service: &ServiceRef) -> Listing {
+    let unlisted = if service.is_hidden() { Presence::Hidden } else { Presence::Untracked };
+    let mut party = Party::new(service.clone(), unlisted);
     if !service.is_in_catalog() {
         return Listing { party, missing_sidecars: None, terminating_gateways: None };
     }
@@ -228,9 +264,12 @@ fn read(reader: &Reader<'_>, service: &ServiceRef) -> Listing {
         Health::worst(instance.checks.iter().chain(proxies.iter().flat_map(|proxy| &proxy.checks)))
     };
     let statuses: Vec<Health> = instances.iter().map(status).collect();
-    let absence = service.absence(reader);
     let reachable = Presence::of(&endpoints);
     let sidecars_only = Presence::of(endpoints.iter().filter(|endpoint| is_sidecar(endpoint)));
+    let is_destination = || {
+        let defaults = reader.service_defaults(&service.tenancy(), &service.name);
+        service.peer.is_empty() && defaults.is_some_and(|entry| entry.destination.is_some())
+    };
     party.presence = match (Presence::tally(&statuses, Health::Critical), sidecars_only) {
         // Sidecars need not be on their instance's node; an imported one may be a mesh gateway.
         (Some(Presence::Known { instances, .. }), Some(_))
@@ -238,16 +277,23 @@ fn read(reader: &Reader<'_>, service: &ServiceRef) -> Listing {
         {
             Presence::Known { status: Health::Critical, healthy: 0, instances }
         }
-        (Some(presence), _) => presence,
-        (None, _) => reachable.unwrap_or(absence),
+        (Some(presence), _) | (None, Some(presence)) => presence,
+        // The health of a terminating gateway says nothing about the addresses behind it.
+        (None, None) if is_destination() => Presence::Untracked,
+        (None, None) => service.absence(reader),
     };
     if let Some(instance) = instances.first() {
         party.kind = instance.service.kind.clone();
     }
+    if service.peer.is_empty() {
+        let proxies = endpoints.iter().chain(&instances);
+        party.proxy_fault =
+            ProxyFault::of(proxies.filter(|proxy| !proxy.service.kind.is_empty()), leader);
+    }
     let gateways = endpoints.iter().filter(|item| &*item.service.kind == TERMINATING_GATEWAY);
-    let lacks_sidecars = endpoints.is_empty() && !instances.is_empty() && party.kind.is_empty();
+    let lacks_sidecars = endpoints.is_empty() && !instances.is_empty();
     Listing {
-        missing_sidecars: lacks_sidecars.then_some(absence),
+        missing_sidecars: lacks_sidecars.then(|| service.absence(reader)),
         terminating_gateways: Presence::of(gateways),
         party,
     }

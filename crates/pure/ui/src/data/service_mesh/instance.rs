@@ -55,7 +55,7 @@ impl Instance {
             .collect();
         let partition = &location.tenancy.partition;
         let mut chains = Chains::new(&location.datacenter);
-        let (mut calls, mut upstreams) = (Calls::new(reader, partition), Vec::new());
+        let (mut calls, mut upstreams) = (Calls::new(reader, leader, partition), Vec::new());
         let mut proxies = Vec::new();
         // The peer has the status of an imported proxy, and its upstreams refer to that catalog.
         let is_local_proxy =

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{
     NodeService, Scope, Str, Tenancy,
     catalog::{CONNECT_PROXY, INGRESS_GATEWAY, ServiceName, Upstream},
-    config_entry::Subset,
+    config_entry::{Entries, Subset},
     intention::iter_intentions,
+    mesh::central_config::merge_central_config,
     mesh::discovery_chain::{Chain, ChainError, ChainNode, ChainRequest, Overrides, ServiceId},
     tenancy::default_name,
 };
@@ -14,6 +15,10 @@ use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
 use super::directory::{ServiceRef, WILDCARD};
+
+/// Kinds of the config entries that can send a service's traffic elsewhere.
+pub(super) const ROUTING_KINDS: [&str; 3] =
+    ["service-router", "service-splitter", "service-resolver"];
 
 /// The configuration that links two services, most specific first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -51,37 +56,53 @@ impl Link {
     }
 }
 
-/// The links of a partition.
+/// The links of one page.
 #[derive(Debug)]
 pub(super) struct Links {
     /// One link per pair of services, in a stable order.
     pub(super) all: Vec<Link>,
-    /// Keys of the services that have a transparent proxy.
-    pub(super) transparent: BTreeSet<ServiceRef>,
+    /// `true` if the page's service has a transparent proxy.
+    pub(super) is_transparent: bool,
 }
 
 impl Links {
-    /// Reads the links. With `focus`, an intention for a wildcard destination that covers that
-    /// service links to the service itself.
+    /// Reads the links from and to `focus`, or without it those that cross a peering. An intention
+    /// for a wildcard destination that covers `focus` links to that service itself.
     pub(super) fn read(
         reader: &Reader<'_>,
-        partition: &Str,
+        tenancy: &Tenancy,
         datacenter: &Str,
         focus: Option<&ServiceRef>,
     ) -> Self {
+        let (partition, key) = (&tenancy.partition, focus.map(ServiceRef::key));
+        let is_wanted = |link: &Link| match &key {
+            Some(key) => link.source.key() == *key || link.destination.key() == *key,
+            None => !link.source.peer.is_empty() || !link.destination.peer.is_empty(),
+        };
         let (mut chains, mut all) = (Chains::new(datacenter), Vec::new());
-        let mut transparent = BTreeSet::new();
-        let proxies =
+        let mut sidecars: BTreeMap<ServiceRef, Vec<&NodeService>> = BTreeMap::new();
+        let query =
             query::InstancesOfKind { scope: Scope::local(partition), kind: CONNECT_PROXY.into() };
-        for instance in reader.query(&query::MergeCentralConfig(proxies)) {
-            let proxy = &instance.service;
-            if &*proxy.proxy.mode == "transparent" {
-                transparent.insert(source_of(partition, proxy).key());
-            }
-            for upstream in proxy.proxy.upstreams.iter().filter(|it| !it.centrally_configured) {
-                all.extend(chains.upstream_links(reader, partition, proxy, upstream));
-            }
+        let instances = reader.query(&query);
+        for proxy in instances.iter().map(|instance| &*instance.service) {
+            sidecars.entry(source_of(partition, proxy).key()).or_default().push(proxy);
+            let mut links_of = |proxy: &NodeService| -> Vec<Link> {
+                let upstreams = proxy.proxy.upstreams.iter().filter(|it| !it.centrally_configured);
+                let links =
+                    upstreams.flat_map(|it| chains.upstream_links(reader, partition, proxy, it));
+                links.filter(is_wanted).collect()
+            };
+            let links = links_of(proxy);
+            // Merging is costly, and adds only the mesh gateway mode, which local calls ignore.
+            let is_remote = links.iter().any(|link| link.destination.is_remote());
+            let merged = is_remote.then(|| merge_central_config(reader, proxy)).flatten();
+            all.extend(merged.map_or(links, |proxy| links_of(&proxy)));
         }
+        let is_transparent = |service: &ServiceRef| {
+            let proxies = sidecars.get(&service.key()).into_iter().flatten();
+            let mut merged = proxies.filter_map(|proxy| merge_central_config(reader, proxy));
+            merged.any(|proxy| &*proxy.proxy.mode == "transparent")
+        };
         let local = |name: &ServiceName| {
             let or_own = if name.partition.is_empty() { partition } else { &name.partition };
             ServiceRef::new("", or_own, &name.namespace, &name.name)
@@ -99,21 +120,54 @@ impl Links {
                 all.push(Link::new(source, destination, Origin::Linked));
             }
         }
-        all.extend(intention_links(reader, partition, focus, &transparent));
-        all.sort_by_cached_key(|link| {
-            (link.source.key(), link.destination.key(), link.origin.clone())
-        });
-        all.dedup_by_key(|link| (link.source.key(), link.destination.key()));
-        Self { all, transparent }
+        all.retain(is_wanted);
+        // The other sources declare their calls as upstreams.
+        let lacks_upstreams = |source: &ServiceRef| {
+            !source.peer.is_empty() || source.partition != *partition || is_transparent(source)
+        };
+        let intentions = intention_links(reader, partition, focus).into_iter().filter(is_wanted);
+        all.extend(intentions.filter(|link| lacks_upstreams(&link.source)));
+        for link in &mut all {
+            hide_unreadable(reader, tenancy, link);
+        }
+        all.retain(is_wanted);
+        Self { all: merge_duplicates(all), is_transparent: focus.is_some_and(is_transparent) }
     }
 }
 
-fn intention_links(
-    reader: &Reader<'_>,
-    partition: &Str,
-    focus: Option<&ServiceRef>,
-    transparent: &BTreeSet<ServiceRef>,
-) -> Vec<Link> {
+/// Replaces each end that the token may not read with one nameless service. A source in a peer is
+/// only a name in an intention, which the token has read.
+fn hide_unreadable(reader: &Reader<'_>, tenancy: &Tenancy, link: &mut Link) {
+    let hides = |end: &ServiceRef| !end.is_wildcard() && !end.is_query && !end.is_readable(reader);
+    let hidden = || ServiceRef::new("", &tenancy.partition, &tenancy.namespace, &"".into());
+    if link.source.peer.is_empty() && hides(&link.source) {
+        link.source = hidden();
+    }
+    if hides(&link.destination) {
+        *link = Link::new(link.source.clone(), hidden(), link.origin.clone());
+    }
+}
+
+/// Keeps the most specific link of each pair, with every hop that any of the pair's links needs.
+fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
+    links.sort_by(|a, b| a.origin.cmp(&b.origin));
+    let mut pairs: BTreeMap<(ServiceRef, ServiceRef), Link> = BTreeMap::new();
+    for link in links {
+        let pair = (link.source.key(), link.destination.key());
+        let first = pairs.entry(pair).or_insert_with(|| link.clone());
+        if &*link.mode == "local" {
+            first.mode = link.mode;
+        }
+        for subset in link.subsets {
+            if first.subsets.iter().all(|(name, _)| *name != subset.0) {
+                first.subsets.push(subset);
+            }
+        }
+    }
+    pairs.into_values().collect()
+}
+
+fn intention_links(reader: &Reader<'_>, partition: &Str, focus: Option<&ServiceRef>) -> Vec<Link> {
     let tenancy = Tenancy::all_namespaces(partition);
     let entries = reader.query(&query::IntentionList { tenancy, keep_groups: false });
     let mut links = Vec::new();
@@ -133,9 +187,7 @@ fn intention_links(
         {
             destination = focus.clone();
         }
-        if !is_local || source_partition != partition || transparent.contains(&source.key()) {
-            links.push(Link::new(source, destination, Origin::Intention));
-        }
+        links.push(Link::new(source, destination, Origin::Intention));
     }
     links
 }
@@ -200,7 +252,7 @@ impl Chains {
     /// apply to those.
     fn expand(&mut self, reader: &Reader<'_>, link: Link) -> Vec<Link> {
         let upstream = &link.destination;
-        if !upstream.peer.is_empty() || !upstream.is_in_catalog() || !upstream.is_readable(reader) {
+        if !upstream.peer.is_empty() || !upstream.is_in_catalog() {
             return vec![link];
         }
         let datacenter = &self.datacenter;
@@ -216,6 +268,14 @@ impl Chains {
 }
 
 fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Link> {
+    // Most services are their own only target, which is cheaper to see than to compile.
+    let tenancy = upstream.tenancy();
+    let has_entry = |kind: &str| Entries::entry(reader, &tenancy, kind, &upstream.name).is_some();
+    let is_routed = ROUTING_KINDS.into_iter().any(has_entry)
+        || !Entries::sameness_groups(reader, &upstream.partition).is_empty();
+    if !is_routed || !upstream.is_readable(reader) {
+        return vec![Link::new(upstream.clone(), upstream.clone(), Origin::Upstream)];
+    }
     let chain = match compile(reader, upstream, datacenter) {
         Ok(chain) => chain,
         Err(error) => {

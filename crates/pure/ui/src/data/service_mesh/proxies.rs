@@ -3,6 +3,7 @@
 use model::{
     CheckServiceNode, Scope, Tenancy,
     catalog::{CONNECT_PROXY, GATEWAY_KINDS},
+    mesh::proxy_status::ConfigState,
     tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
@@ -10,7 +11,10 @@ use state::{
     Reader,
     query::{self, LeaderView},
 };
-use troubleshoot::{proxies::ProxyReport, report::Finding};
+use troubleshoot::{
+    proxies::ProxyReport,
+    report::{Finding, Status},
+};
 
 use crate::data::service_row::Health;
 
@@ -47,5 +51,38 @@ impl ProxyRow {
         let report = ProxyReport::of(proxy, leader);
         let findings = report.findings(leader.now());
         Self { report, health: Health::worst(&proxy.checks), findings }
+    }
+}
+
+/// The worst finding about the proxies of one service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ProxyFault {
+    pub status: Status,
+    pub summary: String,
+    /// `true` if every proxy is broken as a whole, rather than in one of its listeners.
+    pub is_total: bool,
+}
+
+impl ProxyFault {
+    pub(super) fn of<'p>(
+        proxies: impl IntoIterator<Item = &'p CheckServiceNode>,
+        leader: &dyn LeaderView,
+    ) -> Option<Self> {
+        // An ignored setting that protects traffic closes the listener, which is another finding.
+        let affects_calls =
+            |finding: &Finding| finding.status != Status::Ok && finding.code != "proxy.unsupported";
+        // A known fault is worth more than an unknown status.
+        let weight = |status: Status| (status != Status::Unknown, status.severity());
+        let (mut worst, mut is_total) = (None::<Finding>, true);
+        for proxy in proxies {
+            let ProxyRow { report, findings, .. } = ProxyRow::new(proxy, leader);
+            let finding = findings.into_iter().find(affects_calls);
+            let may_serve = report.current().is_some_and(|status| {
+                matches!(status.state, ConfigState::Rejected | ConfigState::Current)
+            });
+            is_total &= !may_serve && finding.as_ref().is_some_and(Finding::is_broken);
+            worst = finding.into_iter().chain(worst).max_by_key(|finding| weight(finding.status));
+        }
+        worst.map(|Finding { status, summary, .. }| Self { status, summary, is_total })
     }
 }

@@ -8,12 +8,12 @@ use model::{
     mesh::discovery_chain::{Chain, ChainNode, ChainTarget},
 };
 use serde::{Deserialize, Serialize};
-use state::Reader;
+use state::{Reader, query::LeaderView};
 use syntax::duration::GoDuration;
 
 use super::{
     directory::{Directory, Party, Presence, ServiceRef},
-    links::compile,
+    links::{ROUTING_KINDS, compile},
 };
 use crate::{data::service::Service, location::PageLocation};
 
@@ -21,8 +21,6 @@ use crate::{data::service::Service, location::PageLocation};
 /// much larger than its config entries.
 const MAX_TARGETS: usize = 200;
 const ALL_TRAFFIC: u32 = 10_000;
-const ENTRY_KINDS: [&str; 4] =
-    ["service-defaults", "service-router", "service-splitter", "service-resolver"];
 
 /// The discovery chain of a local service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -70,17 +68,23 @@ pub struct Target {
 }
 
 impl Routing {
-    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, name: &Str) -> Option<Self> {
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        location: &PageLocation,
+        name: &Str,
+    ) -> Option<Self> {
         let service = ServiceRef::at(location, name);
         if !service.peer.is_empty() || !service.is_readable(reader) {
             return None;
         }
         let has_entry =
             |kind: &&str| Entries::entry(reader, &location.tenancy, kind, name).is_some();
+        let kinds = ["service-defaults"].into_iter().chain(ROUTING_KINDS);
         let mut routing = Self {
-            party: Directory::default().get(reader, &service).party.clone(),
+            party: Directory::new(leader).get(reader, &service).party.clone(),
             protocol: "".into(),
-            entries: ENTRY_KINDS.into_iter().filter(has_entry).map(Str::from).collect(),
+            entries: kinds.filter(has_entry).map(Str::from).collect(),
             routes: Vec::new(),
             is_truncated: false,
             error: None,
@@ -173,7 +177,7 @@ fn read_target(reader: &Reader<'_>, target: &ChainTarget, datacenter: &str) -> T
     let service = ServiceRef::from_target(target, datacenter);
     let found = service.subset_presence(reader, &target.subset);
     Target {
-        party: Party { service, kind: "".into(), presence: found.unwrap_or(Presence::Absent) },
+        party: Party::new(service, found.unwrap_or(Presence::Absent)),
         subset: target.service_subset.clone(),
         filter: target.subset.filter.clone(),
         only_passing: target.subset.only_passing,

@@ -7,10 +7,10 @@ use model::{
     tenancy::{default_name, namespace_matches},
 };
 use serde::{Deserialize, Serialize};
-use state::Reader;
+use state::{Reader, query::LeaderView};
 
 use super::{
-    calls::{Call, Calls},
+    calls::{Call, Calls, Gateway},
     directory::{Party, Presence, ServiceRef, WILDCARD},
     links::{Link, Links, Origin},
 };
@@ -30,19 +30,21 @@ pub struct ServiceTopology {
 }
 
 impl ServiceTopology {
-    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, name: &Str) -> Option<Self> {
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        location: &PageLocation,
+        name: &Str,
+    ) -> Option<Self> {
         let (partition, service) = (&location.tenancy.partition, ServiceRef::at(location, name));
-        let links = Links::read(reader, partition, &location.datacenter, Some(&service));
-        let key = service.key();
-        let (mut inbound, mut outbound) = (Vec::new(), Vec::new());
-        for link in links.all {
-            if link.destination.key() == key {
-                inbound.push(link);
-            } else if link.source.key() == key {
-                outbound.push(link);
-            }
+        if !service.is_readable(reader) {
+            return None;
         }
-        let mut calls = Calls::new(reader, partition);
+        let links = Links::read(reader, &location.tenancy, &location.datacenter, Some(&service));
+        let key = service.key();
+        let (mut inbound, outbound): (Vec<Link>, Vec<Link>) =
+            links.all.into_iter().partition(|link| link.destination.key() == key);
+        let mut calls = Calls::new(reader, leader, partition);
         let party = calls.party(reader, &service);
         if service.peer.is_empty() {
             let mut exports = export_consumers(reader, &location.tenancy);
@@ -64,7 +66,7 @@ impl ServiceTopology {
             party,
             downstreams: resolve(inbound),
             upstreams: resolve(outbound),
-            is_transparent: links.transparent.contains(&key),
+            is_transparent: links.is_transparent,
         })
     }
 }
@@ -75,23 +77,25 @@ pub struct PeerTopology {
     pub calls: Vec<Call>,
     /// Number of the namespace's services that are exported to each peer.
     pub exports: Vec<(Str, usize)>,
-    pub mesh_gateways: Presence,
+    pub mesh_gateways: Gateway,
 }
 
 impl PeerTopology {
-    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation) -> Self {
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        location: &PageLocation,
+    ) -> Self {
         let tenancy = &location.tenancy;
         let is_here = |service: &ServiceRef| {
             namespace_matches(&tenancy.namespace, &service.namespace)
                 || &*service.namespace == WILDCARD
         };
-        let crosses = |link: &Link| match (&*link.source.peer, &*link.destination.peer) {
-            ("", "") => false,
-            ("", _) => is_here(&link.source),
-            _ => is_here(&link.destination),
+        let crosses = |link: &Link| {
+            is_here(if link.source.peer.is_empty() { &link.source } else { &link.destination })
         };
-        let links = Links::read(reader, &tenancy.partition, &location.datacenter, None).all;
-        let mut resolver = Calls::new(reader, &tenancy.partition);
+        let links = Links::read(reader, tenancy, &location.datacenter, None).all;
+        let mut resolver = Calls::new(reader, leader, &tenancy.partition);
         let calls =
             links.into_iter().filter(crosses).map(|link| resolver.resolve(reader, link)).collect();
         let mut exports: BTreeMap<Str, usize> = BTreeMap::new();

@@ -1,26 +1,20 @@
-//! Judges a call, and lists calls in the table that is the text equivalent of a graph.
-//!
-//! The judgement uses the catalog, the config entries and the state of the peerings. It dials
-//! nothing, so its best result says that the configuration allows the call, not that the call
-//! works.
+//! A call in words, and the table of calls that is the text equivalent of a graph.
 
 use askama::{Template, filters::HtmlSafe};
 use model::Str;
 
-use super::party::{PartyLabel, UNKNOWN, prefix};
+use super::{
+    judgement::{AVAILABLE, gateway_name, judge, rank},
+    party::{PartyLabel, prefix},
+};
 use crate::{
-    context::{Badge, RenderContext, Tone},
-    data::{Call, Effect, Gateway, GatewayRole, Health, Origin, Presence, ServiceRef, Verdict},
+    context::{Badge, RenderContext},
+    data::{Call, Origin, ServiceRef},
     page::CallDraft,
     shell::FeatureState,
     url::element_id,
-    view::rule::effect_badge,
+    view::bar::FilterBar,
 };
-
-const BROKEN: Badge = Badge::small(Tone::Bad, "critical", "Broken");
-const DEGRADED: Badge = Badge::small(Tone::Warn, "warning", "Degraded");
-const BLOCKED: Badge = Badge::small(Tone::None, "lock", "Blocked");
-const AVAILABLE: Badge = Badge::small(Tone::Ok, "passing", "Available");
 
 /// A call in words.
 #[derive(Clone, Debug)]
@@ -29,7 +23,11 @@ pub(super) struct CallRow {
     pub(super) source: PartyLabel,
     pub(super) destination: PartyLabel,
     pub(super) state: Badge,
+    /// The cause of `state` in at most two words.
+    pub(super) label: &'static str,
     pub(super) decision: Badge,
+    /// `path` in at most two words.
+    pub(super) via: &'static str,
     /// The gateway or routing rule on the path; empty for a direct call.
     pub(super) path: String,
     /// Reasons for `state`, worst first.
@@ -45,31 +43,22 @@ impl CallRow {
         let (from, to) = (&call.source.service, &call.destination.service);
         let source = PartyLabel::new(context, &call.source);
         let destination = PartyLabel::new(context, &call.destination);
-        let (decision, objection) = authorization(context, call);
-        let mut reasons: Vec<Reason> = objection.into_iter().collect();
-        if let Origin::BrokenChain(error) = &call.origin {
-            reasons.push((BROKEN, format!("The upstream has no route: {error}.")));
-        }
-        reasons.extend(peering(context, &from.peer).or_else(|| peering(context, &to.peer)));
-        reasons.extend(call.gateway.and_then(gateway_reason));
-        reasons.extend(destination_reason(call, &destination));
-        for subset in &call.empty_subsets {
-            reasons.push((DEGRADED, format!("The subset {subset} has no healthy instance.")));
-        }
-        if call.may_hide_sidecars {
-            reasons.push((UNKNOWN, format!("ACLs may hide the sidecars of {}.", to.name)));
-        }
-        if from.peer.is_empty() && matches!(source.presence, Presence::Known { healthy: 0, .. }) {
-            reasons.push((DEGRADED, "No instance of the source is healthy.".to_owned()));
-        }
-        reasons.sort_by_key(|(state, _)| rank(*state));
+        let (decision, reasons) = judge(context, call, &source, &destination);
+        let allowed = if call.origin == Origin::Linked { "Linked" } else { "Allowed" };
         let is_measured = from.peer.is_empty() && from.is_in_catalog() && to.is_in_catalog();
         let is_failover = matches!(call.origin, Origin::Failover(_));
         let is_checkable = is_measured && call.source.kind.is_empty();
         Self {
             id: element_id("call", &[names(from), names(to)].concat()),
-            state: reasons.first().map_or(AVAILABLE, |(state, _)| *state),
-            note: reasons.iter().map(|(_, text)| text.as_str()).collect::<Vec<_>>().join(" "),
+            state: reasons.first().map_or(AVAILABLE, |reason| reason.state),
+            label: reasons.first().map_or(allowed, |reason| reason.label),
+            note: reasons.iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join(" "),
+            via: match (&call.origin, call.gateways.is_empty()) {
+                (Origin::Failover(_), _) => "failover",
+                (_, false) => "via gateway",
+                (Origin::Routed(_), _) => "routed",
+                _ => "",
+            },
             decision,
             path: path(call),
             rate: match is_measured && !is_failover {
@@ -83,8 +72,11 @@ impl CallRow {
     }
 
     /// Returns the calls, worst first and otherwise in the order of their names.
-    pub(super) fn sorted(context: &RenderContext<'_>, calls: &[Call]) -> Vec<Self> {
-        let mut rows: Vec<Self> = calls.iter().map(|call| Self::new(context, call)).collect();
+    pub(super) fn sorted<'c>(
+        context: &RenderContext<'_>,
+        calls: impl IntoIterator<Item = &'c Call>,
+    ) -> Vec<Self> {
+        let mut rows: Vec<Self> = calls.into_iter().map(|call| Self::new(context, call)).collect();
         rows.sort_by_key(|row| rank(row.state));
         rows
     }
@@ -99,117 +91,25 @@ impl CallRow {
     }
 }
 
-/// Orders the states of calls, worst first. A blocked call precedes an unknown one, because it
-/// fails whatever the unknown part is.
-pub(super) fn rank(state: Badge) -> (u8, bool) {
-    (state.tone.sort_key(), state.word != BLOCKED.word)
+/// Reduces `rows` to those that match the page's filters, and returns the bar that sets these.
+pub(super) fn filter(
+    context: &RenderContext<'_>,
+    path: &str,
+    rows: &mut Vec<CallRow>,
+) -> FilterBar {
+    let list = &context.data.page.list;
+    rows.retain(|row| {
+        list.matches(row.peer(), [&*row.source.name, &*row.destination.name, row.peer()])
+    });
+    let statuses: Vec<_> = rows.iter().map(|row| (row.state.word, row.state.tone)).collect();
+    rows.retain(|row| list.matches_status(row.state.word));
+    FilterBar::new(context, path, "Search service or peer", &statuses)
 }
 
 fn names(service: &ServiceRef) -> [&str; 6] {
     let ServiceRef { peer, datacenter, partition, namespace, name, is_query } = service;
     let kind = if *is_query { "query" } else { "" };
     [&**peer, &**datacenter, &**partition, &**namespace, &**name, kind]
-}
-
-/// A state with the sentence that explains it.
-type Reason = (Badge, String);
-
-fn authorization(context: &RenderContext<'_>, call: &Call) -> (Badge, Option<Reason>) {
-    let (from, to) = (&call.source.service, &call.destination.service);
-    // Without an upstream, nothing shows that the source wants to make the call.
-    let denied = if matches!(call.origin, Origin::Intention | Origin::Export) {
-        BLOCKED
-    } else {
-        standby_or_broken(call)
-    };
-    let policy = context.shell.intention_policy;
-    let allows = if from.peer.is_empty() { policy.allows_local } else { policy.allows_peers };
-    let deny = |text: String| (effect_badge(Effect::Deny), Some((denied, text)));
-    let unknown = |text: String| (UNKNOWN, Some((UNKNOWN, text)));
-    match call.verdict {
-        Verdict::Intention(Effect::Allow) => (effect_badge(Effect::Allow), None),
-        Verdict::Intention(Effect::Deny) => deny("An intention denies the call.".to_owned()),
-        Verdict::Intention(Effect::L7) => {
-            let text = "L7 permissions decide each request.".to_owned();
-            (effect_badge(Effect::L7), Some((UNKNOWN, text)))
-        }
-        Verdict::DefaultPolicy if allows => {
-            let text = "No intention matches, and the default policy allows the call.".to_owned();
-            (effect_badge(Effect::Allow), Some((AVAILABLE, text)))
-        }
-        Verdict::DefaultPolicy => {
-            deny("No intention matches, and the default policy denies the call.".to_owned())
-        }
-        Verdict::NotExported => deny(format!("{} is not exported to {}.", to.name, from.peer)),
-        Verdict::NotInMesh => {
-            let text = format!("{} has no sidecar, so the mesh cannot reach it.", to.name);
-            let decision = Badge::small(Tone::None, "unknown", "Not in the mesh");
-            (decision, Some((standby_or_broken(call), text)))
-        }
-        Verdict::Elsewhere if call.origin == Origin::Linked => {
-            (Badge::small(Tone::None, "unknown", "Per caller"), None)
-        }
-        Verdict::Elsewhere if to.is_query => {
-            unknown("The prepared query selects the destination.".to_owned())
-        }
-        Verdict::Elsewhere => {
-            let text = format!("The intentions of {}{} decide.", to.peer, to.datacenter);
-            (Badge::small(Tone::None, "unknown", "Peer decides"), Some((UNKNOWN, text)))
-        }
-        Verdict::Hidden => unknown(format!("The decision needs service:read on {}.", to.name)),
-    }
-}
-
-/// Returns the state for a fault. A fault of a failover target affects no call yet.
-const fn standby_or_broken(call: &Call) -> Badge {
-    if matches!(call.origin, Origin::Failover(_)) { DEGRADED } else { BROKEN }
-}
-
-fn peering(context: &RenderContext<'_>, peer: &str) -> Option<Reason> {
-    let row = context.data.peer(peer).filter(|row| row.is_stale())?;
-    let state = Badge::peer(row).word.to_ascii_lowercase();
-    Some((DEGRADED, format!("The peering with {peer} is {state}, so its data may be outdated.")))
-}
-
-fn gateway_reason(Gateway { role, presence }: Gateway) -> Option<Reason> {
-    let name = gateway_name(role);
-    match presence {
-        Presence::Absent => Some((BROKEN, format!("No {name} is registered."))),
-        Presence::Known { healthy: 0, .. } => Some((BROKEN, format!("No {name} is healthy."))),
-        Presence::Known { status, .. } if status.is_failing() => {
-            Some((DEGRADED, format!("A {name} has a failing check.")))
-        }
-        Presence::Hidden => Some((UNKNOWN, format!("ACLs may hide the {name}."))),
-        Presence::Known { .. } | Presence::Untracked => None,
-    }
-}
-
-fn destination_reason(call: &Call, label: &PartyLabel) -> Option<Reason> {
-    let (name, fault) = (&label.name, standby_or_broken(call));
-    match label.presence {
-        Presence::Absent if !label.cluster.is_empty() => {
-            Some((fault, format!("No instance of {name} is imported from {}.", label.cluster)))
-        }
-        Presence::Absent => Some((fault, format!("No instance of {name} is registered."))),
-        Presence::Known { healthy: 0, .. } => {
-            Some((fault, format!("No instance of {name} is healthy.")))
-        }
-        Presence::Known { status: Health::Warning | Health::Critical, .. } => {
-            Some((DEGRADED, format!("{name} has failing checks.")))
-        }
-        Presence::Hidden => {
-            Some((UNKNOWN, format!("The health of {name} needs service:read and node:read.")))
-        }
-        Presence::Known { .. } | Presence::Untracked => None,
-    }
-}
-
-const fn gateway_name(role: GatewayRole) -> &'static str {
-    match role {
-        GatewayRole::LocalMesh => "local mesh gateway",
-        GatewayRole::RemoteMesh => "remote mesh gateway",
-        GatewayRole::Terminating => "terminating gateway",
-    }
 }
 
 fn path(call: &Call) -> String {
@@ -223,8 +123,8 @@ fn path(call: &Call) -> String {
             (!call.source.kind.is_empty()).then(|| call.source.kind.replace('-', " "))
         }
     };
-    let gateway = call.gateway.map(|gateway| format!("via {}", gateway_name(gateway.role)));
-    gateway.into_iter().chain(origin).collect::<Vec<_>>().join(", ")
+    let gateways = call.gateways.iter().map(|it| format!("via {}", gateway_name(it.role)));
+    gateways.chain(origin).collect::<Vec<_>>().join(", ")
 }
 
 /// Returns the JSON array of a proxy's service, its namespace, and the Envoy cluster to measure.

@@ -1,288 +1,313 @@
-//! Draws a topology as SVG.
+//! Lays out calls in three columns: their sources, this page's services, and their destinations.
 //!
-//! A graph is a stack of hubs. Each hub has its callers on one side and its destinations on the
-//! other, so no edges cross and the same data always gives the same picture. A service that is
-//! linked to several hubs has a card at each. The graph is drawn twice, in three columns and in
-//! one, and the style sheet shows the layout that fits. Lengths are in CSS pixels.
+//! Cards and labels are HTML, so the browser fits their text, and the style sheet stacks the
+//! columns on a narrow screen. Only the edges are SVG. Each has a slot of its own beside its outer
+//! card, so labels never overlap. The Content Security Policy forbids inline positions, so this
+//! module repeats the vertical layout of `mesh.css` to aim the edges. Lengths are in CSS pixels.
+
+use std::collections::BTreeMap;
 
 use askama::{Template, filters::HtmlSafe};
 
-use super::{call::CallRow, party::PartyLabel};
+use super::{
+    call::CallRow,
+    judgement::{AVAILABLE, BLOCKED, BROKEN, DEGRADED, rank},
+    party::{PartyLabel, UNKNOWN},
+};
 use crate::{
-    context::{Badge, Tone},
+    context::{Badge, RenderContext},
+    page::Tab,
     url::element_id,
 };
 
-/// Card size; `templates/graph.html` positions the text for it.
-const CARD_WIDTH: usize = 212;
-const CARD_HEIGHT: usize = 64;
-const ROW_HEIGHT: usize = CARD_HEIGHT + 10;
-const HUB_GAP: usize = 22;
-/// Length of the straight part of an edge, which carries the labels.
-const STUB: usize = 108;
-/// Width of the curve between a stub and its hub.
-const CURVE: usize = 48;
-/// Position of the vertical line that joins the edges in the narrow layout.
-const RAIL: usize = 10;
-/// Characters that fit on a card's first line, and on each other line.
-const TITLE_CHARS: usize = 24;
-const LINE_CHARS: usize = 32;
+/// Maximum number of edges on each side.
+pub(super) const MAX_EDGES: usize = 12;
+/// Height of an edge's slot, and of a card with one edge.
+const SLOT: usize = 56;
+/// Height of a middle card with more than [`FEW_EDGES`] on a side.
+const TALL_CARD: usize = 144;
+const FEW_EDGES: usize = 4;
+/// Distance between the ends of two edges at a middle card.
+const PITCH: usize = 11;
+/// Sum of the margins above and below a card.
+const CARD_MARGIN: usize = 8;
+const GROUP_HEADER: usize = 46;
+const GROUP_FOOTER: usize = 6;
+const GROUP_GAP: usize = 12;
+/// Characters that fit on the two lines of a card's name.
+const NAME_CHARS: usize = 37;
 
-#[derive(Clone, Debug)]
-pub(super) struct Card {
-    /// Distinguishes the card from the others at the same place of a hub.
-    pub(super) key: String,
-    pub(super) title: String,
-    pub(super) href: String,
-    pub(super) mark: Option<Badge>,
-    /// Text after the badge.
-    pub(super) count: String,
-    pub(super) detail: String,
-}
-
-impl Card {
-    pub(super) fn service(label: &PartyLabel, path: &str) -> Self {
-        let cluster = (!label.cluster.is_empty()).then(|| format!("in {}", label.cluster));
-        let parts = cluster.into_iter().chain((!path.is_empty()).then(|| path.to_owned()));
-        Self {
-            key: element_id("s", &[&label.cluster, &label.name]),
-            title: label.name.clone(),
-            href: label.href.clone(),
-            mark: Some(label.mark),
-            count: label.count.clone(),
-            detail: parts.collect::<Vec<_>>().join(", "),
-        }
-    }
-
-    fn status(&self) -> String {
-        let word = self.mark.map(|mark| mark.word).into_iter();
-        let parts = word.chain((!self.count.is_empty()).then_some(self.count.as_str()));
-        parts.collect::<Vec<_>>().join(" · ")
-    }
-}
-
-/// A card beside a hub, with its edge.
-#[derive(Clone, Debug)]
-pub(super) struct Spoke {
-    pub(super) card: Card,
-    pub(super) state: Badge,
-    pub(super) label: String,
-    /// The tooltip's explanation of the edge.
-    pub(super) note: String,
-    /// Selector of the edge's metrics; empty for none.
-    pub(super) rate: String,
-}
-
-impl Spoke {
-    pub(super) fn call(row: &CallRow, far_end: &PartyLabel) -> Self {
-        Self {
-            card: Card::service(far_end, &row.path),
-            state: row.state,
-            label: match row.state.tone {
-                Tone::Bad | Tone::Warn => row.state.word,
-                _ => row.decision.word,
-            }
-            .to_owned(),
-            note: row.note.clone(),
-            rate: row.rate.clone(),
-        }
-    }
-}
-
-#[derive(Clone, Debug)]
-pub(super) struct Hub {
-    pub(super) card: Card,
-    /// Worst first.
-    pub(super) inbound: Vec<Spoke>,
-    /// Worst first.
-    pub(super) outbound: Vec<Spoke>,
-}
-
-impl Hub {
-    /// Limits each side to `rows` cards. The last one then stands for all that are left out, has
-    /// the worst state among them, and links to `href`.
-    pub(super) fn limited(mut self, rows: usize, href: &str) -> Self {
-        for spokes in [&mut self.inbound, &mut self.outbound] {
-            if spokes.len() <= rows {
-                continue;
-            }
-            let rest = spokes.split_off(rows.saturating_sub(1));
-            let Some(worst) = rest.first() else { continue };
-            let alike = rest.iter().filter(|spoke| spoke.state.word == worst.state.word).count();
-            let card = Card {
-                key: "more".to_owned(),
-                title: format!("{} more", rest.len()),
-                href: href.to_owned(),
-                mark: None,
-                count: format!("{alike} {}", worst.state.word.to_ascii_lowercase()),
-                detail: "See the table".to_owned(),
-            };
-            let (label, note, rate) = (worst.state.word.to_owned(), String::new(), String::new());
-            spokes.push(Spoke { card, state: worst.state, label, note, rate });
-        }
-        self
-    }
-}
+const LEGEND: [Badge; 5] = [AVAILABLE, UNKNOWN, BLOCKED, DEGRADED, BROKEN];
 
 #[derive(Clone, Debug, Template)]
 #[template(path = "graph.html")]
-pub(super) struct Graph {
-    id: &'static str,
+pub(super) struct Graph<'a> {
     label: String,
-    layouts: [Layout; 2],
+    middle: Cluster,
+    hubs: Vec<Hub<'a>>,
+    /// Sources, then destinations.
+    sides: [Side<'a>; 2],
+    legend: [Badge; 5],
 }
 
-impl HtmlSafe for Graph {}
-
-#[derive(Clone, Debug, Default)]
-struct Layout {
-    /// `wide` or `narrow`.
-    name: &'static str,
-    width: usize,
-    height: usize,
-    /// Path data of the lines from the stubs to their hubs.
-    trunks: String,
-    nodes: Vec<Node>,
-}
-
-/// A card at its position.
+/// The heading of a box of cards.
 #[derive(Clone, Debug)]
-struct Node {
-    id: String,
-    x: usize,
-    y: usize,
-    href: String,
-    /// The card's and the edge's text, not shortened.
-    tooltip: String,
-    title: String,
-    icon: &'static str,
-    tone: &'static str,
-    status: String,
-    detail: String,
-    edge: Option<Edge>,
+pub(super) struct Cluster {
+    pub(super) name: String,
+    pub(super) href: String,
+    pub(super) mark: Option<Badge>,
+    pub(super) detail: String,
 }
 
-/// The straight part of an edge, relative to its card.
-#[derive(Clone, Debug)]
-struct Edge {
-    /// The `transform` that moves the stub's start to the origin.
-    offset: String,
-    points_left: bool,
-    tone: &'static str,
-    label: String,
-    rate: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Stub {
-    RightOfCard,
-    LeftOfCard,
-    /// To the left of the card, and pointing away from it.
-    LeftOfCardReversed,
-}
-
-impl Graph {
-    /// Lays out `hubs`. `id` must be unique on the page.
-    pub(super) fn new(id: &'static str, label: String, hubs: &[Hub]) -> Self {
-        Self { id, label, layouts: [wide(id, hubs), narrow(id, hubs)] }
-    }
-}
-
-fn wide(id: &str, hubs: &[Hub]) -> Layout {
-    let hub_x = CARD_WIDTH + STUB + CURVE;
-    let outbound_x = 2 * hub_x;
-    let mut layout = Layout { name: "wide", width: outbound_x + CARD_WIDTH, ..Layout::default() };
-    let mut top = 0;
-    for hub in hubs {
-        let id = format!("{id}-wide-{}", hub.card.key);
-        let rows = hub.inbound.len().max(hub.outbound.len()).max(1);
-        let row_y = |row: usize, count: usize| top + (rows - count + 2 * row) * ROW_HEIGHT / 2;
-        let hub_y = row_y(0, 1);
-        let mut curve = |x: usize, from: usize, to: usize| {
-            let (middle, end) = (x + CURVE / 2, x + CURVE);
-            let (from, to) = (from + CARD_HEIGHT / 2, to + CARD_HEIGHT / 2);
-            layout.trunks += &format!("M{x} {from}C{middle} {from} {middle} {to} {end} {to}");
+impl Cluster {
+    /// Describes a peer or a datacenter, or the local cluster if `name` is empty.
+    pub(super) fn new(context: &RenderContext<'_>, name: &str) -> Self {
+        let peer = context.data.peer(name);
+        let (name, detail) = match name {
+            "" => (&**context.local_name(), "This cluster"),
+            _ => (name, if peer.is_some() { "peer" } else { "Remote cluster" }),
         };
-        let mut nodes = Vec::new();
-        for (row, spoke) in hub.inbound.iter().enumerate() {
-            let y = row_y(row, hub.inbound.len());
-            curve(CARD_WIDTH + STUB, y, hub_y);
-            nodes.push(Node::spoke(&format!("{id}-in"), spoke, (0, y), Stub::RightOfCard));
-        }
-        nodes.push(Node::card(id.clone(), &hub.card, (hub_x, hub_y)));
-        for (row, spoke) in hub.outbound.iter().enumerate() {
-            let y = row_y(row, hub.outbound.len());
-            curve(hub_x + CARD_WIDTH, hub_y, y);
-            nodes.push(Node::spoke(&format!("{id}-out"), spoke, (outbound_x, y), Stub::LeftOfCard));
-        }
-        layout.nodes.append(&mut nodes);
-        layout.height = top + (rows - 1) * ROW_HEIGHT + CARD_HEIGHT;
-        top = layout.height + HUB_GAP;
-    }
-    layout
-}
-
-fn narrow(id: &str, hubs: &[Hub]) -> Layout {
-    let x = RAIL + STUB;
-    let mut layout = Layout { name: "narrow", width: x + CARD_WIDTH, ..Layout::default() };
-    let mut y = 0;
-    for hub in hubs {
-        let id = format!("{id}-narrow-{}", hub.card.key);
-        let first = y + CARD_HEIGHT / 2;
-        for spoke in &hub.inbound {
-            let stub = Stub::LeftOfCardReversed;
-            layout.nodes.push(Node::spoke(&format!("{id}-in"), spoke, (x, y), stub));
-            y += ROW_HEIGHT;
-        }
-        layout.nodes.push(Node::card(id.clone(), &hub.card, (0, y)));
-        for spoke in &hub.outbound {
-            y += ROW_HEIGHT;
-            layout.nodes.push(Node::spoke(&format!("{id}-out"), spoke, (x, y), Stub::LeftOfCard));
-        }
-        // The hub's card covers the middle of the rail.
-        layout.trunks += &format!("M{RAIL} {first}V{}", y + CARD_HEIGHT / 2);
-        layout.height = y + CARD_HEIGHT;
-        y = layout.height + HUB_GAP;
-    }
-    layout
-}
-
-impl Node {
-    fn card(id: String, card: &Card, (x, y): (usize, usize)) -> Self {
-        let status = card.status();
-        let parts = [card.title.as_str(), status.as_str(), card.detail.as_str()];
-        let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
         Self {
-            id,
-            x,
-            y,
-            href: card.href.clone(),
-            tooltip: parts.join(", "),
-            title: shortened(&card.title, TITLE_CHARS),
-            icon: card.mark.map_or("more", |mark| mark.icon),
-            tone: card.mark.map_or("", |mark| mark.tone.as_str()),
-            status: shortened(&status, LINE_CHARS - 3),
-            detail: shortened(&card.detail, LINE_CHARS),
-            edge: None,
+            name: name.to_owned(),
+            href: peer.map(|peer| context.peer_url(&peer.name, Tab::Overview)).unwrap_or_default(),
+            mark: peer.map(Badge::peer),
+            detail: detail.to_owned(),
+        }
+    }
+}
+
+/// A service as a box.
+#[derive(Clone, Debug, Template)]
+#[template(path = "graph_card.html")]
+struct Card<'a> {
+    label: &'a PartyLabel,
+    name: String,
+    detail: String,
+}
+
+impl HtmlSafe for Card<'_> {}
+
+impl<'a> Card<'a> {
+    fn new(label: &'a PartyLabel) -> Self {
+        let count = label.count.trim_end_matches(" healthy");
+        let detail = match label.kind.as_str() {
+            "" => count,
+            "connect proxy" => "sidecar",
+            _ => "gateway",
+        };
+        Self { label, name: shortened(&label.name, NAME_CHARS), detail: detail.to_owned() }
+    }
+}
+
+/// A card of the middle column.
+#[derive(Clone, Debug)]
+struct Hub<'a> {
+    id: String,
+    card: Card<'a>,
+    is_tall: bool,
+    /// Position of the card's center.
+    y: usize,
+}
+
+#[derive(Clone, Debug)]
+struct Side<'a> {
+    title: &'static str,
+    is_outbound: bool,
+    groups: Vec<Group<'a>>,
+    /// Number of calls in each state that are not drawn, worst first.
+    omitted: Vec<(Badge, usize)>,
+}
+
+#[derive(Clone, Debug)]
+struct Group<'a> {
+    id: String,
+    cluster: Cluster,
+    spokes: Vec<Spoke<'a>>,
+}
+
+/// A card of an outer column, with its edges.
+#[derive(Clone, Debug)]
+struct Spoke<'a> {
+    id: String,
+    card: Card<'a>,
+    edges: Vec<Edge<'a>>,
+}
+
+#[derive(Clone, Debug)]
+struct Edge<'a> {
+    call: &'a CallRow,
+    /// The service in the middle column.
+    near: &'a PartyLabel,
+    /// Positions of the slot's center, and of the end at the middle card.
+    y: usize,
+    hub_y: usize,
+}
+
+impl Edge<'_> {
+    /// Returns the end at the middle card, relative to the top of the slot.
+    fn end(&self) -> isize {
+        (self.hub_y + SLOT / 2).cast_signed() - self.y.cast_signed()
+    }
+
+    /// Returns the path in a box that is 100 wide and has the slot's height.
+    fn path(&self, is_outbound: &bool) -> String {
+        let (slot, hub) = (SLOT / 2, self.end());
+        match is_outbound {
+            true => format!("M0 {hub}C26 {hub} 18 {slot} 44 {slot}H100"),
+            false => format!("M0 {slot}H56C82 {slot} 74 {hub} 100 {hub}"),
+        }
+    }
+}
+
+impl<'a> Graph<'a> {
+    /// Draws the calls into and out of the middle column, each sorted worst first. `focus` is in
+    /// that column even if it has no call.
+    pub(super) fn new(
+        context: &RenderContext<'_>,
+        label: String,
+        middle: Cluster,
+        focus: Option<&'a PartyLabel>,
+        [inbound, outbound]: [(&'static str, &[&'a CallRow]); 2],
+    ) -> Self {
+        let mut sides = [Side::new(context, inbound, false), Side::new(context, outbound, true)];
+        let hubs = arrange(&mut sides, focus);
+        Self { label, middle, hubs, sides, legend: LEGEND }
+    }
+}
+
+/// Counts calls by state, worst first.
+pub(super) fn tally<'r>(calls: impl IntoIterator<Item = &'r CallRow>) -> Vec<(Badge, usize)> {
+    let mut counts = BTreeMap::new();
+    for call in calls {
+        counts.entry(rank(call.state)).or_insert((call.state, 0)).1 += 1;
+    }
+    counts.into_values().collect()
+}
+
+impl<'a> Side<'a> {
+    fn new(
+        context: &RenderContext<'_>,
+        (title, calls): (&'static str, &[&'a CallRow]),
+        is_outbound: bool,
+    ) -> Self {
+        let (drawn, omitted) = calls.split_at(calls.len().min(MAX_EDGES));
+        let side = if is_outbound { "out" } else { "in" };
+        let mut clusters: BTreeMap<&str, BTreeMap<String, Spoke<'a>>> = BTreeMap::new();
+        for &call in drawn {
+            let (near, far) = match is_outbound {
+                true => (&call.source, &call.destination),
+                false => (&call.destination, &call.source),
+            };
+            let id = element_id(side, &[&far.cluster, &far.key()]);
+            let spoke = || Spoke { id, card: Card::new(far), edges: Vec::new() };
+            let spoke =
+                clusters.entry(&far.cluster).or_default().entry(far.key()).or_insert_with(spoke);
+            spoke.edges.push(Edge { call, near, y: 0, hub_y: 0 });
+        }
+        let groups = clusters.into_iter().map(|(name, spokes)| Group {
+            id: element_id(side, &[name]),
+            cluster: Cluster::new(context, name),
+            spokes: spokes.into_values().collect(),
+        });
+        Self {
+            title,
+            is_outbound,
+            groups: groups.collect(),
+            omitted: tally(omitted.iter().copied()),
         }
     }
 
-    fn spoke(prefix: &str, spoke: &Spoke, position: (usize, usize), stub: Stub) -> Self {
-        let mut node = Self::card(format!("{prefix}-{}", spoke.card.key), &spoke.card, position);
-        node.tooltip = format!("{}. {}. {}", node.tooltip, spoke.label, spoke.note);
-        let middle = CARD_HEIGHT / 2;
-        node.edge = Some(Edge {
-            offset: match stub {
-                Stub::RightOfCard => format!("translate({CARD_WIDTH} {middle})"),
-                _ => format!("translate(-{STUB} {middle})"),
-            },
-            points_left: stub == Stub::LeftOfCardReversed,
-            tone: spoke.state.tone.as_str(),
-            label: spoke.label.clone(),
-            rate: spoke.rate.clone(),
-        });
-        node
+    fn height(&self) -> usize {
+        let spokes = self.groups.iter().flat_map(|group| &group.spokes);
+        let cards: usize = spokes.map(|spoke| spoke.edges.len() * SLOT + CARD_MARGIN).sum();
+        let boxes = self.groups.len() * (GROUP_HEADER + GROUP_FOOTER + GROUP_GAP);
+        (cards + boxes).saturating_sub(GROUP_GAP)
     }
+
+    /// Returns the edges from top to bottom.
+    fn edges(&mut self) -> impl Iterator<Item = &mut Edge<'a>> {
+        let spokes = self.groups.iter_mut().flat_map(|group| &mut group.spokes);
+        spokes.flat_map(|spoke| &mut spoke.edges)
+    }
+
+    /// Positions the slots of a column that is centered in `height`.
+    fn place(&mut self, height: usize) {
+        let mut y = (height - self.height()) / 2;
+        for group in &mut self.groups {
+            y += GROUP_HEADER;
+            for spoke in &mut group.spokes {
+                for edge in &mut spoke.edges {
+                    edge.y = y + (CARD_MARGIN + SLOT) / 2;
+                    y += SLOT;
+                }
+                y += CARD_MARGIN;
+            }
+            y += GROUP_FOOTER + GROUP_GAP;
+        }
+    }
+}
+
+fn mean(values: impl IntoIterator<Item = usize>) -> usize {
+    let (sum, count) = values.into_iter().fold((0, 0), |(sum, count), it| (sum + it, count + 1));
+    sum.checked_div(count).unwrap_or(0)
+}
+
+/// Builds the middle column and positions everything. To avoid crossings, each card moves to the
+/// mean position of its neighbors. The order does not depend on health, so cards stay in place.
+fn arrange<'a>(sides: &mut [Side<'a>; 2], focus: Option<&'a PartyLabel>) -> Vec<Hub<'a>> {
+    let outer_height = sides.iter().map(Side::height).max().unwrap_or(0);
+    let mut neighbors: BTreeMap<String, (&PartyLabel, [Vec<usize>; 2])> = BTreeMap::new();
+    neighbors.extend(focus.map(|focus| (focus.key(), (focus, Default::default()))));
+    for side in sides.iter_mut() {
+        side.place(outer_height);
+        let is_outbound = side.is_outbound;
+        for edge in side.edges() {
+            let entry = neighbors.entry(edge.near.key());
+            let (_, [inbound, outbound]) = entry.or_insert((edge.near, Default::default()));
+            if is_outbound { outbound } else { inbound }.push(edge.y);
+        }
+    }
+    let hubs = neighbors.into_iter().map(|(key, (label, ends))| Hub {
+        id: element_id("hub", &[&key]),
+        card: Card::new(label),
+        is_tall: ends.iter().any(|ends| ends.len() > FEW_EDGES),
+        y: mean(ends.concat()),
+    });
+    let mut hubs: Vec<Hub<'a>> = hubs.collect();
+    hubs.sort_by_key(|hub| hub.y);
+    let height = place_hubs(&mut hubs, outer_height);
+    let centers: BTreeMap<String, usize> =
+        hubs.iter().map(|hub| (hub.card.label.key(), hub.y)).collect();
+    for side in sides {
+        for edge in side.edges() {
+            edge.hub_y = centers.get(&edge.near.key()).copied().unwrap_or(0);
+        }
+        for group in &mut side.groups {
+            group.spokes.iter_mut().for_each(|spoke| spoke.edges.sort_by_key(|edge| edge.hub_y));
+            group.spokes.sort_by_key(|spoke| mean(spoke.edges.iter().map(|edge| edge.hub_y)));
+        }
+        side.place(height);
+        for center in centers.values() {
+            let ends: Vec<_> = side.edges().filter(|edge| edge.hub_y == *center).collect();
+            let top = center - ends.len().saturating_sub(1) * PITCH / 2;
+            ends.into_iter().enumerate().for_each(|(at, edge)| edge.hub_y = top + at * PITCH);
+        }
+    }
+    hubs
+}
+
+/// Positions the middle cards, and returns the graph's height. The box of a single card is
+/// centered; several cards share the whole height.
+fn place_hubs(hubs: &mut [Hub<'_>], outer_height: usize) -> usize {
+    let size = |hub: &Hub<'_>| CARD_MARGIN + if hub.is_tall { TALL_CARD } else { SLOT };
+    let needed = GROUP_HEADER + hubs.iter().map(size).sum::<usize>() + GROUP_FOOTER;
+    let (height, count) = (outer_height.max(needed), hubs.len());
+    let mut y = GROUP_HEADER;
+    for (position, hub) in hubs.iter_mut().enumerate() {
+        hub.y = y + size(hub) / 2 + (height - needed) * (2 * position + 1) / (2 * count);
+        y += size(hub);
+    }
+    height
 }
 
 /// Replaces the middle of a long text with an ellipsis, because similar names tend to differ at
@@ -306,69 +331,12 @@ fn shortened(text: &str, limit: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-
-    fn card(name: &str) -> Card {
-        let (key, title) = (name.to_owned(), name.to_owned());
-        let (href, count, detail) = (String::new(), String::new(), String::new());
-        Card { key, title, href, mark: None, count, detail }
-    }
-
-    fn hub(name: &str, inbound: usize, outbound: usize) -> Hub {
-        let spoke = |index: usize| Spoke {
-            card: card(&index.to_string()),
-            state: Badge::small(Tone::Bad, "critical", "Broken"),
-            label: String::new(),
-            note: String::new(),
-            rate: String::new(),
-        };
-        Hub {
-            card: card(name),
-            inbound: (0..inbound).map(spoke).collect(),
-            outbound: (0..outbound).map(spoke).collect(),
-        }
-    }
-
-    #[test]
-    fn last_card_stands_for_the_omitted_ones_with_their_state() {
-        let limited = hub("a", 2_000, 5).limited(5, "#calls");
-        assert_eq!((limited.inbound.len(), limited.outbound.len()), (5, 5));
-        let last = &limited.inbound[4].card;
-        assert_eq!((&*last.title, &*last.count), ("1996 more", "1996 broken"));
-        assert_eq!(limited.outbound[4].card.title, "4");
-    }
 
     #[test]
     fn long_names_keep_both_ends() {
         assert_eq!(shortened("payments-eu-west-0042", 11), "payme…-0042");
         assert_eq!(shortened("注文注文注文注文", 9), "注文…注文");
         assert_eq!(shortened("web", 11), "web");
-    }
-
-    proptest! {
-        #[test]
-        fn cards_are_inside_the_picture_and_never_overlap(
-            sizes in prop::collection::vec((0..6_usize, 0..6_usize), 1..4),
-        ) {
-            let hubs: Vec<Hub> = sizes
-                .iter()
-                .enumerate()
-                .map(|(index, (inbound, outbound))| hub(&format!("h{index}"), *inbound, *outbound))
-                .collect();
-            for layout in Graph::new("g", String::new(), &hubs).layouts {
-                for (index, a) in layout.nodes.iter().enumerate() {
-                    prop_assert!(a.x + CARD_WIDTH <= layout.width);
-                    prop_assert!(a.y + CARD_HEIGHT <= layout.height);
-                    for b in &layout.nodes[..index] {
-                        prop_assert_ne!(&a.id, &b.id);
-                        let is_apart =
-                            a.x.abs_diff(b.x) >= CARD_WIDTH || a.y.abs_diff(b.y) >= CARD_HEIGHT;
-                        prop_assert!(is_apart);
-                    }
-                }
-            }
-        }
     }
 }

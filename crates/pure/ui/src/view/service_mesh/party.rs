@@ -19,6 +19,8 @@ pub(super) const UNKNOWN: Badge = Badge::small(Tone::None, "unknown", "Unknown")
 )]
 pub(super) struct PartyLabel {
     pub(super) name: String,
+    /// Such as `ingress gateway`; empty for a typical service.
+    pub(super) kind: String,
     /// The peer or datacenter; empty for the local cluster.
     pub(super) cluster: String,
     /// URL of the service's topology; empty if it has no page.
@@ -41,6 +43,7 @@ impl PartyLabel {
         let has_page = matches!(party.presence, Presence::Known { .. });
         Self {
             name: name(context, service),
+            kind: party.kind.replace('-', " "),
             cluster: format!("{}{}", service.peer, service.datacenter),
             href: if has_page { url(context, service) } else { String::new() },
             presence,
@@ -53,6 +56,15 @@ impl PartyLabel {
                 _ => String::new(),
             },
         }
+    }
+
+    /// Returns the name under which a service is unique in its cluster.
+    pub(super) fn key(&self) -> String {
+        self.name.to_lowercase()
+    }
+
+    pub(super) fn is(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && self.key() == other.key()
     }
 }
 
@@ -68,7 +80,9 @@ pub(super) const fn presence_badge(presence: Presence) -> Badge {
 fn name(context: &RenderContext<'_>, service: &ServiceRef) -> String {
     let ServiceRef { partition, namespace, name, .. } = service;
     let here = &context.data.page.location.tenancy;
-    if service.is_query {
+    if service.is_hidden() {
+        "Services hidden by ACLs".to_owned()
+    } else if service.is_query {
         format!("{name} (prepared query)")
     } else if *partition != here.partition {
         format!("{partition}/{namespace}/{name}")

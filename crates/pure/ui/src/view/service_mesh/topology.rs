@@ -1,22 +1,20 @@
 //! The topology tab of a service.
 
-use askama::Template;
+use askama::{Template, filters::Safe};
 
 use super::{
-    call::{CallRow, CallTable, RatesNote, rank, rate_selector},
-    graph::{Card, Graph, Hub, Spoke},
+    call::{CallRow, CallTable, RatesNote, filter, rate_selector},
+    graph::{Cluster, Graph, MAX_EDGES},
     party::PartyLabel,
 };
 use crate::{
     command::Commands,
     context::RenderContext,
     data::ServiceTopology,
+    page::MeshPage,
     url::encode_segment,
-    view::{ICONS, footer::ListFooter, service_header::ServiceHeader},
+    view::{ICONS, bar::FilterBar, footer::ListFooter, service_header::ServiceHeader},
 };
-
-/// Maximum number of cards on each side of the service.
-const MAX_ROWS: usize = 10;
 
 #[derive(Template)]
 #[template(path = "service_topology.html")]
@@ -25,10 +23,12 @@ pub(super) struct View<'a> {
     icons: &'static str,
     data: &'a ServiceTopology,
     header: ServiceHeader,
-    is_empty: bool,
+    /// The filters, if the graph cannot draw every call or a filter is set.
+    bar: Option<FilterBar>,
+    has_matches: bool,
     /// Selector of the metrics of the traffic that reaches the application; empty for none.
     inbound_rate: String,
-    graph: Graph,
+    graph: Safe<String>,
     rates: RatesNote,
     table: CallTable,
     footer: ListFooter,
@@ -38,33 +38,37 @@ pub(super) struct View<'a> {
 impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, data: &'a ServiceTopology) -> Self {
         let (service, label) = (&data.party.service, PartyLabel::new(context, &data.party));
-        let mut rows = CallRow::sorted(context, &data.downstreams);
-        let upstreams = CallRow::sorted(context, &data.upstreams);
-        let card = Card::service(&label, &data.party.kind.replace('-', " "));
-        let hub = Hub {
-            card: Card { href: String::new(), ..card },
-            inbound: rows.iter().map(|row| Spoke::call(row, &row.source)).collect(),
-            outbound: upstreams.iter().map(|row| Spoke::call(row, &row.destination)).collect(),
-        };
-        rows.extend(upstreams);
-        rows.sort_by_key(|row| rank(row.state));
+        let mut rows = CallRow::sorted(context, data.downstreams.iter().chain(&data.upstreams));
+        let list = &context.data.page.list;
+        let is_crowded = data.downstreams.len().max(data.upstreams.len()) > MAX_EDGES;
+        let needs_bar = is_crowded || !list.text.is_empty() || !list.status.is_empty();
+        let path = MeshPage::ServiceTopology { name: service.name.clone() }.path();
+        // The bar's links lead to local pages.
+        let bar = (needs_bar && service.peer.is_empty()).then(|| filter(context, &path, &mut rows));
+        let (inbound, outbound): (Vec<&CallRow>, Vec<&CallRow>) =
+            rows.iter().partition(|row| row.destination.is(&label));
         let subject = format!("Downstreams and upstreams of {}", service.name);
+        let graph = Graph::new(
+            context,
+            subject.clone(),
+            Cluster::new(context, &label.cluster),
+            Some(&label),
+            [("Downstreams", &inbound), ("Upstreams", &outbound)],
+        );
+        let graph = Safe(graph.to_string());
         let has_application = service.peer.is_empty() && data.party.kind.is_empty();
         Self {
             context,
             icons: ICONS,
             data,
             header: ServiceHeader::new(context, &service.name, label.mark),
-            is_empty: rows.is_empty(),
+            bar,
+            has_matches: !rows.is_empty(),
             inbound_rate: match has_application {
                 true => rate_selector(context, service, None),
                 false => String::new(),
             },
-            graph: Graph::new(
-                "graph",
-                format!("{subject}. The table of calls has the same facts."),
-                &[hub.limited(MAX_ROWS, "#calls")],
-            ),
+            graph,
             rates: RatesNote::new(context),
             footer: ListFooter::paginate(context, &mut rows),
             table: CallTable::new(context, subject, rows),
