@@ -77,6 +77,7 @@ impl Browser {
             .current_dir(project::root());
         node.env("CLUSTER_01", first).env("CLUSTER_02", second).env("CHROMIUM", &self.chromium);
         node.env("CLUSTER_03", third).env("CLUSTER_03_TOKEN", MANAGEMENT_TOKEN);
+        node.env("CONSUL_BINARY", consul);
         let outcome = run(&mut node);
         if outcome.is_err() {
             drop(scratch.keep_dir());

@@ -15,10 +15,15 @@ pub(crate) fn run() -> Result<(), String> {
     browser.run("test.js", &[], &binary::path(Build::Plain)?)
 }
 
-/// Captures the README screenshot, or screenshots of all pages if a directory is given.
+/// Captures the README's screenshots, or screenshots of all pages if a directory is given.
 pub(crate) fn screenshot(arguments: &[String]) -> Result<(), String> {
     if arguments.len() > 1 || arguments.iter().any(|argument| argument.starts_with('-')) {
         return Err("usage: cargo xtask screenshot [FOLDER]".to_owned());
     }
-    prepare()?.run("screenshot.js", arguments, &binary::path(Build::Plain)?)
+    let (browser, consul) = (prepare()?, binary::path(Build::Plain)?);
+    browser.run("screenshot.js", arguments, &consul)?;
+    if arguments.is_empty() {
+        browser.run("screenshot_topology.js", &[], &consul)?;
+    }
+    Ok(())
 }

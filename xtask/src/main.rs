@@ -42,7 +42,7 @@ Usage: cargo xtask <command>
   browser      Test the web UI of two clusters in a real browser (part of test)
   clients      Test Go, Python and JavaScript clients, Prometheus and HAProxy (part of test)
   screenshot [FOLDER]
-               Capture the README screenshot, or all pages into FOLDER
+               Capture the README's screenshots, or all pages into FOLDER
   storm [--peered] [--rounds=200] [--seed=N]
                Repeatedly kill -9 a server under writes and check that no acknowledged write is lost.
                With --peered, kill two peered servers during a full sync and check that they converge
