@@ -98,7 +98,7 @@ export function setStatus(word) {
   const at = lastEventAt + now() - Date.now();
   fresh.dataset.tone = word === "Live" ? "ok" : word === "As of" ? "warn" : "";
   find("use", fresh)?.setAttribute("href", word === "Live" ? "#i-passing" : word === "As of" ? "#i-warning" : "#i-unknown");
-  setText(/** @type {HTMLElement} */ (find("[data-word]", fresh)), word === "Live" ? "Live," : word);
+  setText(/** @type {HTMLElement} */ (find("[data-word]", fresh)), word);
   showTime(find("time", fresh), at);
   if (offlineBanner) {
     offlineBanner.hidden = word !== "As of";

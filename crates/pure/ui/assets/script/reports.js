@@ -8,6 +8,10 @@ import { authFetch } from "./session.js";
 
 /** Minimum time between two automatic runs of one report, in milliseconds. */
 const MIN_REPORT_INTERVAL = 2000;
+/** Time after which a run withdraws the previous result, in milliseconds. */
+const REPORT_OVERDUE_AFTER = 10_000;
+/** Time after which a run is abandoned, in milliseconds. The server traces a call for 45 s. */
+const REPORT_TIMEOUT = 60_000;
 
 /**
  * The last run of each panel. `endedAt` is `Infinity` while it is in progress.
@@ -22,19 +26,24 @@ export async function runReport(panel) {
   const run = { version: panel.dataset.version, endedAt: Infinity };
   reportRuns.set(panel, run);
   result.ariaBusy = "true";
+  // An old result must not pass for the current state.
+  const withdraw = (/** @type {string} */ reason) => {
+    result.hidden = true;
+    showError(panel, `Unknown. ${reason}`);
+  };
+  const overdue = setTimeout(withdraw, REPORT_OVERDUE_AFTER, "The checks have not finished yet.");
   try {
-    const response = await authFetch(panel.dataset.report ?? "");
+    const response = await authFetch(panel.dataset.report ?? "", { signal: AbortSignal.timeout(REPORT_TIMEOUT) });
     const fresh = parseHtml(await response.text()).getElementById(result.id);
-    if (!fresh) throw new Error(`the server returned ${response.status}`);
+    if (!fresh || !find(".checked", fresh)) throw new Error(`the server returned ${response.status}`);
     if (!panel.isConnected) return;
     showError(panel, "");
-    result.hidden = false;
     replace(fresh);
   } catch (error) {
-    // An old result must not pass for the current state.
-    result.hidden = true;
-    showError(panel, `Unknown. The checks could not run: ${error instanceof Error ? error.message : error}`);
+    const isFromServer = error instanceof Error && error.name === "Error";
+    withdraw(`The checks could not run: ${isFromServer ? error.message : "the server did not respond"}.`);
   } finally {
+    clearTimeout(overdue);
     result.ariaBusy = null;
     run.endedAt = Date.now();
   }
@@ -45,7 +54,7 @@ export function runDueReports() {
   for (const panel of all("[data-report]")) {
     const last = reportRuns.get(panel);
     const interval = last?.version === panel.dataset.version ? Number(panel.dataset.interval) * 1000 : MIN_REPORT_INTERVAL;
-    const isDue = last && interval > 0 && Date.now() - last.endedAt >= interval;
+    const isDue = last && Date.now() - last.endedAt >= interval;
     if (!last || (isDue && !document.hidden && !updatesArePaused())) runReport(panel);
   }
 }

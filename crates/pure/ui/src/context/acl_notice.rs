@@ -3,7 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 
 use super::RenderContext;
-use crate::shell::UserIdentity;
+use crate::{page::PageKind, shell::UserIdentity};
 
 /// A notice about missing permissions or filtered results, with a login link.
 #[derive(Clone, Debug, Template)]
@@ -25,6 +25,10 @@ impl AclNotice {
     pub(super) fn new(context: &RenderContext<'_>) -> Self {
         let permissions = &context.data.permissions;
         let has_token = matches!(context.shell.visitor, UserIdentity::Authenticated { .. });
+        let subject = match context.data.page.topic {
+            PageKind::Overview | PageKind::Search { .. } => "Parts of this page need",
+            _ => "This page needs",
+        };
         let (headline, detail) = match permissions.missing_reads.as_slice() {
             _ if context.shell.visitor == UserIdentity::InvalidToken => (
                 "Your token is no longer valid.".to_owned(),
@@ -37,11 +41,11 @@ impl AclNotice {
             ),
             [] => ("You are not logged in.".to_owned(), "Some results may not be shown."),
             missing_reads if has_token => (
-                format!("This page needs {}.", missing_reads.join(" and ")),
+                format!("{subject} {}.", missing_reads.join(" and ")),
                 "Your token does not grant this access.",
             ),
             missing_reads => (
-                format!("This page needs {}.", missing_reads.join(" and ")),
+                format!("{subject} {}.", missing_reads.join(" and ")),
                 "Log in with a token that grants this access.",
             ),
         };

@@ -15,9 +15,8 @@ const MAX_SUGGESTIONS: usize = 500;
 /// Service names for the form's autocompletion.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CallChoices {
-    pub sources: Vec<Str>,
     /// Local and imported services.
-    pub destinations: Vec<Str>,
+    pub names: Vec<Str>,
 }
 
 impl CallChoices {
@@ -27,10 +26,7 @@ impl CallChoices {
         let imported = peers
             .iter()
             .flat_map(|peer| service_names(reader, location, Scope::peer(partition, &peer.name)));
-        let all: BTreeSet<Str> = local.iter().cloned().chain(imported).collect();
-        Self {
-            sources: local.into_iter().take(MAX_SUGGESTIONS).collect(),
-            destinations: all.into_iter().take(MAX_SUGGESTIONS).collect(),
-        }
+        let all: BTreeSet<Str> = local.into_iter().chain(imported).collect();
+        Self { names: all.into_iter().take(MAX_SUGGESTIONS).collect() }
     }
 }

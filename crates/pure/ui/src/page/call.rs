@@ -5,16 +5,20 @@ use serde::{Deserialize, Serialize};
 
 use crate::url;
 
-/// The call to check. The source is in the page's partition and namespace.
+/// The call to check. The source is in the page's partition, or in one of its peers.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct CallDraft {
     pub source: Str,
+    /// The source's peer; empty if local.
+    pub source_peer: Str,
+    /// The source's namespace; empty for the page's.
+    pub source_namespace: Str,
     pub destination: Str,
     /// The destination's peer; empty if local.
     pub peer: Str,
-    /// The destination's namespace; empty for the source's.
+    /// The destination's namespace; empty for the page's.
     pub namespace: Str,
-    /// The destination's partition; empty for the source's.
+    /// The destination's partition; empty for the page's.
     pub partition: Str,
 }
 
@@ -23,6 +27,8 @@ impl CallDraft {
         let value = |key: &str| Str::from(value(key).trim());
         Self {
             source: value("source"),
+            source_peer: value("source-peer"),
+            source_namespace: value("source-ns"),
             destination: value("destination"),
             peer: value("destination-peer"),
             namespace: value("destination-ns"),
@@ -39,6 +45,8 @@ impl CallDraft {
     pub(crate) fn query(&self) -> String {
         let fields = [
             ("source", &self.source),
+            ("source-peer", &self.source_peer),
+            ("source-ns", &self.source_namespace),
             ("destination", &self.destination),
             ("destination-peer", &self.peer),
             ("destination-ns", &self.namespace),

@@ -24,6 +24,9 @@ pub struct ListOptions {
     /// Number of pages to skip. The query parameter `page` counts from 1.
     #[serde(default)]
     pub page: usize,
+    /// Puts every row on one page (query parameter `all`). No link sets it, because it is slow.
+    #[serde(default)]
+    pub shows_all: bool,
 }
 
 /// Sort order of a list.
@@ -48,6 +51,7 @@ impl ListOptions {
                 "peer" => list.peer = value.as_str().into(),
                 "sort" if value.to_ascii_lowercase().starts_with("name") => list.sort = Sort::Name,
                 "page" => list.page = value.parse::<usize>().unwrap_or(1).saturating_sub(1),
+                "all" => list.shows_all = true,
                 _ => {}
             }
         }
@@ -68,6 +72,7 @@ impl ListOptions {
             ("peer", &*self.peer),
             ("sort", sort),
             ("page", page.as_str()),
+            ("all", if self.shows_all { "1" } else { "" }),
         ];
         let mut query = String::new();
         for (name, value) in pairs.into_iter().filter(|(_, value)| !value.is_empty()) {
@@ -106,6 +111,9 @@ impl ListOptions {
     /// Returns the indexes of the selected page in a list of `total` rows. A page beyond the end
     /// selects the last one, because an open list can shrink.
     pub(crate) fn visible_rows(&self, total: usize) -> Range<usize> {
+        if self.shows_all {
+            return 0..total;
+        }
         let start = self.page.min(total.saturating_sub(1) / PAGE_SIZE) * PAGE_SIZE;
         start..total.min(start + PAGE_SIZE)
     }
@@ -121,7 +129,7 @@ mod tests {
 
     #[test]
     fn list_options_round_trip_through_query() {
-        let query = "?filter=a%20b&status=critical&peer=east&sort=name&page=3";
+        let query = "?filter=a%20b&status=critical&peer=east&sort=name&page=3&all=1";
         assert_eq!(read(&query[1..]).query(), query);
         assert_eq!(read("sort=Name%3Aasc&filter=").query(), "?sort=name");
         assert_eq!(ListOptions::default().query(), "");
@@ -134,7 +142,8 @@ mod tests {
         assert_eq!(read("page=9").visible_rows(250), 200..250);
         assert_eq!(read("page=9").visible_rows(200), 100..200);
         assert_eq!(read(&format!("page={}", usize::MAX)).visible_rows(1), 0..1);
-        for query in ["page=0", "page=-1", "page=x", "all=1"] {
+        assert_eq!(read("all=1&page=2").visible_rows(250), 0..250);
+        for query in ["page=0", "page=-1", "page=x"] {
             assert_eq!(read(query).visible_rows(250), 0..100, "{query}");
         }
     }

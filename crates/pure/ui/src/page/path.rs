@@ -72,6 +72,7 @@ mod tests {
             "dc1/peers?filter=a%20b&status=failing",
             "dc1/overview",
             "dc1/call?source=a%26b&destination=api&destination-peer=east&destination-ns=team",
+            "dc1/call?source=web&source-peer=east&source-ns=team&destination=api",
             "dc1/search?filter=10.1&status=node&page=2",
             "dc1/settings",
             "_lab/dc1/peers/east",

@@ -1,7 +1,7 @@
 //! The "Can A call B?" page: a form, and the hops of the call that it names.
 
 use askama::Template;
-use model::Str;
+use model::{Str, tenancy::DEFAULT};
 use syntax::shell::quoted;
 
 use super::{ICONS, panel::ReportPanel};
@@ -17,7 +17,8 @@ pub(super) struct View<'a> {
     icons: &'static str,
     draft: &'a CallDraft,
     choices: &'a CallChoices,
-    peers: Vec<PeerChoice<'a>>,
+    source_peers: Vec<PeerChoice<'a>>,
+    destination_peers: Vec<PeerChoice<'a>>,
     has_namespaces: bool,
     has_partitions: bool,
     result: Option<ReportPanel>,
@@ -35,21 +36,17 @@ impl<'a> View<'a> {
         choices: &'a CallChoices,
         draft: &'a CallDraft,
     ) -> Self {
-        let mut names: Vec<&Str> = context.data.peers.iter().map(|peer| &peer.name).collect();
-        // The form must show the call that was checked, also if its peer is unknown or hidden.
-        if !draft.peer.is_empty() && context.data.peer(&draft.peer).is_none() {
-            names.push(&draft.peer);
-        }
-        let choice =
-            |name: &'a Str| PeerChoice { name, is_chosen: name.eq_ignore_ascii_case(&draft.peer) };
         let tenancies = &context.data.tenancies;
         Self {
             context,
             icons: ICONS,
             draft,
             choices,
-            peers: names.into_iter().map(choice).collect(),
-            has_namespaces: tenancies.namespaces.len() > 1 || !draft.namespace.is_empty(),
+            source_peers: peer_choices(context, &draft.source_peer),
+            destination_peers: peer_choices(context, &draft.peer),
+            has_namespaces: tenancies.namespaces.len() > 1
+                || !draft.namespace.is_empty()
+                || !draft.source_namespace.is_empty(),
             has_partitions: tenancies.partitions.len() > 1 || !draft.partition.is_empty(),
             result: draft.is_complete().then(|| ReportPanel::new(context, ReportKind::Call)),
             commands: match draft.is_complete() {
@@ -60,20 +57,39 @@ impl<'a> View<'a> {
     }
 }
 
+fn peer_choices<'a>(context: &'a RenderContext<'a>, chosen: &'a Str) -> Vec<PeerChoice<'a>> {
+    let mut names: Vec<&Str> = context.data.peers.iter().map(|peer| &peer.name).collect();
+    // The form must show the call that was checked, also if its peer is unknown or hidden.
+    if !chosen.is_empty() && context.data.peer(chosen).is_none() {
+        names.push(chosen);
+    }
+    let choice = |name: &'a Str| PeerChoice { name, is_chosen: name.eq_ignore_ascii_case(chosen) };
+    names.into_iter().map(choice).collect()
+}
+
 /// Formats the equivalent command, with names in the form that `consul intention` also takes.
 fn command(context: &RenderContext<'_>, draft: &CallDraft) -> String {
-    let own = &context.data.page.location.tenancy;
-    let namespace = if draft.namespace.is_empty() { &own.namespace } else { &draft.namespace };
-    let service = &draft.destination;
-    let destination = match (&*draft.peer, &*draft.partition, &*draft.namespace) {
-        ("", "", "") => service.to_string(),
-        ("", "", _) => format!("{namespace}/{service}"),
-        ("", partition, _) => format!("{partition}/{namespace}/{service}"),
-        (peer, _, "") => format!("peer:{peer}/{service}"),
-        (peer, ..) => format!("peer:{peer}/{namespace}/{service}"),
+    let own = &context.data.page.location.tenancy.namespace;
+    // The command's default namespace depends on the form of each name, so all or none have one.
+    let has_namespaces = &**own != DEFAULT
+        || [&draft.source_namespace, &draft.namespace, &draft.partition]
+            .iter()
+            .any(|name| !name.is_empty());
+    let qualified = |peer: &str, partition: &str, namespace: &str, service: &str| {
+        let namespace = if namespace.is_empty() { &**own } else { namespace };
+        let name =
+            if has_namespaces { format!("{namespace}/{service}") } else { service.to_owned() };
+        match (peer, partition) {
+            ("", "") => name,
+            ("", _) => format!("{partition}/{name}"),
+            _ => format!("peer:{peer}/{name}"),
+        }
     };
+    let source = qualified(&draft.source_peer, "", &draft.source_namespace, &draft.source);
+    let destination =
+        qualified(&draft.peer, &draft.partition, &draft.namespace, &draft.destination);
     // A name that starts with a dash would be read as a flag.
-    let end_of_flags = if draft.source.starts_with('-') { " --" } else { "" };
-    let (flags, source) = (context.flags(), quoted(&draft.source));
+    let end_of_flags = if source.starts_with('-') { " --" } else { "" };
+    let (flags, source) = (context.partition_flag(), quoted(&source));
     format!("consul troubleshoot call{flags}{end_of_flags} {source} {}", quoted(&destination))
 }

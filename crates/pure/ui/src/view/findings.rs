@@ -12,7 +12,7 @@ use crate::{
 /// Maximum number of findings on a page. The equivalent command prints all of them.
 const MAX_LISTED_FINDINGS: usize = 50;
 /// Maximum number of diagnosed peerings, which are shown above the list of peers.
-const MAX_LISTED_PEERINGS: usize = 8;
+const MAX_LISTED_PEERINGS: usize = 5;
 
 /// A conclusion, followed by the findings that lead to it.
 #[derive(Clone, Debug, Template)]
@@ -22,6 +22,8 @@ pub(super) struct FindingList {
     headline: String,
     rows: Vec<Row>,
     unlisted: usize,
+    /// Set if the rows are consecutive hops, which are drawn connected.
+    is_path: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -81,7 +83,7 @@ impl FindingList {
             Status::Unknown => "Nothing is known to be broken, but not every hop was checked.",
         };
         let rows = hops.iter().map(|hop| finding_row(context, hop)).collect();
-        Self::new(status, headline.to_owned(), rows)
+        Self { is_path: true, ..Self::new(status, headline.to_owned(), rows) }
     }
 
     /// Lists the peerings that need attention, most severe first.
@@ -103,7 +105,7 @@ impl FindingList {
     }
 
     fn new(status: Status, headline: String, rows: Vec<Row>) -> Self {
-        Self { mark: status_badge(status), headline, rows, unlisted: 0 }
+        Self { mark: status_badge(status), headline, rows, unlisted: 0, is_path: false }
             .truncated(MAX_LISTED_FINDINGS)
     }
 

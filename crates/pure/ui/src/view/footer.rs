@@ -25,7 +25,7 @@ impl ListFooter {
         let visible = context.data.page.list.visible_rows(total);
         rows.truncate(visible.end);
         rows.drain(..visible.start);
-        if total <= PAGE_SIZE {
+        if visible.len() == total {
             return Self::default();
         }
         let (current, last_page) = (visible.start / PAGE_SIZE, (total - 1) / PAGE_SIZE);

@@ -13,6 +13,10 @@ use crate::{
     report::ReportKind,
 };
 
+/// Width of the `viewBox` of a tile's bar.
+const BAR_LENGTH: usize = 1_000;
+const MIN_SEGMENT_LENGTH: usize = 20;
+
 #[derive(Template)]
 #[template(path = "overview.html")]
 pub(super) struct View<'a> {
@@ -40,6 +44,8 @@ struct Count {
     mark: Badge,
     count: usize,
     href: String,
+    /// Start and length of the count's segment in the tile's bar.
+    segment: (usize, usize),
 }
 
 impl<'a> View<'a> {
@@ -94,14 +100,20 @@ fn tile(
     let missing = &context.data.permissions.missing_reads;
     let is_missing = |permission: &&str| missing.iter().any(|name| &**name == *permission);
     counts.sort_by_key(|(mark, _)| mark.tone.sort_key());
+    let total: usize = counts.iter().map(|(_, count)| count).sum();
+    // One failure among thousands must still be visible.
+    let shared_length = BAR_LENGTH.saturating_sub(MIN_SEGMENT_LENGTH * counts.len());
+    let mut end = 0;
+    let with_segment = |(mark, count): (Badge, usize)| {
+        let (start, length) = (end, MIN_SEGMENT_LENGTH + shared_length * count / total.max(1));
+        end += length;
+        Count { href: href(mark.word), mark, count, segment: (start, length) }
+    };
     Tile {
         title,
         href: href(""),
-        total: counts.iter().map(|(_, count)| count).sum(),
+        total,
         missing_permission: permissions.iter().copied().find(is_missing).unwrap_or_default(),
-        counts: counts
-            .into_iter()
-            .map(|(mark, count)| Count { href: href(mark.word), mark, count })
-            .collect(),
+        counts: counts.into_iter().map(with_segment).collect(),
     }
 }

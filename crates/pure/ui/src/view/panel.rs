@@ -17,7 +17,7 @@ pub(super) struct ReportPanel {
     title: &'static str,
     /// URL of this page with the report in it.
     href: String,
-    /// Seconds between two runs of the checks; 0 to run them only on request.
+    /// Seconds between two runs of the checks.
     interval: u32,
     /// The login state and a digest of the data that the report depends on. A change reruns it.
     version: String,
@@ -34,7 +34,7 @@ impl ReportPanel {
             ReportKind::Servers => ("Servers", 3),
             ReportKind::Doctor => ("Cluster diagnosis", 30),
             ReportKind::Peerings => ("Peering diagnosis", 30),
-            ReportKind::Call => ("Result", 0),
+            ReportKind::Call => ("Result", 30),
         };
         let path = context.data.page.path();
         let separator = if path.contains('?') { '&' } else { '?' };

@@ -35,6 +35,7 @@ struct Row<'a> {
     cluster: ClusterLabel,
     mark: Badge,
     note: Note,
+    mesh_role: &'static str,
     exported_to: String,
     tags: String,
 }
@@ -85,5 +86,13 @@ fn row<'a>(context: &RenderContext<'_>, service: &'a ServiceRow) -> Row<'a> {
         count => format!("{count} peers"),
     };
     let (cluster, tags) = (ClusterLabel::new(context, &service.peer), joined(&service.tags));
-    Row { service, cluster, mark, note, exported_to, tags }
+    let mesh_role = match &*service.kind {
+        "mesh-gateway" => "Mesh gateway",
+        "ingress-gateway" => "Ingress gateway",
+        "terminating-gateway" => "Terminating gateway",
+        "api-gateway" => "API gateway",
+        _ if service.is_in_mesh => "Yes",
+        _ => "",
+    };
+    Row { service, cluster, mark, note, mesh_role, exported_to, tags }
 }

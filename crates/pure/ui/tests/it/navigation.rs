@@ -91,6 +91,8 @@ fn pages_cover_a_list_once_and_keep_its_filter() {
     assert!(second.contains(r#"page=3">Next"#), "{second}");
     assert_eq!(second.matches("page=2\"").count(), 0, "changing a filter starts at page 1");
     assert!(html(3).contains("disabled>Next"));
+    let all = sample.html("fra1/services?all=1");
+    assert!(rows(&all).len() == 230 && !all.contains(">Next"));
 }
 
 #[test]

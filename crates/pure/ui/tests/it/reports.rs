@@ -68,6 +68,8 @@ fn call_page_quotes_its_command_and_checks_only_a_complete_call() {
     let html = sample.html("fra1/call?source=a%20b&destination=c%3Bd&destination-peer=ams1");
     assert!(html.contains("call &#39;a b&#39; &#39;peer:ams1/c;d&#39;"), "{html}");
     assert!(html.contains("report=call"));
+    let html = sample.html("fra1/call?source=a&source-peer=ams1&source-ns=team&destination=b");
+    assert!(html.contains("call peer:ams1/team/a default/b"), "{html}");
     assert!(!sample.html("fra1/call?source=a").contains("report=call"));
 }
 

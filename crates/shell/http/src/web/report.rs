@@ -96,12 +96,18 @@ fn call_request(tenancy: &Tenancy, draft: &CallDraft) -> Result<CallRequest, Htt
             "a service in a peer has no partition; clear the destination partition",
         ));
     }
+    if !draft.source_peer.is_empty() && !draft.peer.is_empty() {
+        return Err(HttpError::bad_request(
+            "both services are in peers; check the call in the source's cluster",
+        ));
+    }
     let or_own = |name: &Str, own: &Str| if name.is_empty() { own.clone() } else { name.clone() };
     let destination = Tenancy {
         partition: or_own(&draft.partition, &tenancy.partition),
         namespace: or_own(&draft.namespace, &tenancy.namespace),
     };
-    let names = [&draft.source, &draft.destination, &tenancy.namespace, &destination.namespace];
+    let namespace = or_own(&draft.source_namespace, &tenancy.namespace);
+    let names = [&draft.source, &draft.destination, &namespace, &destination.namespace];
     if names.iter().any(|name| &***name == "*") {
         return Err(HttpError::bad_request("a wildcard cannot be traced; name one service"));
     }
@@ -110,8 +116,13 @@ fn call_request(tenancy: &Tenancy, draft: &CallDraft) -> Result<CallRequest, Htt
             "a service name has no slash; choose the peer or namespace in its own field",
         ));
     }
-    let source = Service { name: draft.source.clone(), tenancy: tenancy.clone() };
-    Ok(CallRequest::new(source, Target::new(&draft.peer, destination, &draft.destination)))
+    // A peer's services are identified without their partition, as in the API.
+    let cluster = if draft.source_peer.is_empty() { tenancy.clone() } else { Tenancy::default() };
+    let tenancy = Tenancy { namespace, ..cluster };
+    let source = Service { name: draft.source.clone(), tenancy };
+    let request =
+        CallRequest::new(source, Target::new(&draft.peer, destination, &draft.destination));
+    Ok(CallRequest { source_peer: draft.source_peer.to_ascii_lowercase().into(), ..request })
 }
 
 #[cfg(test)]
@@ -138,6 +149,7 @@ mod tests {
     fn rejects_calls_that_cannot_be_traced() {
         for query in [
             "source=*&destination=api",
+            "source=web&source-peer=west&destination=api&destination-peer=east",
             "source=web&destination=api&destination-ns=*",
             "source=web&destination=peer:east/api",
             "source=web&destination=api&destination-peer=east&destination-partition=lab",

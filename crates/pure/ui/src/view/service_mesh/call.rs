@@ -154,6 +154,7 @@ fn check_url(context: &RenderContext<'_>, from: &ServiceRef, to: &ServiceRef) ->
         peer: to.peer.clone(),
         namespace: unless(&to.namespace, if to.peer.is_empty() { &from.namespace } else { "" }),
         partition: unless(&to.partition, &from.partition),
+        ..CallDraft::default()
     };
     format!("{}call{}", prefix(context, from, ""), draft.query())
 }
