@@ -10,4 +10,6 @@ mod navigation;
 mod rendered;
 mod reports;
 mod sample;
+mod sample_mesh;
 mod text;
+mod topology;
