@@ -18,6 +18,9 @@
 //! All ports are bound before the data directory is modified. [`Agent::shutdown`] joins the
 //! background tasks before it releases the data directory.
 
+// Proving that the future of an xDS stream is `Send` takes about the default of 128 steps.
+#![recursion_limit = "256"]
+
 mod ads;
 mod agent;
 mod agent_tokens;
