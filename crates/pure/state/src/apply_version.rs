@@ -27,6 +27,9 @@ pub(crate) const CHAIN_LIMITS_VERSION: u32 = 5;
 /// First version that records the eviction of cached replies.
 pub(crate) const EVICTED_REPLIES_VERSION: u32 = 6;
 
+/// First version in which releasing a lock leaves a tombstone in the index of locks by session.
+pub(crate) const LOCK_TOMBSTONES_VERSION: u32 = 6;
+
 /// First version with sameness groups. An earlier release would take a group's intention source for
 /// a local service.
 const SAMENESS_GROUPS_VERSION: u32 = 6;

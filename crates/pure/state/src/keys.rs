@@ -19,7 +19,7 @@ pub use session::session_key;
 pub(crate) use session::{
     SessionKeys, check_sessions_prefix, kv_key_from_lock_index, lock_key, node_sessions_prefix,
     session_key_from_check_index, session_key_from_node_index, session_keys, session_locks_prefix,
-    session_prefix,
+    session_prefix, session_prefix_of_lock,
 };
 
 use crate::Key;

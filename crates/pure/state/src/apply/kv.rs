@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId, Touched,
-    apply_version::PREFIX_TOMBSTONE_VERSION,
-    keys::{kv_key, kv_prefix, lock_key, session_key},
+    apply_version::{LOCK_TOMBSTONES_VERSION, PREFIX_TOMBSTONE_VERSION},
+    keys::{kv_key, kv_prefix, lock_key, session_key, session_prefix_of_lock},
 };
 
 pub(super) fn put(
@@ -110,17 +110,27 @@ pub(super) fn put_entry(tx: &mut Transaction<'_>, entry: KvEntry) {
         return;
     }
     if let Some(old) = old {
-        tx.store.locks.remove_untracked(&old);
+        remove_lock(tx, old);
     }
     if let Some(new) = new {
-        tx.store.locks.put(tx.store.index, new, ());
+        tx.put(|store| &mut store.locks, new, ());
     }
+}
+
+/// Removes a row from the index of locks, and leaves at most one tombstone for each session.
+fn remove_lock(tx: &mut Transaction<'_>, lock: Key) {
+    let has_tombstones = tx.store.apply_version >= LOCK_TOMBSTONES_VERSION;
+    match session_prefix_of_lock(&lock).filter(|_| has_tombstones) {
+        Some(session) => tx.store.locks.remove_from_group(tx.store.index, &lock, &session),
+        None => tx.store.locks.remove_untracked(&lock),
+    }
+    tx.touched.push(Touched { table: TableId::Locks, key: lock });
 }
 
 pub(super) fn remove_entry(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<KvEntry>> {
     let removed = tx.remove(|store| &mut store.kv, key)?;
     if let Some(lock) = lock_key(&removed) {
-        tx.store.locks.remove_untracked(&lock);
+        remove_lock(tx, lock);
     }
     Some(removed)
 }
@@ -134,7 +144,7 @@ fn remove_entries(tx: &mut Transaction<'_>, prefix: &Key) {
     if !tx.store.locks.rows.is_empty() {
         let locked: Vec<Key> =
             tx.store.kv.range(prefix).filter_map(|(_, row)| lock_key(&row.value)).collect();
-        locked.iter().for_each(|lock| tx.store.locks.remove_untracked(lock));
+        locked.into_iter().for_each(|lock| remove_lock(tx, lock));
     }
     let index = tx.index();
     let keys = tx.store.kv.remove_below(index, prefix);

@@ -73,6 +73,11 @@ pub(crate) fn session_locks_prefix(session: &Session) -> Key {
     Key::of(&[&session.partition, &session.namespace, &fold_case(&session.id)])
 }
 
+/// Converts a key of the `locks` table to its [`session_locks_prefix`].
+pub(crate) fn session_prefix_of_lock(index: &Key) -> Option<Key> {
+    index.head(3)
+}
+
 /// Converts a key of the `locks` table to the key of the locked KV entry.
 pub(crate) fn kv_key_from_lock_index(index: &Key) -> Option<Key> {
     index.pick::<4>(&[0, 1, 3])

@@ -2,15 +2,18 @@
 
 use std::sync::Arc;
 
-use model::{KvEntry, Session, Str, Tenancy, acl::Required};
+use model::{
+    Session, Str, Tenancy,
+    acl::{Access, Permission, Required, Resource},
+};
 use serde::{Deserialize, Serialize};
 
 use super::{AclVisible, Filter, KeyListPolicy, StoreQuery};
 use crate::{
     Reader,
     keys::{
-        kv_key_from_lock_index, kv_prefix, node_sessions_prefix, session_key,
-        session_key_from_node_index, session_locks_prefix, session_prefix,
+        kv_key_from_lock_index, node_sessions_prefix, session_key, session_key_from_node_index,
+        session_locks_prefix, session_prefix,
     },
 };
 
@@ -66,7 +69,8 @@ impl StoreQuery for SessionList {
     }
 }
 
-/// Query for the KV entries that a session has locked, in key order.
+/// Query for the names of the keys that a session has locked, in order. It depends only on the
+/// session's locks, so other KV writes do not wake it.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SessionLocks {
     pub tenancy: Tenancy,
@@ -74,19 +78,16 @@ pub struct SessionLocks {
 }
 
 impl StoreQuery for SessionLocks {
-    type Rows = Vec<Arc<KvEntry>>;
+    type Rows = Vec<Str>;
 
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let session = reader.get(&reader.store.sessions, &session_key(&self.tenancy, &self.id));
         let Some(session) = session else { return Vec::new() };
-        // Changes to the lock index are not tracked, and the session may acquire any key.
-        reader.watch(&reader.store.kv, &kv_prefix(&self.tenancy, ""));
-        let prefix = session_locks_prefix(session);
-        let rows = reader.store.locks.range(&prefix);
-        let keys = rows.filter_map(|(key, _)| kv_key_from_lock_index(key));
-        keys.filter_map(|key| reader.store.kv.get(&key).cloned()).collect()
+        let rows = reader.range(&reader.store.locks, &session_locks_prefix(session));
+        let keys = rows.into_iter().filter_map(|(key, _)| kv_key_from_lock_index(key));
+        keys.filter_map(|key| Some(reader.store.kv.get(&key)?.key.clone())).collect()
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -94,7 +95,11 @@ impl StoreQuery for SessionLocks {
     }
 
     fn filter(&self) -> Filter<Self> {
-        Filter::visible_rows()
+        Filter::<Self>::with(|query, keys, acl| {
+            acl.retain(keys, |key| {
+                acl.allows(&Permission::named(Resource::Key, Access::Read, &query.tenancy, key))
+            })
+        })
     }
 }
 

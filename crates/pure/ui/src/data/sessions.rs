@@ -43,7 +43,7 @@ impl SessionRow {
         let locked = reader.query(&query::SessionLocks { tenancy, id: session.id.clone() });
         Self {
             session,
-            locks: locked.iter().take(MAX_LISTED_LOCKS).map(|entry| entry.key.clone()).collect(),
+            locks: locked.iter().take(MAX_LISTED_LOCKS).cloned().collect(),
             lock_count: locked.len(),
             may_hide_locks: reader.missing_permission(&read_all).is_some(),
             missing_permission: reader.missing_permission(&end).map(describe_missing),

@@ -201,6 +201,37 @@ fn deleting_keys_and_sessions_leaves_no_index_rows() {
 }
 
 #[test]
+fn lock_query_wakes_only_when_the_sessions_locks_change() {
+    let mut store = store_with_sessions(json!({}));
+    store.apply_version = crate::APPLY_VERSION;
+    let query = query::SessionLocks { tenancy: Tenancy::default(), id: ID.into() };
+    let lock = |key, session| Command::KvAcquire { entry: entry(key, session) };
+    let delete = |key: &str, recurse| {
+        let (tenancy, key) = (Tenancy::default(), key.into());
+        Command::KvDelete { tenancy, key, cas: None, recurse }
+    };
+    for (command, expected) in [
+        (lock("a/1", ID), &["a/1"][..]),
+        (kv_put("other", "1"), &["a/1"]),
+        (kv_put("a/1", "a new value"), &["a/1"]),
+        (lock("d", OTHER_ID), &["a/1"]),
+        (lock("b", ID), &["a/1", "b"]),
+        (lock("c", ID), &["a/1", "b", "c"]),
+        (Command::KvRelease { entry: entry("c", ID) }, &["a/1", "b"]),
+        (delete("b", false), &["a/1"]),
+        (delete("d", false), &["a/1"]),
+        (delete("a/", true), &[]),
+    ] {
+        let (before, index, dependencies) = store.query_tracked(&query);
+        let touched = apply(&mut store, command.clone()).touched;
+        let (after, next, _) = store.query_tracked(&query);
+        assert_eq!(after.iter().map(|key| &**key).collect::<Vec<_>>(), expected);
+        let wakes = dependencies.iter().any(|on| touched.iter().any(|row| on.is_triggered_by(row)));
+        assert_eq!([wakes, next > index], [before != after; 2], "{command:?}");
+    }
+}
+
+#[test]
 fn session_destroy_raises_only_affected_indexes() {
     let (default_tenancy, all_namespaces) =
         (Tenancy::default(), Tenancy::all_namespaces("default"));
