@@ -20,6 +20,7 @@
 //         then           next step on success: `stay`, `result` or a URL
 //         success        notification shown on success
 //         conflict       error for the response `false`; if absent, the form is reloaded
+//         guarded        compares the stored version before it writes, for an API without CAS
 //         list, count    API path of a key list; the length that the user confirms
 //         script         URL of the editors' script; see `editor/main.js`
 //         reviewed       is submitted by that script

@@ -91,7 +91,7 @@ const EDITOR_SCRIPTS: [&str; 9] = [
 static EDITOR_SCRIPT: LazyLock<String> = LazyLock::new(|| {
     let lines = EDITOR_SCRIPTS.iter().flat_map(|script| script.lines());
     let bundle: String = lines.filter_map(strip_module_syntax).collect();
-    bundle + "export { initEditors as default, submitReviewed };\n"
+    bundle + "export { initEditors as default, showDiff, submitReviewed };\n"
 });
 
 static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {

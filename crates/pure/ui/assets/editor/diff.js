@@ -3,8 +3,9 @@
 
 /** @typedef {{ sign: " " | "-" | "+", text: string }} Line */
 
-/** Maximum size of the comparison table. Larger changes are shown as one replaced block. */
-const MAX_CELLS = 1_000_000;
+/** Limits on the search for the shortest diff. Beyond them, the changes are one replaced block. */
+const MAX_EDITS = 1000;
+const MAX_COMPARISONS = 1_000_000;
 /** Number of unchanged lines shown around a change. */
 const CONTEXT_LINES = 3;
 
@@ -20,37 +21,53 @@ export function diffLines(before, after) {
   let [head, tail] = [0, 0];
   while (head < shorter && old[head] === fresh[head]) head += 1;
   while (tail < shorter - head && old.at(-1 - tail) === fresh.at(-1 - tail)) tail += 1;
-  const changed = alignLines(old.slice(head, old.length - tail), fresh.slice(head, fresh.length - tail));
-  return [...marked(" ", old.slice(0, head)), ...changed, ...marked(" ", old.slice(old.length - tail))];
+  const [removed, added] = [old, fresh].map((lines) => lines.slice(head, lines.length - tail));
+  const changed = alignLines(removed, added) ?? marked("-", removed).concat(marked("+", added));
+  return marked(" ", old.slice(0, head)).concat(changed, marked(" ", old.slice(old.length - tail)));
 }
 
 /** @param {Line["sign"]} sign @param {string[]} texts @returns {Line[]} */
 const marked = (sign, texts) => texts.map((text) => ({ sign, text }));
 
-/** Aligns two lists on their longest common subsequence. @param {string[]} old @param {string[]} fresh */
+/**
+ * Finds the shortest diff with Myers' algorithm, whose cost depends on the number of changes.
+ * @param {string[]} old
+ * @param {string[]} fresh
+ */
 function alignLines(old, fresh) {
-  /** @type {Line[]} */
-  const lines = [];
-  let [i, j] = [0, 0];
-  if (old.length * fresh.length <= MAX_CELLS) {
-    const width = fresh.length + 1;
-    // The length of the common subsequence of each pair of suffixes, which is at most 1,000.
-    const common = new Uint16Array((old.length + 1) * width);
-    for (let row = old.length - 1; row >= 0; row -= 1) {
-      for (let column = fresh.length - 1; column >= 0; column -= 1) {
-        const cell = row * width + column;
-        common[cell] = old[row] === fresh[column] ? common[cell + width + 1] + 1 : Math.max(common[cell + width], common[cell + 1]);
-      }
-    }
-    while (i < old.length && j < fresh.length) {
-      if (old[i] === fresh[j]) {
-        lines.push({ sign: " ", text: old[i++] });
-        j += 1;
-      } else if (common[(i + 1) * width + j] >= common[i * width + j + 1]) lines.push({ sign: "-", text: old[i++] });
-      else lines.push({ sign: "+", text: fresh[j++] });
+  /** The furthest position in `old` after each number of edits, by the number of removals among them. @type {Int32Array[]} */
+  const reached = [];
+  for (let edits = 0, comparisons = 0; edits <= MAX_EDITS && comparisons < MAX_COMPARISONS; edits += 1) {
+    const [previous, row] = [reached[edits - 1], new Int32Array(edits + 1)];
+    reached.push(row);
+    for (let removals = 0; removals <= edits; removals += 1) {
+      const shift = edits - 2 * removals;
+      let at = !previous ? 0 : endsWithAddition(previous, removals) ? previous[removals] : previous[removals - 1] + 1;
+      for (; at < old.length && old[at] === fresh[at + shift]; at += 1) comparisons += 1;
+      row[removals] = at;
+      if (at === old.length && at + shift === fresh.length) return traceEdits(old, fresh, reached, removals);
     }
   }
-  return [...lines, ...marked("-", old.slice(i)), ...marked("+", fresh.slice(j))];
+  return null;
+}
+
+/** @param {Int32Array} previous @param {number} removals */
+const endsWithAddition = (previous, removals) => removals === 0 || (removals < previous.length && previous[removals - 1] < previous[removals]);
+
+/** @param {string[]} old @param {string[]} fresh @param {Int32Array[]} reached @param {number} removals */
+function traceEdits(old, fresh, reached, removals) {
+  /** @type {Line[]} */
+  const lines = [];
+  let at = old.length;
+  for (let edits = reached.length - 1; edits > 0; edits -= 1) {
+    const previous = reached[edits - 1];
+    const isAddition = endsWithAddition(previous, removals);
+    const start = isAddition ? previous[removals] : previous[removals - 1] + 1;
+    while (at > start) lines.push({ sign: " ", text: old[--at] });
+    lines.push(isAddition ? { sign: "+", text: fresh[at + edits - 2 * removals - 1] } : { sign: "-", text: old[--at] });
+    if (!isAddition) removals -= 1;
+  }
+  return marked(" ", old.slice(0, at)).concat(lines.reverse());
 }
 
 /**

@@ -70,7 +70,9 @@ async function saveEntry(form, host, entry, text) {
     body = JSON.stringify({ ...entry, [keyName]: (await response.json()).PrivateKey });
   }
   const Kind = entry[spelling(entry, "Kind")];
-  const names = { Kind, Name: Kind === "mesh" ? "mesh" : entry[spelling(entry, "Name")] };
+  // These kinds have one entry, whose name may be omitted.
+  const impliedName = { mesh: "mesh", "proxy-defaults": "global" }[String(Kind)];
+  const names = { Kind, Name: impliedName ?? entry[spelling(entry, "Name")] };
   if (await host.write(form, (form.dataset.send ?? "").split(" ")[1], { method: "PUT", body }, names)) return;
   if (form.dataset.index === "0") return host.showError(form, "Not saved: this entry already exists. Open it from the list to edit it.");
   const latest = await host.fetchLatestForm(form);

@@ -1,6 +1,6 @@
 // @ts-check
-// Syntax highlighting. The text area stays the only editor: its text is transparent, and a colored
-// copy of the visible lines lies behind it.
+// Syntax highlighting and line numbers. The text area stays the only editor: its text is
+// transparent, and a colored copy of the visible lines lies behind it.
 
 import { part } from "./host.js";
 import { detectSyntax, tokenize } from "./syntax.js";
@@ -16,17 +16,30 @@ function skipLines(text, offset, count) {
   return offset;
 }
 
-/** @param {HTMLElement} root @param {HTMLTextAreaElement} field @param {string} chosen */
-function paint(root, field, chosen) {
-  const [text, copy] = [field.value, part(".highlighted > div", root)];
-  const name = field.dataset.file || String(/** @type {HTMLInputElement | null} */ (field.form?.elements.namedItem("Key"))?.value ?? "");
-  const syntax = text.length > MAX_HIGHLIGHTED_LENGTH ? "text" : chosen || detectSyntax(name, text);
-  root.dataset.highlights = syntax;
-  if (syntax === "text") return copy.replaceChildren();
+/** @param {HTMLElement} root @param {HTMLTextAreaElement} field @param {HTMLSelectElement | null} choice */
+function paint(root, field, choice) {
+  // Measuring a collapsed field would make the browser lay out its text.
+  if (root.closest("details:not([open])")) return;
+  const [text, copy, numbers] = [field.value, part(".highlighted > div", root), part(".line-numbers > div", root)];
   const lineHeight = parseFloat(getComputedStyle(field).lineHeight);
   const firstLine = Math.max(0, Math.floor(field.scrollTop / lineHeight) - 1);
+  const lineCount = Math.ceil(field.clientHeight / lineHeight) + 3;
+  const top = firstLine * lineHeight - field.scrollTop;
   const start = skipLines(text, 0, firstLine);
-  const end = skipLines(text, start, Math.ceil(field.clientHeight / lineHeight) + 3);
+  const end = skipLines(text, start, lineCount);
+  numbers.style.translate = `0 ${top}px`;
+  numbers.textContent = text.slice(start, end).split("\n", lineCount).map((_, line) => firstLine + line + 1).join("\n");
+
+  const name = field.dataset.file || String(/** @type {HTMLInputElement | null} */ (field.form?.elements.namedItem("Key"))?.value ?? "");
+  const isTooLong = text.length > MAX_HIGHLIGHTED_LENGTH;
+  const detected = field.dataset.syntax || detectSyntax(name, text);
+  if (choice) {
+    choice.hidden = isTooLong;
+    choice.options[0].label = `${[...choice.options].find(({ value }) => value === detected)?.text} (detected)`;
+  }
+  const syntax = isTooLong ? "text" : choice?.value || detected;
+  root.dataset.highlights = syntax;
+  if (syntax === "text") return copy.replaceChildren();
   /** @type {(string | Node)[]} */
   const nodes = [];
   let offset = start;
@@ -37,7 +50,7 @@ function paint(root, field, chosen) {
     nodes.push(text.slice(offset, token.start), span);
     offset = token.end;
   }
-  copy.style.translate = `${-field.scrollLeft}px ${firstLine * lineHeight - field.scrollTop}px`;
+  copy.style.translate = `${-field.scrollLeft}px ${top}px`;
   copy.replaceChildren(...nodes, text.slice(offset, end));
 }
 
@@ -45,14 +58,14 @@ function paint(root, field, chosen) {
 export function highlightField(root) {
   const field = /** @type {HTMLTextAreaElement} */ (part("textarea", root));
   const choice = /** @type {HTMLSelectElement | null} */ (root.querySelector("[data-syntax-choice]"));
-  if (choice) choice.hidden = field.value.length > MAX_HIGHLIGHTED_LENGTH;
   let frame = 0;
   const repaint = () => {
     cancelAnimationFrame(frame);
-    frame = requestAnimationFrame(() => paint(root, field, field.dataset.syntax || choice?.value || ""));
+    frame = requestAnimationFrame(() => paint(root, field, choice));
   };
   field.addEventListener("scroll", repaint);
   for (const type of ["input", "reset"]) field.form?.addEventListener(type, repaint);
+  root.closest("details")?.addEventListener("toggle", repaint);
   // The observer also reports the initial size.
   new ResizeObserver(repaint).observe(field);
 }

@@ -7,7 +7,7 @@
 //         identity       JSON of the fields that select the config entry
 //         key-path       API path of the entry whose private key the form hides
 //         config         API path of config entry writes, for an L7 intention
-//         loaded         JSON of the peer, source and destination that the form was opened with
+//         loaded         JSON of the peer, source and destination of the intention that the form shows
 // any     stored-index   the current `ModifyIndex`, which live updates maintain
 //         outdated       shown if the form has an older version
 // button  saves          sends the reviewed write

@@ -5,7 +5,8 @@ import { diffLines, hunks } from "./diff.js";
 import { part } from "./host.js";
 
 /** Limits on the displayed diff, which keep its layout within one short task. */
-const MAX_DIFF_LINES = 400;
+const MAX_DIFF_LINES = 300;
+const MAX_DIFF_LENGTH = 20_000;
 const MAX_LINE_LENGTH = 2000;
 
 /** The write that each form's open review describes. @type {WeakMap<HTMLFormElement, () => Promise<void>>} */
@@ -18,21 +19,22 @@ function diffRow(tag, text) {
   return row;
 }
 
-/** @param {HTMLElement} section @param {[string, string]} texts */
-function showDiff(section, [before, after]) {
-  const changes = hunks(diffLines(before, after));
+/** Cuts a long line, and says so. @param {string} text */
+const shortened = (text) => (text.length > MAX_LINE_LENGTH ? `${text.slice(0, MAX_LINE_LENGTH)} … (${text.length - MAX_LINE_LENGTH} more characters)` : text);
+
+/** Fills the `.diff` in a section. @param {HTMLElement} section @param {[string, string]} texts */
+export function showDiff(section, [before, after]) {
   /** @type {HTMLElement[]} */
   const rows = [];
-  let omitted = 0;
-  for (const hunk of changes) {
-    if (rows.length && rows.length < MAX_DIFF_LINES) rows.push(diffRow("div", "  …"));
+  let [omitted, length] = [0, 0];
+  const isFull = () => rows.length >= MAX_DIFF_LINES || length >= MAX_DIFF_LENGTH;
+  for (const hunk of hunks(diffLines(before, after))) {
+    if (rows.length && !isFull()) rows.push(diffRow("div", "  …"));
     for (const { sign, text } of hunk) {
-      if (rows.length >= MAX_DIFF_LINES) {
-        if (sign !== " ") omitted += 1;
-        continue;
-      }
-      const cut = text.length > MAX_LINE_LENGTH ? ` … (${text.length - MAX_LINE_LENGTH} more characters)` : "";
-      rows.push(diffRow({ "-": "del", "+": "ins", " ": "div" }[sign], `${sign} ${text.slice(0, MAX_LINE_LENGTH)}${cut}`));
+      if (!isFull()) {
+        rows.push(diffRow({ "-": "del", "+": "ins", " ": "div" }[sign], `${sign} ${shortened(text)}`));
+        length += Math.min(text.length, MAX_LINE_LENGTH);
+      } else if (sign !== " ") omitted += 1;
     }
   }
   if (omitted) rows.push(diffRow("strong", `${omitted} more changed lines are not shown.`));
@@ -53,7 +55,9 @@ export function openReview(form, changes, concurrent, save) {
   if (concurrent) showDiff(part("[data-concurrent]", review), concurrent);
   pendingWrites.set(form, save);
   review.hidden = false;
-  review.focus();
+  review.focus({ preventScroll: true });
+  // The error above the diff may explain it.
+  (form.querySelector("[data-error]:not([hidden])") ?? review).scrollIntoView({ block: "start" });
 }
 
 /** Withdraws the review, so that a later edit cannot be saved unseen. @param {HTMLFormElement} form */

@@ -63,9 +63,11 @@ export async function reviewIntention(form, host) {
  * @returns {[string, string] | null}
  */
 function concurrentChange(form, names, stored) {
-  if (JSON.stringify(JSON.parse(form.dataset.loaded ?? "[]")) !== JSON.stringify(names)) return null;
+  // Without a loaded intention, the diff of the entry shows all that the form replaces.
+  if (JSON.stringify(JSON.parse(form.dataset.loaded || "[]")) !== JSON.stringify(names)) return null;
   const Description = /** @type {HTMLInputElement} */ (part('[name="Description"]', form)).defaultValue;
-  const opened = indented({ Permissions: JSON.parse(permissionsField(form).defaultValue), Description });
-  const current = indented({ Permissions: stored?.Permissions ?? [], Description: stored?.Description ?? "" });
+  const Action = part('[name="Action"][checked]', form).getAttribute("value");
+  const opened = indented({ Action, Permissions: JSON.parse(permissionsField(form).defaultValue), Description });
+  const current = indented({ Action: stored && (stored.Action ?? "l7"), Permissions: stored?.Permissions ?? [], Description: stored?.Description ?? "" });
   return opened === current ? null : [opened, current];
 }

@@ -46,7 +46,8 @@ export function expandPattern(pattern, form, response = {}) {
   return pattern.replace(/\{(\+?)(\w+)\}/g, (_, keepsSlashes, name) => {
     const typed = () => fields(form).find((field) => field.name === name)?.value.trim();
     const value = encodeURIComponent(response[name] ?? typed() ?? "");
-    return keepsSlashes ? value.replaceAll("%2F", "/") : value;
+    // A slash that would create an empty segment stays escaped: the API would drop it.
+    return keepsSlashes ? value.replace(/(?<!^|%2F)%2F/g, "/") : value;
   });
 }
 

@@ -47,8 +47,10 @@ async function consumeUpdates(signal) {
       const fresh = name === "part" ? find("[id]", parseFragment(data)) : null;
       // A change in permissions changes the available actions, so reload the page.
       const hasSamePermissions = fresh?.id !== "rights" || find("#rights")?.isEqualNode(fresh);
+      // The page's object was deleted. A dialog that deleted it opens the next page itself.
+      const isGone = fresh?.id === "absent" && !find("#absent, dialog[open]");
       if (fresh) replace(fresh);
-      if (!hasSamePermissions) return refresh().catch(() => setStatus("As of"));
+      if (!hasSamePermissions || isGone) return refresh().catch(() => setStatus("As of"));
       setStatus("Live");
     }
     // The server closed the stream, because it is stopping or the token is no longer valid.
@@ -138,12 +140,14 @@ let orphanedForm;
  * Clears everything on the page except a form. Its siblings are emptied but not removed, so that a
  * later merge finds the form again.
  * @param {HTMLElement} form
+ * @param {boolean} isDeleted
  */
-function keepOnlyForm(form) {
+function keepOnlyForm(form, isDeleted) {
   for (let part = form; part.parentElement && part.id !== "main"; part = part.parentElement) {
     for (const other of part.parentElement.children) if (other !== part && !/^(away|rights)$/.test(other.id)) other.replaceChildren();
   }
-  showError(form, "You no longer have access to this page, but your input is preserved. Log in from another tab, then submit it.");
+  if (isDeleted) showError(form, "This was deleted after you opened it, or your token can no longer read it. Your input is preserved.");
+  else showError(form, "You no longer have access to this page, but your input is preserved. Log in from another tab, then submit it.");
 }
 
 /** Reloads the page's content, preserving user input. */
@@ -154,7 +158,7 @@ export async function refresh() {
   if (orphanedForm) showError(orphanedForm, "");
   orphanedForm = findOrphanedForm(page);
   if (orphanedForm) {
-    keepOnlyForm(orphanedForm);
+    keepOnlyForm(orphanedForm, Boolean(find("#absent", page)) && page.body.dataset.visitor === document.body.dataset.visitor);
     for (const part of [".side", "#rights"]) merge(/** @type {HTMLElement} */ (find(part)), /** @type {HTMLElement} */ (find(part, fresh)));
   } else merge(old, fresh);
   refreshAges();

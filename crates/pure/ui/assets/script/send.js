@@ -7,16 +7,32 @@ import { confirmReplace } from "./intention.js";
 import { loadPage, navigate, restorePageUrl, refresh, showError, setStatus, toast } from "./page.js";
 import { authFetch } from "./session.js";
 
+/** @typedef {import("./elements.js").Field} Field */
+
+/** The state of each field when its form was last submitted. @type {WeakMap<Field, string | boolean>} */
+const submittedStates = new WeakMap();
+
+/** @param {Field} field */
+const asToggle = (field) => (/radio|checkbox/.test(field.type) ? /** @type {HTMLInputElement} */ (field) : null);
+/** @param {Field} field */
+const currentState = (field) => asToggle(field)?.checked ?? field.value;
+/** Returns the state that the server rendered. @param {Field} field */
+const storedState = (field) => asToggle(field)?.defaultChecked ?? ("defaultValue" in field ? field.defaultValue : field.value);
+/** Identifies a field across versions of its form. @param {Field} field */
+const fieldKey = (field) => field.id || `${field.name}=${asToggle(field)?.value}`;
+
+/** Loads the editors' script. @param {HTMLFormElement} form @returns {Promise<typeof import("../editor/main.js") & typeof import("../editor/review.js")>} */
+const importEditors = (form) => import(form.dataset.script ?? "");
+
 /** @param {HTMLFormElement} form @param {HTMLElement | null} submitter The button that was pressed. */
 export async function send(form, submitter) {
   showError(form, "");
   showWarning(form, "");
   if (!validate(form)) return;
+  for (const field of fields(form)) submittedStates.set(field, currentState(field));
   if (form.matches("[data-reviewed], :has([data-reviewed]:checked)")) {
-    return withButtonsDisabled(form, async () => {
-      const editor = /** @type {typeof import("../editor/main.js")} */ (await import(form.dataset.script ?? ""));
-      await editor.submitReviewed(form, submitter, { authFetch, showError, write, fetchLatestForm });
-    });
+    const host = { authFetch, showError, write, fetchLatestForm };
+    return withButtonsDisabled(form, async () => (await importEditors(form)).submitReviewed(form, submitter, host));
   }
   const [method] = (form.dataset.send ?? "").split(" ");
   const path = requestPath(form);
@@ -29,7 +45,8 @@ export async function send(form, submitter) {
   const data = method === "DELETE" ? undefined : raw ? lines : JSON.stringify(body(form));
   await withButtonsDisabled(form, async () => {
     if ("intention" in form.dataset && !(await confirmReplace(form, submitter?.hasAttribute("data-confirms") ?? false))) return;
-    if (!(await hasExpectedCount(form)) || (await write(form, path, { method, body: data }))) return;
+    if (!(await hasExpectedCount(form))) return;
+    if ((await isLatestVersion(form)) && (await write(form, path, { method, body: data }))) return;
     if (form.dataset.conflict) showError(form, form.dataset.conflict);
     else if (method === "DELETE") showError(form, "Not deleted: this was modified after you opened the dialog. Close it, review the change, then try again.");
     else await resolveConflict(form);
@@ -55,6 +72,18 @@ async function write(form, path, options, names = {}) {
     await handleSuccess(form, text.startsWith("{") ? JSON.parse(text) : names, new TextDecoder().decode(warning));
   }
   return true;
+}
+
+/**
+ * Stands in for check-and-set where the API has none. Returns false if the stored object differs
+ * from the one that the form was opened with.
+ * @param {HTMLFormElement} form
+ */
+async function isLatestVersion(form) {
+  const latest = "guarded" in form.dataset && (await fetchLatestForm(form));
+  const stored = (/** @type {HTMLFormElement} */ version) => JSON.stringify(fields(version).filter(storedState).map((field) => [fieldKey(field), storedState(field)]));
+  // If the object is gone or no longer readable, the write fails and reports the reason.
+  return !latest || stored(latest) === stored(form);
 }
 
 /**
@@ -102,6 +131,11 @@ export async function withButtonsDisabled(form, action) {
     showError(form, "Cannot reach the server. Your input is preserved: try again later.");
   } finally {
     buttons.forEach((button) => (button.disabled = false));
+    // A button loses the focus when it is disabled, hidden or replaced.
+    const current = form.isConnected ? form : document.getElementById(form.id);
+    if (!document.activeElement?.matches(":enabled, a, [tabindex]") || document.activeElement.closest("[hidden]")) {
+      find("button:not([type])", current)?.focus({ preventScroll: true });
+    }
   }
 }
 
@@ -139,22 +173,58 @@ async function handleSuccess(form, response, warning) {
     await loadPage().catch(() => setStatus("As of"));
     return showWarning(find("main"), warning);
   }
+  if (dialog) restorePageUrl();
   dialog?.close();
   toast(form.dataset.success ?? "Saved");
   await reloadAfterWrite();
-  const fresh = dialog ? null : await fetchLatestForm(form);
-  if (fresh) {
-    form.replaceWith(fresh);
-    updateCommands(fresh);
-  }
+  const fresh = dialog ? null : await fetchLatestForm(form).catch(() => null);
+  // The user may have continued to type while the write was in progress.
+  if (fresh) await replaceForm(form, fresh, (field) => submittedStates.get(field));
   showWarning(fresh, warning);
 }
 
-/** Fetches the current version of a form from the server. @param {HTMLFormElement} form */
+/** Fetches the current version of a form, or null if its page no longer has it. @param {HTMLFormElement} form */
 async function fetchLatestForm(form) {
-  const page = parseHtml(await (await authFetch(location.href)).text());
-  const fresh = form.id && page.getElementById(form.id);
+  const response = await authFetch(location.href);
+  if (response.status >= 500 || response.status === 429) throw new Error(`${response.status}`);
+  const fresh = form.id && parseHtml(await response.text()).getElementById(form.id);
   return fresh ? /** @type {HTMLFormElement} */ (document.importNode(fresh, true)) : null;
+}
+
+/**
+ * Replaces a form with its latest version, and carries over the user's edits, focus and scroll
+ * position. Returns true if an edited text would replace another change, which is then displayed.
+ * @param {HTMLFormElement} form
+ * @param {HTMLFormElement} fresh
+ * @param {(field: Field) => string | boolean | undefined} uneditedState
+ */
+async function replaceForm(form, fresh, uneditedState) {
+  const concurrent = find("[data-stored]", fresh);
+  const editors = concurrent && (await importEditors(fresh));
+  const freshFields = new Map(fields(fresh).map((field) => [fieldKey(field), field]));
+  const oldFields = fields(form);
+  for (const field of oldFields.filter((candidate) => currentState(candidate) !== uneditedState(candidate))) {
+    const other = freshFields.get(fieldKey(field));
+    if (!other) continue;
+    Object.assign(other, { [asToggle(field) ? "checked" : "value"]: currentState(field) });
+    if (editors && other instanceof HTMLTextAreaElement && ![uneditedState(field), field.value].includes(other.defaultValue)) {
+      editors.showDiff(concurrent, [String(uneditedState(field)), other.defaultValue]);
+      concurrent.hidden = false;
+    }
+  }
+  const focused = /** @type {HTMLInputElement | undefined} */ (oldFields.find((field) => field === document.activeElement));
+  const isOpen = find("details[open]", form);
+  const { scrollTop = 0, scrollLeft = 0 } = find("textarea", form) ?? {};
+  form.replaceWith(fresh);
+  if (isOpen) find("details", fresh)?.setAttribute("open", "");
+  if (scrollTop || scrollLeft) find("textarea", fresh)?.scrollTo(scrollLeft, scrollTop);
+  if (focused) {
+    const other = /** @type {HTMLInputElement | undefined} */ (freshFields.get(fieldKey(focused)));
+    other?.focus({ preventScroll: true });
+    if (typeof focused.selectionStart === "number") other?.setSelectionRange(focused.selectionStart, focused.selectionEnd);
+  }
+  updateCommands(fresh);
+  return Boolean(concurrent && !concurrent.hidden);
 }
 
 /**
@@ -163,22 +233,12 @@ async function fetchLatestForm(form) {
  */
 async function resolveConflict(form) {
   const fresh = await fetchLatestForm(form);
-  if (!fresh) return showError(form, "This was deleted after you opened it. Your input is preserved.");
-  const freshFields = new Map(fields(fresh).map((field) => [field.id, field]));
-  for (const field of fields(form)) {
-    const other = freshFields.get(field.id);
-    if (field instanceof HTMLInputElement && other instanceof HTMLInputElement && field.type === "checkbox") {
-      if (field.checked !== field.defaultChecked) other.checked = field.checked;
-    } else if (other && "defaultValue" in field && field.value !== field.defaultValue) other.value = field.value;
-  }
-  form.replaceWith(fresh);
+  if (!fresh) return showError(form, "This was deleted after you opened it, or can no longer be edited here. Your input is preserved.");
+  const replacesChange = await replaceForm(form, fresh, storedState);
+  // A preview of the result may be collapsed.
   find("details", fresh)?.setAttribute("open", "");
-  const storedValue = find("[data-stored]", fresh);
-  const value = fields(fresh).find((field) => field.name === fresh.dataset.raw);
-  if (storedValue && value instanceof HTMLTextAreaElement) {
-    storedValue.hidden = false;
-    setText(/** @type {HTMLElement} */ (find("pre", storedValue)), value.defaultValue);
-  }
-  showError(fresh, "This was modified after you opened it. Your edits are applied to the latest version but not saved yet. Review them, then save again.");
-  updateCommands(fresh);
+  const advice = replacesChange
+    ? "Nothing is saved yet. Saving again replaces the change shown above, unless you add it to your text."
+    : "Your edits are applied to the latest version but not saved yet. Review them, then save again.";
+  showError(fresh, `This was modified after you opened it. ${advice}`);
 }

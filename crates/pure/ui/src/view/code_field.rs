@@ -1,4 +1,4 @@
-//! A text area with syntax highlighting, for KV values and config entries.
+//! A text area with syntax highlighting, for KV values, config entries and policy rules.
 
 use askama::{Template, filters::HtmlSafe};
 
@@ -7,7 +7,7 @@ use askama::{Template, filters::HtmlSafe};
 /// highlights up to the same length.
 const MAX_OPEN_LEN: usize = 64_000;
 
-/// A labelled text area named `Value`, which the editor's script highlights.
+/// A labelled text area, which the editor's script highlights.
 #[derive(Clone, Debug, Default, Template)]
 #[template(path = "code_field.html")]
 pub(super) struct CodeField {
@@ -18,6 +18,8 @@ pub(super) struct CodeField {
     pub(super) syntax: &'static str,
     /// The key's name, whose extension suggests a syntax.
     pub(super) file_name: String,
+    /// `true` for the field `Rules`, which displays its own errors. Others are named `Value`.
+    pub(super) is_rules: bool,
     pub(super) is_crlf: bool,
     pub(super) is_read_only: bool,
 }
@@ -25,6 +27,10 @@ pub(super) struct CodeField {
 impl HtmlSafe for CodeField {}
 
 impl CodeField {
+    const fn id(&self) -> &'static str {
+        if self.is_rules { "rules" } else { "value" }
+    }
+
     const fn is_large(&self) -> bool {
         self.text.len() > MAX_OPEN_LEN
     }

@@ -38,7 +38,7 @@ pub(super) struct View<'a> {
     /// The selected action: `allow`, `deny` or `l7`.
     action: &'static str,
     permissions: PermissionFields,
-    /// JSON of the source and destination whose stored permissions the form shows.
+    /// JSON of the source and destination of the stored intention in the form; empty if none.
     loaded: String,
     description: &'a str,
     may_write: bool,
@@ -46,6 +46,7 @@ pub(super) struct View<'a> {
     is_filtered: bool,
     rows: Vec<Row<'a>>,
     footer: ListFooter,
+    create: Button,
     save: Button,
     commands: Commands,
     dialog: String,
@@ -110,8 +111,9 @@ impl<'a> View<'a> {
             peers,
             action,
             permissions: PermissionFields::new(permissions, !may_write),
-            loaded: serde_json::json!([&*draft.peer, &*draft.source, &*draft.destination])
-                .to_string(),
+            loaded: edited
+                .map(|_| serde_json::json!([&*draft.peer, &*draft.source, &*draft.destination]))
+                .map_or_else(String::new, |names| names.to_string()),
             description,
             may_write,
             context,
@@ -123,6 +125,11 @@ impl<'a> View<'a> {
             is_filtered: *list != ListOptions::default(),
             footer,
             rows: rules.into_iter().map(|rule| row(context, rule)).collect(),
+            create: Button::link(
+                "Create intention",
+                context.href("intentions#new"),
+                context.missing_permission(UiAction::WriteIntentions),
+            ),
             save: Button::submit(
                 "Save intention",
                 context.missing_permission(UiAction::WriteIntentions),

@@ -74,6 +74,8 @@ impl<'a> KeyEditor<'a> {
             .api_path(&format!("/v1/kv/{}?cas={index}&flags={flags}", url::encode_api_path(key)));
         let name = key.get(parent_folder(key).len()..).unwrap_or(key);
         let size = format_size(entry.value.len());
+        let facts = if flags == 0 { size.clone() } else { format!("{size}, flags {flags}") };
+        let hint = format!("{facts}. Saved only if the key has not changed since index {index}.");
         let may_write =
             url::is_normalized(key) && context.missing_permission(UiAction::WriteKeys).is_none();
         let page_url = context.href(&format!("kv/{}/edit", url::encode_path(key)));
@@ -85,9 +87,10 @@ impl<'a> KeyEditor<'a> {
             field: text.map(|text| CodeField {
                 label: "Value",
                 text,
-                hint: format!("{size}. Saved only if the key has not changed since index {index}."),
+                hint,
                 syntax: "",
                 file_name: name.to_owned(),
+                is_rules: false,
                 is_crlf,
                 is_read_only: !may_write,
             }),
@@ -106,16 +109,17 @@ impl<'a> KeyEditor<'a> {
                 page_url.clone() + &Dialog::Delete(entry.key.clone()).query(),
                 context.missing_permission(UiAction::WriteKeys),
             ),
-            commands: Commands::new(format!(
-                "consul kv get{} {}",
-                context.flags(),
-                quote_arguments(&[key])
-            ))
-            .add_command(format!(
-                "consul kv put{} -cas -modify-index={index} -flags={flags} {}",
-                context.flags(),
-                quote_arguments(&[key, "@value"])
-            ))
+            commands: kv_commands(
+                key,
+                [
+                    format!("consul kv get{} {}", context.flags(), quote_arguments(&[key])),
+                    format!(
+                        "consul kv put{} -cas -modify-index={index} -flags={flags} {}",
+                        context.flags(),
+                        quote_arguments(&[key, "@value"])
+                    ),
+                ],
+            )
             .add_curl(
                 context,
                 &format!("{}--request PUT --data-binary @value ", path_as_is_flag(key)),
@@ -154,15 +158,20 @@ pub(super) fn delete_dialog(context: &RenderContext<'_>, entry: &KvEntry) -> Del
     DeleteDialog {
         name: key.to_owned(),
         warning: "This cannot be undone.",
-        consequences: Vec::new(),
+        consequences: Vec::from_iter(
+            (!entry.session.is_empty()).then(|| "A session loses its lock on this key.".to_owned()),
+        ),
         back_url: context.href(&format!("kv/{}/edit", url::encode_path(key))),
         then: context.href(&format!("kv/{}", url::encode_path(parent_folder(key)))),
         message: format!("Deleted {key}"),
-        commands: Commands::new(format!(
-            "consul kv delete{} -cas -modify-index={index} {}",
-            context.flags(),
-            quote_arguments(&[key])
-        ))
+        commands: kv_commands(
+            key,
+            [format!(
+                "consul kv delete{} -cas -modify-index={index} {}",
+                context.flags(),
+                quote_arguments(&[key])
+            )],
+        )
         .add_curl(
             context,
             &format!("{}--request DELETE ", path_as_is_flag(key)),
@@ -170,6 +179,13 @@ pub(super) fn delete_dialog(context: &RenderContext<'_>, entry: &KvEntry) -> Del
         ),
         api_path,
     }
+}
+
+/// Lists `consul kv` commands for a key or folder, unless they would address another one. The CLI
+/// and the API drop empty segments, so `consul kv delete -recurse /` deletes every key.
+pub(super) fn kv_commands(key: &str, commands: impl IntoIterator<Item = String>) -> Commands {
+    let is_addressable = url::is_normalized(key) && !key.starts_with('/') && !key.contains("//");
+    commands.into_iter().filter(|_| is_addressable).fold(Commands::default(), Commands::add_command)
 }
 
 /// Returns curl's `--path-as-is` flag if the key contains `.` or `..` segments, which curl would

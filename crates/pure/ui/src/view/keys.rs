@@ -8,7 +8,7 @@ use super::{
     button::Button,
     confirm::{ConfirmDialog, key_count},
     footer::ListFooter,
-    key::{KeyEditor, NewKeyForm, delete_dialog, format_size},
+    key::{KeyEditor, NewKeyForm, delete_dialog, format_size, kv_commands},
     sessions::end_dialog,
 };
 use crate::{
@@ -71,6 +71,8 @@ impl<'a> View<'a> {
                 KeyEditor::new(context, entry, holder.as_ref()).to_string()
             }
         };
+        // Browsers and curl resolve `a/../` to the root, which would delete every key.
+        let is_deletable = editor.is_empty() && !folder.is_empty() && url::is_normalized(folder);
         let dialog = match (context.dialog(), &keys.open) {
             (Some(Dialog::Delete(_)), KeySelection::Key(entry, _)) => {
                 delete_dialog(context, entry).to_string()
@@ -79,29 +81,27 @@ impl<'a> View<'a> {
                 end_dialog(context, holder.as_slice(), Some(folder_url(folder)))
             }
             _ => match keys.contents {
-                Some(contents) if contents.keys > 0 => {
+                Some(contents) if contents.keys > 0 && is_deletable => {
                     delete_folder_dialog(context, folder, contents).to_string()
                 }
                 _ => String::new(),
             },
         };
-        let is_deletable = editor.is_empty() && !folder.is_empty() && !keys.rows.is_empty();
-        let delete = is_deletable.then(|| {
+        let delete = (is_deletable && !keys.rows.is_empty()).then(|| {
             let href = folder_url(folder) + &Dialog::Delete(keys.folder.clone()).query();
             let missing_permission = keys.missing_to_delete.as_deref().map(str::to_owned);
             Button::dialog("Delete folder", href, missing_permission)
         });
         let commands = match editor.is_empty() {
-            true => {
-                Commands::new(format!("consul kv get{} -keys {}", context.flags(), quoted(folder)))
-                    .add_curl_get(
-                        context,
-                        &context.api_path(&format!(
-                            "/v1/kv/{}?keys&separator=/",
-                            url::encode_api_path(folder)
-                        )),
-                    )
-            }
+            true => kv_commands(
+                folder,
+                [format!("consul kv get{} -keys {}", context.flags(), quoted(folder))],
+            )
+            .add_curl_get(
+                context,
+                &context
+                    .api_path(&format!("/v1/kv/{}?keys&separator=/", url::encode_api_path(folder))),
+            ),
             false => Commands::default(),
         };
         let page_path = context.data.page.path();
@@ -152,10 +152,10 @@ fn delete_folder_dialog(
         back_url: folder_url(folder),
         then: folder_url(parent_folder(folder)),
         message: format!("Deleted {folder}"),
-        commands: Commands::new(format!(
-            "consul kv delete{flags} -recurse {}",
-            quote_arguments(&[folder])
-        ))
+        commands: kv_commands(
+            folder,
+            [format!("consul kv delete{flags} -recurse {}", quote_arguments(&[folder]))],
+        )
         .add_curl_delete(context, &api_path("recurse")),
     }
 }

@@ -178,6 +178,23 @@ fn folder_deletion_counts_nested_keys_and_needs_the_whole_prefix() {
 }
 
 #[test]
+fn no_command_deletes_another_folder() {
+    let mut sample = SampleCluster::empty();
+    for key in ["/a", "b//c", "d/../e"] {
+        sample.put_key(key, b"x");
+    }
+    for (folder, request) in [("/", "/v1/kv/%2F?recurse"), ("b//", "/v1/kv/b/%2F?recurse")] {
+        let html = sample.html(&format!("fra1/kv/{folder}?delete=1"));
+        assert!(html.contains(&format!("DELETE {request}")), "{html}");
+        assert!(!html.contains("consul kv delete"), "{html}");
+    }
+    assert!(!sample.html("fra1/kv//a/edit?delete=1").contains("consul kv "));
+    let html = sample.html("fra1/kv/d%2F../?delete=1");
+    assert!(html.contains(">e<") && !html.contains("recurse"), "{html}");
+    assert!(sample.html("fra1/kv/b/?delete=1").contains("consul kv delete -recurse b/"));
+}
+
+#[test]
 fn search_finds_readable_keys_in_subfolders() {
     let sample = SampleCluster::new();
     let path = "fra1/kv/?filter=ITEMS";

@@ -1,4 +1,4 @@
-//! The policies, roles and identities of a token or role, as a summary line and as form fields.
+//! The policies, roles and identities of a token or role, as labels and as form fields.
 
 use askama::{Template, filters::HtmlSafe};
 use model::{
@@ -8,7 +8,10 @@ use model::{
 use serde_json::json;
 use syntax::shell::quoted;
 
-use crate::{context::RenderContext, data::LinkChoices, url::element_id, view::joined};
+use super::object_url;
+use crate::{
+    context::RenderContext, data::LinkChoices, page::AclKind, url::element_id, view::joined,
+};
 
 /// Maximum number of checkboxes that a group displays without a search box.
 const SEARCH_THRESHOLD: usize = 12;
@@ -43,6 +46,8 @@ struct Choice {
     /// The JSON element sent if the box is checked.
     json_element: String,
     is_chosen: bool,
+    /// URL of the policy or role, if it is linked; otherwise empty.
+    href: String,
 }
 
 /// Templates for the values generated from a free-text input. In each template, `$` is replaced
@@ -67,9 +72,9 @@ impl GrantFields {
         template_flag: &str,
     ) -> Self {
         let mut groups =
-            vec![link_group("Policies", "-policy-name", &choices.policies, &grants.policies)];
+            vec![link_group(context, AclKind::Policies, &choices.policies, &grants.policies)];
         if let Some(roles) = roles {
-            groups.push(link_group("Roles", "-role-name", &choices.roles, roles));
+            groups.push(link_group(context, AclKind::Roles, &choices.roles, roles));
         }
         groups.push(CheckboxGroup {
             title: "Templated policies",
@@ -83,6 +88,7 @@ impl GrantFields {
             flag: format!("{flag} {}", quoted(word)),
             json_element,
             is_chosen: true,
+            href: String::new(),
         };
         let services = grants.service_identities.iter().map(|item| {
             let word = flag_with_datacenters(&item.service_name, &item.datacenters);
@@ -125,13 +131,26 @@ impl CheckboxGroup {
 
 /// Builds a checkbox group with one checkbox per policy or role in `all`. Those in `linked` are
 /// checked and listed first.
-fn link_group(title: &'static str, flag: &str, all: &[Link], linked: &[Link]) -> CheckboxGroup {
-    let choice = |link: &Link| Choice {
-        id: element_id(title, &[&link.id]),
-        name: link.name.to_string(),
-        flag: format!("{flag} {}", quoted(&link.name)),
-        json_element: json!({"ID": &*link.id}).to_string(),
-        is_chosen: linked.iter().any(|other| other.id == link.id),
+fn link_group(
+    context: &RenderContext<'_>,
+    kind: AclKind,
+    all: &[Link],
+    linked: &[Link],
+) -> CheckboxGroup {
+    let (title, flag) = match kind {
+        AclKind::Roles => ("Roles", "-role-name"),
+        _ => ("Policies", "-policy-name"),
+    };
+    let choice = |link: &Link| {
+        let is_chosen = linked.iter().any(|other| other.id == link.id);
+        Choice {
+            id: element_id(title, &[&link.id]),
+            name: link.name.to_string(),
+            flag: format!("{flag} {}", quoted(&link.name)),
+            json_element: json!({"ID": &*link.id}).to_string(),
+            is_chosen,
+            href: if is_chosen { object_url(context, kind, &link.id) } else { String::new() },
+        }
     };
     let mut choices: Vec<Choice> = all.iter().map(choice).collect();
     choices.sort_by_key(|choice| !choice.is_chosen);
@@ -154,6 +173,7 @@ fn template_choices(flag: &str, selected: &[TemplatedPolicy]) -> Vec<Choice> {
             ),
             json_element: to_json(policy),
             is_chosen,
+            href: String::new(),
         }
     };
     let without_name = TEMPLATES.iter().filter(|template| template.schema().is_empty());
@@ -165,8 +185,8 @@ fn template_choices(flag: &str, selected: &[TemplatedPolicy]) -> Vec<Choice> {
     choices
 }
 
-/// Formats a one-line summary: `operators, role deployers, service web`.
-pub(super) fn summary(grants: &Grants, roles: &[Link]) -> String {
+/// Lists a label for each link and identity: `operators`, `role deployers`, `service web`.
+pub(super) fn labels(grants: &Grants, roles: &[Link]) -> Vec<String> {
     let policies = grants.policies.iter().map(|link| link.name.to_string());
     let roles = roles.iter().map(|link| format!("role {}", link.name));
     let services = grants
@@ -176,9 +196,7 @@ pub(super) fn summary(grants: &Grants, roles: &[Link]) -> String {
     let nodes =
         grants.node_identities.iter().map(|item| format!("node {}", node_identity_label(item)));
     let templates = grants.templated_policies.iter().map(templated_policy_label);
-    let all: Vec<String> =
-        policies.chain(roles).chain(services).chain(nodes).chain(templates).collect();
-    if all.is_empty() { "none".to_owned() } else { all.join(", ") }
+    policies.chain(roles).chain(services).chain(nodes).chain(templates).collect()
 }
 
 fn service_identity_label(item: &ServiceIdentity) -> String {

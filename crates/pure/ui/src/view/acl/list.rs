@@ -3,7 +3,7 @@
 use askama::Template;
 use model::acl::{AuthMethod, Policy, Role};
 
-use super::{dialogs, grants::summary, list_url, object_url};
+use super::{dialogs, grants::labels, list_url, object_url};
 use crate::{
     command::Commands,
     context::RenderContext,
@@ -43,6 +43,10 @@ struct Row {
     menu: Option<Menu>,
     /// The cells after the name column.
     cells: Vec<String>,
+    /// The policies, roles and identities of a token or role, for the last column.
+    grants: Option<Vec<String>>,
+    /// `true` for the token that the user is logged in with.
+    is_own: bool,
 }
 
 impl<'a> View<'a> {
@@ -57,7 +61,7 @@ impl<'a> View<'a> {
                 )
             }
             AclData::Roles(all) => {
-                let columns = &["Policies and identities", "Description"];
+                let columns = &["Description", "Policies and identities"];
                 (AclKind::Roles, columns, all.iter().map(|item| role_row(context, item)).collect())
             }
             AclData::AuthMethods(all) => {
@@ -69,7 +73,7 @@ impl<'a> View<'a> {
                 )
             }
             AclData::Tokens(all) => {
-                let columns = &["Accessor ID", "Expires", "Roles and policies"];
+                let columns = &["Accessor ID", "Scope", "Expires", "Roles and policies"];
                 (
                     AclKind::Tokens,
                     columns,
@@ -80,7 +84,8 @@ impl<'a> View<'a> {
         };
         let (list, path) = (&context.data.page.list, format!("acls/{}", kind.path()));
         rows.retain(|row| {
-            list.matches("", row.cells.iter().chain([&row.name]).map(|text| &**text))
+            let texts = row.cells.iter().chain(row.grants.iter().flatten()).chain([&row.name]);
+            list.matches("", texts.map(|text| &**text))
         });
         let add = Button::link(
             create_label(kind),
@@ -149,7 +154,18 @@ fn row(
     let menu =
         Menu::new(format!("{element}.name")).with_missing_permission(missing_permission(context));
     let href = object_url(context, kind, id);
-    (Row { id: element, name: name.to_owned(), href, menu: None, cells }, menu)
+    (
+        Row {
+            id: element,
+            name: name.to_owned(),
+            href,
+            menu: None,
+            cells,
+            grants: None,
+            is_own: false,
+        },
+        menu,
+    )
 }
 
 fn delete_url(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
@@ -160,19 +176,21 @@ fn token_row(context: &RenderContext<'_>, token: &TokenRow) -> Row {
     let id = &*token.accessor;
     let expires = token
         .expires_at
-        .map_or_else(String::new, |expires_at| format_to_minute(&expires_at.to_string()));
-    let cells = vec![id.to_owned(), expires, summary(&token.grants, &token.roles)];
+        .map_or_else(|| "Never".to_owned(), |expires_at| format_to_minute(&expires_at.to_string()));
+    let scope = if token.local { "Local" } else { "Global" };
+    let cells = vec![id.to_owned(), scope.to_owned(), expires];
     let (row, menu) = row(context, AclKind::Tokens, id, token.name(), cells);
     let clone_url = list_url(context, AclKind::Tokens) + &Dialog::Clone(id.into()).query();
     // Tokens created by a login cannot be cloned.
     let menu =
         if token.auth_method.is_empty() { menu.with_dialog("Clone", clone_url) } else { menu };
     // Users cannot delete the token that they are logged in with.
-    let menu = match is_current_token(context, token) {
+    let is_own = is_current_token(context, token);
+    let menu = match is_own {
         true => menu,
         false => menu.with_delete(delete_url(context, AclKind::Tokens, id)),
     };
-    Row { menu: Some(menu), ..row }
+    Row { menu: Some(menu), grants: Some(labels(&token.grants, &token.roles)), is_own, ..row }
 }
 
 /// Returns `true` if the user is logged in with `token`.
@@ -181,16 +199,19 @@ pub(super) fn is_current_token(context: &RenderContext<'_>, token: &TokenRow) ->
 }
 
 fn policy_row(context: &RenderContext<'_>, policy: &Policy) -> Row {
-    let cells = vec![joined(&policy.datacenters), policy.description.to_string()];
+    let datacenters =
+        if policy.datacenters.is_empty() { "All".to_owned() } else { joined(&policy.datacenters) };
+    let cells = vec![datacenters, policy.description.to_string()];
     let (row, menu) = row(context, AclKind::Policies, &policy.id, &policy.name, cells);
     let menu = menu.with_delete(delete_url(context, AclKind::Policies, &policy.id));
     Row { menu: (!policy.is_builtin()).then_some(menu), ..row }
 }
 
 fn role_row(context: &RenderContext<'_>, role: &Role) -> Row {
-    let cells = vec![summary(&role.grants, &[]), role.description.to_string()];
+    let cells = vec![role.description.to_string()];
     let (row, menu) = row(context, AclKind::Roles, &role.id, &role.name, cells);
-    Row { menu: Some(menu.with_delete(delete_url(context, AclKind::Roles, &role.id))), ..row }
+    let menu = Some(menu.with_delete(delete_url(context, AclKind::Roles, &role.id)));
+    Row { menu, grants: Some(labels(&role.grants, &[])), ..row }
 }
 
 fn auth_method_row(context: &RenderContext<'_>, method: &AuthMethod) -> Row {

@@ -15,7 +15,10 @@ use crate::{
     data::{UiAction, UsedBy},
     page::{AclKind, Dialog},
     url,
-    view::{ICONS, button::Button, delete::DeleteDialog, form_error::FormError, joined},
+    view::{
+        ICONS, button::Button, code_field::CodeField, delete::DeleteDialog, form_error::FormError,
+        joined,
+    },
 };
 
 /// Initial rules in the form for a new policy.
@@ -33,7 +36,7 @@ pub(super) struct View<'a> {
     delete: Option<Button>,
     /// `true` for a built-in policy, whose rules are read-only.
     is_builtin: bool,
-    rules: &'a str,
+    rules: CodeField,
     datacenters: String,
     api_path: String,
     then: String,
@@ -59,6 +62,7 @@ impl<'a> View<'a> {
             ),
             None => (context.api_path("/v1/acl/policy"), "consul acl policy create".to_owned()),
         };
+        let is_builtin = policy.is_some_and(Policy::is_builtin);
         let editable = policy.filter(|policy| !policy.is_builtin());
         let dialog = match (context.dialog(), editable) {
             (Some(Dialog::Delete(_)), Some(policy)) => {
@@ -78,8 +82,22 @@ impl<'a> View<'a> {
                 let href = dialog_url(context, AclKind::Policies, id, &Dialog::Delete(id.into()));
                 Button::dialog("Delete", href, missing_permission())
             }),
-            is_builtin: policy.is_some_and(Policy::is_builtin),
-            rules: policy.map_or(EXAMPLE_RULES, |policy| &policy.rules),
+            is_builtin,
+            rules: CodeField {
+                label: "Rules",
+                text: policy.map_or(EXAMPLE_RULES, |policy| &policy.rules).to_owned(),
+                hint: match is_builtin {
+                    true => "The rules of a built-in policy cannot be changed.",
+                    false => {
+                        "HCL or JSON. The default policy applies to requests that no rule matches."
+                    }
+                }
+                .to_owned(),
+                syntax: "hcl",
+                is_rules: true,
+                is_read_only: is_builtin || missing_permission().is_some(),
+                ..CodeField::default()
+            },
             datacenters: policy.map(|policy| joined(&policy.datacenters)).unwrap_or_default(),
             then: match policy {
                 Some(_) => "stay".to_owned(),

@@ -41,7 +41,7 @@ pub(super) struct DraftView<'a> {
     commands: Commands,
 }
 
-/// The form that `assets/editor/config.js` reviews and submits.
+/// The form that `assets/editor/entry.js` reviews and submits.
 #[derive(Clone, Debug, Template)]
 #[template(path = "config_form.html")]
 struct EntryForm {
@@ -74,6 +74,10 @@ impl<'a> EntryView<'a> {
         if entry.has_hidden_key {
             hint += &format!(" Leave PrivateKey as {HIDDEN_KEY} to keep the stored key.");
             key_path = context.api_path(&entry_api_path(row));
+        }
+        if row.kind.as_ref() == "service-intentions" && entry.json.contains("\"LegacyID\":") {
+            hint +=
+                " Saving removes each LegacyID, so those intentions can no longer be read by ID.";
         }
         let missing_to_write = entry.missing_to_write.as_deref();
         let form = EntryForm {
