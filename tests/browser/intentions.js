@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { findViolations } from "./audit.js";
 import { assertNoPageErrors, open } from "./browser.js";
 import { first } from "./cluster.js";
 import { expect } from "./expect.js";
@@ -13,7 +14,7 @@ const stored = async (destination) => (await first.request("GET", `/v1/config/se
 
 test("editing a Deny intention keeps it a Deny until a change is confirmed", async () => {
   const Sources = [{ Name: "batch", Peer: "cluster-02", Action: "deny", Description: "incident" }];
-  await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "ledger", Sources });
+  await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "ledger", Meta: { owner: "finance" }, Sources });
   const page = await open();
   await page.goto(first.page("intentions"));
   await row(page, "batch").getByRole("button", { name: "More" }).click();
@@ -32,9 +33,11 @@ test("editing a Deny intention keeps it a Deny until a change is confirmed", asy
   await page.getByRole("button", { name: "Save intention" }).click();
   await expect(page.getByText("The intention batch → ledger is deny. Replace it with allow?")).isVisible();
   assert.equal((await stored("ledger")).Action, "deny");
+  assert.deepEqual(await findViolations(page), []);
   await page.getByRole("button", { name: "Replace intention" }).click();
   await expect(row(page, "batch").getByText("Allow")).isVisible();
   assert.equal((await stored("ledger")).Action, "allow");
+  assert.deepEqual((await first.request("GET", "/v1/config/service-intentions/ledger")).Meta, { owner: "finance" });
   await first.request("DELETE", "/v1/config/service-intentions/ledger");
   assertNoPageErrors();
 });

@@ -50,7 +50,7 @@ test("concurrent edits of a key lose no data", async () => {
   await expect(one.getByText("Saved greeting")).isVisible();
   await other.getByRole("button", { name: "Save" }).click();
   await expect(other.getByText("This was modified after you opened it.")).isVisible();
-  await expect(other.locator("pre").getByText("from one")).isVisible();
+  await expect(other.locator("ins").getByText("from one")).isVisible();
   assert.equal(await other.getByLabel("Value", { exact: true }).inputValue(), "from the other");
   await other.getByRole("button", { name: "Save" }).click();
   await expect(other.getByText("Saved greeting")).isVisible();
