@@ -76,10 +76,11 @@ static SCRIPT: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// The modules of `editor.js`, which only pages with an editor load.
-const EDITOR_SCRIPTS: [&str; 9] = [
+const EDITOR_SCRIPTS: &[&str] = &[
     include_str!("../assets/editor/host.js"),
     include_str!("../assets/editor/diff.js"),
     include_str!("../assets/editor/review.js"),
+    include_str!("../assets/editor/version.js"),
     include_str!("../assets/editor/entry.js"),
     include_str!("../assets/editor/permissions.js"),
     include_str!("../assets/editor/source.js"),
@@ -91,7 +92,7 @@ const EDITOR_SCRIPTS: [&str; 9] = [
 static EDITOR_SCRIPT: LazyLock<String> = LazyLock::new(|| {
     let lines = EDITOR_SCRIPTS.iter().flat_map(|script| script.lines());
     let bundle: String = lines.filter_map(strip_module_syntax).collect();
-    bundle + "export { initEditors as default, showDiff, submitReviewed };\n"
+    bundle + "export { initEditors as default, replaceAroundField, showDiff, submitReviewed };\n"
 });
 
 static ASSETS: LazyLock<[Asset; 4]> = LazyLock::new(|| {

@@ -3,6 +3,7 @@
 
 import { part } from "./host.js";
 import { openReview } from "./review.js";
+import { adoptVersion } from "./version.js";
 
 /** @typedef {import("./host.js").Host} Host */
 /** @typedef {import("./host.js").Json} Json */
@@ -77,12 +78,8 @@ async function saveEntry(form, host, entry, text) {
   if (form.dataset.index === "0") return host.showError(form, "Not saved: this entry already exists. Open it from the list to edit it.");
   const latest = await host.fetchLatestForm(form);
   if (!latest) return host.showError(form, "Not saved: this entry was deleted after you opened it. Your input is preserved.");
-  const field = entryField(form);
-  const [opened, typed] = [field.defaultValue, field.value];
-  field.defaultValue = entryField(latest).defaultValue;
-  field.value = typed;
-  Object.assign(form.dataset, { send: latest.dataset.send, index: latest.dataset.index });
-  part("#value-hint", form).textContent = part("#value-hint", latest).textContent;
+  const { defaultValue: opened, value: typed } = entryField(form);
+  adoptVersion(form, latest, typed);
   host.showError(form, "Not saved: this entry was modified after you opened it. Saving now replaces that change, unless you add it to your text.");
   reviewEntry(form, host, opened);
 }

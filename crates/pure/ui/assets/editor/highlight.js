@@ -8,7 +8,7 @@ import { detectSyntax, tokenize } from "./syntax.js";
 /** Maximum length of a highlighted text, in characters. */
 const MAX_HIGHLIGHTED_LENGTH = 64_000;
 /** Maximum number of colored tokens in view. Minified text has all its tokens on one line. */
-const MAX_TOKENS = 1500;
+const MAX_TOKENS = 1000;
 
 /** Returns the offset after `count` more lines. @param {string} text @param {number} offset @param {number} count */
 function skipLines(text, offset, count) {

@@ -104,19 +104,19 @@ function readPermission(item, index) {
 /** Copies the fields to the JSON field. @param {HTMLElement} editor */
 export function syncPermissions(editor) {
   // A list that is still being built is incomplete.
-  if (editor.inert) return;
+  if (editor.ariaBusy) return;
   permissionsField(editor).value = JSON.stringify([...part("[data-items]", editor).children].map(readPermission));
 }
 
 /** Builds the fields from the JSON field. @param {HTMLElement} editor */
 export async function buildPermissions(editor) {
   const permissions = /** @type {Json[]} */ (JSON.parse(permissionsField(editor).value));
-  editor.inert = true;
+  editor.ariaBusy = "true";
   for (const [index, permission] of permissions.entries()) {
     if (index && index % BATCH_SIZE === 0) await new Promise((resolve) => requestAnimationFrame(resolve));
     part("[data-items]", editor).append(buildPermission(editor, permission));
   }
-  editor.inert = false;
+  editor.ariaBusy = null;
   part('[data-edit="add-permission"]', editor).hidden = false;
   syncPermissions(editor);
 }

@@ -21,7 +21,7 @@ const storedState = (field) => asToggle(field)?.defaultChecked ?? ("defaultValue
 /** Identifies a field across versions of its form. @param {Field} field */
 const fieldKey = (field) => field.id || `${field.name}=${asToggle(field)?.value}`;
 
-/** Loads the editors' script. @param {HTMLFormElement} form @returns {Promise<typeof import("../editor/main.js") & typeof import("../editor/review.js")>} */
+/** Loads the editors' script. @param {HTMLFormElement} form @returns {Promise<typeof import("../editor/main.js") & typeof import("../editor/review.js") & typeof import("../editor/version.js")>} */
 const importEditors = (form) => import(form.dataset.script ?? "");
 
 /** @param {HTMLFormElement} form @param {HTMLElement | null} submitter The button that was pressed. */
@@ -179,8 +179,8 @@ async function handleSuccess(form, response, warning) {
   await reloadAfterWrite();
   const fresh = dialog ? null : await fetchLatestForm(form).catch(() => null);
   // The user may have continued to type while the write was in progress.
-  if (fresh) await replaceForm(form, fresh, (field) => submittedStates.get(field));
-  showWarning(fresh, warning);
+  if (fresh) await updateForm(form, fresh, (field) => submittedStates.get(field));
+  showWarning(dialog ? null : document.getElementById(form.id), warning);
 }
 
 /** Fetches the current version of a form, or null if its page no longer has it. @param {HTMLFormElement} form */
@@ -192,39 +192,37 @@ async function fetchLatestForm(form) {
 }
 
 /**
- * Replaces a form with its latest version, and carries over the user's edits, focus and scroll
- * position. Returns true if an edited text would replace another change, which is then displayed.
+ * Replaces a form with its latest version, and carries over the user's edits and focus. If an
+ * edited text would replace another change, that change is displayed. Returns the current form.
  * @param {HTMLFormElement} form
  * @param {HTMLFormElement} fresh
  * @param {(field: Field) => string | boolean | undefined} uneditedState
  */
-async function replaceForm(form, fresh, uneditedState) {
+async function updateForm(form, fresh, uneditedState) {
+  const editors = find(".code-field", fresh) && (await importEditors(fresh));
   const concurrent = find("[data-stored]", fresh);
-  const editors = concurrent && (await importEditors(fresh));
   const freshFields = new Map(fields(fresh).map((field) => [fieldKey(field), field]));
   const oldFields = fields(form);
   for (const field of oldFields.filter((candidate) => currentState(candidate) !== uneditedState(candidate))) {
     const other = freshFields.get(fieldKey(field));
     if (!other) continue;
     Object.assign(other, { [asToggle(field) ? "checked" : "value"]: currentState(field) });
-    if (editors && other instanceof HTMLTextAreaElement && ![uneditedState(field), field.value].includes(other.defaultValue)) {
-      editors.showDiff(concurrent, [String(uneditedState(field)), other.defaultValue]);
+    if (concurrent && other instanceof HTMLTextAreaElement && ![uneditedState(field), field.value].includes(other.defaultValue)) {
+      editors?.showDiff(concurrent, [String(uneditedState(field)), other.defaultValue]);
       concurrent.hidden = false;
     }
   }
-  const focused = /** @type {HTMLInputElement | undefined} */ (oldFields.find((field) => field === document.activeElement));
-  const isOpen = find("details[open]", form);
-  const { scrollTop = 0, scrollLeft = 0 } = find("textarea", form) ?? {};
-  form.replaceWith(fresh);
-  if (isOpen) find("details", fresh)?.setAttribute("open", "");
-  if (scrollTop || scrollLeft) find("textarea", fresh)?.scrollTo(scrollLeft, scrollTop);
-  if (focused) {
-    const other = /** @type {HTMLInputElement | undefined} */ (freshFields.get(fieldKey(focused)));
+  const focused = oldFields.find((field) => field === document.activeElement);
+  if (editors) editors.replaceAroundField(form, fresh);
+  else form.replaceWith(fresh);
+  if (focused && !focused.isConnected) {
+    const other = freshFields.get(fieldKey(focused));
     other?.focus({ preventScroll: true });
-    if (typeof focused.selectionStart === "number") other?.setSelectionRange(focused.selectionStart, focused.selectionEnd);
+    if (other instanceof HTMLInputElement && other.type === "text") other.selectionStart = other.value.length;
   }
-  updateCommands(fresh);
-  return Boolean(concurrent && !concurrent.hidden);
+  const current = editors ? form : fresh;
+  updateCommands(current);
+  return current;
 }
 
 /**
@@ -234,11 +232,11 @@ async function replaceForm(form, fresh, uneditedState) {
 async function resolveConflict(form) {
   const fresh = await fetchLatestForm(form);
   if (!fresh) return showError(form, "This was deleted after you opened it, or can no longer be edited here. Your input is preserved.");
-  const replacesChange = await replaceForm(form, fresh, storedState);
+  const current = await updateForm(form, fresh, storedState);
   // A preview of the result may be collapsed.
-  find("details", fresh)?.setAttribute("open", "");
-  const advice = replacesChange
+  find("details", current)?.setAttribute("open", "");
+  const advice = find("[data-stored]:not([hidden])", current)
     ? "Nothing is saved yet. Saving again replaces the change shown above, unless you add it to your text."
     : "Your edits are applied to the latest version but not saved yet. Review them, then save again.";
-  showError(fresh, `This was modified after you opened it. ${advice}`);
+  showError(current, `This was modified after you opened it. ${advice}`);
 }
