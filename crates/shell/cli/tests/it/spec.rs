@@ -195,8 +195,11 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "",
         "ca key server client node cli days dc domain additional-dnsname additional-ipaddress",
     ),
-    ("troubleshoot ports", "", "host ports"),
+    // `troubleshoot call` and `troubleshoot proxies` exist only in Proconsul.
+    ("troubleshoot call", "CM", "peer node dns format"),
     ("troubleshoot proxies", "CSM", "service format"),
+    ("troubleshoot ports", "", "host ports"),
+    // Proconsul adds the tenancy flags, `-proxy-id` and `-sidecar-for` to the next two commands.
     (
         "troubleshoot proxy",
         "CSM",

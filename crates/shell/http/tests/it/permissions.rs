@@ -45,7 +45,8 @@ fn classify_response(response: &crate::cluster::TestResponse) -> String {
         (403, text) => lacks(text).unwrap_or_else(|| format!("refused {text}")),
         (401, text) => format!("401 {text}"),
         (409, _) => {
-            let errors = response.json();
+            // Only a transaction's conflict is JSON.
+            let errors: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
             let permission = errors["Errors"][0]["What"].as_str().and_then(lacks);
             permission.map_or_else(|| "ok".to_owned(), |permission| format!("409 {permission}"))
         }
