@@ -90,16 +90,44 @@ fn every_agent_knows_every_proxy_also_after_an_election() {
 }
 
 #[test]
-fn proxies_of_a_failed_agent_are_unknown() {
+fn a_proxy_is_not_current_without_a_server_or_without_its_agent() {
     let scratch = Scratch::new("proxy-status-silent").unwrap();
     let mut cluster = ClusterSpec::new("east").with_client_agent().start(&scratch);
-    let web = start_client(&cluster, "web", Proxy::BuiltIn);
+    let web = start_client(&cluster, "web", Proxy::Envoy);
     wait_for_code(cluster.datacenter.leader(), &web.id, "proxy");
+    let args = ["proxy", &selector(&web), "-upstream-envoy-id=db"];
+    let server = cluster.datacenter.kill_leader();
+    wait_for_output(cluster.agent(), &args, 0, &[" ? proxy web-sidecar-proxy may not run"]);
+    cluster.datacenter.launch(&server);
+    wait_for_output(cluster.agent(), &args, 0, &[" ✓ proxy web-sidecar-proxy runs its current"]);
+    wait_for_code(cluster.datacenter.leader(), &web.id, "proxy");
+
     let node = cluster.node.clone();
     cluster.datacenter.kill(&node);
     let server = cluster.datacenter.leader();
+    wait_for_output(server, &args, 0, &[" ! Envoy is not connected to its agent"]);
     assert_eq!(wait_for_code(server, &web.id, "proxy.agent-failed")["Status"], "unknown");
     wait_for_output(server, &["proxies"], 3, &["its agent has failed", "Last reported"]);
+}
+
+#[test]
+fn a_status_does_not_pass_to_a_successor_that_another_agent_configures() {
+    let scratch = Scratch::new("proxy-status-elsewhere").unwrap();
+    let mut cluster = ClusterSpec::new("east").with_client_agent().start(&scratch);
+    let first = start_client(&cluster, "web", Proxy::BuiltIn);
+    wait_for_code(cluster.agent(), &first.id, "proxy");
+    cluster.deregister("web");
+    wait_for_output(cluster.agent(), &["proxies"], 0, &["No sidecars or gateways"]);
+    drop(first);
+    let web = cluster.register(ServiceSpec::client("web"));
+    cluster.set_check(&web, "fail");
+
+    let server = cluster.datacenter.leader().spec.node.clone();
+    let node = std::mem::replace(&mut cluster.node, server);
+    let flags = ["-proxy-id", &web.proxy_id, "-node-name", &node];
+    cluster.wait_for("/v1/catalog/service/web-sidecar-proxy", |rows| rows[0].is_object());
+    let _envoy = cluster.start_proxy(&web.proxy_id, web.public_port, Proxy::Envoy, &flags, None);
+    wait_for_output(cluster.agent(), &["proxies"], 3, &["Another agent configures it"]);
 }
 
 #[test]
@@ -124,16 +152,32 @@ fn a_listener_whose_port_is_in_use_is_reported_until_it_opens() {
 }
 
 #[test]
-fn a_frozen_built_in_proxy_is_not_current() {
+fn a_frozen_proxy_is_broken_even_if_its_configuration_does_not_change() {
     let scratch = Scratch::new("proxy-status-frozen").unwrap();
-    let cluster = ClusterSpec::new("east").start(&scratch);
-    let web = start_client(&cluster, "web", Proxy::BuiltIn);
-    wait_for_code(cluster.agent(), &web.id, "proxy");
-    web.process.send_signal("STOP").unwrap();
-    cluster.allow("web", &["job"]);
-    wait_for_code(cluster.agent(), &web.id, "proxy.unresponsive");
-    web.process.send_signal("CONT").unwrap();
-    wait_for_code(cluster.agent(), &web.id, "proxy");
+    let keepalive = r#"performance { grpc_keepalive_interval = "5s" }"#;
+    let cluster = ClusterSpec::new("east").with_hcl(keepalive).start(&scratch);
+    let proxies = [
+        start_client(&cluster, "web", Proxy::BuiltIn),
+        start_client(&cluster, "job", Proxy::Envoy),
+    ];
+    let idle = start_client(&cluster, "idle", Proxy::BuiltIn);
+    let acknowledged_at = || {
+        cluster.get("/v1/agent/connect/proxy-status/idle-sidecar-proxy")["LastAcknowledgedAt"]
+            .take()
+    };
+    wait_for_code(cluster.agent(), &idle.id, "proxy");
+    for proxy in &proxies {
+        wait_for_code(cluster.agent(), &proxy.id, "proxy");
+        proxy.process.send_signal("STOP").unwrap();
+    }
+    let before = acknowledged_at();
+    wait_for_code(cluster.agent(), &proxies[0].id, "proxy.unresponsive");
+    wait_for_code(cluster.agent(), &proxies[1].id, "proxy.disconnected");
+    assert_ne!(acknowledged_at(), before, "an idle proxy repeats its acknowledgement");
+    for proxy in &proxies {
+        proxy.process.send_signal("CONT").unwrap();
+        wait_for_code(cluster.agent(), &proxy.id, "proxy");
+    }
 
     let config =
         json!({"Kind": "proxy-defaults", "Name": "global", "AccessLogs": {"Enabled": true}});
@@ -155,6 +199,12 @@ fn the_list_is_filtered_by_acls_and_names_a_rejected_token() {
     let args = ["proxies", &token];
     let text = wait_for_output(cluster.agent(), &args, 3, &[&web.id, "needs service:read"]);
     assert!(!text.contains("payroll"), "{text}");
+    let missing = ["proxies", "-service=wbe"];
+    wait_for_output(cluster.agent(), &missing, 1, &["no sidecar or gateway"]);
+    let policy = json!({"Name": "anonymous-web", "Rules": rules});
+    cluster.request("PUT", "/v1/acl/policy", &policy);
+    let path = "/v1/acl/token/00000000-0000-0000-0000-000000000002";
+    cluster.request("PUT", path, &json!({"Policies": [{"Name": "anonymous-web"}]}));
     let anonymous = cluster.command().args(["troubleshoot", "proxies"]).output().unwrap();
     assert_eq!(anonymous.status.code(), Some(3), "{anonymous:?}");
     let args = ["upstreams", "-proxy-id", &web.id, &token];
@@ -164,6 +214,28 @@ fn the_list_is_filtered_by_acls_and_names_a_rejected_token() {
         cluster.delete_token(proxy.token.as_ref().unwrap());
         wait_for_code(cluster.datacenter.leader(), &proxy.id, "proxy.token-rejected");
     }
+
+    // Without the token that registered it, the agent can only take the proxy out of the catalog.
+    let own = cluster.create_token(&["audit"], "");
+    let (port, secret) = (ports::free_port(), format!("-token={}", own.secret));
+    let service = json!({"Service": {"Name": "audit", "Port": ports::free_port(),
+        "Connect": {"SidecarService": {"Port": port}}}});
+    let file = scratch.path("audit.json");
+    std::fs::write(&file, service.to_string()).unwrap();
+    let registered =
+        cluster.agent().cli(&["services", "register", &secret, file.to_str().unwrap()]);
+    assert!(registered.as_ref().unwrap().status.success(), "{registered:?}");
+    let (id, flags) = ("audit-sidecar-proxy", ["-sidecar-for=audit"]);
+    let _audit = cluster.start_proxy(id, port, Proxy::BuiltIn, &flags, Some(own.clone()));
+    wait_for_code(cluster.agent(), id, "proxy");
+    cluster.delete_token(&own);
+    cluster.wait_for(&format!("/v1/catalog/service/{id}"), |rows| *rows == json!([]));
+    let (server, args) = (cluster.datacenter.leader(), ["proxies", "-service=audit"]);
+    wait_for_output(server, &args, 1, &["token rejected", "Register it again"]);
+    let text = wait_for_output(server, &["proxies", &token], 1, &["needs service:read"]);
+    assert!(!text.contains("audit"), "{text}");
+    cluster.deregister("audit");
+    wait_for_output(server, &args, 1, &["no sidecar or gateway"]);
 }
 
 #[test]
@@ -193,6 +265,26 @@ fn upstreams_are_listed_and_validated_for_both_proxies() {
             cluster.set_check(&db, "fail");
             check("db", &[" ! No healthy endpoints"]);
             cluster.set_check(&db, "pass");
+        }
+    }
+}
+
+#[test]
+fn a_transparent_upstream_is_found_by_its_address() {
+    let scratch = Scratch::new("troubleshoot-transparent").unwrap();
+    let cluster = ClusterSpec::new("east").start(&scratch);
+    let _db = start_client(&cluster, "db", Proxy::BuiltIn);
+    cluster.allow("db", &["web"]);
+    let listener = json!({"OutboundListenerPort": ports::free_port()});
+    let web = ServiceSpec::client("web").proxy("Mode", json!("transparent"));
+    let web = cluster.register(web.proxy("TransparentProxy", listener));
+    let sidecar = cluster.start_sidecar(&web, Proxy::Envoy);
+    for selector in [selector(&sidecar), "-sidecar-for=web".to_owned()] {
+        let row = "240.0.0.1  false    db.default.east.internal.";
+        wait_for_output(cluster.agent(), &["upstreams", &selector], 0, &[row]);
+        for (ip, line) in [("240.0.0.1", " ✓ Upstream resources"), ("240.0.0.9", " ! No listener")]
+        {
+            wait_for_output(cluster.agent(), &["proxy", &selector, "-upstream-ip", ip], 0, &[line]);
         }
     }
 }

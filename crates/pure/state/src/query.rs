@@ -40,8 +40,9 @@ mod visibility;
 use std::{collections::BTreeMap, fmt::Debug, hash::Hash, sync::Arc};
 
 use model::{
-    CheckServiceNode, Secret, Timestamp,
+    CheckServiceNode, Secret, Str, Timestamp,
     acl::{Authorizer, Required},
+    agent::ScopedId,
     mesh::proxy_status::ReportedStatus,
     peering::StoredPeering,
 };
@@ -208,7 +209,7 @@ impl<T: Clone + Debug + PartialEq + Send + Sync + 'static> Rows for Option<T> {
     }
 }
 
-impl Rows for BTreeMap<model::Str, Vec<model::Str>> {
+impl Rows for BTreeMap<Str, Vec<Str>> {
     fn denied() -> Self {
         Self::new()
     }
@@ -246,14 +247,19 @@ pub trait LeaderView {
     fn proxy_status(&self, _proxy: &CheckServiceNode) -> Option<ReportedStatus> {
         None
     }
+
+    /// Returns the node, ID and status of each proxy that its agent now keeps out of the catalog.
+    fn withdrawn_proxies(&self, _partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        Vec::new()
+    }
+}
+
+/// Returns `true` if any sidecar or gateway is in the catalog.
+pub fn has_proxies(store: &Store) -> bool {
+    !store.services_by_kind.rows.is_empty()
 }
 
 impl Store {
-    /// Returns `true` if any sidecar or gateway is in the catalog.
-    pub fn has_proxies(&self) -> bool {
-        !self.services_by_kind.rows.is_empty()
-    }
-
     /// Runs a query without ACL filtering.
     pub fn query<Q: StoreQuery>(&self, query: &Q) -> Q::Rows {
         query.read(&Reader::new(self))

@@ -82,7 +82,7 @@ impl<'s> Reader<'s> {
 
     /// Marks the result as filtered by ACLs if `filtered_by_acls` is `true`. The mark is never
     /// cleared.
-    pub(crate) fn mark_filtered(&self, filtered_by_acls: bool) {
+    pub fn mark_filtered(&self, filtered_by_acls: bool) {
         self.tracker.borrow_mut().filtered_by_acls |= filtered_by_acls;
     }
 

@@ -2,7 +2,8 @@
 //!
 //! The catalog determines the proxies that exist, and the caller's ACLs those that are listed. Each
 //! is joined with the status that its agent last reported, which the servers hold in memory. A
-//! proxy without a recent report is listed as unknown.
+//! proxy without a recent report is listed as unknown. A broken proxy that its agent has withdrawn
+//! from the catalog is listed from its report alone.
 
 pub mod envoy;
 mod findings;
@@ -12,15 +13,16 @@ use std::sync::Arc;
 
 use model::{
     CheckServiceNode, CheckStatus, Elapsed, Scope, Str, Tenancy, Timestamp,
-    acl::Required,
-    catalog::{CONNECT_PROXY, GATEWAY_KINDS, SERF_HEALTH},
+    acl::{Access::Read, Permission, Required, Resource},
+    agent::ScopedId,
+    catalog::{CONNECT_PROXY, GATEWAY_KINDS, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
     mesh::proxy_status::ProxyStatus,
     tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
 use state::{
     Reader, ServiceQuery,
-    query::{InstancesOfKind, KeyListPolicy, LeaderView, Query},
+    query::{InstancesOfKind, KeyListPolicy, LeaderView, NodeServices, Query},
 };
 use syntax::shell::quoted;
 
@@ -50,7 +52,7 @@ pub struct ProxyReport {
     pub kind: Str,
     /// The service that a sidecar represents, or a gateway's own name.
     pub service: Str,
-    /// `true` if the proxy has checks of its own, and none of them is critical.
+    /// `true` if checks probe the proxy itself, and none of them is critical.
     pub passes_checks: bool,
     /// The last report. It describes the present only if `silence` is `None`.
     pub last_report: Option<Arc<ProxyStatus>>,
@@ -81,7 +83,13 @@ impl ProxyReport {
             })
         };
         let has_failed = checks().any(|(check, fails)| fails && &*check.check_id == SERF_HEALTH);
-        let own_checks = || checks().filter(|(check, _)| !check.service_id.is_empty());
+        // A failing application or maintenance is no evidence that the proxy has stopped.
+        let own_checks = || {
+            checks().filter(|(check, _)| {
+                let is_maintenance = check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX);
+                !check.service_id.is_empty() && &*check.kind != "alias" && !is_maintenance
+            })
+        };
         let silence = match &reported {
             _ if has_failed => Some(Silence::AgentFailed),
             Some(reported) => reported.is_expired.then_some(Silence::Expired),
@@ -175,6 +183,47 @@ pub fn local_findings(id: &str, status: &ProxyStatus, now: Timestamp) -> Vec<Fin
     findings::judge(&facts, now)
 }
 
+impl ProxyStatusQuery {
+    /// Returns the selected proxies that their agents keep out of the catalog, filtered by ACLs as
+    /// if they were in it.
+    pub fn withdrawn(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Vec<ProxyReport> {
+        let partition = &self.tenancy.partition;
+        let reports = leader.withdrawn_proxies(partition).into_iter();
+        let reports = reports.filter_map(|(node, ScopedId { namespace, id }, reported)| {
+            let names = reported.status.withdrawn.as_deref()?;
+            let [name, kind, service] =
+                [&names.name, &names.kind, &names.service].map(|text| Str::from(text.as_str()));
+            let is_selected = namespace_matches(&self.tenancy.namespace, &namespace)
+                && self.service.as_ref().is_none_or(|it| *it == name || *it == service);
+            if !is_selected {
+                return None;
+            }
+            let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
+            let required = Permission::named(Resource::Service, Read, &tenancy, &name);
+            if reader.missing_permission(&required).is_some() {
+                reader.mark_filtered(true);
+                return None;
+            }
+            let (node, rows) =
+                reader.query(&NodeServices { scope: Scope::local(partition), namespace, node })?;
+            rows.iter().all(|row| *row.effective_id() != id).then(|| ProxyReport {
+                node: node.node.clone(),
+                partition: tenancy.partition,
+                namespace: tenancy.namespace,
+                id,
+                name,
+                kind,
+                service,
+                passes_checks: false,
+                last_report: Some(reported.status),
+                reported_at: Some(reported.reported_at),
+                silence: None,
+            })
+        });
+        reports.collect()
+    }
+}
+
 impl Query for ProxyStatusQuery {
     type Output = Vec<ProxyReport>;
 
@@ -202,6 +251,7 @@ impl Query for ProxyStatusQuery {
             .filter(|one| !one.service.kind.is_empty())
             .filter(|one| namespace_matches(namespace, &one.service.namespace))
             .map(|one| ProxyReport::of(one, leader))
+            .chain(self.withdrawn(reader, leader))
             .collect();
         proxies.sort_by(|a, b| {
             (&a.namespace, &a.name, &a.node, &a.id).cmp(&(&b.namespace, &b.name, &b.node, &b.id))

@@ -29,7 +29,7 @@ use mesh::{
 };
 use model::{Str, acl, agent::ScopedId, mesh::proxy_status::ProxyStatus};
 use server::ClusterClient;
-use tokio::sync::watch::Receiver;
+use tokio::{sync::watch::Receiver, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use troubleshoot::proxies::upstreams::Upstream;
 
@@ -122,9 +122,9 @@ impl ProxyConfigs {
         self.shared.statuses.acknowledge(id, ack)
     }
 
-    /// Returns `true` if a proxy is behind, so that its status may change with time alone.
-    pub(crate) fn has_pending_proxy(&self) -> bool {
-        self.shared.statuses.has_pending_proxy()
+    /// Returns the next time at which a status may change without an event.
+    pub(crate) fn status_deadline(&self) -> Option<Instant> {
+        self.shared.statuses.deadline(Instant::now())
     }
 
     /// Waits until a status may have changed since the previous call. Only one task may wait.

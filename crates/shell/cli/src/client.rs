@@ -64,6 +64,15 @@ impl Client {
         self.options.tls.skip_verify
     }
 
+    pub(crate) const fn has_token(&self) -> bool {
+        self.options.token.is_some()
+    }
+
+    /// Closes the connection that is kept for the next request.
+    pub(crate) fn disconnect(&self) {
+        self.idle.take();
+    }
+
     pub(crate) fn get(&self, path: &str) -> Request<'_> {
         Request::new(self, http::Method::GET, path)
     }

@@ -6,22 +6,31 @@
 //!
 //! A status changes with every acknowledgement, so it is not written to the log. An agent reports a
 //! change at once, and repeats every status periodically. That repairs whatever an election or a
-//! restart lost, and lets a status expire when its agent falls silent. Nothing is ever retracted:
-//! readers start from the catalog, so they never see the row of a deregistered proxy.
+//! restart lost, and lets a status expire when its agent falls silent. No row is ever retracted:
+//! readers start from the catalog, so they never see the row of a deregistered proxy. The exception
+//! is a row that its agent has marked as withdrawn from the catalog.
 
 mod table;
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use model::{
-    CheckServiceNode, Str, Tenancy,
+    CheckServiceNode, Scope, Str, Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
+    agent::ScopedId,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
+    tenancy::ALL_NAMESPACES,
 };
 use parking_lot::Mutex;
-use raft::rt::{self, channel::watch};
+use raft::rt::{
+    self,
+    channel::{Notify, watch},
+};
 use serde::{Deserialize, Serialize};
-use state::TableId;
+use state::{
+    TableId,
+    query::{NodeServices, has_proxies},
+};
 
 use self::table::{ProxyKey, Row, Table};
 use crate::{
@@ -42,6 +51,9 @@ const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Minimum time between a follower's requests, so that each carries many reports.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Minimum time between two notifications of readers. Each one renders every live page again, and
+/// in a large cluster some proxy is always changing.
+const NOTIFY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// An agent's report on some of its proxies.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -85,6 +97,7 @@ pub(crate) struct ProxyStatuses {
     replica: Replica,
     /// Proxy status shares the watch of stream status, because the same pages show both.
     readers: StreamOverlay,
+    changed: Notify,
     table: Mutex<Table>,
     /// The table's last sequence number.
     sequence: watch::Sender<u64>,
@@ -93,7 +106,7 @@ pub(crate) struct ProxyStatuses {
 impl ProxyStatuses {
     pub(crate) fn new(replica: Replica, readers: StreamOverlay) -> Self {
         let (table, sequence) = Default::default();
-        Self { replica, readers, table, sequence }
+        Self { replica, readers, changed: Notify::new(), table, sequence }
     }
 
     pub(crate) fn get(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
@@ -101,6 +114,10 @@ impl ProxyStatuses {
         let key =
             ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
         self.table.lock().get(&key, rt::now()).filter(|_| row.peer_name.is_empty())
+    }
+
+    pub(crate) fn withdrawn(&self, partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        self.table.lock().withdrawn(partition, rt::now())
     }
 
     /// Records an authorized report on the leader.
@@ -124,8 +141,23 @@ impl ProxyStatuses {
                 valid_for,
             })
         });
-        self.insert(rows.collect());
+        let mut rows: Vec<Row> = rows.collect();
+        // A report may precede its registration, but a node's token must not be able to evict the
+        // rows of other nodes with proxies that do not exist.
+        if self.table.lock().is_half_full() {
+            let registered = self.registered(&partition, &node);
+            rows.retain(|row| registered.contains(&row.key));
+        }
+        self.insert(rows);
         Ok(())
+    }
+
+    fn registered(&self, partition: &Str, node: &Str) -> BTreeSet<ProxyKey> {
+        let (scope, namespace) = (Scope::local(partition), ALL_NAMESPACES.into());
+        let found =
+            self.replica.store().query(&NodeServices { scope, namespace, node: node.clone() });
+        let rows = found.iter().flat_map(|(_, services)| services);
+        rows.map(|row| ProxyKey::new(partition, node, &row.namespace, row.effective_id())).collect()
     }
 
     fn insert(&self, rows: Vec<Row>) {
@@ -138,7 +170,7 @@ impl ProxyStatuses {
         drop(table);
         // Repetitions and expiries reach readers when their watch times out.
         if has_changed {
-            self.readers.notify_readers();
+            self.changed.notify_one();
         }
     }
 
@@ -157,15 +189,16 @@ impl ProxyStatuses {
         Ok(Changes { next: Cursor { term, sequence }, rows })
     }
 
-    /// Copies the leader's table while this server is a follower and proxies exist, until it stops.
-    pub(crate) async fn follow(&self, forwarder: &Forwarder, tasks: &Tasks) {
+    /// Notifies readers of changes, and copies the leader's table while this server is a follower
+    /// and proxies exist. Returns when the server stops.
+    pub(crate) async fn run(&self, forwarder: &Forwarder, tasks: &Tasks) {
         let mut proxies = self.replica.consensus().subscribe_to(&[TableId::ServicesByKind]);
         let mut leadership = self.replica.consensus().leadership();
         let following = async {
             let mut cursor = Cursor::default();
             loop {
                 leadership.mark_unchanged();
-                if self.replica.is_leader() || !self.replica.store().has_proxies() {
+                if self.replica.is_leader() || !has_proxies(&self.replica.store()) {
                     tokio::select! {
                         change = proxies.next() => if change.is_none() { return },
                         changed = leadership.changed() => if changed.is_err() { return },
@@ -181,8 +214,17 @@ impl ProxyStatuses {
                 rt::sleep(if next.is_some() { MIN_INTERVAL } else { RETRY_DELAY }).await;
             }
         };
+        let notifying = async {
+            loop {
+                self.changed.notified().await;
+                self.readers.notify_readers();
+                rt::sleep(NOTIFY_INTERVAL).await;
+            }
+        };
         tokio::select! {
+            biased;
             () = following => {}
+            () = notifying => {}
             () = tasks.stopping() => {}
         }
     }

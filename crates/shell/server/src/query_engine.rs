@@ -13,8 +13,8 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, Timestamp, acl::Authorizer, mesh::proxy_status::ReportedStatus,
-    peering::StoredPeering,
+    CheckServiceNode, Str, Timestamp, acl::Authorizer, agent::ScopedId,
+    mesh::proxy_status::ReportedStatus, peering::StoredPeering,
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
@@ -131,6 +131,10 @@ impl LeaderView for Overlay {
 
     fn proxy_status(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
         self.proxies.get(proxy)
+    }
+
+    fn withdrawn_proxies(&self, partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        self.proxies.withdrawn(partition)
     }
 }
 

@@ -138,7 +138,7 @@ impl Server {
         bootstrap::start(&replica, &probe, &tasks);
         peerings.start();
         let stop = tasks.clone();
-        tasks.spawn(async move { proxies.follow(&forwarder, &stop).await });
+        tasks.spawn(async move { proxies.run(&forwarder, &stop).await });
         Ok(Self {
             departure: Departure::new(replica.clone(), probe),
             status,

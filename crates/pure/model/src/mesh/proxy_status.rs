@@ -29,6 +29,20 @@ pub struct ProxyStatus {
     pub hidden_upstreams: Vec<String>,
     /// The leaf certificate that expires first, among those sent to the proxy.
     pub leaf: Option<LeafValidity>,
+    /// Set while the agent keeps the proxy out of the catalog, because the token that registered it
+    /// cannot report its failure there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub withdrawn: Option<Box<WithdrawnProxy>>,
+}
+
+/// The names of a proxy that the catalog lacks.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct WithdrawnProxy {
+    pub name: String,
+    pub kind: String,
+    /// The service that a sidecar represents, or a gateway's own name.
+    pub service: String,
 }
 
 /// The relation between the configuration that a proxy runs and the one that its agent has for it.
@@ -102,8 +116,10 @@ impl ProxyStatus {
             list.shrink_to_fit();
         }
         let rejection = self.last_rejection.iter_mut();
+        let withdrawn = self.withdrawn.iter_mut().map(|it| &mut **it);
         let texts = rejection
             .flat_map(|rejection| [&mut rejection.resource_type, &mut rejection.message])
+            .chain(withdrawn.flat_map(|it| [&mut it.name, &mut it.kind, &mut it.service]))
             .chain([&mut self.software])
             .chain(&mut self.problem)
             .chain(&mut self.warnings)
@@ -120,6 +136,7 @@ impl ProxyStatus {
         let rejection = self.last_rejection.iter();
         rejection
             .flat_map(|rejection| [&rejection.resource_type, &rejection.message])
+            .chain(self.withdrawn.iter().flat_map(|it| [&it.name, &it.kind, &it.service]))
             .chain([&self.software])
             .chain(&self.problem)
             .chain(&self.warnings)

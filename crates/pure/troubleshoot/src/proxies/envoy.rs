@@ -1,5 +1,5 @@
 //! Reads the JSON pages of Envoy's admin interface. A field that is absent or of another type is
-//! read as empty, which never makes a check pass.
+//! read as empty.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,10 +67,21 @@ pub fn certificates(certs: &Value, now: &str) -> Finding {
     Finding::ok("certificate", "Certificates are valid")
 }
 
-/// Sums the counters in `/stats?format=json` whose names end with `suffix`.
+/// Returns `true` if `/certs` has a leaf certificate that expires at this time, in RFC 3339 and UTC.
+pub fn has_leaf(certs: &Value, valid_before: &str) -> bool {
+    let mut leaves = items(&certs["certificates"]).flat_map(|one| items(&one["cert_chain"]));
+    leaves.any(|leaf| leaf["expiration_time"] == valid_before)
+}
+
+/// Returns the statistics in `/stats?format=json` whose names end with `suffix`.
+pub fn values<'a>(stats: &'a Value, suffix: &'a str) -> impl Iterator<Item = u64> + 'a {
+    let matching = items(&stats["stats"]).filter(move |stat| text(&stat["name"]).ends_with(suffix));
+    matching.filter_map(|stat| stat["value"].as_u64())
+}
+
+/// Sums [`values`].
 pub fn total(stats: &Value, suffix: &str) -> u64 {
-    let matching = items(&stats["stats"]).filter(|stat| text(&stat["name"]).ends_with(suffix));
-    matching.filter_map(|stat| stat["value"].as_u64()).fold(0, u64::saturating_add)
+    values(stats, suffix).fold(0, u64::saturating_add)
 }
 
 /// Envoy's resources by name.
@@ -220,6 +231,8 @@ mod tests {
         assert_eq!(certificates(&certs, "2029-12-31T23:59:59.5Z").code, "certificate");
         assert_eq!(certificates(&certs, "2030-01-01T00:00:01Z").code, "certificate.expired");
         assert_eq!(certificates(&json!({}), "2030").code, "certificate.missing");
+        assert!(has_leaf(&certs, "2030-01-01T00:00:00Z"));
+        assert!(!has_leaf(&certs, "2030-01-01T00:00:01Z"));
     }
 
     proptest! {

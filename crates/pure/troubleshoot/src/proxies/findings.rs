@@ -46,10 +46,12 @@ pub(super) fn judge(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     };
     let mut findings = vec![configuration(facts, status)];
     findings.extend(status.leaf.and_then(|leaf| leaf_expiry(facts.subject, leaf, now)));
-    if !status.warnings.is_empty() {
+    let is_new = |warning: &&String| status.problem.as_ref() != Some(*warning);
+    let warnings: Vec<String> = status.warnings.iter().filter(is_new).cloned().collect();
+    if !warnings.is_empty() {
         let summary = format!("{} ignores some of its settings", facts.subject);
         let finding = Finding::warning("proxy.unsupported", summary);
-        findings.push(Finding { details: status.warnings.clone(), ..finding });
+        findings.push(Finding { details: warnings, ..finding });
     }
     if !status.hidden_upstreams.is_empty() {
         let hidden = status.hidden_upstreams.join(", ");
@@ -77,7 +79,7 @@ fn silence(facts: &Facts<'_>) -> Finding {
         Some(Silence::NotReported) | None => (
             "proxy.unreported",
             "no agent has reported it",
-            "The node needs an agent of this release whose agent token has node:write. After all \
+            "Only an agent on that node reports it, and its agent token needs node:write. After all \
              servers have restarted, reports arrive within a minute.",
         ),
     };
@@ -98,7 +100,10 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let mut finding = match status.state {
         ConfigState::NeverConnected if facts.passes_checks => {
             new(Status::Unknown, "proxy.unmanaged", "passes its checks, but is not connected")
-                .detail("It gets its configuration elsewhere, or another program has its port.")
+                .detail(
+                    "Another agent configures it, it is a built-in proxy of an earlier release, or \
+                 another program has its port.",
+                )
         }
         ConfigState::NeverConnected => {
             new(Status::Broken, "proxy.never-connected", "has never connected to its agent")
@@ -125,7 +130,8 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             new(severity, "proxy.closed", "cannot serve a part of its configuration")
         }
         ConfigState::Pending => {
-            new(Status::Unknown, "proxy.pending", "has yet to apply its latest configuration")
+            new(Status::Unknown, "proxy.pending", "may not run its latest configuration")
+                .detail("It has yet to apply a change, or its agent cannot read from the servers.")
                 .detail("If this lasts, see the logs of the proxy and of its agent.")
         }
         ConfigState::Unconfirmed => {
@@ -142,6 +148,12 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
         status.last_rejection.as_ref().filter(|_| status.state == ConfigState::Rejected);
     if let Some(cause) = status.problem.as_ref().or_else(|| rejection.map(|one| &one.message)) {
         finding.details.insert(0, cause.clone());
+    }
+    if status.withdrawn.is_some() {
+        finding = finding.detail(
+            "Its agent has removed it from the catalog, because the token that registered it is \
+             rejected. Register it again with a valid token.",
+        );
     }
     finding
 }
@@ -211,6 +223,14 @@ mod tests {
         let closed =
             ProxyStatus { problem, problem_is_critical: true, ..in_state(ConfigState::Current) };
         assert_eq!(worst(&closed), (Status::Broken, "proxy.closed".into()));
+    }
+
+    #[test]
+    fn a_warning_that_is_also_the_problem_is_printed_once() {
+        let (problem, warnings) = (Some("closed".into()), vec!["closed".into(), "other".into()]);
+        let status = ProxyStatus { problem, warnings, ..in_state(ConfigState::Current) };
+        let findings = judge(&facts(&status), NOW).into_iter();
+        assert_eq!(findings.flat_map(|one| one.details).collect::<Vec<_>>(), ["closed", "other"]);
     }
 
     #[test]

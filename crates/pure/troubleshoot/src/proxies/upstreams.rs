@@ -123,7 +123,11 @@ pub(super) fn failover(members: impl Iterator<Item = ClusterHealth>) -> ClusterH
 
 /// Checks the listener, routes, clusters and endpoints of the upstream with this Envoy ID or IP.
 pub fn validate(upstreams: &[Upstream], name: &str) -> Vec<Finding> {
-    let is_selected = |one: &&Upstream| one.envoy_id == name || one.ips.iter().any(|ip| ip == name);
+    let is_selected = |one: &&Upstream| {
+        // Consul calls every prepared query `prepared_query`.
+        let short_id = one.envoy_id.split(':').next();
+        one.envoy_id == name || short_id == Some(name) || one.ips.iter().any(|ip| ip == name)
+    };
     let mut findings: Vec<Finding> =
         upstreams.iter().filter(is_selected).flat_map(|one| validate_one(one, name)).collect();
     if findings.is_empty() {
@@ -206,6 +210,14 @@ mod tests {
         let db = || Upstream { envoy_id: "db".into(), is_http: true, ..Upstream::default() };
         assert_eq!(codes(db(), "db"), ["listener", "route.missing"]);
         assert_eq!(codes(Upstream { closed: Some("x".into()), ..db() }, "db"), ["listener.closed"]);
+    }
+
+    #[test]
+    fn a_prepared_query_is_also_found_by_consuls_identifier() {
+        let query = || Upstream { envoy_id: "prepared_query:geo".into(), ..Upstream::default() };
+        let first = |name| codes(query(), name).swap_remove(0);
+        let names = ["prepared_query:geo", "prepared_query", "prepared_query:other"];
+        assert_eq!(names.map(first), ["listener", "listener", "listener.missing"]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use server::{ReportProxies, RpcError};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Agent;
+use crate::agent_tokens::is_denial;
 
 /// Minimum interval at which every status is repeated.
 const MIN_INTERVAL: Duration = Duration::from_secs(15);
@@ -17,9 +18,8 @@ const TARGET_RATE: u32 = 200;
 const VALID_INTERVALS: u32 = 3;
 /// Time for which changes are collected into one report.
 const BATCH_DELAY: Duration = Duration::from_millis(200);
-/// Interval at which a proxy that is behind is looked at again.
-const PENDING_INTERVAL: Duration = Duration::from_secs(1);
-const RETRY_DELAY: Duration = Duration::from_secs(3);
+/// Number of attempts in one interval while no leader responds.
+const RETRIES: u32 = 5;
 
 /// The statuses that the leader has, without the time of the last acknowledgement, which changes
 /// too often to be worth a report.
@@ -37,6 +37,10 @@ impl Sent {
             }
             self.0.insert(id, status);
         }
+        // Readers list a withdrawn proxy although the catalog lacks it, so its report is replaced.
+        let withdrawn = previous.into_iter().filter(|(_, status)| status.withdrawn.is_some());
+        let deregistered = withdrawn.filter(|(id, _)| !self.0.contains_key(id));
+        changed.extend(deregistered.map(|(id, _)| (id, ProxyStatus::default())));
         changed
     }
 }
@@ -44,39 +48,35 @@ impl Sent {
 /// Never returns.
 pub(super) async fn run(agent: &Agent) {
     let (configs, mut registrations) = (agent.proxy_configs(), agent.local().subscribe());
-    let (mut sent, mut is_denied) = (Sent::default(), false);
+    let (mut sent, mut has_warned) = (Sent::default(), false);
     let (mut repeat_at, mut interval) = (Instant::now(), MIN_INTERVAL);
     loop {
         registrations.mark_unchanged();
         if Instant::now() >= repeat_at {
             interval = repeat_interval(agent.pool().members().len());
-            repeat_at = Instant::now() + interval.mul_f64(1.0 - rand::random::<f64>() / 5.0);
+            repeat_at = Instant::now() + jittered(interval);
             sent = Sent::default();
         }
-        let is_pending = configs.has_pending_proxy();
+        let deadline = configs.status_deadline();
         let ids = agent.local().proxy_ids().into_iter();
         let all = ids.map(|id| (id.clone(), configs.status(&id).truncated())).collect();
-        match send(agent, sent.replace(all), VALID_INTERVALS * interval).await {
-            Ok(()) => is_denied = false,
-            Err(error) => {
-                if !matches!(error, RpcError::PermissionDenied(_)) {
-                    tracing::debug!(%error, "failed to report the status of proxies; will retry");
-                } else if !std::mem::replace(&mut is_denied, true) {
-                    tracing::warn!(
-                        "the status of this node's proxies is unknown to other agents; give the \
-                         agent token write permission on this node"
-                    );
-                }
-                sent = Sent::default();
-                sleep(if is_denied { interval } else { RETRY_DELAY }).await;
-                continue;
-            }
+        let result = send(agent, sent.replace(all), VALID_INTERVALS * interval).await;
+        let cause = result.as_ref().err().and_then(lasting_cause);
+        if let Some(cause) = cause.as_ref().filter(|_| !has_warned) {
+            tracing::warn!("the status of this node's proxies is unknown to other agents: {cause}");
+        }
+        has_warned = cause.is_some() || has_warned && result.is_err();
+        if let Err(error) = result {
+            tracing::debug!(%error, "failed to report the status of proxies; will retry");
+            sent = Sent::default();
+            sleep(jittered(if cause.is_some() { interval } else { interval / RETRIES })).await;
+            continue;
         }
         tokio::select! {
             () = configs.status_changed() => {}
             Ok(()) = registrations.changed() => {}
             () = sleep_until(repeat_at), if !sent.0.is_empty() => {}
-            () = sleep(PENDING_INTERVAL), if is_pending => {}
+            () = sleep_until(deadline.unwrap_or(repeat_at)), if deadline.is_some() => {}
         }
         sleep(BATCH_DELAY).await;
     }
@@ -96,6 +96,21 @@ async fn send(
         Box::pin(agent.cluster().operate(&agent.own_caller(), report)).await?;
     }
     Ok(())
+}
+
+/// Returns the cause and the remedy of an error that a quick retry does not resolve.
+fn lasting_cause(error: &RpcError) -> Option<String> {
+    match error {
+        _ if is_denial(error) => Some("the agent token needs node:write on this node".into()),
+        RpcError::InvalidRequest(_) => {
+            Some("the servers do not accept the report; upgrade them to this release".into())
+        }
+        _ => None,
+    }
+}
+
+fn jittered(delay: Duration) -> Duration {
+    delay.mul_f64(1.0 - rand::random::<f64>() / 5.0)
 }
 
 fn repeat_interval(members: usize) -> Duration {

@@ -7,6 +7,7 @@ use model::{
     CheckStatus, HealthCheck, NodeService, Str,
     agent::ScopedId,
     catalog::{CONNECT_PROXY, ExposePath, GATEWAY_KINDS},
+    mesh::proxy_status::WithdrawnProxy,
 };
 use tokio::sync::watch;
 
@@ -83,6 +84,17 @@ impl Local {
 
     pub(crate) fn is_proxy_broken(&self, id: &ScopedId) -> bool {
         self.shared.with_registry(|state| state.critical_problem(id).is_some())
+    }
+
+    pub(crate) fn withdrawn_proxy(&self, id: &ScopedId) -> Option<WithdrawnProxy> {
+        self.shared.with_registry(|state| {
+            let row = state.proxy(id).filter(|_| state.withdrawn.contains(id))?;
+            let is_sidecar = *row.kind == *CONNECT_PROXY;
+            let service =
+                if is_sidecar { &row.proxy.destination_service_name } else { &row.service };
+            let [name, kind, service] = [&row.service, &row.kind, service].map(ToString::to_string);
+            Some(WithdrawnProxy { name, kind, service })
+        })
     }
 
     /// Runs the failing checks of a proxy, and those that go through it, without waiting for their

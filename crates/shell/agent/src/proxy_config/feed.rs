@@ -5,7 +5,7 @@ use std::{
     fmt,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -55,6 +55,8 @@ pub(super) struct Feed {
     /// Cancelled when the last subscriber leaves, or the agent stops.
     pub(super) stop: CancellationToken,
     value: Mutex<Option<Value>>,
+    /// Accessed only under the lock of `subscribers`, so that their inboxes agree with it.
+    is_failing: AtomicBool,
     subscribers: Mutex<BTreeMap<u64, Arc<Inbox>>>,
 }
 
@@ -62,6 +64,7 @@ pub(super) struct Feed {
 #[derive(Debug, Default)]
 struct Inbox {
     changed: Mutex<BTreeSet<FeedId>>,
+    failing: Mutex<BTreeSet<FeedId>>,
     wake: Notify,
 }
 
@@ -130,6 +133,21 @@ impl Feed {
         }
         true
     }
+
+    /// Marks the value as possibly outdated, because it cannot be read, or as current again.
+    pub(super) fn set_failing(&self, is_failing: bool) {
+        let subscribers = self.subscribers.lock();
+        if self.is_failing.swap(is_failing, Relaxed) == is_failing {
+            return;
+        }
+        for inbox in subscribers.values() {
+            match is_failing {
+                true => inbox.failing.lock().insert(self.id),
+                false => inbox.failing.lock().remove(&self.id),
+            };
+            inbox.wake.notify_one();
+        }
+    }
 }
 
 impl Subscriber {
@@ -160,10 +178,16 @@ impl Subscriber {
                 caller: self.caller.clone(),
                 stop: self.feeds.stopping.child_token(),
                 value: Mutex::default(),
+                is_failing: AtomicBool::new(false),
                 subscribers: Mutex::default(),
             })
         }));
-        let previous = feed.subscribers.lock().insert(self.id, Arc::clone(&self.inbox));
+        let mut subscribers = feed.subscribers.lock();
+        let previous = subscribers.insert(self.id, Arc::clone(&self.inbox));
+        if feed.is_failing.load(Relaxed) {
+            self.inbox.failing.lock().insert(feed.id);
+        }
+        drop(subscribers);
         if previous.is_none() && matches!(feed.topic(), Topic::Plan(_)) {
             self.inbox.changed.lock().insert(feed.id);
         }
@@ -182,6 +206,7 @@ impl Subscriber {
             let mut by_key = self.feeds.by_key.lock();
             let mut subscribers = feed.subscribers.lock();
             subscribers.remove(&self.id);
+            self.inbox.failing.lock().remove(&feed.id);
             if subscribers.is_empty() {
                 by_key.remove(&feed.key);
                 feed.stop.cancel();
@@ -193,11 +218,15 @@ impl Subscriber {
         self.subscribed.get(&id).map(|feed| &**feed)
     }
 
+    pub(super) fn has_failing_feed(&self) -> bool {
+        !self.inbox.failing.lock().is_empty()
+    }
+
     pub(super) fn take_changed(&self) -> BTreeSet<FeedId> {
         std::mem::take(&mut *self.inbox.changed.lock())
     }
 
-    /// Waits until [`Self::take_changed`] may return something.
+    /// Waits until [`Self::take_changed`] may return something, or a feed fails or recovers.
     pub(super) async fn changed(&self) {
         self.inbox.wake.notified().await;
     }

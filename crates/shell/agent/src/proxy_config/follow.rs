@@ -9,11 +9,10 @@ use mesh::{
     plan::{Endpoints, EndpointsQuery, Identity, Leaf, StreamError},
     planner::{PlanError, PlanQuery},
 };
-use model::Caller;
 use server::{ClusterClient, Consistency, ReadOptions, RpcError, RpcQuery};
 use tokio::{
     sync::Semaphore,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout},
 };
 
 use super::feed::{Feed, Topic, Value};
@@ -27,6 +26,8 @@ const PLAN_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(10);
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(2);
+/// Time for which reads may fail, as in an election, before a feed's proxies are not current.
+const FAILURE_GRACE: Duration = Duration::from_secs(5);
 /// Interval at which a leaf certificate is requested again after a denial.
 const DENIED_RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of endpoints queries that block on a client agent. Each takes one of the 65,536
@@ -46,6 +47,7 @@ pub(super) struct Sources {
 struct Cursor {
     options: ReadOptions,
     failures: u32,
+    failing_since: Option<Instant>,
 }
 
 impl Sources {
@@ -72,7 +74,7 @@ impl Sources {
     async fn plan(&self, feed: &Feed, query: &PlanQuery) {
         let mut cursor = Cursor::new();
         loop {
-            let result = match cursor.read(&self.cluster, &feed.caller, query).await {
+            let result = match cursor.read(&self.cluster, feed, query).await {
                 Ok(Ok(plan)) => Some(Ok(Arc::new(plan))),
                 Ok(Err(PlanError::CaNotInitialized)) => None,
                 Ok(Err(PlanError::Denied(access))) => {
@@ -104,7 +106,7 @@ impl Sources {
     async fn endpoints(&self, feed: &Feed, query: &EndpointsQuery) {
         let (mut cursor, mut permit) = (Cursor::new(), None);
         loop {
-            let read: Result<Endpoints, _> = cursor.read(&self.cluster, &feed.caller, query).await;
+            let read: Result<Endpoints, _> = cursor.read(&self.cluster, feed, query).await;
             if let Ok(endpoints) = read {
                 feed.publish(Value::Endpoints(Arc::new(endpoints)));
             }
@@ -161,27 +163,31 @@ impl Cursor {
     /// Starts with a read that the leader confirms. A server that has just restarted may hold older
     /// data than the proxy already has.
     fn new() -> Self {
-        Self { options: ReadOptions::default(), failures: 0 }
+        Self { options: ReadOptions::default(), failures: 0, failing_since: None }
     }
 
     /// Returns the first result, and from then on waits for the next.
     async fn read<Q: RpcQuery>(
         &mut self,
         cluster: &ClusterClient,
-        caller: &Caller,
+        feed: &Feed,
         query: &Q,
     ) -> Result<Q::Output, RpcError> {
-        match cluster.query(caller, query, self.options).await {
+        match cluster.query(&feed.caller, query, self.options).await {
             Ok(read) => {
                 // Stale reads stay blocked through an election.
                 let consistency = Consistency::Stale;
                 self.options = ReadOptions { min_index: read.index, wait: WAIT, consistency };
-                self.failures = 0;
+                (self.failures, self.failing_since) = (0, None);
+                feed.set_failing(false);
                 Ok(read.result.into_value())
             }
             Err(error) => {
                 log_failure(&error, self.failures);
                 self.failures = self.failures.saturating_add(1);
+                if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= FAILURE_GRACE {
+                    feed.set_failing(true);
+                }
                 self.options.min_index = 0;
                 if error == RpcError::NoLeader {
                     self.options.consistency = Consistency::Stale;

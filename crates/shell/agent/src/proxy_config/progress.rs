@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use mesh::plan::{
-    Acknowledgement, Discovery, EndpointsQuery, Identity, Plan, Update, UpstreamError,
+    Acknowledgement, Discovery, EndpointsQuery, Identity, Message, Plan, Update, UpstreamError,
 };
 use model::mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus};
 use tokio::time::Instant;
@@ -13,6 +13,9 @@ use troubleshoot::proxies::upstreams::{self, Upstream};
 const PENDING_GRACE: Duration = Duration::from_secs(3);
 /// Time after which a built-in proxy that has not acknowledged an update is unresponsive.
 const ACK_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time after which a built-in proxy that has not repeated its acknowledgement is unresponsive. It
+/// repeats it after two heartbeat intervals.
+const SILENCE_TIMEOUT: Duration = Message::HEARTBEAT_INTERVAL.saturating_mul(6);
 
 #[derive(Debug)]
 pub(super) struct Progress {
@@ -21,7 +24,10 @@ pub(super) struct Progress {
     state: ConfigState,
     /// Time since which the proxy has been behind without making progress.
     pending_since: Option<Instant>,
-    /// Set while a new plan has long been waiting for its endpoints or certificates.
+    /// Time of a built-in proxy's last acknowledgement. The kernel keeps the stream of a frozen
+    /// proxy open, so only this reveals one that gets no updates.
+    acknowledged_at: Option<Instant>,
+    /// Set while the agent has long been unable to read a part of the configuration.
     pub(super) is_stalled: bool,
     /// The number by which a built-in proxy names this stream in its acknowledgements.
     ack_key: Option<u64>,
@@ -39,6 +45,7 @@ impl Progress {
             software,
             state: if is_mute { ConfigState::Unconfirmed } else { ConfigState::Pending },
             pending_since: None,
+            acknowledged_at: None,
             is_stalled: false,
             ack_key,
             sent: 0,
@@ -102,26 +109,33 @@ impl Progress {
         if self.ack_key != Some(ack.stream) || !(self.applied..=self.sent).contains(&ack.updates) {
             return false;
         }
-        self.applied = ack.updates;
+        if std::mem::replace(&mut self.applied, ack.updates) < ack.updates {
+            self.pending_since = (self.applied < self.sent).then_some(now);
+        }
         self.state = if ack.error.is_some() { ConfigState::Rejected } else { ConfigState::Current };
-        self.pending_since = (self.applied < self.sent).then_some(now);
+        self.acknowledged_at = Some(now);
         true
     }
 
-    /// Returns `true` if the state may change with time alone.
-    pub(super) const fn is_pending(&self) -> bool {
-        self.pending_since.is_some()
+    /// Returns the next time at which the state may change without an event.
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        let grace_ends_at = self.pending_since.map(|since| since + PENDING_GRACE);
+        grace_ends_at.into_iter().chain(self.unresponsive_at()).filter(|at| *at > now).min()
+    }
+
+    /// An xDS session has its own timeout.
+    fn unresponsive_at(&self) -> Option<Instant> {
+        let overdue_at = self.ack_key.and(self.pending_since).map(|since| since + ACK_TIMEOUT);
+        overdue_at.into_iter().chain(self.acknowledged_at.map(|at| at + SILENCE_TIMEOUT)).min()
     }
 
     pub(super) fn describe(&self, status: &mut ProxyStatus, now: Instant) {
-        let waited = self.pending_since.map_or(Duration::ZERO, |since| now - since);
+        let is_behind = self.pending_since.is_some_and(|since| now >= since + PENDING_GRACE);
         status.connected = true;
         status.software.clone_from(&self.software);
         status.state = match self.state {
-            _ if self.ack_key.is_some() && waited > ACK_TIMEOUT => ConfigState::Unresponsive,
-            ConfigState::Current if self.is_stalled || waited > PENDING_GRACE => {
-                ConfigState::Pending
-            }
+            _ if self.unresponsive_at().is_some_and(|at| now >= at) => ConfigState::Unresponsive,
+            ConfigState::Current if self.is_stalled || is_behind => ConfigState::Pending,
             state => state,
         };
         status.leaf = self.leaves.values().min_by_key(|leaf| leaf.valid_before).copied();
@@ -171,13 +185,27 @@ mod tests {
         assert!(!progress.acknowledge(&ack(8, 1, None), start), "another stream");
         assert!(!progress.acknowledge(&ack(7, 2, None), start), "an update that was not sent");
         assert!(progress.acknowledge(&ack(7, 1, None), start));
-        assert_eq!(state(&progress, start + 99 * SECOND), ConfigState::Current);
+        assert_eq!(state(&progress, start + 29 * SECOND), ConfigState::Current);
 
         progress.observe(&Update::default(), start);
+        assert_eq!(progress.deadline(start), Some(start + PENDING_GRACE));
+        assert!(progress.acknowledge(&ack(7, 1, None), start + 2 * SECOND), "without progress");
         let states = [1, 4, 21].map(|seconds| state(&progress, start + SECOND * seconds));
         assert_eq!(states, [ConfigState::Current, ConfigState::Pending, ConfigState::Unresponsive]);
         assert!(progress.acknowledge(&ack(7, 2, Some("port in use")), start));
         assert_eq!(state(&progress, start), ConfigState::Rejected);
+    }
+
+    #[test]
+    fn idle_built_in_proxy_is_unresponsive_unless_it_repeats_its_acknowledgement() {
+        let (mut progress, start) = (Progress::new("built-in 1".into(), Some(7)), Instant::now());
+        progress.observe(&Update::default(), start);
+        assert!(progress.acknowledge(&ack(7, 1, None), start));
+        let silent_at = progress.deadline(start).unwrap();
+        assert_eq!(state(&progress, silent_at), ConfigState::Unresponsive);
+        assert_eq!(progress.deadline(silent_at), None);
+        assert!(progress.acknowledge(&ack(7, 1, None), silent_at));
+        assert_eq!(state(&progress, silent_at), ConfigState::Current);
     }
 
     #[test]

@@ -104,6 +104,7 @@ impl StatusBoard {
         ProxyStatus {
             problem: self.local.proxy_problem(proxy),
             problem_is_critical: self.local.is_proxy_broken(proxy),
+            withdrawn: self.local.withdrawn_proxy(proxy).map(Box::new),
             ..status.unwrap_or_default()
         }
     }
@@ -112,10 +113,10 @@ impl StatusBoard {
         self.records.lock().by_proxy.get(proxy)?.streams.last_key_value()?.1.upstreams()
     }
 
-    pub(super) fn has_pending_proxy(&self) -> bool {
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let records = self.records.lock();
-        let mut streams = records.by_proxy.values().flat_map(|record| record.streams.values());
-        streams.any(|progress| progress.is_pending())
+        let streams = records.by_proxy.values().flat_map(|record| record.streams.values());
+        streams.filter_map(|progress| progress.deadline(now)).min()
     }
 
     /// Returns `false` if the acknowledgement belongs to no connected stream of the proxy.

@@ -47,6 +47,8 @@ pub struct ConfigWatch {
     config: Receiver<Arc<AgentConfig>>,
     reporter: Option<Reporter>,
     warn_at: Option<Instant>,
+    /// Set once the configuration has been incomplete for [`SLOW_ASSEMBLY`].
+    is_slow: bool,
 }
 
 impl ProxyConfigs {
@@ -76,6 +78,7 @@ impl ProxyConfigs {
             config: self.shared.config.clone(),
             reporter,
             warn_at: None,
+            is_slow: false,
         }
     }
 
@@ -144,12 +147,6 @@ impl ConfigWatch {
         }
     }
 
-    fn set_stalled(&mut self, is_stalled: bool) {
-        if let Some(reporter) = &mut self.reporter {
-            reporter.set_stalled(is_stalled);
-        }
-    }
-
     pub(crate) fn record_acknowledgement(&self) {
         self.reporter.iter().for_each(Reporter::record_acknowledgement);
     }
@@ -179,6 +176,9 @@ impl ConfigWatch {
                 return Ok(update);
             }
             self.warn_if_slow(now);
+            if let Some(reporter) = &mut self.reporter {
+                reporter.set_stalled(self.is_slow || self.assembly.subscriber().has_failing_feed());
+            }
             let warn_at = self.warn_at.filter(|at| *at > now);
             let deadline = self.assembly.deadline(now).into_iter().chain(warn_at).min();
             let registration_changed = async {
@@ -218,11 +218,9 @@ impl ConfigWatch {
     /// Logs the missing part of a configuration that stays incomplete.
     fn warn_if_slow(&mut self, now: Instant) {
         if !self.assembly.is_incomplete() {
-            self.warn_at = None;
-            self.set_stalled(false);
+            (self.warn_at, self.is_slow) = (None, false);
         } else if *self.warn_at.get_or_insert(now + SLOW_ASSEMBLY) <= now {
-            self.warn_at = Some(now + WARNING_INTERVAL);
-            self.set_stalled(true);
+            (self.warn_at, self.is_slow) = (Some(now + WARNING_INTERVAL), true);
             let proxy = match &self.source {
                 ProxySource::Local(id) => id.to_string(),
                 ProxySource::Other(_) => "(not registered with this agent)".into(),

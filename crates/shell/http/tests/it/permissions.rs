@@ -6,6 +6,7 @@ mod cluster;
 mod differences;
 mod hidden;
 mod page_paths;
+mod proxy_reports;
 mod queries;
 mod reserved_ids;
 mod table;

@@ -1,9 +1,15 @@
 //! The bounded table of reported statuses, in the order of their arrival.
 
-use std::{collections::BTreeMap, ops::Bound, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    sync::Arc,
+    time::Duration,
+};
 
 use model::{
     Str, Timestamp,
+    agent::ScopedId,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
 };
 use raft::rt::Instant;
@@ -48,7 +54,8 @@ impl Row {
     fn bytes(&self) -> usize {
         let ProxyKey { partition, node, namespace, id } = &self.key;
         let names = partition.len() + node.len() + namespace.len() + id.len();
-        ROW_BYTES + names + self.status.text_bytes()
+        let texts = self.status.warnings.len() + self.status.hidden_upstreams.len();
+        ROW_BYTES + names + texts * size_of::<String>() + self.status.text_bytes()
     }
 }
 
@@ -73,6 +80,7 @@ pub(super) struct Table {
     /// Entries by sequence number.
     entries: BTreeMap<u64, Entry>,
     sequences: BTreeMap<ProxyKey, u64>,
+    withdrawn: BTreeSet<ProxyKey>,
     sequence: u64,
     bytes: usize,
 }
@@ -82,11 +90,29 @@ impl Table {
         self.sequence
     }
 
+    pub(super) const fn is_half_full(&self) -> bool {
+        self.bytes > MAX_BYTES / 2
+    }
+
     pub(super) fn get(&self, key: &ProxyKey, now: Instant) -> Option<ReportedStatus> {
         let entry = self.entries.get(self.sequences.get(key)?)?;
         let Row { status, reported_at, .. } = &entry.row;
         let is_expired = entry.is_expired(now);
         Some(ReportedStatus { status: Arc::clone(status), reported_at: *reported_at, is_expired })
+    }
+
+    /// Returns the node, ID and status of the withdrawn proxies whose report is valid.
+    pub(super) fn withdrawn(
+        &self,
+        partition: &str,
+        now: Instant,
+    ) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        let keys = self.withdrawn.iter().filter(|key| *key.partition == *partition);
+        keys.filter_map(|key| {
+            let reported = self.get(key, now).filter(|reported| !reported.is_expired)?;
+            Some((key.node.clone(), ScopedId::new(&key.namespace, &key.id), reported))
+        })
+        .collect()
     }
 
     /// Replaces a proxy's row. Returns `false` if it only repeats a status that was still valid.
@@ -98,6 +124,10 @@ impl Table {
         self.bytes -= previous.as_ref().map_or(0, |entry| entry.row.bytes());
         let is_repetition =
             previous.is_some_and(|entry| !entry.is_expired(now) && entry.row.status == row.status);
+        match row.status.withdrawn {
+            Some(_) => self.withdrawn.insert(row.key.clone()),
+            None => self.withdrawn.remove(&row.key),
+        };
         self.entries.insert(self.sequence, Entry { row, arrived_at: now });
         while let Some(oldest) = self.entries.first_entry()
             && (self.bytes > MAX_BYTES || oldest.get().age(now) > RETENTION)
@@ -105,6 +135,7 @@ impl Table {
             let Entry { row, .. } = oldest.remove();
             self.bytes -= row.bytes();
             self.sequences.remove(&row.key);
+            self.withdrawn.remove(&row.key);
         }
         !is_repetition
     }

@@ -70,7 +70,7 @@ impl Proxies {
         }
         let response = request.send_ok().await.context(CONTEXT)?;
         let proxies: Vec<ProxyDiagnosis> = response.json().context(CONTEXT)?;
-        let omission = self.omission(&response, proxies.is_empty());
+        let omission = self.omission(&response, client.has_token(), proxies.is_empty());
         let findings = proxies.iter().flat_map(|proxy| &proxy.findings).chain(&omission);
         let mut problems: Vec<Finding> =
             findings.filter(|finding| finding.status != Status::Ok).cloned().collect();
@@ -89,14 +89,14 @@ impl Proxies {
     }
 
     /// Returns a finding if the list may lack proxies that the caller asked for.
-    fn omission(&self, response: &Response, is_empty: bool) -> Option<Finding> {
-        // A request without a token is not told that its result was filtered.
-        let may_hide = is_empty && response.header("x-consul-default-acl-policy") == Some("deny");
+    fn omission(&self, response: &Response, has_token: bool, is_empty: bool) -> Option<Finding> {
+        let may_hide = !has_token && response.header("x-consul-default-acl-policy") == Some("deny");
         if response.header("x-consul-results-filtered-by-acls").is_some() {
             Some(Finding::needs("proxy.unreadable", "the status of some proxies", PERMISSIONS))
         } else if may_hide {
-            let summary = format!("no proxy was found; ACLs hide them without {PERMISSIONS}");
-            Some(Finding::unknown("proxy.unreadable", summary))
+            let summary = "ACLs may hide proxies, which a request without a token is not told";
+            let advice = format!("Use a token with {PERMISSIONS}.");
+            Some(Finding::unknown("proxy.unreadable", summary).detail(advice))
         } else if is_empty && !self.service.is_empty() {
             let summary = format!("no sidecar or gateway is registered for {}", self.service);
             Some(Finding::broken("proxy.missing", summary))

@@ -16,6 +16,7 @@ use crate::subcommand::{Invocation, Subcommand};
 
 const REJECTIONS: &str = "update_rejected";
 const CONNECT_FAILURES: &str = "upstream_cx_connect_fail";
+const CONNECTED: &str = "control_plane.connected_state";
 
 #[derive(Default)]
 pub(crate) struct Proxy {
@@ -86,22 +87,35 @@ async fn check_envoy(
 ) -> Result<Vec<Finding>, Failure> {
     let (dump, listed) = admin.upstreams().await?;
     let certificates = admin.page("/certs", "").await?;
-    let stats = admin.page("/stats", &format!("{REJECTIONS}|{CONNECT_FAILURES}")).await?;
+    let stats = admin.page("/stats", &[REJECTIONS, CONNECT_FAILURES, CONNECTED].join("|")).await?;
     let (id, namespace) = envoy::proxy_id(&dump).unwrap_or_default();
     let status = match agent {
         Ok(client) => agent_status(&client, id, namespace).await,
         Err(reason) => Err(reason),
     };
+    // Each node may have a proxy with this ID, and the admin interface may be another node's.
+    let status = status.and_then(|status| match status.leaf {
+        Some(leaf) if !envoy::has_leaf(&certificates, &leaf.valid_before.to_string()) => Err(format!(
+            "this Envoy lacks the certificate that was sent to {id}; set -http-addr to Envoy's agent"
+        )),
+        _ => Ok(status),
+    });
     let mut findings = vec![envoy::certificates(&certificates, &now().to_string())];
     findings.push(rejections(envoy::total(&stats, REJECTIONS), status.as_ref().ok()));
     let failures = envoy::total(&stats, CONNECT_FAILURES);
     let summary = format!("Envoy has detected {failures} connection failure(s)");
     findings.push(Finding::ok("connections", summary));
+    let is_disconnected = envoy::values(&stats, CONNECTED).any(|value| value == 0);
     findings.extend(match &status {
-        Ok(status) => local_findings(id, status, now()),
-        Err(reason) => {
-            let summary = "Whether the configuration is current is unknown";
-            vec![Finding::unknown("proxy.unreadable", summary).detail(format!("Agent: {reason}"))]
+        Ok(status) if !(is_disconnected && status.connected) => local_findings(id, status, now()),
+        Err(reason) if !is_disconnected => {
+            let summary = "The agent could not confirm that the configuration is current";
+            vec![Finding::unknown("proxy.unreadable", summary).detail(reason)]
+        }
+        _ => {
+            let summary = "Envoy is not connected to its agent, so it gets no updates";
+            let advice = "Check that the agent runs, and see Envoy's log";
+            vec![Finding::broken("proxy.disconnected", summary).detail(advice)]
         }
     });
     findings.extend(upstreams::validate(&listed, upstream));

@@ -66,6 +66,10 @@ impl SourceFlags {
                 let flag = Some(flag.to_owned());
                 let address = flag_or_env(&flag, call.environment, "ENVOY_ADMIN_ENDPOINT");
                 let address = address.unwrap_or_else(|| DEFAULT_ADMIN_ADDRESS.to_owned());
+                if address.rsplit_once(':').is_none_or(|(_, port)| port.parse::<u16>().is_err()) {
+                    let text = format!("Invalid Envoy Admin endpoint {address:?}: use host:port");
+                    return Err(Failure::new(text));
+                }
                 let client = ClientOptions::external(&address).and_then(Client::new);
                 let client = client.context("Invalid Envoy Admin endpoint")?;
                 Ok(Source::Envoy(EnvoyAdmin { client, address }))

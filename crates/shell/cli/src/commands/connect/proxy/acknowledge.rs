@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use mesh::plan::Acknowledgement;
+use mesh::plan::{Acknowledgement, Message};
 use proxy::Counters;
 use tokio::sync::watch::Receiver;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::agent_client::ClientFactory;
 use crate::client::ClientError;
@@ -16,6 +16,8 @@ const BIND_DELAY: Duration = Duration::from_millis(100);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which errors are read again without an update. Also the timeout of a request.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// Time after which an acknowledgement is repeated, so that the agent notices a frozen proxy.
+const REPEAT_INTERVAL: Duration = Message::HEARTBEAT_INTERVAL.saturating_mul(2);
 
 /// The last update that was passed to the proxy.
 #[derive(Clone, Copy, Debug, Default)]
@@ -36,6 +38,7 @@ pub(super) async fn acknowledge_updates(
 ) {
     let path = format!("/v1/agent/connect/proxy-ack/{id}");
     let (mut delivered, mut ignored_stream) = (None, None);
+    let (mut repeat_at, mut cached_client) = (Instant::now(), None);
     loop {
         if let Ok(Err(_)) = timeout(RECHECK_INTERVAL, position.changed()).await {
             return;
@@ -47,18 +50,22 @@ pub(super) async fn acknowledge_updates(
         counters.wait_until_applied(total).await;
         sleep(BIND_DELAY).await;
         let ack = Acknowledgement { stream, updates: in_stream, error: counters.bind_error() };
-        if delivered.as_ref() == Some(&ack) {
+        if delivered.as_ref() == Some(&ack) && Instant::now() < repeat_at {
             continue;
         }
         let Ok(body) = serde_json::to_value(&ack) else { return };
-        // An idle connection would count against the agent's limit per client address.
-        let Ok(client) = connect() else { continue };
+        // A new client reads the token and certificate files, so one is made only after a failure.
+        let Ok(client) = cached_client.take().map_or_else(connect, Ok) else { continue };
         let sending = Box::pin(client.put(&path).json(&body).send_ok());
         let result = timeout(RECHECK_INTERVAL, sending).await;
-        drop(client);
+        // An idle connection would count against the agent's limit per client address.
+        client.disconnect();
         match result {
-            Ok(Ok(_)) => delivered = Some(ack),
-            // The stream has ended, or the agent is of a release without acknowledgements.
+            Ok(Ok(_)) => {
+                (delivered, cached_client) = (Some(ack), Some(client));
+                repeat_at = Instant::now() + REPEAT_INTERVAL;
+            }
+            // The stream has ended.
             Ok(Err(ClientError::Status { code: 404 | 409, .. })) => ignored_stream = Some(stream),
             // The configuration stream reports the same errors.
             Ok(Err(_)) | Err(_) => {}
