@@ -1,7 +1,7 @@
 //! The caller's side of `consul troubleshoot call`.
 //!
 //! ```text
-//! source ─► upstream ─► route ─► peering ─► endpoints ─► dial ─► dns ─► the destination's hops
+//! source ─► sidecar ─► upstream ─► route ─► peering ─► endpoints ─► dial ─► the destination's hops
 //! ```
 //!
 //! Each module judges one hop. The agent gathers the facts and adds the findings to a [`Trail`],
@@ -11,14 +11,17 @@
 //! The caller sees some faults only by their effect, such as an upstream without healthy instances.
 //! Those are a [`Verdict::Symptom`], which the destination's hops get to explain.
 
+mod dead_end;
 mod target;
 mod trail;
+mod vantage;
 
 pub mod dial;
 pub mod dns;
 pub mod endpoints;
 pub mod peering;
 pub mod route;
+pub mod sidecar;
 pub mod source;
 pub mod upstream;
 
@@ -27,3 +30,4 @@ mod tests;
 
 pub use target::{Nearby, Target};
 pub use trail::{CallReport, CallRequest, Stopped, Trail, Verdict, explain};
+pub use vantage::Vantage;

@@ -154,6 +154,10 @@ impl AgentTokens {
         self.tokens().get(kind).cloned().map(|secret| Caller::Client(Some(secret)))
     }
 
+    pub(crate) fn has_dns_token(&self) -> bool {
+        self.tokens().get(AgentTokenKind::Dns).is_some()
+    }
+
     /// Returns the caller for DNS queries.
     pub fn dns_caller(&self) -> Caller {
         let tokens = self.tokens();

@@ -27,7 +27,7 @@ use mesh::{
     plan::Acknowledgement,
     planner::{PlanQuery, ProxyRef},
 };
-use model::{Str, acl, agent::ScopedId, mesh::proxy_status::ProxyStatus};
+use model::{Str, acl, agent::ScopedId, intention::Service, mesh::proxy_status::ProxyStatus};
 use server::ClusterClient;
 use tokio::{sync::watch::Receiver, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -105,6 +105,11 @@ impl ProxyConfigs {
 
     pub fn has_connected_proxy(&self) -> bool {
         self.shared.statuses.has_connected_proxy()
+    }
+
+    /// Returns `true` if a proxy that is configured by flags runs for `service`.
+    pub(crate) fn has_unregistered_proxy(&self, service: &Service) -> bool {
+        self.shared.feeds.has_inline_plan(service)
     }
 
     /// Returns the status of a local proxy. It is empty until the proxy connects.

@@ -1,11 +1,15 @@
 //! The hops of reachability and certificates, judged from an agent's own connections.
 
-use std::{net::IpAddr, time::Duration};
+use std::time::Duration;
 
 use mesh::HostPort;
 use syntax::shell::quoted;
 
-use super::{target::Target, trail::Verdict};
+use super::{
+    target::Target,
+    trail::{CLOSED, Verdict},
+    vantage::{Vantage, is_loopback},
+};
 use crate::report::{Finding, Status};
 
 /// Maximum number of one cluster's endpoints that are dialed, all at once.
@@ -46,21 +50,19 @@ impl Outcome {
 pub struct Dials<'d> {
     pub target: &'d Target,
     pub is_local_gateway: bool,
-    /// The node of the agent that dialed.
-    pub from: &'d str,
-    /// Set if that node has a loopback address, as in a cluster on one machine.
-    pub is_from_loopback: bool,
-    /// The node of the source, if it is known.
-    pub source_node: Option<&'d str>,
+    pub vantage: Vantage<'d>,
+    /// Set if the caller runs on another machine than the agent, and so may see another network.
+    pub is_caller_elsewhere: bool,
     pub outcomes: Vec<(HostPort, Outcome)>,
     /// Number of healthy endpoints beyond [`MAX_DIALS`].
     pub skipped: usize,
 }
 
 impl Dials<'_> {
-    /// Returns `true` if a gateway accepted a connection and did not pass it on.
-    pub fn is_stuck_at_gateway(&self) -> bool {
-        self.is_local_gateway && self.outcomes.iter().any(|(_, it)| *it == Outcome::NoHandshake)
+    /// Returns a gateway that accepted a connection and did not pass it on.
+    pub fn stuck_gateway(&self) -> Option<&HostPort> {
+        let stuck = self.outcomes.iter().find(|(_, outcome)| *outcome == Outcome::NoHandshake);
+        stuck.filter(|_| self.is_local_gateway).map(|(address, _)| address)
     }
 
     pub fn verdicts(&self) -> Vec<Verdict> {
@@ -70,16 +72,37 @@ impl Dials<'_> {
         let Some((address, outcome)) = first else {
             return self.successes().into_iter().map(Verdict::Final).collect();
         };
-        let mut context: Vec<String> = self.vantage().into_iter().collect();
+        let mut context = Vec::new();
         let (failed, total) = (failures.count(), self.outcomes.len());
         if total > 1 {
             context.push(format!("{failed} of the {total} endpoints that were dialed failed."));
         }
-        vec![self.failure(address, outcome).with_context(&context)]
+        let mut verdict = self.failure(address, outcome);
+        if self.may_differ_for_caller(address, outcome) {
+            let (Verdict::Final(finding) | Verdict::Symptom { finding, .. }) = &mut verdict;
+            finding.status = Status::Unknown;
+            context.push("The source runs on another node, where the result may differ.".into());
+        } else if is_loopback(&address.address)
+            && !self.vantage.is_loopback()
+            && self.target.is_local()
+            && *outcome != Outcome::Closed
+        {
+            context.push("A loopback address works only for callers on the same machine.".into());
+        }
+        vec![verdict.with_context(&context)]
+    }
+
+    fn may_differ_for_caller(&self, address: &HostPort, outcome: &Outcome) -> bool {
+        let depends_on_machine = match outcome {
+            Outcome::Unreachable(_) | Outcome::TimedOut => true,
+            Outcome::Closed | Outcome::Connected | Outcome::Verified => false,
+            _ => is_loopback(&address.address),
+        };
+        self.is_caller_elsewhere && depends_on_machine && !self.is_misexported(address)
     }
 
     fn successes(&self) -> Vec<Finding> {
-        let (target, from) = (self.target, self.from);
+        let (target, from) = (self.target, self.vantage.node);
         let addresses = match &self.outcomes[..] {
             [] => {
                 return vec![Finding::unknown("reach.skipped", format!("{target} was not dialed"))];
@@ -88,8 +111,7 @@ impl Dials<'_> {
             all => format!("{} addresses", all.len()),
         };
         let summary = format!("{} is reachable at {addresses} from node {from}", self.subject());
-        let reach = Finding::ok("reach", summary);
-        let mut findings = vec![Finding { details: self.vantage().into_iter().collect(), ..reach }];
+        let mut findings = vec![Finding::ok("reach", summary)];
         if let Some((address, _)) = self.outcomes.iter().find(|(it, _)| self.is_misexported(it)) {
             findings.push(Finding { status: Status::Warning, ..self.loopback(address) });
         }
@@ -104,7 +126,7 @@ impl Dials<'_> {
     }
 
     fn failure(&self, address: &HostPort, outcome: &Outcome) -> Verdict {
-        let (subject, from, target) = (self.subject(), self.from, self.target);
+        let (subject, from, target) = (self.subject(), self.vantage.node, self.target);
         let peer = &*target.peer;
         let owner = if self.is_local_gateway { "" } else { peer };
         let at = format!("{subject} at {address}");
@@ -145,9 +167,9 @@ impl Dials<'_> {
                 let summary =
                     format!("{at} accepts connections from node {from}, but no handshake");
                 let finding = Finding::broken("reach.no-handshake", summary).actor(owner).detail(
-                    "A gateway does this if it cannot reach the next hop, and a proxy if it has no \
-                     configuration. Run `consul troubleshoot proxy` for it, and check that no \
-                     other program has the port.",
+                    "A proxy does this if it is frozen, and a gateway also if it cannot reach the \
+                     next hop. See the proxy's log and `consul troubleshoot proxies`, and check \
+                     that no other program has the port.",
                 );
                 return Verdict::symptom(finding);
             }
@@ -172,9 +194,9 @@ impl Dials<'_> {
 
     fn closed(&self, address: &HostPort) -> Finding {
         let summary = format!("{} closes the connection after the handshake", self.target);
-        Finding::broken("destination.closed", summary)
-            .detail(format!("Node {} dialed {address}.", self.from))
-            .detail("Either an intention denies the call, or the application is down.")
+        Finding::broken(CLOSED, summary)
+            .detail(format!("Node {} dialed {address}.", self.vantage.node))
+            .detail("An intention denies the call, or the application is down or closes at once.")
             .detail(format!(
                 "In its cluster, run `consul intention check SOURCE {}`, and check that the \
                  application listens on the sidecar's local_service_port.",
@@ -196,7 +218,7 @@ impl Dials<'_> {
     }
 
     fn is_misexported(&self, address: &HostPort) -> bool {
-        self.is_imported_loopback(address) && !self.is_from_loopback
+        self.is_imported_loopback(address) && !self.vantage.is_loopback()
     }
 
     fn subject(&self) -> String {
@@ -205,17 +227,4 @@ impl Dials<'_> {
             false => self.target.to_string(),
         }
     }
-
-    fn vantage(&self) -> Option<String> {
-        let node = self.source_node.filter(|node| !node.eq_ignore_ascii_case(self.from))?;
-        Some(format!(
-            "The source runs on node {node}, where the network may differ. Run this command \
-             against that node's agent to dial from there."
-        ))
-    }
-}
-
-pub fn is_loopback(host: &str) -> bool {
-    let is_own = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
 }

@@ -4,7 +4,7 @@ use mesh::HostPort;
 use model::{CheckServiceNode, CheckStatus};
 
 use super::{
-    endpoints::failing_checks,
+    endpoints::with_failing_checks,
     target::{Nearby, Target},
     trail::Verdict,
 };
@@ -18,6 +18,8 @@ const SET_TOKEN: &str = "consul acl token create -description=DNS -templated-pol
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DnsAccess {
     Allowed,
+    /// The agent has no DNS token, and its default or the anonymous token does not suffice.
+    Unset,
     Denied,
     /// The token was deleted or has expired.
     UnknownToken,
@@ -29,11 +31,23 @@ pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) 
     let subject = format!("the DNS token of node {node}");
     let summary = match access {
         DnsAccess::Allowed => return Finding::ok("dns", format!("{subject} may read {target}")),
-        DnsAccess::Denied => format!("{subject} may not read {target}, so DNS answers NXDOMAIN"),
+        DnsAccess::Unset | DnsAccess::Denied => {
+            format!("{subject} may not read {target}, so DNS answers NXDOMAIN")
+        }
         DnsAccess::UnknownToken => format!("{subject} was deleted or has expired"),
     };
-    Finding::new(if is_required { Status::Broken } else { Status::Warning }, "dns.token", summary)
+    let status = if is_required { Status::Broken } else { Status::Warning };
+    let finding = Finding::new(status, "dns.token", summary);
+    // A token that exists may be restricted on purpose, so no command replaces it.
+    if access == DnsAccess::Denied {
+        return finding.detail(format!(
+            "Give the token in acl.tokens.dns service:read on {}, and node:read on its nodes.",
+            target.service.name
+        ));
+    }
+    finding
         .detail("DNS uses acl.tokens.dns, or else the default or the anonymous token.")
+        .detail("Run the command on that node. It lets DNS clients look up every service and node.")
         .detail("Set acl.tokens.dns or acl.enable_token_persistence to keep it across restarts.")
         .command(SET_TOKEN)
 }
@@ -69,7 +83,7 @@ pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearb
     if total > 0 {
         let summary = format!("{target} has no healthy instance");
         let finding = Finding::broken("instances.unhealthy", summary).actor(&*target.peer);
-        return Verdict::Final(Finding { details: failing_checks(instances), ..finding });
+        return Verdict::Final(with_failing_checks(finding, instances));
     }
     if !target.is_local() {
         let finding = Finding::broken("import.missing", format!("{target} is not imported"))

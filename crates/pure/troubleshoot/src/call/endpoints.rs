@@ -1,13 +1,22 @@
 //! The hop from a cluster of the plan to its endpoints: instances, imports or local gateways.
 
+use std::sync::Arc;
+
 use mesh::plan::{Discovery, Endpoint, Endpoints, EndpointsQuery, Health, UpstreamError};
-use model::{CheckServiceNode, CheckStatus, HealthCheck, catalog::SERVICE_MAINTENANCE_PREFIX};
+use model::{
+    CheckServiceNode, CheckStatus, ConfigEntry, HealthCheck,
+    catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
+    tenancy::DEFAULT,
+};
 use syntax::shell::quoted;
 
 use super::{
+    dead_end::DeadEnd,
     route::Member,
+    sidecar::with_new_token,
     target::{Nearby, Target},
     trail::Verdict,
+    upstream::peer_omitted,
 };
 use crate::report::Finding;
 
@@ -24,6 +33,8 @@ pub struct Circumstances {
     pub has_other_subsets: bool,
     /// The local mesh gateways.
     pub gateways: Vec<CheckServiceNode>,
+    /// The destination's resolver, splitter and router, if it has healthy endpoints of its own.
+    pub entries: Vec<Arc<ConfigEntry>>,
     /// The error of the destination's discovery chain.
     pub chain_error: Option<String>,
 }
@@ -55,12 +66,8 @@ pub fn usable(member: &Member, endpoints: &Endpoints) -> Finding {
 pub fn hidden_from_proxy(source: &Target, member: &Member) -> Finding {
     let description = &member.cluster.description;
     let summary = format!("the token of the sidecar of {source} may not read {description}");
-    Finding::broken("token.upstream-hidden", summary)
-        .detail("It needs service:read on the service and its sidecar, and node:read on the nodes.")
-        .detail(format!(
-            "Restart the sidecar with a token from `consul acl token create -service-identity={}`.",
-            quoted(&source.service.name)
-        ))
+    let needs = "It needs service:read on the service and its sidecar, and node:read on the nodes.";
+    with_new_token(Finding::broken("token.upstream-hidden", summary).detail(needs), source)
 }
 
 /// Judges a cluster that has no healthy endpoint.
@@ -81,7 +88,11 @@ pub fn unusable(
         )
         .detail("ACLs hide instances from the token of this command."),
         UpstreamError::NoInstance => return without_instance(destination, member, facts),
-        UpstreamError::Unhealthy | UpstreamError::EmptyQueryResult => {
+        UpstreamError::EmptyQueryResult => {
+            let advice = "Compare the query's tags, metadata and OnlyPassing with the instances.";
+            return Verdict::symptom(plain("upstream.empty-query").detail(advice));
+        }
+        UpstreamError::Unhealthy => {
             let summary = format!("{description} has no healthy instance");
             return Verdict::symptom(Finding::broken("endpoints.unhealthy", summary).actor(peer));
         }
@@ -103,19 +114,14 @@ pub fn unusable(
 fn without_gateway(description: &str, gateways: &[CheckServiceNode]) -> Finding {
     let summary = format!("no local mesh gateway is healthy to reach {description}");
     let finding = Finding::broken("local-gateway.unhealthy", summary);
-    let finding = Finding { details: failing_checks(gateways), ..finding };
-    let is_in_maintenance = |gateway: &&CheckServiceNode| {
-        gateway.checks.iter().any(|check| check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX))
-    };
-    match gateways.iter().find(is_in_maintenance) {
-        Some(CheckServiceNode { node, service, .. }) => finding
-            .detail(format!("End the maintenance at the agent of node {}.", node.node))
-            .command(format!("consul maint -disable -service={}", quoted(&service.id))),
-        None => finding.detail(
-            "Start one with `consul connect envoy -gateway=mesh` or `consul connect proxy \
-             -gateway=mesh`, or set the mesh gateway mode to \"remote\".",
-        ),
+    let finding = with_failing_checks(finding, gateways);
+    if !finding.commands.is_empty() {
+        return finding;
     }
+    finding.detail(
+        "Start one with `consul connect envoy -gateway=mesh` or `consul connect proxy \
+         -gateway=mesh`, or set the mesh gateway mode to \"remote\".",
+    )
 }
 
 fn without_instance(destination: &Target, member: &Member, facts: &Circumstances) -> Verdict {
@@ -131,33 +137,64 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
         && facts.has_other_subsets
     {
         let finding = Finding::broken("route.empty-subset", format!("{description} is empty"));
-        return Verdict::Final(finding.detail(format!(
+        let finding = finding.detail(format!(
             "No sidecar of {target} matches the filter `{filter}`. Correct its service-resolver, \
              or the tags and metadata of its sidecars."
-        )));
+        ));
+        let dead_end = DeadEnd { destination, target, filter };
+        return Verdict::Final(dead_end.with_command(finding, &facts.entries));
     }
     if !nearby.lacks(&target.service.name) {
         let summary = format!("{description} has no instance with a sidecar");
         return Verdict::symptom(Finding::broken("endpoints.missing", summary));
     }
-    Verdict::Final(match nearby.exporters.first() {
-        _ if !target.is_same(destination) => nearby
-            .unregistered("route.missing-target", target)
-            .detail("Otherwise correct the service-resolver, -splitter or -router that names it."),
-        Some(peer) => {
-            let imported = Target { peer: peer.clone(), service: target.service.clone() };
-            let finding = nearby.peer_omitted(&imported);
-            match nearby.exporters.len() {
-                1 => finding,
-                _ => finding.detail(format!("Its exporters are {}.", nearby.exporters.join(", "))),
-            }
+    Verdict::Final(match &nearby.exporters[..] {
+        _ if !target.is_same(destination) => {
+            let finding = nearby.unregistered("route.missing-target", target).detail(
+                "Otherwise correct the service-resolver, -splitter or -router that names it.",
+            );
+            DeadEnd { destination, target, filter: "" }.with_command(finding, &facts.entries)
         }
-        None => nearby.unregistered("destination.missing", target),
+        [] => nearby.unregistered("destination.missing", target),
+        [peer] => peer_omitted(nearby, &Target { peer: peer.clone(), ..target.clone() }),
+        peers => {
+            let summary =
+                format!("{target} is imported from {}: set destination_peer", peers.join(", "));
+            Finding::broken("upstream.peer-omitted", summary)
+                .detail("The upstream names a local service. Add one of these peers to it.")
+        }
     })
 }
 
-/// Describes the checks that keep `instances` from getting calls, one line each.
-pub(super) fn failing_checks(instances: &[CheckServiceNode]) -> Vec<String> {
+/// Adds the checks that keep `instances` from getting calls, and the command that ends the first
+/// maintenance among the local ones.
+pub(super) fn with_failing_checks(mut finding: Finding, instances: &[CheckServiceNode]) -> Finding {
+    finding.details.extend(failing_checks(instances));
+    let mut local = instances.iter().filter(|instance| instance.service.peer_name.is_empty());
+    match local.find_map(|it| Some((&it.node.node, maintenance_command(it)?))) {
+        Some((node, command)) => finding
+            .detail(format!("When the work is done, end it through the agent of node {node}."))
+            .command(command),
+        None => finding,
+    }
+}
+
+fn maintenance_command(instance: &CheckServiceNode) -> Option<String> {
+    let has_check = |prefix: &str| instance.checks.iter().any(|it| it.check_id.starts_with(prefix));
+    if has_check(NODE_MAINTENANCE) {
+        return Some("consul maint -disable".to_owned());
+    }
+    // `consul maint` has no flag for the namespace.
+    let environment = match &*instance.service.namespace {
+        "" | DEFAULT => String::new(),
+        namespace => format!("CONSUL_NAMESPACE={} ", quoted(namespace)),
+    };
+    has_check(SERVICE_MAINTENANCE_PREFIX).then(|| {
+        format!("{environment}consul maint -disable -service {}", quoted(&instance.service.id))
+    })
+}
+
+fn failing_checks(instances: &[CheckServiceNode]) -> Vec<String> {
     let is_failing = |check: &HealthCheck| {
         !matches!(
             CheckStatus::parse(&check.status),

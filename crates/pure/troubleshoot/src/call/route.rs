@@ -1,5 +1,7 @@
 //! The branches that routes, splits and failover give to an upstream.
 
+use std::collections::BTreeSet;
+
 use mesh::plan::{Cluster, Discovery, Forwarding, Plan, Route};
 use model::{Str, config_entry::HttpRouteMatch};
 
@@ -128,6 +130,27 @@ pub fn describe(destination: &Target, branches: &[Branch]) -> Option<Finding> {
     }
     let finding = Finding::ok("route", format!("the discovery chain of {destination} sends"));
     Some(Finding { details: branches.iter().map(Branch::describe).collect(), ..finding })
+}
+
+/// Returns the only target of the destination's discovery chain, for a source whose own plan is not
+/// known.
+///
+/// # Errors
+/// Fails if there are several, because the source's configuration decides which are in use.
+pub fn only_target<'t>(
+    destination: &'t Target,
+    targets: &'t [Target],
+) -> Result<&'t Target, Box<Finding>> {
+    let first = targets.first().unwrap_or(destination);
+    if targets.iter().all(|target| target.is_same(first)) {
+        return Ok(first);
+    }
+    let names: BTreeSet<String> = targets.iter().map(Target::to_string).collect();
+    let summary = format!("the discovery chain of {destination} was not followed");
+    let names = Vec::from_iter(names).join(", ");
+    Err(Box::new(
+        Finding::unknown("route.unchecked", summary).detail(format!("It leads to {names}.")),
+    ))
 }
 
 /// Reports a member that failover passes over, or could not use if it had to.

@@ -1,12 +1,9 @@
 //! The first hop: the registration of the source and of its sidecars.
 
 use model::{CheckServiceNode, Str, catalog::CONNECT_PROXY};
-use syntax::shell::quoted;
+use syntax::{shell::quoted, spelling::closest};
 
-use super::{
-    target::{Nearby, Target},
-    trail::CallRequest,
-};
+use super::{target::Target, trail::CallRequest, vantage::Vantage};
 use crate::report::{Finding, Status};
 
 /// Maximum number of the source's sidecars that one trace follows.
@@ -20,32 +17,53 @@ pub struct SourceFacts {
     pub proxies: Vec<CheckServiceNode>,
     /// Set if ACLs may have removed instances or proxies.
     pub may_be_filtered: bool,
+    /// Set if a proxy that is configured by flags gets its configuration from this agent.
+    pub has_unregistered_proxy: bool,
     /// The names of the local services that the token may read.
     pub local_names: Vec<Str>,
 }
 
-/// Returns the findings of the hop, and the sidecars to follow. Those on `own_node` come first,
-/// because a dial from this agent takes the same route as theirs.
+/// The way in which a trace continues after the source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// Through these sidecars. Those on the agent's machine come first, because the agent's own
+    /// connections take the same route as theirs.
+    Sidecars(Vec<CheckServiceNode>),
+    /// At the destination, because the source's configuration is not known.
+    Destination {
+        /// `false` for a Connect-native source, which looks up the instances itself.
+        follows_chain: bool,
+    },
+    /// Nowhere, because the source's name is probably misspelled.
+    Stop,
+}
+
 pub fn check(
     request: &CallRequest,
-    own_node: &str,
+    vantage: Vantage<'_>,
     mut facts: SourceFacts,
-) -> (Vec<Finding>, Vec<CheckServiceNode>) {
-    let is_selected = |instance: &CheckServiceNode| {
-        request.node.is_empty() || instance.node.node.eq_ignore_ascii_case(&request.node)
-    };
-    facts.instances.retain(is_selected);
-    facts.proxies.retain(|proxy| is_selected(proxy) && &*proxy.service.kind == CONNECT_PROXY);
+) -> (Vec<Finding>, Next) {
+    let is_selected =
+        |node: &str| request.node.is_empty() || node.eq_ignore_ascii_case(&request.node);
+    facts.instances.retain(|instance| is_selected(&instance.node.node));
+    facts.proxies.retain(|it| is_selected(&it.node.node) && &*it.service.kind == CONNECT_PROXY);
+    facts.has_unregistered_proxy &= is_selected(vantage.node);
     if facts.proxies.is_empty() {
-        return (vec![without_sidecar(request, facts)], Vec::new());
+        let (finding, next) = without_sidecar(request, vantage, &facts);
+        return (vec![finding], next);
     }
     let (source, mut sidecars) = (Target::local(&request.source), facts.proxies);
-    sidecars.sort_by_key(|sidecar| !sidecar.node.node.eq_ignore_ascii_case(own_node));
+    sidecars.sort_by_key(|sidecar| !vantage.shares_machine(&sidecar.node));
     let count = sidecars.len();
     let noun = if count == 1 { "sidecar" } else { "sidecars" };
     let mut findings = vec![Finding::ok("source", format!("{source} has {count} {noun}"))];
+    let is_bare = |it: &&CheckServiceNode| sidecars.iter().all(|own| own.node.node != it.node.node);
     if facts.may_be_filtered {
         findings.push(hidden(&source, "every"));
+    } else if let Some(bare) = facts.instances.iter().find(is_bare) {
+        let summary = format!("{source} has no sidecar on node {}", bare.node.node);
+        let finding = Finding::unknown("source.no-sidecar", summary);
+        findings.push(finding.detail("The calls of that instance are not checked."));
     }
     if count > MAX_SIDECARS {
         sidecars.truncate(MAX_SIDECARS);
@@ -54,7 +72,7 @@ pub fn check(
             Finding::unknown("source.too-many", summary).detail("Select the others with -node."),
         );
     }
-    (findings, sidecars)
+    (findings, Next::Sidecars(sidecars))
 }
 
 /// Reports the hops of a source in another cluster, which only that cluster can check.
@@ -63,23 +81,6 @@ pub fn at_peer(request: &CallRequest) -> Finding {
     Finding::unknown("source.at-peer", summary)
         .detail("Run `consul troubleshoot call` there, with the destination as peer:NAME/SERVICE.")
         .actor(&*request.source_peer)
-}
-
-/// Adapts the findings of a sidecar to its outbound calls, which a closed public listener does not
-/// stop. A closed upstream is found at its own hop.
-pub fn outbound(mut findings: Vec<Finding>, acls_enabled: bool) -> Vec<Finding> {
-    for finding in &mut findings {
-        match finding.code.as_str() {
-            "proxy.closed" => finding.status = Status::Warning,
-            "proxy.never-connected" if acls_enabled => finding.details.push(
-                "Without a token, ACLs may hide the registration from the proxy, which then \
-                 reports that no sidecar is registered. Give it one with -token-file."
-                    .to_owned(),
-            ),
-            _ => {}
-        }
-    }
-    findings
 }
 
 fn hidden(source: &Target, quantifier: &str) -> Finding {
@@ -91,43 +92,84 @@ fn hidden(source: &Target, quantifier: &str) -> Finding {
     ))
 }
 
-fn without_sidecar(request: &CallRequest, facts: SourceFacts) -> Finding {
+fn without_sidecar(
+    request: &CallRequest,
+    vantage: Vantage<'_>,
+    facts: &SourceFacts,
+) -> (Finding, Next) {
     let source = Target::local(&request.source);
-    let is_own_proxy = |instance: &CheckServiceNode| {
-        instance.service.connect.native || !instance.service.kind.is_empty()
+    let through_chain = Next::Destination { follows_chain: true };
+    let untraced = |what: &str| {
+        let summary = format!("the caller's side is not checked, because {source} {what}");
+        Finding::unknown("source.not-a-sidecar", summary)
     };
-    if facts.instances.iter().any(is_own_proxy) {
-        let summary = format!("the upstreams of {source} are not checked");
-        return Finding::unknown("source.not-a-sidecar", summary).detail(
-            "It is a Connect-native service, a proxy or a gateway. For a sidecar, name the \
-             service that it represents.",
-        );
+    if facts.instances.iter().any(|instance| instance.service.connect.native) {
+        let finding = untraced("is Connect-native")
+            .detail("It finds the destination and connects to it itself. See its log.");
+        return (finding, Next::Destination { follows_chain: false });
+    }
+    if let Some(CheckServiceNode { service, .. }) =
+        facts.instances.iter().find(|instance| !instance.service.kind.is_empty())
+    {
+        let finding = untraced(&format!("is of kind {}", service.kind));
+        if &*service.kind != CONNECT_PROXY {
+            let advice = "Check that its config entry lists the destination.";
+            return (finding.detail(advice), through_chain);
+        }
+        let advice = format!("Name {} as the source.", service.proxy.destination_service_name);
+        return (finding.detail(advice), Next::Stop);
+    }
+    if facts.has_unregistered_proxy {
+        let finding = untraced("has a proxy that is configured by flags")
+            .detail("Compare its -upstream flags with the destination, and see its log.");
+        return (finding, through_chain);
     }
     if facts.may_be_filtered {
-        return hidden(&source, "a");
+        return (hidden(&source, "a"), through_chain);
     }
-    if facts.instances.is_empty() && !request.node.is_empty() {
-        let summary = format!("{source} is not registered on node {}", request.node);
-        return Finding::broken("source.missing", summary);
-    }
-    let dns = format!(
-        "If it calls without a sidecar, run `consul troubleshoot call -dns {} {}`.",
-        source.argument(),
-        request.destination.argument()
-    );
-    if facts.instances.is_empty() {
-        let nearby = Nearby { local_names: facts.local_names, ..Nearby::default() };
-        return nearby
-            .unregistered("source.missing", &source)
-            .detail("A proxy that is configured by flags alone cannot be traced.")
-            .detail(dns);
-    }
-    Finding::broken("source.no-sidecar", format!("{source} has no sidecar"))
+    // Only its own agent knows of a proxy that is configured by flags.
+    let is_here = |node: &str| node.eq_ignore_ascii_case(vantage.node);
+    let instance = facts.instances.iter().min_by_key(|instance| !is_here(&instance.node.node));
+    let is_certain = is_here(instance.map_or(&request.node, |instance| &instance.node.node));
+    let status = if is_certain { Status::Broken } else { Status::Unknown };
+    let (mut finding, next) = match instance {
+        Some(instance) => (no_sidecar(status, &source, instance), through_chain),
+        None => match closest(&source.service.name, facts.local_names.iter().map(|it| &**it))
+            .filter(|name| **name != *source.service.name)
+        {
+            Some(name) => {
+                (unregistered(status, request).detail(format!("Did you mean {name}?")), Next::Stop)
+            }
+            None => {
+                let advice = "Register it with `consul services register`.";
+                (unregistered(status, request).detail(advice), through_chain)
+            }
+        },
+    };
+    finding.details.extend((!is_certain).then(|| {
+        "A proxy that is configured by flags alone is known only to the agent on its node.".into()
+    }));
+    let dns = format!("If it calls without a sidecar, run `{}`.", request.command("-dns"));
+    (finding.detail(dns), next)
+}
+
+fn unregistered(status: Status, request: &CallRequest) -> Finding {
+    let place = match &*request.node {
+        "" => String::new(),
+        node => format!(" on node {node}"),
+    };
+    let summary = format!("{} is not registered{place}", request.source_target());
+    Finding::new(status, "source.missing", summary)
+}
+
+fn no_sidecar(status: Status, source: &Target, instance: &CheckServiceNode) -> Finding {
+    let summary = format!("{source} has no sidecar on node {}", instance.node.node);
+    Finding::new(status, "source.no-sidecar", summary)
         .detail("Add `connect { sidecar_service {} }` to its definition, and register it again.")
         .detail(format!(
-            "Then start the sidecar with `consul connect proxy -sidecar-for {}`, or with `consul \
+            "Then start the sidecar with `consul connect proxy{} -sidecar-for {}`, or with `consul \
              connect envoy`.",
-            quoted(facts.instances.first().map_or("", |instance| &*instance.service.id))
+            source.tenancy_flags(),
+            quoted(&instance.service.id)
         ))
-        .detail(dns)
 }

@@ -4,10 +4,9 @@ use std::fmt;
 
 use mesh::plan::EndpointsQuery;
 use model::{
-    Scope, Str, Tenancy, intention::Service, mesh::discovery_chain::ChainTarget,
-    service_list::is_same_service, tenancy::DEFAULT,
+    Scope, Str, Tenancy, catalog::SIDECAR_SUFFIX, intention::Service,
+    mesh::discovery_chain::ChainTarget, service_list::is_same_service, tenancy::DEFAULT,
 };
-use serde_json::json;
 use syntax::{shell::quoted, spelling::closest};
 
 use crate::report::Finding;
@@ -73,12 +72,25 @@ impl Target {
             && is_same_service(&self.service.name, &other.service.name)
     }
 
-    /// Returns the name as an argument of `consul troubleshoot call`.
-    pub fn argument(&self) -> String {
-        match self.is_local() {
-            true => quoted(&self.qualified_name()),
-            false => quoted(&format!("peer:{}/{}", self.peer, self.qualified_name())),
+    /// Returns the name as an argument of `consul troubleshoot call`, unquoted. A namespace that is
+    /// omitted would be read as that of `source` for an imported service.
+    pub(super) fn argument(&self, source: &Tenancy) -> String {
+        let Service { name, tenancy } = &self.service;
+        match (&*self.peer, &*source.namespace) {
+            ("", _) => self.qualified_name(),
+            (peer, DEFAULT) => format!("peer:{peer}/{}", self.qualified_name()),
+            (peer, _) => format!("peer:{peer}/{}/{name}", tenancy.namespace),
         }
+    }
+
+    /// Returns the flags that select the service's partition and namespace, each after a space.
+    pub(super) fn tenancy_flags(&self) -> String {
+        let Tenancy { partition, namespace } = &self.service.tenancy;
+        let flag = |flag: &str, value: &str| match value {
+            DEFAULT => String::new(),
+            value => format!(" -{flag}={}", quoted(value)),
+        };
+        flag("partition", partition) + &flag("namespace", namespace)
     }
 
     fn qualified_name(&self) -> String {
@@ -114,7 +126,8 @@ pub struct Nearby {
 impl Nearby {
     /// Returns `true` if it is certain that no local service has this name.
     pub(super) fn lacks(&self, name: &str) -> bool {
-        self.is_complete && !self.local_names.iter().any(|other| is_same_service(other, name))
+        let stem = |other: &'_ Str| other.strip_suffix(SIDECAR_SUFFIX).unwrap_or(other).to_owned();
+        self.is_complete && !self.local_names.iter().any(|it| is_same_service(&stem(it), name))
     }
 
     pub(super) fn unregistered(&self, code: &str, target: &Target) -> Finding {
@@ -123,34 +136,5 @@ impl Nearby {
             Some(name) => finding.detail(format!("Did you mean {name}?")),
             None => finding.detail("Register it with `consul services register`."),
         }
-    }
-
-    /// Reports an upstream that names a local service, although `imported` is meant.
-    pub(super) fn peer_omitted(&self, imported: &Target) -> Finding {
-        let (peer, Service { name, tenancy }) = (&imported.peer, &imported.service);
-        let summary = format!("{name} is imported from {peer}: set destination_peer");
-        let finding = Finding::broken("upstream.peer-omitted", summary).detail(format!(
-            "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, \
-             and register the source again."
-        ));
-        // A redirect would take the callers of a local service of that name too.
-        if !self.lacks(name) {
-            return finding;
-        }
-        let entry = json!({
-            "Kind": "service-resolver", "Name": name,
-            "Redirect": {"Service": name, "Peer": peer},
-        });
-        let flags = [("partition", &tenancy.partition), ("namespace", &tenancy.namespace)];
-        let flags = flags.iter().filter(|(_, value)| &***value != DEFAULT);
-        let flags: Vec<String> =
-            flags.map(|(flag, value)| format!("-{flag}={} ", quoted(value))).collect();
-        finding.detail(format!("The command instead redirects every caller of {name}.")).command(
-            format!(
-                "printf %s {} | consul config write {}-cas -modify-index=0 -",
-                quoted(&entry.to_string()),
-                flags.concat()
-            ),
-        )
     }
 }

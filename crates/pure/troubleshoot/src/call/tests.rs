@@ -1,6 +1,8 @@
 //! Tests of the hops, over plans that the planner builds from a real store.
 
 mod cluster;
+mod dead_ends;
 mod dials;
 mod hops;
 mod routes;
+mod sources;

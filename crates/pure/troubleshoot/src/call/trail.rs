@@ -2,9 +2,13 @@
 
 use model::{Str, intention::Service};
 use serde::{Deserialize, Serialize};
+use syntax::shell::quote_arguments;
 
 use super::target::Target;
 use crate::report::{Finding, Status};
+
+/// Code of a connection that the destination closes after the handshake.
+pub(super) const CLOSED: &str = "destination.closed";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallRequest {
@@ -28,6 +32,13 @@ impl CallRequest {
     pub fn source_target(&self) -> Target {
         Target { peer: self.source_peer.clone(), service: self.source.clone() }
     }
+
+    /// Returns the command that traces this call with another flag.
+    pub(super) fn command(&self, flag: &str) -> String {
+        let [source, destination] =
+            [&self.source_target(), &self.destination].map(|it| it.argument(&self.source.tenancy));
+        format!("consul troubleshoot call {flag} {}", quote_arguments(&[&source, &destination]))
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +55,7 @@ pub struct CallReport {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Final(Finding),
-    /// A broken hop whose cause is probably at the destination. See [`explain`].
+    /// A failed hop whose cause is probably at the destination. See [`explain`].
     Symptom {
         finding: Finding,
         /// Set if an intention can have this effect.
@@ -76,7 +87,7 @@ impl Verdict {
 
 /// Returns the findings that stand for a symptom: the destination's hops up to its cause, or, if
 /// they show none, those that are in doubt followed by the symptom itself.
-pub fn explain(symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
+pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
     // The application and intentions come after the handshake, so they cannot prevent it.
     let is_before_handshake = symptom.code.starts_with("reach");
     let is_possible = |hop: &Finding| match hop.code.split('.').next() {
@@ -84,6 +95,12 @@ pub fn explain(symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) ->
         Some("application") => !is_before_handshake,
         _ => true,
     };
+    let passed = |code: &str| hops.iter().any(|hop| hop.code == code);
+    let is_cleared =
+        passed("intention") && passed("application") && Status::of(&hops).exit_code() == 0;
+    if symptom.code == CLOSED && is_cleared {
+        symptom = closed_by_application(symptom);
+    }
     hops.retain(|hop| is_possible(hop) && hop.status != Status::Ok);
     let Some(cause) = hops.iter_mut().find(|hop| hop.is_broken()) else {
         hops.push(symptom);
@@ -91,6 +108,18 @@ pub fn explain(symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) ->
     };
     cause.details.push(format!("Effect on the caller: {}.", symptom.summary));
     hops
+}
+
+/// Withdraws the alarm about a closed connection, for which the destination shows no cause.
+fn closed_by_application(mut finding: Finding) -> Finding {
+    finding.status = Status::Unknown;
+    finding.details = vec![
+        "The intentions allow the call, and the application passes its checks.".to_owned(),
+        "If it closes connections that send nothing, calls may work. Otherwise see the logs of the \
+         application and of its sidecar."
+            .to_owned(),
+    ];
+    finding
 }
 
 /// The signal that a trace cannot go on.

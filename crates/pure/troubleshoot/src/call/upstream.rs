@@ -4,17 +4,20 @@ use std::net::IpAddr;
 
 use mesh::{
     Sidecar, UpstreamSpec,
-    plan::{ChainMatch, Direction, FilterChain, Forwarding, Plan},
+    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Plan},
 };
 use model::{
     CheckServiceNode, Str, Tenancy,
     catalog::Upstream,
+    intention::Service,
     mesh::proxy_status::{ConfigState, ProxyStatus},
     service_list::is_same_service,
 };
-use syntax::spelling::closest;
+use serde_json::json;
+use syntax::{shell::quoted, spelling::closest};
 
 use super::{
+    dead_end::write_command,
     route::{Branch, branches},
     target::{Nearby, Target},
     trail::Verdict,
@@ -79,7 +82,10 @@ impl<'f> UpstreamFacts<'f> {
         entrances.iter().find_map(|entrance| {
             let mut branches = branches_of(entrance);
             for branch in &mut branches {
-                branch.members.retain(|member| member.is_for(self.destination));
+                // Calls for the destination also take its failover.
+                if !branch.members.first().is_some_and(|first| first.is_for(self.destination)) {
+                    branch.members.retain(|member| member.is_for(self.destination));
+                }
                 branch.share.clear();
             }
             branches.retain(|branch| !branch.members.is_empty());
@@ -114,6 +120,9 @@ impl<'f> UpstreamFacts<'f> {
     fn found(&self, entrance: &Entrance<'_>, branches: Vec<Branch>) -> Found {
         let (source, destination) = (&self.plan.service, self.destination);
         let way = match &entrance.upstream {
+            Some(query) if query.is_query => {
+                format!("through prepared query {query} on {}", query.listen)
+            }
             Some(upstream) => format!("through upstream {upstream} on {}", upstream.listen),
             None => "through its transparent proxy".to_owned(),
         };
@@ -122,6 +131,13 @@ impl<'f> UpstreamFacts<'f> {
                 "upstream.closed",
                 format!("the sidecar of {source} refuses calls to {destination}: {reason}"),
             ),
+            _ if entrance.upstream.is_none() => Finding::unknown(
+                "upstream.transparent",
+                format!(
+                    "{source} has a route to {destination} {way}, if its traffic is redirected"
+                ),
+            )
+            .detail("The rules of `consul connect redirect-traffic` cannot be checked from here."),
             _ => Finding::ok("upstream", format!("{source} calls {destination} {way}")),
         };
         let listener = entrance.upstream.as_ref().map(|upstream| upstream.listen.to_string());
@@ -137,12 +153,7 @@ impl<'f> UpstreamFacts<'f> {
         let listed: Vec<Target> = upstreams.map(|it| self.registered_target(it)).collect();
         let is_transparent = self.entrances().iter().any(|it| it.upstream.is_none());
         if is_transparent && !(destination.is_local() && nearby.lacks(name)) {
-            let summary = format!("the transparent proxy {sidecar} has no route to {destination}");
-            let finding = Finding::broken("upstream.no-route", summary).detail(
-                "It has routes to imported services, and to local services that have a sidecar \
-                 and that an intention allows it to call.",
-            );
-            return Verdict::Symptom { finding, may_be_denial: true };
+            return self.no_route(&sidecar, nearby);
         }
         if listed.iter().any(|target| target.is_same(destination)) && !is_transparent {
             let summary = format!("upstream {destination} of {sidecar} has no listener");
@@ -155,19 +166,48 @@ impl<'f> UpstreamFacts<'f> {
         let namesake = namesakes.find(|it| !it.is_same(destination));
         Verdict::Final(match namesake {
             Some(other) if other.is_local() && other.service == destination.service => {
-                nearby.peer_omitted(destination)
+                peer_omitted(nearby, destination)
             }
             Some(other) => {
                 let summary = format!("{sidecar} has an upstream for {other}, not {destination}");
                 Finding::broken("upstream.other-target", summary)
                     .detail("Correct its destination_peer, _namespace or _partition.")
-                    .detail(format!("To trace that upstream, name {}.", other.argument()))
+                    .detail(format!(
+                        "To trace that upstream, name {}.",
+                        quoted(&other.argument(&self.plan.tenancy))
+                    ))
             }
             None if destination.is_local() && nearby.lacks(name) && nearby.exporters.is_empty() => {
                 nearby.unregistered("destination.missing", destination)
             }
             None => self.no_upstream(&sidecar, &listed, nearby),
         })
+    }
+
+    fn no_route(&self, sidecar: &str, nearby: &Nearby) -> Verdict {
+        let destination = self.destination;
+        let summary = format!("the transparent proxy {sidecar} has no route to {destination}");
+        if destination.is_local() && !nearby.is_complete {
+            let subject = format!("the route to {destination}");
+            return Verdict::Final(Finding::needs(
+                "upstream.hidden",
+                &subject,
+                "service:read on it",
+            ));
+        }
+        let mut discoveries = self.plan.clusters.values().map(|cluster| &cluster.discovery);
+        let passes_through = discoveries.any(|it| *it == Discovery::OriginalDestination);
+        if passes_through && self.virtual_ip.is_none() && destination.is_local() {
+            return Verdict::Final(Finding::unknown("upstream.outside-mesh", summary).detail(
+                "The destination has no sidecar, so calls to its own address bypass the mesh. \
+                 Trace them with -dns.",
+            ));
+        }
+        let finding = Finding::broken("upstream.no-route", summary).detail(
+            "It has routes to imported services, and to local services that have a sidecar and \
+             that an intention allows it to call.",
+        );
+        Verdict::Symptom { finding, may_be_denial: true }
     }
 
     fn no_upstream(&self, sidecar: &str, listed: &[Target], nearby: &Nearby) -> Finding {
@@ -210,6 +250,30 @@ impl<'f> UpstreamFacts<'f> {
         };
         Target::new(&upstream.destination_peer, tenancy, &upstream.destination_name)
     }
+}
+
+/// Reports an upstream that names a local service, although `imported` is meant.
+pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
+    let (peer, Service { name, .. }) = (&imported.peer, &imported.service);
+    let is_imported = nearby.exporters.iter().any(|other| other.eq_ignore_ascii_case(peer));
+    let summary = match is_imported {
+        true => format!("{name} is imported from {peer}: set destination_peer"),
+        false => format!("the upstream {name} does not name peer {peer}: set destination_peer"),
+    };
+    let finding = Finding::broken("upstream.peer-omitted", summary).detail(format!(
+        "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, and \
+         register the source again."
+    ));
+    // A redirect would take the callers of a local service of that name too.
+    if !is_imported || !nearby.lacks(name) {
+        return finding;
+    }
+    let entry = json!({
+        "Kind": "service-resolver", "Name": name, "Redirect": {"Service": name, "Peer": peer},
+    });
+    finding
+        .detail(format!("The command instead redirects every caller of {name}."))
+        .command(write_command(imported, &entry, 0))
 }
 
 fn target_of(upstream: &UpstreamSpec) -> Target {

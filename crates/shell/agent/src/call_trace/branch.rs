@@ -4,9 +4,11 @@ use mesh::{
     HostPort, builtin,
     plan::{Discovery, Endpoints, EndpointsQuery, Plan, UpstreamError, UpstreamTls},
 };
-use model::{Scope, catalog::MESH_GATEWAY};
+use std::sync::Arc;
+
+use model::{ConfigEntry, Scope, catalog::MESH_GATEWAY};
 use pki::{ServiceIdentity, TlsOptions};
-use state::query::InstancesOfKind;
+use state::query::{ConfigEntryGet, InstancesOfKind};
 use troubleshoot::{
     call::{
         Stopped, Target, Verdict,
@@ -20,7 +22,8 @@ use super::{probe::Handshake, tracer::Tracer};
 
 /// The sidecar whose calls are traced.
 pub(super) struct Origin<'o> {
-    pub(super) node: &'o str,
+    /// Set if it runs on another machine than this agent.
+    pub(super) is_elsewhere: bool,
     pub(super) plan: &'o Plan,
     /// Descriptions of the clusters whose endpoints the sidecar's own token may not read.
     pub(super) hidden_upstreams: &'o [String],
@@ -113,6 +116,7 @@ async fn circumstances(
     }
     if error == UpstreamError::NoInstance && target.is_local() {
         facts.nearby = tracer.nearby(target).await?;
+        facts.entries = chain_entries(tracer).await?;
         if let Discovery::Query(EndpointsQuery::Connect { filter, .. }) = &member.cluster.discovery
             && !filter.is_empty()
         {
@@ -121,6 +125,22 @@ async fn circumstances(
         }
     }
     Ok(facts)
+}
+
+/// Reads the entries that route the destination's calls, if it has healthy endpoints of its own.
+async fn chain_entries(tracer: &mut Tracer<'_>) -> Result<Vec<Arc<ConfigEntry>>, Stopped> {
+    let (destination, mut entries) = (&tracer.request.destination, Vec::new());
+    if !destination.is_local() || tracer.read(&destination.endpoints_query()).await?.error.is_some()
+    {
+        return Ok(entries);
+    }
+    for kind in ["service-resolver", "service-splitter", "service-router"] {
+        let (tenancy, name) =
+            (destination.service.tenancy.clone(), destination.service.name.clone());
+        let query = ConfigEntryGet { tenancy, kind: kind.into(), name };
+        entries.extend(tracer.try_read(&query).await.ok().flatten());
+    }
+    Ok(entries)
 }
 
 async fn dial(
@@ -134,10 +154,13 @@ async fn dial(
     let tls = handshake.as_ref().ok();
     let mut dials = tracer.dial(target, addresses(found), tls).await;
     dials.is_local_gateway = endpoints::uses_local_gateway(member);
-    dials.source_node = Some(origin.node);
+    dials.is_caller_elsewhere = origin.is_elsewhere;
     let mut verdicts = dials.verdicts();
-    if dials.is_stuck_at_gateway() {
-        // The gateway does not say why it closed the connection, so its next hop is dialed too.
+    // The gateway does not say why it closed the connection, so its next hop is dialed too. From
+    // another machine, that hop may be out of reach by design.
+    if dials.stuck_gateway().is_some_and(|it| dials.vantage.is_own_address(&it.address))
+        && !origin.is_elsewhere
+    {
         let remote = tracer.read(&target.endpoints_query()).await?;
         let beyond = tracer.dial(target, addresses(&remote), tls).await.verdicts();
         let context = ["The local mesh gateway cannot complete the connection either.".to_owned()];

@@ -37,12 +37,15 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     check_token(tracer, Some(&instances)).await?;
     let source = request.source_target();
     let sources = tracer.instances(&source, false).await?;
-    let own_node = tracer.own_node();
+    let vantage = tracer.vantage();
+    let nodes = || sources.iter().map(|instance| &*instance.node);
+    // The agent that was asked stands for the source, unless the source runs only elsewhere.
+    let is_here = nodes().any(|node| vantage.shares_machine(node));
+    let untested = vantage.untested(request, nodes()).filter(|_| !is_here);
     let mut dials = tracer.dial(target, dns::addresses(&instances), None).await;
-    // A source on this node is preferred, as it needs no caveat.
-    let nodes = sources.iter().map(|instance| &*instance.node.node);
-    dials.source_node = nodes.min_by_key(|node| *node != own_node);
-    tracer.trail.extend(dials.verdicts().iter().map(|verdict| verdict.finding().clone()))
+    dials.is_caller_elsewhere = untested.is_some();
+    tracer.trail.extend(dials.verdicts().iter().map(|verdict| verdict.finding().clone()))?;
+    tracer.trail.extend(untested)
 }
 
 /// Checks that this agent's DNS token sees one of the destination's `instances`. Without them, it
@@ -63,7 +66,11 @@ pub(super) async fn check_token(
             let reads_nodes = instances
                 .is_none_or(|all| all.iter().any(|it| token.can_read_node(&scope, &it.node.node)));
             let reads = token.can_read_service(&scope, &service.tenancy.namespace, &service.name);
-            if reads && reads_nodes { DnsAccess::Allowed } else { DnsAccess::Denied }
+            match (reads && reads_nodes, tracer.agent.agent_tokens().has_dns_token()) {
+                (true, _) => DnsAccess::Allowed,
+                (false, true) => DnsAccess::Denied,
+                (false, false) => DnsAccess::Unset,
+            }
         }
         Err(RpcError::TokenNotFound { .. }) => DnsAccess::UnknownToken,
         _ => {
@@ -71,6 +78,6 @@ pub(super) async fn check_token(
             return tracer.trail.push(Finding::unknown("dns.unchecked", summary));
         }
     };
-    let finding = dns::token(target, tracer.own_node(), access, instances.is_some());
+    let finding = dns::token(target, tracer.vantage().node, access, instances.is_some());
     tracer.trail.push(finding)
 }

@@ -6,14 +6,19 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mesh::HostPort;
-use rustls::{ClientConfig, pki_types::ServerName};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName,
+};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
-use troubleshoot::call::dial::{Outcome, TIMEOUT};
+use troubleshoot::call::{
+    dial::{Outcome, TIMEOUT},
+    sidecar::Liveness,
+};
 
 /// Time for which a connection must stay open. In TLS 1.3 a server rejects the client's certificate
 /// only after the client has finished its handshake, and a sidecar dials its application later yet.
@@ -65,6 +70,47 @@ async fn shake_hands(socket: impl AsyncRead + AsyncWrite + Unpin, tls: &Handshak
     outcome
 }
 
+/// Tests whether the process behind a sidecar's public listener runs. The handshake is abandoned at
+/// the first byte of the response, so it needs no certificate and reaches no application.
+pub(super) async fn liveness(address: Option<HostPort>) -> Liveness {
+    let Some(address) = address else {
+        return Liveness::Unproven("it has no public listener".to_owned());
+    };
+    match timeout(TIMEOUT, TcpStream::connect((&*address.address, address.port))).await {
+        Ok(Ok(socket)) => say_hello(socket).await,
+        Ok(Err(error)) => Liveness::Unproven(format!("cannot connect to {address}: {error}")),
+        Err(_) => Liveness::Unproven(format!("no connection to {address} within {TIMEOUT:?}")),
+    }
+}
+
+async fn say_hello(mut socket: impl AsyncRead + AsyncWrite + Unpin) -> Liveness {
+    let exchange = async {
+        socket.write_all(&client_hello()?).await?;
+        socket.read_u8().await
+    };
+    match timeout(TIMEOUT, exchange).await {
+        Ok(Ok(_)) => Liveness::Responds,
+        Ok(Err(error)) => Liveness::Unproven(format!("its public listener closes: {error}")),
+        Err(_) => Liveness::Silent,
+    }
+}
+
+fn client_hello() -> io::Result<Vec<u8>> {
+    let config = anonymous_config().map_err(io::Error::other)?;
+    let mut connection = ClientConnection::new(config, pki::sni("")).map_err(io::Error::other)?;
+    let mut hello = Vec::new();
+    connection.write_tls(&mut hello)?;
+    Ok(hello)
+}
+
+/// Returns a configuration that has no certificate and trusts no server.
+fn anonymous_config() -> Result<Arc<ClientConfig>, rustls::Error> {
+    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(RootCertStore::empty());
+    Ok(Arc::new(config.with_no_client_auth()))
+}
+
 /// Returns `None` for an error of the connection rather than of TLS.
 fn classify(error: &io::Error) -> Option<Outcome> {
     Some(match error.get_ref()?.downcast_ref::<rustls::Error>()? {
@@ -78,18 +124,13 @@ fn classify(error: &io::Error) -> Option<Outcome> {
 
 #[cfg(test)]
 mod tests {
-    use rustls::{AlertDescription, CertificateError, RootCertStore, crypto::aws_lc_rs};
+    use rustls::{AlertDescription, CertificateError};
     use tokio::{io::duplex, net::TcpListener};
 
     use super::*;
 
     fn handshake() -> Handshake {
-        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-            .with_safe_default_protocol_versions()
-            .unwrap()
-            .with_root_certificates(RootCertStore::empty())
-            .with_no_client_auth();
-        Handshake { config: Arc::new(config), server_name: pki::sni("api.test") }
+        Handshake { config: anonymous_config().unwrap(), server_name: pki::sni("api.test") }
     }
 
     async fn outcome_of(response: &[u8]) -> Outcome {
@@ -106,6 +147,17 @@ mod tests {
         assert!(matches!(http, Outcome::InvalidHandshake(_)), "{http:?}");
         let unknown_ca = [21, 3, 3, 0, 2, 2, 48];
         assert_eq!(outcome_of(&unknown_ca).await, Outcome::Alert("UnknownCA".to_owned()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_response_to_the_hello_shows_life() {
+        let (client, _server) = duplex(1 << 16);
+        assert_eq!(Box::pin(say_hello(client)).await, Liveness::Silent);
+        let (client, mut server) = duplex(1 << 16);
+        server.write_all(&[22]).await.unwrap();
+        assert_eq!(Box::pin(say_hello(client)).await, Liveness::Responds);
+        let (client, _) = duplex(1 << 16);
+        assert!(matches!(Box::pin(say_hello(client)).await, Liveness::Unproven(_)));
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The hops from the source's registration to the upstream of each of its sidecars.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, sync::Arc};
 
+use futures_util::future::join_all;
 use mesh::{
     plan::Plan,
     planner::{Implementation, PlanError, PlanQuery, ProxyRef},
@@ -9,10 +10,10 @@ use mesh::{
 use model::{
     CheckServiceNode,
     agent::ScopedId,
-    catalog::SIDECAR_SUFFIX,
+    catalog::{CONNECT_PROXY, SIDECAR_SUFFIX},
     mesh::{
         discovery_chain::{ChainRequest, Overrides, ServiceId},
-        proxy_status::ProxyStatus,
+        proxy_status::{ConfigState, ProxyStatus},
     },
 };
 use state::query::VirtualAddressGet;
@@ -20,93 +21,154 @@ use troubleshoot::{
     call::{
         Stopped, Target,
         route::{self, Branch},
-        source::{self, SourceFacts},
+        sidecar::{self, Liveness, SidecarFacts},
+        source::{self, Next, SourceFacts},
         upstream::UpstreamFacts,
     },
-    proxies::{ProxyReport, ProxyStatusQuery},
+    proxies::{ProxyReport, ProxyStatusQuery, local_findings},
     report::Finding,
 };
 
 use super::{
     branch::{self, Origin},
-    dns,
+    dns, probe,
     tracer::Tracer,
 };
 
 /// The destination's discovery chain and virtual IP, as far as the token may read them.
 #[derive(Default)]
 struct Routing {
-    known: Vec<Target>,
+    /// Empty for an imported destination.
+    targets: Vec<Target>,
     chain_error: Option<String>,
     virtual_ip: Option<IpAddr>,
 }
 
+/// One of the source's sidecars.
+struct Running<'r> {
+    row: &'r CheckServiceNode,
+    proxy: ProxyRef,
+    /// `None` if it is unknown.
+    status: Option<ProxyStatus>,
+    findings: Vec<Finding>,
+}
+
 pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
-    let request = tracer.request;
-    let sidecars = sidecars(tracer).await?;
-    if sidecars.is_empty() {
-        return trace_without_plan(tracer).await;
-    }
+    let (request, vantage) = (tracer.request, tracer.vantage());
+    let next = check_source(tracer).await?;
     let (tenancy, name) = (request.source.tenancy.clone(), request.source.name.clone());
-    let reports = tracer.try_read(&ProxyStatusQuery { tenancy, service: Some(name) }).await;
-    let reports = reports.unwrap_or_default();
+    let query = ProxyStatusQuery { tenancy, service: Some(name) };
     let routing = routing(tracer).await;
-    let mut traced: Vec<Branch> = Vec::new();
-    for sidecar in &sidecars {
-        let status = check_status(tracer, sidecar, &reports)?;
-        let Some(plan) = plan(tracer, sidecar, status.as_ref()).await? else {
-            return trace_without_plan(tracer).await;
-        };
-        let (destination, known) = (&request.destination, &routing.known[..]);
-        let virtual_ip = routing.virtual_ip;
-        let facts = UpstreamFacts { sidecar, plan: &plan, destination, known, virtual_ip };
-        let Some(found) = facts.find() else {
-            // A misspelled peer would otherwise be reported as a missing upstream.
-            tracer.check_peering(destination).await?;
-            let nearby = tracer.nearby(destination).await?;
-            return tracer.conclude(destination, facts.missing(&nearby)).await;
-        };
-        tracer.trail.extend(status.as_ref().and_then(|status| found.rejection(status)))?;
-        tracer.trail.push(found.finding)?;
-        tracer.trail.extend(route::describe(destination, &found.branches))?;
-        let origin = Origin {
-            node: &sidecar.node.node,
-            plan: &plan,
-            hidden_upstreams: status.as_ref().map_or(&[][..], |it| &it.hidden_upstreams[..]),
-            chain_error: routing.chain_error.as_deref(),
-        };
-        if found.listener.is_none() {
-            dns::check_token(tracer, None).await?;
+    let rows = match next {
+        Next::Sidecars(rows) => rows,
+        Next::Destination { follows_chain } => {
+            check_gateways(tracer, &query).await?;
+            let targets = if follows_chain { &routing.targets[..] } else { &[] };
+            return trace_without_plan(tracer, targets).await;
         }
-        for branch in found.branches {
-            branch::check_token(tracer, &origin, &branch)?;
-            if !traced.iter().any(|other| other.members == branch.members) {
-                Box::pin(branch::trace(tracer, &origin, &branch)).await?;
-                traced.push(branch);
-            }
+        Next::Stop => return Ok(()),
+    };
+    let probe = |row| Box::pin(probe::liveness(sidecar::public_address(row, vantage)));
+    let probes: Vec<_> = rows.iter().map(probe).collect();
+    let responses = join_all(probes).await;
+    let reports = tracer.try_read(&query).await.unwrap_or_default();
+    let mut traced = Vec::new();
+    for (row, liveness) in rows.iter().zip(responses) {
+        let sidecar = running(tracer, row, &reports, &liveness);
+        Box::pin(trace_sidecar(tracer, &sidecar, &routing, &mut traced)).await?;
+    }
+    tracer.trail.extend(vantage.untested(request, rows.iter().map(|row| &*row.node)))
+}
+
+/// Follows the branches of one sidecar, apart from those that another has `traced`.
+async fn trace_sidecar(
+    tracer: &mut Tracer<'_>,
+    sidecar: &Running<'_>,
+    routing: &Routing,
+    traced: &mut Vec<Branch>,
+) -> Result<(), Stopped> {
+    let destination = &tracer.request.destination;
+    let (status, mut findings) = (sidecar.status.as_ref(), sidecar.findings.clone());
+    // A proxy that runs and has never connected does not follow its registration.
+    let plan = match status.is_some_and(|status| status.state == ConfigState::NeverConnected) {
+        true => None,
+        false => plan(tracer, sidecar, &mut findings).await?,
+    };
+    let Some(plan) = plan else {
+        tracer.trail.extend(findings)?;
+        return trace_without_plan(tracer, &routing.targets).await;
+    };
+    let known = [std::slice::from_ref(destination), &routing.targets].concat();
+    let (row, virtual_ip) = (sidecar.row, routing.virtual_ip);
+    let facts = UpstreamFacts { sidecar: row, plan: &plan, destination, known: &known, virtual_ip };
+    let found = facts.find();
+    let rejection = found.as_ref().zip(status).and_then(|(found, status)| found.rejection(status));
+    findings.retain(|finding| rejection.is_none() || finding.code != "proxy.rejected");
+    tracer.trail.extend(findings.into_iter().chain(rejection))?;
+    let Some(found) = found else {
+        // A misspelled peer would otherwise be reported as a missing upstream.
+        tracer.check_peering(destination).await?;
+        let nearby = tracer.nearby(destination).await?;
+        return tracer.conclude(destination, facts.missing(&nearby)).await;
+    };
+    tracer.trail.push(found.finding)?;
+    tracer.trail.extend(route::describe(destination, &found.branches))?;
+    let origin = Origin {
+        is_elsewhere: !tracer.vantage().shares_machine(&row.node),
+        plan: &plan,
+        hidden_upstreams: status.map_or(&[][..], |it| &it.hidden_upstreams[..]),
+        chain_error: routing.chain_error.as_deref(),
+    };
+    if found.listener.is_none() && !origin.is_elsewhere {
+        dns::check_token(tracer, None).await?;
+    }
+    for branch in found.branches {
+        branch::check_token(tracer, &origin, &branch)?;
+        if !traced.iter().any(|other| other.members == branch.members) {
+            Box::pin(branch::trace(tracer, &origin, &branch)).await?;
+            traced.push(branch);
         }
     }
     Ok(())
 }
 
-/// Checks the hops that need no plan, as if the destination had no discovery chain.
-async fn trace_without_plan(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
-    let destination = &tracer.request.destination;
-    tracer.check_peering(destination).await?;
-    tracer.check_destination(destination).await
+/// Checks the hops that need no plan. `targets` are those of the destination's discovery chain.
+async fn trace_without_plan(tracer: &mut Tracer<'_>, targets: &[Target]) -> Result<(), Stopped> {
+    match route::only_target(&tracer.request.destination, targets) {
+        Ok(target) => {
+            tracer.check_peering(target).await?;
+            tracer.check_destination(target).await
+        }
+        Err(finding) => tracer.trail.push(*finding),
+    }
 }
 
-async fn sidecars(tracer: &mut Tracer<'_>) -> Result<Vec<CheckServiceNode>, Stopped> {
+/// Adds the status of each instance of a source that is a gateway.
+async fn check_gateways(tracer: &mut Tracer<'_>, query: &ProxyStatusQuery) -> Result<(), Stopped> {
+    let (node, now) = (&tracer.request.node, tracer.agent.cluster().now());
+    let mut reports = tracer.try_read(query).await.unwrap_or_default();
+    reports
+        .retain(|it| !it.is_sidecar() && (node.is_empty() || it.node.eq_ignore_ascii_case(node)));
+    let reports = reports.iter().take(source::MAX_SIDECARS);
+    tracer.trail.extend(reports.flat_map(|report| report.findings(now)))
+}
+
+async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
     let request = tracer.request;
     let source = request.source_target();
     if !tracer.may_read(&source) {
         let (subject, permission) = (format!("source {source}"), "service:read on it");
         let finding = Finding::needs("source.hidden", &subject, permission);
         tracer.trail.push(finding.detail("ACLs may hide it from the token of this command."))?;
-        return Ok(Vec::new());
+        return Ok(Next::Destination { follows_chain: true });
     }
     let instances = tracer.instances(&source, false).await?;
-    let proxies = tracer.instances(&source, true).await?;
+    let mut proxies = tracer.instances(&source, true).await?;
+    // The catalog may lack a registration of this agent, or have an outdated one.
+    for own in own_sidecars(tracer, &source) {
+        proxies.retain(|it| it.node.node != own.node.node || it.service.id != own.service.id);
+        proxies.push(own);
+    }
     let mut sidecar = source.clone();
     sidecar.service.name = format!("{}{SIDECAR_SUFFIX}", source.service.name).into();
     // Results never tell an anonymous caller that they were filtered.
@@ -117,16 +179,37 @@ async fn sidecars(tracer: &mut Tracer<'_>) -> Result<Vec<CheckServiceNode>, Stop
         true => tracer.nearby(&source).await?.local_names,
         false => Vec::new(),
     };
-    let facts = SourceFacts { instances, proxies, may_be_filtered, local_names };
-    let (findings, sidecars) = source::check(request, tracer.own_node(), facts);
+    let has_unregistered_proxy =
+        tracer.agent.proxy_configs().has_unregistered_proxy(&request.source);
+    let facts =
+        SourceFacts { instances, proxies, may_be_filtered, has_unregistered_proxy, local_names };
+    let (findings, next) = source::check(request, tracer.vantage(), facts);
     tracer.trail.extend(findings)?;
-    Ok(sidecars)
+    Ok(next)
+}
+
+/// Returns the source's sidecars that are registered with this agent and that the token may read.
+fn own_sidecars(tracer: &Tracer<'_>, source: &Target) -> Vec<CheckServiceNode> {
+    let (local, service) = (tracer.agent.local(), &source.service);
+    let node = local.node();
+    if node.partition != service.tenancy.partition || !tracer.may_read_node(&node.node) {
+        return Vec::new();
+    }
+    let ids = local.proxy_ids().into_iter().filter(|id| id.namespace == service.tenancy.namespace);
+    let proxies = ids.filter_map(|id| Some(local.watch_proxy(&id)?.service));
+    let sidecars = proxies.filter(|proxy| {
+        &*proxy.kind == CONNECT_PROXY
+            && proxy.proxy.destination_service_name.eq_ignore_ascii_case(&service.name)
+            && tracer.may_read(&Target::new("", service.tenancy.clone(), &proxy.service))
+    });
+    let row = |service| CheckServiceNode { node: Arc::clone(node), service, checks: Vec::new() };
+    sidecars.map(row).collect()
 }
 
 async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     let destination = &tracer.request.destination;
     let (tenancy, name) = (&destination.service.tenancy, &destination.service.name);
-    let mut routing = Routing { known: vec![destination.clone()], ..Routing::default() };
+    let mut routing = Routing::default();
     let (scope, namespace) = (destination.scope(), tenancy.namespace.clone());
     let address = VirtualAddressGet { scope, namespace, service: name.clone() };
     let address = tracer.try_read(&address).await.ok().flatten();
@@ -141,56 +224,69 @@ async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     };
     // The plan reports a chain that the token may not read.
     match tracer.try_read(&chain).await {
-        Ok(Ok(chain)) => routing.known.extend(chain.targets.values().map(Target::of_chain)),
+        Ok(Ok(chain)) => routing.targets.extend(chain.targets.values().map(Target::of_chain)),
         Ok(Err(error)) => routing.chain_error = Some(error.to_string()),
         Err(_) => {}
     }
     routing
 }
 
-/// Adds the findings of a sidecar's status, and returns the status if it is known.
-fn check_status(
-    tracer: &mut Tracer<'_>,
-    sidecar: &CheckServiceNode,
+fn running<'r>(
+    tracer: &Tracer<'_>,
+    row: &'r CheckServiceNode,
     reports: &[ProxyReport],
-) -> Result<Option<ProxyStatus>, Stopped> {
-    let (agent, node, id) = (tracer.agent, &sidecar.node.node, sidecar.service.effective_id());
-    let Some(report) = reports.iter().find(|it| it.node == *node && it.id == *id) else {
-        let summary = format!("the status of sidecar {id} on node {node} could not be read");
-        tracer.trail.push(Finding::unknown("proxy.unreported", summary))?;
-        return Ok(None);
+    liveness: &Liveness,
+) -> Running<'r> {
+    let (agent, node, id) = (tracer.agent, &row.node, row.service.effective_id());
+    let (source, now) = (tracer.request.source_target(), agent.cluster().now());
+    let (own, scoped) =
+        (agent.local().node(), ScopedId::new(&source.service.tenancy.namespace, id));
+    let is_own = own.node == node.node
+        && own.partition == node.partition
+        && agent.local().has_proxy(&scoped);
+    let own_status = is_own.then(|| agent.proxy_configs().status(&scoped));
+    let report = reports.iter().find(|it| it.node == node.node && it.id == *id).cloned();
+    let (status, findings) = match (report, own_status) {
+        (Some(report), Some(status)) => {
+            (Some(status.clone()), report.with_local_status(status, now).findings(now))
+        }
+        (Some(report), None) => (report.current().cloned(), report.findings(now)),
+        (None, Some(status)) => (Some(status.clone()), local_findings(id, &status, now)),
+        (None, None) => {
+            let summary = format!("the status of sidecar {id} on node {} is unknown", node.node);
+            (None, vec![Finding::unknown("proxy.unreported", summary)])
+        }
     };
-    let (own, now) = (agent.local().node(), agent.cluster().now());
-    let is_local = own.node == *node
-        && own.partition == sidecar.node.partition
-        && agent.local().service(&report.namespace, id).is_some();
-    let mut report = report.clone();
-    if is_local {
-        let status = agent.proxy_configs().status(&ScopedId::new(&report.namespace, id));
-        report = report.with_local_status(status, now);
-    }
-    tracer.trail.extend(source::outbound(report.findings(now), agent.cluster().acls_enabled()))?;
-    Ok(report.current().cloned())
+    let facts = SidecarFacts {
+        source: &source,
+        sidecar: row,
+        status: status.as_ref(),
+        liveness,
+        vantage: tracer.vantage(),
+        acls_enabled: agent.cluster().acls_enabled(),
+    };
+    let findings = facts.judge(findings);
+    let (tenancy, id) = (source.service.tenancy, id.clone());
+    let proxy = match is_own {
+        true => ProxyRef::local(node, &row.service, Vec::new()),
+        false => ProxyRef::Registered { tenancy, node: node.node.clone(), id },
+    };
+    Running { row, proxy, status, findings }
 }
 
-/// Returns the sidecar's plan, or `None` after a finding that gives the reason.
+/// Returns the sidecar's plan, or `None` after adding the reason to `findings`.
 async fn plan(
     tracer: &mut Tracer<'_>,
-    sidecar: &CheckServiceNode,
-    status: Option<&ProxyStatus>,
+    sidecar: &Running<'_>,
+    findings: &mut Vec<Finding>,
 ) -> Result<Option<Plan>, Stopped> {
     let source = tracer.request.source_target();
-    let proxy = ProxyRef::Registered {
-        tenancy: source.service.tenancy.clone(),
-        node: sidecar.node.node.clone(),
-        id: sidecar.service.effective_id().clone(),
-    };
-    let implementation = match status.is_some_and(ProxyStatus::is_built_in) {
+    let implementation = match sidecar.status.as_ref().is_some_and(ProxyStatus::is_built_in) {
         true => Implementation::BuiltIn,
         false => Implementation::Envoy,
     };
-    let query = PlanQuery { implementation, ..tracer.agent.proxy_configs().plan_query(proxy) };
-    let finding = match tracer.read(&query).await? {
+    let query = tracer.agent.proxy_configs().plan_query(sidecar.proxy.clone());
+    let finding = match tracer.read(&PlanQuery { implementation, ..query }).await? {
         Ok(plan) => return Ok(Some(plan)),
         Err(PlanError::Denied(_)) => Finding::needs(
             "upstream.hidden",
@@ -204,5 +300,6 @@ async fn plan(
         }
         Err(error) => Finding::unknown("upstream.unplanned", error.to_string()),
     };
-    tracer.trail.push(finding).map(|()| None)
+    findings.push(finding);
+    Ok(None)
 }

@@ -16,7 +16,7 @@ use server::{Identity, ReadOptions, RpcError, RpcQuery};
 use state::{ServiceQuery, query};
 use troubleshoot::{
     call::{
-        CallRequest, Nearby, Stopped, Target, Trail, Verdict,
+        CallRequest, Nearby, Stopped, Target, Trail, Vantage, Verdict,
         dial::{self, Dials},
         explain,
         peering::{self, PeeringFacts},
@@ -58,8 +58,9 @@ impl<'t> Tracer<'t> {
         })
     }
 
-    pub(super) fn own_node(&self) -> &'t str {
-        &self.agent.local().node().node
+    pub(super) fn vantage(&self) -> Vantage<'t> {
+        let own = self.agent.local().node();
+        Vantage { node: &own.node, address: &own.address }
     }
 
     /// Runs a query. Calls outlast the loss of the leader, so the trace then reads stale data.
@@ -100,6 +101,10 @@ impl<'t> Tracer<'t> {
     pub(super) fn may_read(&self, target: &Target) -> bool {
         let service = &target.service;
         self.identity.can_read_service(&target.scope(), &service.tenancy.namespace, &service.name)
+    }
+
+    pub(super) fn may_read_node(&self, node: &Str) -> bool {
+        self.identity.can_read_node(&Scope::local(&self.request.source.tenancy.partition), node)
     }
 
     /// Returns `true` if ACLs cannot hide an instance of `target` because of its node.
@@ -215,9 +220,8 @@ impl<'t> Tracer<'t> {
         Dials {
             target,
             is_local_gateway: false,
-            from: self.own_node(),
-            is_from_loopback: dial::is_loopback(&self.agent.local().node().address),
-            source_node: None,
+            vantage: self.vantage(),
+            is_caller_elsewhere: false,
             outcomes: probe::dial_all(addresses, handshake).await,
             skipped,
         }

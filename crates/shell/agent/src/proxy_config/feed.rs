@@ -11,9 +11,9 @@ use std::{
 
 use mesh::{
     plan::{Endpoints, EndpointsQuery, Identity, Leaf, Plan, StreamError},
-    planner::PlanQuery,
+    planner::{PlanQuery, ProxyRef},
 };
-use model::{Caller, Str, acl::fingerprint};
+use model::{Caller, Str, acl::fingerprint, intention::Service};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -99,6 +99,17 @@ impl Feeds {
         };
         let (id, feeds) = (self.next_id(), Arc::clone(self));
         Subscriber { id, feeds, caller, token, inbox: Arc::default(), subscribed: BTreeMap::new() }
+    }
+
+    /// Returns `true` if a proxy that is configured by flags is receiving a plan for `service`.
+    pub(super) fn has_inline_plan(&self, service: &Service) -> bool {
+        self.by_key.lock().values().any(|feed| {
+            let Topic::Plan(query) = feed.topic() else { return false };
+            let ProxyRef::Inline(sidecar) = &query.proxy else { return false };
+            sidecar.tenancy == service.tenancy
+                && sidecar.service.eq_ignore_ascii_case(&service.name)
+                && matches!(feed.value(), Some(Value::Plan(Ok(_))))
+        })
     }
 
     fn next_id(&self) -> u64 {

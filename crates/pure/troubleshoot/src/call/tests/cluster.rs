@@ -1,16 +1,20 @@
 //! Test fixture: a store with a CA, and the sidecar of `web` on `node-1`.
 
+use std::sync::Arc;
+
 use mesh::{
     DefaultPolicy,
     plan::{Discovery, Endpoints, Plan},
     planner::{self, PlanQuery, ProxyRef},
 };
-use model::{CheckServiceNode, Scope, Tenancy};
+use model::{CheckServiceNode, ConfigEntry, Scope, Tenancy};
 use serde_json::{Value, json};
-use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, ServiceQuery, Store};
+use state::{
+    Command, Envelope, FORMAT, Reader, Reply, RequestId, ServiceQuery, Store, query::ConfigEntryGet,
+};
 
 use crate::call::{
-    Nearby, Target,
+    CallRequest, Nearby, Target, Vantage,
     route::Member,
     upstream::{Found, UpstreamFacts},
 };
@@ -18,6 +22,18 @@ use crate::report::Finding;
 
 pub(super) struct Cluster {
     store: Store,
+}
+
+/// The agent of `node-1`.
+pub(super) const HERE: Vantage<'static> = Vantage { node: "node-1", address: "10.0.0.1" };
+pub(super) const ELSEWHERE: Vantage<'static> = Vantage { node: "node-2", address: "10.0.0.2" };
+
+pub(super) fn request() -> CallRequest {
+    CallRequest::new(target("", "web").service, target("east", "api"))
+}
+
+pub(super) fn codes(findings: &[Finding]) -> Vec<&str> {
+    findings.iter().map(|finding| finding.code.as_str()).collect()
 }
 
 pub(super) fn target(peer: &str, name: &str) -> Target {
@@ -81,10 +97,22 @@ impl Cluster {
     }
 
     pub(super) fn write(&mut self, raw: &Value) {
-        let mut entry = model::ConfigEntry::decode(raw).unwrap();
+        let mut entry = ConfigEntry::decode(raw).unwrap();
         entry.set_tenancy(&Tenancy::default());
         entry.normalize().unwrap();
         self.apply(json!({"ConfigPut": {"tenancy": Tenancy::default(), "entry": entry}}));
+    }
+
+    /// Returns the entries that route the calls of `api`.
+    pub(super) fn entries(&self) -> Vec<Arc<ConfigEntry>> {
+        let read = |kind: &str| {
+            let (tenancy, kind, name) = (Tenancy::default(), kind.into(), "api".into());
+            Reader::new(&self.store).query(&ConfigEntryGet { tenancy, kind, name })
+        };
+        ["service-resolver", "service-splitter", "service-router"]
+            .into_iter()
+            .filter_map(read)
+            .collect()
     }
 
     pub(super) fn instances(&self, name: &str, connect: bool) -> Vec<CheckServiceNode> {

@@ -2,9 +2,9 @@
 
 use mesh::HostPort;
 
-use super::cluster::target;
+use super::cluster::{HERE, target};
 use crate::call::{
-    Target,
+    Target, Vantage,
     dial::{Dials, Outcome},
 };
 use crate::report::{Finding, Status};
@@ -14,9 +14,8 @@ fn dials<'d>(target: &'d Target, address: &str, outcomes: &[Outcome]) -> Dials<'
     Dials {
         target,
         is_local_gateway: false,
-        from: "node-1",
-        is_from_loopback: false,
-        source_node: Some("node-1"),
+        vantage: HERE,
+        is_caller_elsewhere: false,
         outcomes: outcomes.iter().map(|outcome| (address.clone(), outcome.clone())).collect(),
         skipped: 0,
     }
@@ -50,7 +49,9 @@ fn each_failure_has_its_own_code_and_names_the_dialing_node() {
 fn blames_an_exported_loopback_address() {
     let api = target("east", "api");
     let code = |outcome, is_from_loopback| {
-        let dials = Dials { is_from_loopback, ..dials(&api, "127.0.0.1", &[outcome]) };
+        let vantage =
+            if is_from_loopback { Vantage { address: "127.0.0.1", ..HERE } } else { HERE };
+        let dials = Dials { vantage, ..dials(&api, "127.0.0.1", &[outcome]) };
         findings(&dials).into_iter().find(|it| it.status != Status::Ok).map(|it| it.code)
     };
     let loopback = Some("import.loopback".to_owned());
@@ -69,9 +70,20 @@ fn vouches_only_for_what_was_dialed() {
     assert_eq!(findings(&verified).len(), 2);
     assert_eq!(findings(&dials(&api, "10.0.0.2", &[Outcome::Connected])).len(), 1);
     assert_eq!(Status::of(&findings(&dials(&api, "10.0.0.2", &[]))), Status::Unknown);
-    assert_eq!(Status::of(&findings(&Dials { skipped: 1, ..verified.clone() })), Status::Unknown);
-    let elsewhere = findings(&Dials { source_node: Some("node-2"), ..verified });
-    assert!(elsewhere[0].details[0].contains("runs on node node-2"), "{elsewhere:?}");
+    assert_eq!(Status::of(&findings(&Dials { skipped: 1, ..verified })), Status::Unknown);
+}
+
+#[test]
+fn network_failure_on_another_machine_proves_nothing() {
+    let api = target("", "api");
+    let status = |address, outcome| {
+        let dials = Dials { is_caller_elsewhere: true, ..dials(&api, address, &[outcome]) };
+        Status::of(&findings(&dials))
+    };
+    let untrusted = || Outcome::Untrusted("UnknownIssuer".into());
+    assert_eq!(status("10.0.0.2", Outcome::TimedOut), Status::Unknown);
+    assert_eq!(status("127.0.0.1", untrusted()), Status::Unknown);
+    assert_eq!(status("10.0.0.2", untrusted()), Status::Broken);
 }
 
 #[test]
@@ -81,6 +93,6 @@ fn local_gateway_is_this_clusters_to_fix() {
         |outcome| Dials { is_local_gateway: true, ..dials(&api, "127.0.0.1", &[outcome]) };
     let finding = findings(&through(Outcome::TimedOut)).remove(0);
     assert_eq!((&*finding.code, &*finding.actor), ("reach.timeout", ""));
-    assert!(through(Outcome::NoHandshake).is_stuck_at_gateway());
-    assert!(!through(Outcome::TimedOut).is_stuck_at_gateway());
+    assert!(through(Outcome::NoHandshake).stuck_gateway().is_some());
+    assert!(through(Outcome::TimedOut).stuck_gateway().is_none());
 }

@@ -1,25 +1,16 @@
-//! The source, the peering, DNS, and the trail of findings.
+//! The peering, DNS, and the trail of findings.
 
-use model::{intention::Service, peering::PeeringState};
+use model::peering::PeeringState;
 use serde_json::json;
 
-use super::cluster::{Cluster, nearby, target};
+use super::cluster::{Cluster, codes, nearby, request, target};
 use crate::call::{
-    CallRequest, Nearby, Stopped, Trail,
+    Nearby, Stopped, Trail,
     dns::{self, DnsAccess},
     explain,
     peering::{self, PeeringFacts},
-    source::{self, MAX_SIDECARS, SourceFacts},
 };
 use crate::report::{Finding, Status};
-
-fn request() -> CallRequest {
-    CallRequest::new(Service::in_default_tenancy("web"), target("east", "api"))
-}
-
-fn codes(findings: &[Finding]) -> Vec<&str> {
-    findings.iter().map(|finding| finding.code.as_str()).collect()
-}
 
 #[test]
 fn trail_ends_at_the_first_broken_hop() {
@@ -58,37 +49,11 @@ fn symptom_gives_way_only_to_a_cause_that_can_produce_it() {
 }
 
 #[test]
-fn absent_sidecar_is_broken_unless_acls_may_hide_it() {
-    let mut cluster = Cluster::with_upstreams(&json!([]));
-    cluster.register(&json!({"ID": "web", "Service": "web", "Port": 80}), "passing");
-    let judge = |facts: SourceFacts| {
-        let finding = source::check(&request(), "node-1", facts).0.remove(0);
-        (finding.code, finding.status)
-    };
-    let registered =
-        SourceFacts { instances: cluster.instances("web", false), ..Default::default() };
-    assert_eq!(judge(SourceFacts::default()), ("source.missing".into(), Status::Broken));
-    assert_eq!(judge(registered.clone()), ("source.no-sidecar".into(), Status::Broken));
-    let filtered = SourceFacts { may_be_filtered: true, ..registered };
-    assert_eq!(judge(filtered), ("source.hidden".into(), Status::Unknown));
-}
-
-#[test]
-fn sidecars_beyond_the_limit_are_unknown() {
-    let sidecar = Cluster::with_upstreams(&json!([])).instances("web", true).remove(0);
-    let facts = SourceFacts { proxies: vec![sidecar; MAX_SIDECARS + 1], ..Default::default() };
-    let (findings, sidecars) = source::check(&request(), "node-1", facts.clone());
-    assert_eq!((Status::of(&findings), sidecars.len()), (Status::Unknown, MAX_SIDECARS));
-    let elsewhere = CallRequest { node: "node-2".into(), ..request() };
-    assert_eq!(codes(&source::check(&elsewhere, "node-1", facts).0), ["source.missing"]);
-}
-
-#[test]
-fn closed_public_listener_does_not_stop_outbound_calls() {
-    let findings = ["proxy.closed", "proxy.never-connected"].map(|code| Finding::broken(code, ""));
-    let adapted = source::outbound(findings.to_vec(), true);
-    assert_eq!((adapted[0].status, adapted[1].status), (Status::Warning, Status::Broken));
-    assert!(adapted[1].details[0].contains("ACLs may hide"));
+fn closed_connection_is_no_alarm_if_the_destination_is_sound() {
+    let status = |hops| Status::of(&explain(Finding::broken("destination.closed", ""), true, hops));
+    let sound = vec![Finding::ok("application", ""), Finding::ok("intention", "")];
+    assert_eq!(status(sound), Status::Unknown);
+    assert_eq!(status(vec![Finding::unknown("destination.unchecked", "")]), Status::Broken);
 }
 
 #[test]
@@ -108,9 +73,11 @@ fn failing_peering_breaks_the_call_only_without_imports() {
 #[test]
 fn dns_token_is_broken_only_if_the_call_needs_dns() {
     let judge = |access, is_required| dns::token(&target("", "api"), "n", access, is_required);
-    let denied = judge(DnsAccess::Denied, true);
+    let denied = judge(DnsAccess::Unset, true);
     assert!(denied.is_broken() && denied.summary.contains("NXDOMAIN"), "{denied:?}");
     assert!(denied.commands[0].ends_with("| consul acl set-agent-token dns -"));
+    let restricted = judge(DnsAccess::Denied, true);
+    assert!(restricted.is_broken() && restricted.commands.is_empty(), "{restricted:?}");
     assert_eq!(judge(DnsAccess::UnknownToken, false).status, Status::Warning);
     assert_eq!(judge(DnsAccess::Allowed, true).status, Status::Ok);
 }

@@ -63,10 +63,26 @@ fn names_omitted_peer_whichever_way_the_destination_is_written() {
 #[test]
 fn offers_no_redirect_that_could_divert_a_local_service() {
     let hidden = Nearby { is_complete: false, ..nearby(&[], &["east"]) };
-    for nearby in [nearby(&["API"], &["east"]), hidden] {
+    for nearby in [nearby(&["API"], &["east"]), nearby(&["api-sidecar-proxy"], &["east"]), hidden] {
         let finding = missing(&calling_api(), target("east", "api"), &nearby);
         assert_eq!((&*finding.code, finding.commands.len()), ("upstream.peer-omitted", 0));
     }
+}
+
+#[test]
+fn does_not_choose_among_several_exporters() {
+    let verdict = unusable(&calling_api(), &among(nearby(&[], &["east", "north"])));
+    assert_eq!(verdict.finding().summary, "api is imported from east, north: set destination_peer");
+    assert!(verdict.finding().commands.is_empty());
+}
+
+#[test]
+fn follows_a_chain_without_a_plan_only_to_a_single_target() {
+    let [api, next] = [target("", "api"), target("east", "api")];
+    assert_eq!(route::only_target(&api, &[]), Ok(&api));
+    assert_eq!(route::only_target(&api, std::slice::from_ref(&next)), Ok(&next));
+    let several = route::only_target(&api, &[api.clone(), next]).unwrap_err();
+    assert_eq!(several.status, Status::Unknown);
 }
 
 #[test]
@@ -124,7 +140,7 @@ fn lists_failover_targets_in_order() {
 fn finds_the_upstream_that_is_redirected_to_a_peer() {
     let mut cluster = calling_api();
     cluster
-        .write(&json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Peer": "east"}}));
+        .write(&json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "api", "Peer": "east"}}));
     let found = found(&cluster, &[target("east", "api")]);
     assert!(found.finding.summary.contains("through upstream api on"), "{found:?}");
     assert!(found.branches[0].members[0].is_for(&target("east", "api")));

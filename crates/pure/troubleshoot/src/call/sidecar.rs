@@ -1,0 +1,119 @@
+//! The hop of one of the source's sidecars: its status, and a sign of life.
+//!
+//! A status changes only with the configuration, so it stays current while the proxy is frozen. The
+//! agent therefore also sends a TLS ClientHello to the sidecar's public listener.
+
+use mesh::HostPort;
+use model::{
+    CheckServiceNode,
+    mesh::proxy_status::{ConfigState, ProxyStatus},
+};
+use syntax::shell::quoted;
+
+use super::{
+    dial::TIMEOUT,
+    target::Target,
+    vantage::{Vantage, is_loopback},
+};
+use crate::report::{Finding, Status};
+
+/// The response of a sidecar's public listener to a ClientHello.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Liveness {
+    Responds,
+    /// The kernel accepted the connection, and the process did not answer.
+    Silent,
+    /// Nothing is known, for this reason.
+    Unproven(String),
+}
+
+/// Returns the address of the sidecar's public listener, if the agent can dial it.
+pub fn public_address(sidecar: &CheckServiceNode, vantage: Vantage<'_>) -> Option<HostPort> {
+    let (address, port) = sidecar.dial_address(false);
+    let is_meaningful = vantage.shares_machine(&sidecar.node) || !is_loopback(address);
+    (port != 0 && is_meaningful).then(|| HostPort { address: address.clone(), port })
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct SidecarFacts<'f> {
+    pub source: &'f Target,
+    pub sidecar: &'f CheckServiceNode,
+    /// `None` if it is unknown.
+    pub status: Option<&'f ProxyStatus>,
+    pub liveness: &'f Liveness,
+    pub vantage: Vantage<'f>,
+    pub acls_enabled: bool,
+}
+
+impl SidecarFacts<'_> {
+    /// Adapts the findings of the sidecar's status to its outbound calls.
+    pub fn judge(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
+        let CheckServiceNode { node, service, .. } = self.sidecar;
+        let subject = format!("sidecar {} on node {}", service.id, node.node);
+        // In these states, another program may have the port.
+        let may_lack_port = self.status.is_none_or(|status| {
+            matches!(status.state, ConfigState::NeverConnected | ConfigState::Rejected)
+        });
+        if *self.liveness == Liveness::Silent && !may_lack_port {
+            let summary = format!("{subject} accepts connections, but does not respond");
+            return vec![Finding::broken("proxy.frozen", summary).detail(format!(
+                "It did not answer a TLS handshake within {TIMEOUT:?}, so it is frozen or \
+                 overloaded. See its log, and restart it."
+            ))];
+        }
+        findings.iter_mut().for_each(|finding| self.adapt(finding));
+        // For another machine, the trace ends with a finding that covers this.
+        if let Liveness::Unproven(reason) = self.liveness
+            && self.vantage.shares_machine(node)
+            && Status::of(&findings).exit_code() == 0
+        {
+            let summary = format!("{subject} was not seen to respond: {reason}");
+            let advice = "Its calls may work all the same. If they hang, restart it.";
+            findings.push(Finding::unknown("proxy.unverified", summary).detail(advice));
+        }
+        findings
+    }
+
+    fn adapt(&self, finding: &mut Finding) {
+        match finding.code.as_str() {
+            // A closed public listener stops no call, and a closed upstream has its own hop.
+            "proxy.closed" if self.status.is_some_and(|status| status.leaf.is_some()) => {
+                finding.status = Status::Warning;
+            }
+            "proxy.closed" => finding.status = Status::Broken,
+            // The upstream's hop is broken if the rejection names its listener.
+            "proxy.rejected" => finding.status = Status::Unknown,
+            "proxy.never-connected" if self.acls_enabled => finding.details.push(
+                "Without a token, ACLs may hide the registration from the proxy, which then \
+                 reports that no sidecar is registered. Give it one with -token-file."
+                    .to_owned(),
+            ),
+            "proxy.token-rejected" => {
+                self.doubt_if_running(finding);
+                *finding = with_new_token(std::mem::take(finding), self.source);
+            }
+            "proxy.disconnected" => self.doubt_if_running(finding),
+            _ => {}
+        }
+    }
+
+    fn doubt_if_running(&self, finding: &mut Finding) {
+        if *self.liveness == Liveness::Responds {
+            finding.status = Status::Unknown;
+            let effect = "It still runs its last configuration, so its calls may work until the \
+                          destination moves or its leaf certificate expires.";
+            finding.details.push(effect.to_owned());
+        }
+    }
+}
+
+/// Adds the remedy for a sidecar whose token does not suffice.
+pub(super) fn with_new_token(finding: Finding, source: &Target) -> Finding {
+    let command = format!(
+        "consul acl token create{} -service-identity={}",
+        source.tenancy_flags(),
+        quoted(&source.service.name)
+    );
+    let finding = Finding { commands: vec![command], ..finding };
+    finding.detail("The command creates a token. Restart the sidecar with its SecretID.")
+}
