@@ -20,7 +20,7 @@ use tokio_rustls::{TlsConnector, rustls::ClientConfig};
 use crate::backend::{TcpBackend, header_map};
 
 /// Maximum duration of one call, after which it counts as failed.
-const CALL_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 static RUNTIME: LazyLock<Runtime> = LazyLock::new(|| {
     tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap()
@@ -218,6 +218,19 @@ pub(crate) fn http(port: u16, path: &str) -> Result<String, String> {
         HttpResponse { status: 200, body, .. } => Ok(body),
         HttpResponse { status, body, .. } => Err(format!("GET {path}: {status} {body}")),
     }
+}
+
+/// Like [`http`], but gives up after `timeout`. The request itself ends at [`CALL_TIMEOUT`].
+pub(crate) fn http_within(
+    timeout: Duration,
+    port: u16,
+    path: &'static str,
+) -> Result<String, String> {
+    let (sender, receiver) = std::sync::mpsc::sync_channel(1);
+    std::thread::spawn(move || sender.send(http(port, path)).is_ok());
+    receiver
+        .recv_timeout(timeout)
+        .unwrap_or_else(|_| Err(format!("no response within {timeout:?}")))
 }
 
 /// Waits until a GET request for `path` reaches the backend `name`.

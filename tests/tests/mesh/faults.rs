@@ -2,12 +2,14 @@
 //!
 //! A [fault](fault::Fault) is a row of a table. It is planted in a running [system](system::System)
 //! until the call fails, diagnosed, fixed with the printed command if there is one, and reversed.
-//! The system must have no finding before the next fault.
+//! The system must have no finding before the next fault, and no trace may succeed while the call
+//! fails.
 
 mod caller;
 mod cluster;
 mod destination;
 mod disk;
+mod edges;
 mod fault;
 mod gateways;
 mod intentions;
@@ -28,6 +30,7 @@ fn names_each_fault_of_a_local_call() {
     let mut system = System::local(&scratch, Proxy::Envoy);
     let tables = [
         caller::sidecar,
+        caller::envoy,
         caller::upstream,
         caller::local,
         caller::routing,
@@ -39,6 +42,13 @@ fn names_each_fault_of_a_local_call() {
         intentions::l7,
     ];
     plant_each(&mut system, &tables);
+}
+
+#[test]
+fn judges_calls_with_other_ends_than_two_sidecars() {
+    let scratch = Scratch::new("faults-edges").unwrap();
+    let mut system = System::local(&scratch, Proxy::Envoy);
+    plant_each(&mut system, &[edges::sources, edges::queries, edges::destinations]);
 }
 
 #[test]

@@ -1,12 +1,16 @@
 //! Faults of the caller's sidecar, upstream, discovery chain and tokens.
 
-use product_tests::mesh::Proxy;
+use product_tests::mesh::{Proxy, Token};
 use serde_json::json;
 
 use super::fault::Fault;
-use super::system::Side::Caller;
+use super::system::Side::{Caller, Destination};
 use super::system::{self, Hop, System};
 use crate::backend::HttpBackend;
+
+const CREATE_TOKEN: &str = "consul acl token create -service-identity=web";
+/// Start of a command that pipes an entry into `consul config write`.
+pub(super) const WRITE_ENTRY: &str = "printf %s '{";
 
 pub(super) fn sidecar() -> Vec<Fault> {
     vec![
@@ -18,6 +22,8 @@ pub(super) fn sidecar() -> Vec<Fault> {
         Fault::new("the caller's sidecar is stopped", |system| system.stop(Hop::Sidecar(Caller)))
             .broken(Caller, "proxy.disconnected", &["is disconnected", "Start it on that node"])
             .also(Caller, "troubleshoot proxies", &["web-sidecar-proxy", "is disconnected"]),
+        Fault::new("the caller's sidecar is frozen", |system| system.freeze(Hop::Sidecar(Caller)))
+            .broken(Caller, "proxy.frozen", &["web-sidecar-proxy", "not respond", "restart it"]),
         Fault::new("the caller's sidecar has no token", start_sidecar_without_token).broken(
             Caller,
             "proxy.never-connected",
@@ -29,8 +35,18 @@ pub(super) fn sidecar() -> Vec<Fault> {
             system.start_proxy(Hop::Sidecar(Caller));
             system.on_restore(move |_| drop(other));
         })
-        .broken(Caller, "proxy.rejected", &["already in use"])
+        .broken(Caller, "upstream.rejected", &["already in use", "another local_bind_port"])
         .also(Caller, "troubleshoot proxies", &["web-sidecar-proxy", "already in use"]),
+        Fault::new("another program has the port of another upstream", |system| {
+            let other = HttpBackend::start("another program");
+            let upstream = json!({"DestinationName": "db", "LocalBindPort": other.port});
+            system.on_restore(move |_| drop(other));
+            system.edit_sidecar(Caller, |sidecar| {
+                sidecar["Proxy"]["Upstreams"].as_array_mut().unwrap().push(upstream);
+            });
+        })
+        .unknown(Caller, "proxy.rejected", &["already in use"])
+        .call_succeeds(),
         Fault::new("the caller's sidecar has an unsupported setting", |system| {
             let config = json!({"xds_fetch_timeout_ms": 100});
             system.edit_sidecar(Caller, |sidecar| sidecar["Proxy"]["Config"] = config);
@@ -40,6 +56,16 @@ pub(super) fn sidecar() -> Vec<Fault> {
 }
 
 /// Envoy goes on calling its upstreams when its token is rejected.
+pub(super) fn envoy() -> Vec<Fault> {
+    vec![
+        Fault::new("the caller's token is deleted", |it| it.delete_token(Hop::Sidecar(Caller)))
+            .unknown(Caller, "proxy.token-rejected", &["rejected token", "its calls may work"])
+            .call_succeeds()
+            .fixed_by(CREATE_TOKEN)
+            .followed_by(restart_with_printed_token),
+    ]
+}
+
 pub(super) fn built_in() -> Vec<Fault> {
     vec![
         Fault::new("the caller's token is deleted", |system| {
@@ -47,8 +73,18 @@ pub(super) fn built_in() -> Vec<Fault> {
             system.delete_token(Hop::Sidecar(Caller));
         })
         .broken(Caller, "proxy.token-rejected", &["has a rejected token"])
-        .also(Caller, "troubleshoot proxies", &["web-sidecar-proxy", "rejected token"]),
+        .also(Caller, "troubleshoot proxies", &["web-sidecar-proxy", "rejected token"])
+        .fixed_by(CREATE_TOKEN)
+        .followed_by(restart_with_printed_token),
     ]
+}
+
+fn restart_with_printed_token(system: &mut System, output: &str) {
+    let field = |name: &str| {
+        output.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().to_owned()
+    };
+    let token = Token { accessor: field("AccessorID:"), secret: field("SecretID:") };
+    system.restart_sidecar_with(Caller, token);
 }
 
 /// Makes the calls from a second instance, whose sidecar has never had a configuration.
@@ -94,6 +130,20 @@ pub(super) fn local() -> Vec<Fault> {
             "destination.missing",
             &["api is not registered", "consul services register"],
         ),
+        Fault::new("the upstream names another namespace", |system| {
+            system.edit_upstream(|upstream| upstream["DestinationNamespace"] = json!("team"));
+        })
+        .broken(Caller, "upstream.other-target", &["for team/api, not api", "_namespace"]),
+        Fault::new("the upstream has no port", |system| {
+            system.edit_upstream(|upstream| upstream["LocalBindPort"] = json!(0));
+        })
+        .broken(Caller, "upstream.no-listener", &["Set a local_bind_port"]),
+        Fault::new("DNS omits a service in maintenance", |system| {
+            system.start_maintenance(Destination, "-service=api");
+            system.set_flags("-dns".to_owned());
+        })
+        .broken(Caller, "instances.unhealthy", &["no healthy instance", "kernel-upgrade"])
+        .fixed_by("consul maint -disable -service api"),
         Fault::new("the upstream names another datacenter", |system| {
             system.edit_upstream(|upstream| upstream["Datacenter"] = json!("north"));
         })
@@ -107,11 +157,9 @@ pub(super) fn local() -> Vec<Fault> {
             let token = system.cluster(Caller).create_token(&[], rules);
             system.restart_sidecar_with(Caller, token);
         })
-        .broken(
-            Caller,
-            "token.upstream-hidden",
-            &["may not read api", "-service-identity=web"],
-        ),
+        .broken(Caller, "token.upstream-hidden", &["may not read api", "Restart the sidecar"])
+        .fixed_by(CREATE_TOKEN)
+        .followed_by(restart_with_printed_token),
         Fault::new("another service's sidecar has the destination's address", |system| {
             system.misdirect(system.web.public_port);
         })
@@ -130,11 +178,8 @@ pub(super) fn routing() -> Vec<Fault> {
                 json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "gone"}});
             system.add_config(Caller, resolver);
         })
-        .broken(
-            Caller,
-            "route.missing-target",
-            &["gone is not registered", "service-resolver"],
-        ),
+        .broken(Caller, "route.missing-target", &["gone is not registered", "service-resolver"])
+        .fixed_by(WRITE_ENTRY),
         Fault::new("the default subset is empty", |system| {
             let resolver = json!({
                 "Kind": "service-resolver", "Name": "api", "DefaultSubset": "v2",
@@ -142,11 +187,16 @@ pub(super) fn routing() -> Vec<Fault> {
             });
             system.add_config(Caller, resolver);
         })
-        .broken(
-            Caller,
-            "route.empty-subset",
-            &["version == v2", "Correct its service-resolver"],
-        ),
+        .broken(Caller, "route.empty-subset", &["version == v2", "Correct its service-resolver"])
+        .fixed_by(WRITE_ENTRY),
+        Fault::new("a splitter sends requests to a missing service", |system| {
+            system.use_http(&["api", "gone"]);
+            let splits = json!([{"Weight": 99.5, "Service": "gone"}, {"Weight": 0.5}]);
+            let splitter = json!({"Kind": "service-splitter", "Name": "api", "Splits": splits});
+            system.add_config(Caller, splitter);
+        })
+        .broken(Caller, "route.missing-target", &["99.5% of requests to gone", "removes the split"])
+        .fixed_by(WRITE_ENTRY),
         Fault::new("a router sends one path to a missing service", |system| {
             system.use_http(&["api", "gone"]);
             let router = json!({"Kind": "service-router", "Name": "api", "Routes": [
@@ -154,11 +204,8 @@ pub(super) fn routing() -> Vec<Fault> {
             ]});
             system.add_config(Caller, router);
         })
-        .broken(
-            Caller,
-            "route.missing-target",
-            &["requests for /orders to gone", "-router"],
-        ),
+        .broken(Caller, "route.missing-target", &["requests for /orders to gone", "-router"])
+        .fixed_by(WRITE_ENTRY),
     ]
 }
 

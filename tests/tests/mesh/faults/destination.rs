@@ -17,6 +17,11 @@ pub(super) fn sidecar() -> Vec<Fault> {
             .broken(Destination, "sidecar.down", &["sidecar of api", "is down", "consul connect"])
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "is disconnected"])
             .peering_doctor(Destination, &["api-sidecar-proxy"]),
+        Fault::new("the destination's sidecar is frozen", |system| system.freeze(SIDECAR)).broken(
+            Destination,
+            "reach.no-handshake",
+            &["no handshake", "frozen"],
+        ),
         Fault::new("the destination's token is deleted", |system| system.delete_token(SIDECAR))
             .broken(Destination, "sidecar.config", &["token was rejected", "restart it"])
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "rejected token"]),

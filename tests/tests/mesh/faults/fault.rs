@@ -1,5 +1,7 @@
 //! A fault of a call, and the procedure that every one of them goes through.
 
+use std::time::Instant;
+
 use product_tests::poll;
 use serde_json::Value;
 
@@ -23,6 +25,8 @@ pub(super) struct Fault {
     actor: Side,
     /// Start of the command that the finding must offer. Empty if its remedy is advice.
     command: &'static str,
+    /// The step that the finding asks for after its command, given the command's output.
+    follow_up: fn(&mut System, &str),
     breaks_call: bool,
     witnesses: Vec<(Witness, Vec<&'static str>)>,
 }
@@ -35,6 +39,7 @@ impl Fault {
             expected: Expected::default(),
             actor: Side::Caller,
             command: "",
+            follow_up: |_, _| {},
             breaks_call: true,
             witnesses: Vec::new(),
         }
@@ -53,6 +58,11 @@ impl Fault {
         Self { actor, expected: Expected::new("warning", code, texts), breaks_call: false, ..self }
     }
 
+    /// Marks an unusual setup that is no fault, and so must have no finding.
+    pub(super) fn harmless(self) -> Self {
+        Self { expected: Expected::new("ok", "", &[]), ..self }
+    }
+
     /// Marks a fault that only hinders the diagnosis.
     pub(super) fn call_succeeds(self) -> Self {
         Self { breaks_call: false, ..self }
@@ -60,6 +70,10 @@ impl Fault {
 
     pub(super) fn fixed_by(self, command: &'static str) -> Self {
         Self { command, ..self }
+    }
+
+    pub(super) fn followed_by(self, follow_up: fn(&mut System, &str)) -> Self {
+        Self { follow_up, ..self }
     }
 
     /// Requires `consul LINE` to print `texts`, and to exit as the trace does.
@@ -81,7 +95,10 @@ impl Fault {
         self
     }
 
-    fn check(&self, system: &System) -> Result<(), String> {
+    fn check(&self, system: &mut System) -> Result<(), String> {
+        if self.expected.status == "ok" {
+            return wait_until_healthy(system);
+        }
         let finding = self.wait_for_finding(system)?;
         let is_peer = self.actor == Side::Destination && system.is_peered();
         let actor = if is_peer { "east" } else { "" };
@@ -95,7 +112,8 @@ impl Fault {
             // The commands of an unchecked hop only gather facts.
             ("", Some(_)) if self.expected.status == "unknown" => Ok(()),
             (start, Some(command)) if !start.is_empty() && command.starts_with(start) => {
-                report::apply_remedy(system.cluster(self.actor).agent(), &finding)?;
+                let output = report::apply_remedy(system.cluster(self.actor).agent(), &finding)?;
+                (self.follow_up)(system, &output);
                 wait_until_healthy(system).map_err(|e| format!("after {commands:?}: {e}"))
             }
             _ => Err(format!("the remedy should be {:?}: {finding}", self.command)),
@@ -128,10 +146,9 @@ impl Fault {
         Ok(())
     }
 
-    /// Waits for the expected finding, and fails if the command reports success in the meantime.
+    /// Waits for the expected finding, and fails if a single trace succeeds between two failed calls.
     fn wait_for_finding(&self, system: &System) -> Result<Value, String> {
         let (agent, arguments) = (system.cluster(Side::Caller).agent(), system.arguments());
-        let mut successes = 0;
         poll::until(STEP_TIMEOUT, || {
             match system.call() {
                 Ok(()) if self.breaks_call => return Err("the call succeeds".to_owned()),
@@ -139,9 +156,7 @@ impl Fault {
                 _ => {}
             }
             let report = system.diagnose()?;
-            // One report may overtake the proxy's own message to its agent.
-            successes += usize::from(self.breaks_call && report.is_success());
-            if successes > 1 {
+            if self.breaks_call && report.is_success() && system.call().is_err() {
                 return Ok(Err(format!("the call fails, yet: {}", report.describe())));
             }
             let finding = report.find(&self.expected)?;
@@ -184,6 +199,7 @@ pub(super) fn plant_each(system: &mut System, tables: &[fn() -> Vec<Fault>]) {
     let mut failures = Vec::new();
     for fault in tables.iter().flat_map(|table| table()) {
         let name = format!("{} ({:?})", fault.name, system.kind());
+        let start = Instant::now();
         (fault.plant)(system);
         failures.extend(fault.check(system).err().map(|error| format!("{name}: {error}")));
         system.restore();
@@ -191,6 +207,7 @@ pub(super) fn plant_each(system: &mut System, tables: &[fn() -> Vec<Fault>]) {
             failures.push(format!("after the reversal of {name}: {error}"));
             break;
         }
+        println!("{name}: {:.1?}", start.elapsed());
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     wait_for_no_findings(system).unwrap_or_else(|error| panic!("after all faults: {error}"));

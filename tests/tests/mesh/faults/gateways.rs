@@ -15,6 +15,11 @@ pub(super) fn own() -> Vec<Fault> {
         Fault::new("the local gateway is stopped", |system| system.stop(Hop::Gateway(Caller)))
             .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "-gateway=mesh"])
             .also(Caller, "troubleshoot proxies", &["mesh-gateway", "is disconnected"]),
+        Fault::new("the local gateway is in maintenance", |system| {
+            system.start_maintenance(Caller, "-service=mesh-gateway");
+        })
+        .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "kernel-upgrade"])
+        .fixed_by("consul maint -disable -service mesh-gateway"),
         Fault::new("the peer's gateway is stopped", |system| system.stop(REMOTE))
             .broken(Destination, "gateway.down", &["mesh gateway", "is down", "consul connect"])
             .peering_doctor(Destination, &["mesh gateway"]),
@@ -58,6 +63,8 @@ pub(super) fn behind() -> Vec<Fault> {
         Fault::new("the gateway cannot reach the sidecar", |it| it.misdirect(ports::free_port()))
             .broken(Destination, "reach.no-handshake", &["cannot reach the next hop"]),
         Fault::new("the exporter's resolver redirects to a missing service", |system| {
+            // The chain of a TCP export may not have other targets.
+            system.use_http(&["api", "gone"]);
             let resolver =
                 json!({"Kind": "service-resolver", "Name": "api", "Redirect": {"Service": "gone"}});
             system.add_config(Destination, resolver);

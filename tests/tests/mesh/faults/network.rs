@@ -20,8 +20,7 @@ pub(super) fn ports() -> Vec<Fault> {
             .broken(Destination, "reach.timeout", &["A firewall", "Allow TCP to 127.0.0.1:"])
             .peering_doctor(Caller, &["api", "127.0.0.1:"]),
         Fault::new("the sidecar is registered with the application's port", |system| {
-            let port = system.api.registration["Port"].as_u64().unwrap();
-            system.misdirect(u16::try_from(port).unwrap());
+            system.misdirect(system.application_port());
         })
         .broken(
             Destination,
@@ -40,4 +39,5 @@ fn drop_connections(system: &mut System) {
     let queued = TcpStream::connect(address).unwrap();
     system.on_restore(move |_| drop((listener, queued)));
     system.misdirect(address.port());
+    system.expect_hanging_calls();
 }

@@ -3,6 +3,7 @@
 use product_tests::{mesh, ports};
 use serde_json::{Value, json};
 
+use super::caller::WRITE_ENTRY;
 use super::disk;
 use super::fault::Fault;
 use super::system::Side::{Caller, Destination};
@@ -13,6 +14,13 @@ const EXPORT: &str = "consul services export -name api -consumer-peers west";
 fn omit_peer(system: &mut System) {
     system.edit_upstream(|upstream| upstream["DestinationPeer"] = json!(""));
     system.set_destination("api");
+}
+
+fn redirect_to_peer(system: &mut System) {
+    omit_peer(system);
+    let redirect = json!({"Service": "api", "Peer": "east"});
+    let resolver = json!({"Kind": "service-resolver", "Name": "api", "Redirect": redirect});
+    system.add_config(Caller, resolver);
 }
 
 fn unexport(system: &System) {
@@ -27,7 +35,8 @@ pub(super) fn upstream() -> Vec<Fault> {
             system.on_restore(|it| it.cluster(Caller).delete_config("service-resolver", "api"));
         })
         .broken(Caller, "upstream.peer-omitted", &["imported from east: set destination_peer"])
-        .fixed_by("printf"),
+        .fixed_by(WRITE_ENTRY),
+        Fault::new("a resolver redirects to the peer", redirect_to_peer).harmless(),
         Fault::new("destination_peer is misspelled", |system| {
             system.edit_upstream(|upstream| upstream["DestinationPeer"] = json!("eastt"));
         })
@@ -38,10 +47,7 @@ pub(super) fn upstream() -> Vec<Fault> {
         ),
         Fault::new("a resolver redirects to a peer that does not export", |system| {
             unexport(system);
-            omit_peer(system);
-            let redirect = json!({"Service": "api", "Peer": "east"});
-            let resolver = json!({"Kind": "service-resolver", "Name": "api", "Redirect": redirect});
-            system.add_config(Caller, resolver);
+            redirect_to_peer(system);
         })
         .broken(Destination, "export.missing", &["api is not exported by east"])
         .fixed_by(EXPORT),

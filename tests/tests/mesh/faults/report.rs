@@ -39,7 +39,7 @@ impl Report {
         let (exit_code, text) = run(agent, &format!("{command} -format=json {arguments}"))?;
         let json: Value = serde_json::from_str(&text).map_err(|e| format!("{e}: {text}"))?;
         // `troubleshoot proxies` prints one report for each proxy.
-        let reports = json.as_array().map_or(std::slice::from_ref(&json), Vec::as_slice);
+        let reports = json.as_array().map_or_else(|| std::slice::from_ref(&json), Vec::as_slice);
         let lists = reports.iter().map(|report| report["Findings"].as_array());
         let lists: Vec<_> = lists.collect::<Option<_>>().ok_or(text)?;
         Ok(Self { exit_code, findings: lists.into_iter().flatten().cloned().collect() })
@@ -144,8 +144,10 @@ pub(super) fn wait_until_healthy(agent: &Agent, command: &str) -> Result<(), Str
     poll::until(STEP_TIMEOUT, || Report::run(agent, command, "")?.expect_healthy())
 }
 
-/// Pastes the commands of `finding` into a shell whose `consul` talks to `agent`.
-pub(super) fn apply_remedy(agent: &Agent, finding: &Value) -> Result<(), String> {
+/// Pastes the commands of `finding` into a shell whose `consul` talks to `agent`, and returns
+/// their output.
+pub(super) fn apply_remedy(agent: &Agent, finding: &Value) -> Result<String, String> {
+    let mut printed = String::new();
     let directory = agent.spec.binary.parent().ok_or("the binary has no directory")?;
     let path = format!("{}:{}", directory.display(), std::env::var("PATH").unwrap_or_default());
     for line in commands(finding) {
@@ -157,6 +159,7 @@ pub(super) fn apply_remedy(agent: &Agent, finding: &Value) -> Result<(), String>
         if !output.status.success() {
             return Err(format!("the remedy `{line}` failed: {output:?}"));
         }
+        printed.push_str(&String::from_utf8_lossy(&output.stdout));
     }
-    Ok(())
+    Ok(printed)
 }

@@ -3,6 +3,7 @@
 //! Each change records its reversal, so that one system serves many faults.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use product_tests::agent::Agent;
 use product_tests::dns;
@@ -30,9 +31,15 @@ pub(super) enum Hop {
     Gateway(Side),
 }
 
+/// Time after which a call counts as failed if the fault makes it hang.
+const HANG_TIMEOUT: Duration = Duration::from_secs(1);
+
 type Reversal = Box<dyn FnOnce(&mut System)>;
 
 pub(super) struct System {
+    /// The source and the port on which it takes the call, if it is not `web`.
+    other_source: Option<(&'static str, u16)>,
+    call_timeout: Duration,
     /// The destination as the operator types it.
     destination: String,
     /// Flags of `consul troubleshoot call`. With `-dns`, a call also resolves the destination.
@@ -69,6 +76,8 @@ impl System {
             east.as_ref().unwrap_or(&west).register(ServiceSpec::new("api", application.port));
         let destination = if east.is_some() { "peer:east/api" } else { "api" };
         let mut system = Self {
+            other_source: None,
+            call_timeout: call::CALL_TIMEOUT,
             destination: destination.to_owned(),
             flags: String::new(),
             web: west.register(web_spec(east.is_some())),
@@ -138,12 +147,14 @@ impl System {
             let domain = if self.is_peered() { "east.peer.consul" } else { "consul" };
             resolve(self.west.agent(), &format!("api.service.{domain}"))?;
         }
-        let name = call::http(self.web.upstream("api"), "/orders")?;
+        let port = self.other_source.map_or_else(|| self.web.upstream("api"), |(_, port)| port);
+        let name = call::http_within(self.call_timeout, port, "/orders")?;
         if name == "api" { Ok(()) } else { Err(format!("{name} replied")) }
     }
 
     pub(super) fn arguments(&self) -> String {
-        format!("{} web {}", self.flags, self.destination)
+        let source = self.other_source.map_or("web", |(name, _)| name);
+        format!("{} {source} {}", self.flags, self.destination)
     }
 
     pub(super) fn diagnose(&self) -> Result<Report, String> {
@@ -205,6 +216,23 @@ impl System {
         self.on_restore(|system| system.flags.clear());
     }
 
+    pub(super) fn set_source(&mut self, name: &'static str, port: u16) {
+        self.other_source = Some((name, port));
+        self.on_restore(|system| system.other_source = None);
+    }
+
+    /// Shortens the wait for a call that gets no response.
+    pub(super) fn expect_hanging_calls(&mut self) {
+        self.call_timeout = HANG_TIMEOUT;
+        self.on_restore(|system| system.call_timeout = call::CALL_TIMEOUT);
+    }
+
+    pub(super) fn freeze(&mut self, hop: Hop) {
+        self.proxy(hop).process.send_signal("STOP").unwrap();
+        self.on_restore(move |system| system.proxy(hop).process.send_signal("CONT").unwrap());
+        self.expect_hanging_calls();
+    }
+
     pub(super) fn set_destination(&mut self, destination: &str) {
         let original = std::mem::replace(&mut self.destination, destination.to_owned());
         self.on_restore(move |system| system.destination = original);
@@ -259,6 +287,10 @@ impl System {
     pub(super) fn start_maintenance(&mut self, side: Side, flag: &'static str) {
         self.run(side, &format!("maint -enable -reason=kernel-upgrade {flag}"));
         self.on_restore(move |system| system.run(side, &format!("maint -disable {flag}")));
+    }
+
+    pub(super) fn application_port(&self) -> u16 {
+        u16::try_from(self.api.registration["Port"].as_u64().unwrap()).unwrap()
     }
 
     pub(super) fn stop_application(&mut self) {

@@ -55,8 +55,8 @@ pub fn check(
     let (source, mut sidecars) = (Target::local(&request.source), facts.proxies);
     sidecars.sort_by_key(|sidecar| !vantage.shares_machine(&sidecar.node));
     let count = sidecars.len();
-    let noun = if count == 1 { "sidecar" } else { "sidecars" };
-    let mut findings = vec![Finding::ok("source", format!("{source} has {count} {noun}"))];
+    let plural = if count == 1 { "" } else { "s" };
+    let mut findings = vec![Finding::ok("source", format!("{source} has {count} sidecar{plural}"))];
     let is_bare = |it: &&CheckServiceNode| sidecars.iter().all(|own| own.node.node != it.node.node);
     if facts.may_be_filtered {
         findings.push(hidden(&source, "every"));

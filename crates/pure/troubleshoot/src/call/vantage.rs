@@ -45,10 +45,11 @@ impl Vantage<'_> {
         names.sort_unstable();
         names.dedup();
         let first = *names.first()?;
-        let noun = if names.len() == 1 { "node" } else { "nodes" };
+        let plural = if names.len() == 1 { "" } else { "s" };
         let more = if names.len() > MAX_LISTED { ", and more" } else { "" };
         names.truncate(MAX_LISTED);
-        let summary = format!("the network from {noun} {}{more} was not tested", names.join(", "));
+        let summary =
+            format!("the network from node{plural} {}{more} was not tested", names.join(", "));
         let flag = match request.uses_dns {
             true => "-dns".to_owned(),
             false => format!("-node={}", quoted(first)),
