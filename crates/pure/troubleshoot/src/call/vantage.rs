@@ -63,7 +63,7 @@ impl Vantage<'_> {
     }
 }
 
-pub fn is_loopback(host: &str) -> bool {
+pub(super) fn is_loopback(host: &str) -> bool {
     let is_own = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
 }
