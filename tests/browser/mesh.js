@@ -3,11 +3,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { findViolations } from "./audit.js";
 import { assertNoPageErrors, open } from "./browser.js";
 import { aclCluster, first } from "./cluster.js";
 import { expect } from "./expect.js";
 import { registerInMesh, seedMesh } from "./pages.js";
 import { logIn } from "./steps.js";
+import { runService, stopWorkloads } from "./workload.js";
 
 /** @param {import("./browser.js").Page} page @param {string} destination */
 const callTo = (page, destination) => page.getByRole("row").filter({ has: page.getByRole("rowheader", { name: destination }) });
@@ -22,7 +24,7 @@ test("the topology follows an intention and a sidecar's health live", async () =
   const Sources = [{ Name: "storefront", Action: "deny" }];
   await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "inventory", Sources });
   await expect(callTo(page, "inventory").getByText("An intention denies the call.")).isVisible();
-  await expect(page.locator("#graph").getByRole("link", { name: /^inventory.*Broken/ })).isVisible();
+  await expect(page.locator('.edge[data-state="Broken"]', { hasText: "Denied" })).isVisible();
   await seedMesh(first);
   await registerInMesh(first, "inventory", { Status: "critical" });
   await expect(callTo(page, "inventory").getByText("No instance of inventory is healthy.")).isVisible();
@@ -31,15 +33,70 @@ test("the topology follows an intention and a sidecar's health live", async () =
   assertNoPageErrors();
 });
 
-test("pages fit 360 px, and graphs do so without shrinking their text", async () => {
-  const page = await open({ width: 360, height: 800 });
-  for (const path of ["services/storefront/topology", "topology"]) {
-    await page.goto(first.page(path));
-    const widths = await page.locator(".graph svg:visible rect").evaluateAll((cards) => cards.map((card) => card.getBoundingClientRect().width));
-    assert.ok(widths.length > 1 && widths.every((width) => width >= 195), `${path}: ${widths}`);
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
+test("a call is available only while its proxies run", async (t) => {
+  t.after(async () => {
+    stopWorkloads();
+    for (const name of ["kiosk", "ledger"]) await first.request("PUT", `/v1/agent/service/deregister/${name}`);
+    await first.request("DELETE", "/v1/config/service-intentions/ledger");
+  });
+  await first.request("PUT", "/v1/config", { Kind: "service-intentions", Name: "ledger", Sources: [{ Name: "kiosk", Action: "allow" }] });
+  await runService(first, "ledger");
+  const sidecar = await runService(first, "kiosk", { upstreams: [{ DestinationName: "ledger" }] });
+  const page = await open();
+  await page.goto(first.page("services/ledger/topology"));
+  await expect(page.locator('.edge[data-state="Available"]')).isVisible();
+  sidecar.kill("SIGKILL");
+  await expect(page.locator('.edge[data-state="Broken"]', { hasText: "Proxy fault" })).isVisible();
+  await expect(callTo(page, "ledger").getByText("is disconnected from its agent")).isVisible();
+  assertNoPageErrors();
+});
+
+/** Returns the defects of the wide graph: edges that miss their card, labels that overlap, and clipped names. */
+function findLayoutDefects() {
+  const all = (/** @type {string} */ selector) => [...document.querySelectorAll(selector)];
+  const hubs = all("#graph-middle .node");
+  const defects = [];
+  for (const edge of all(".edge")) {
+    const path = /** @type {SVGPathElement} */ (edge.querySelector(".line path"));
+    const end = path.getPointAtLength(edge.closest("#graph-in") ? path.getTotalLength() : 0);
+    const { x, y } = new DOMPoint(end.x, end.y).matrixTransform(path.getScreenCTM() ?? undefined);
+    const name = edge.querySelector(".near")?.textContent?.replace(/^\w+ /, "") ?? "";
+    const box = hubs.find((hub) => hub.getAttribute("title")?.startsWith(name))?.getBoundingClientRect();
+    if (!box || y < box.top + 4 || y > box.bottom - 4 || x < box.left - 10 || x > box.right + 2) defects.push(`${edge.id} misses its card`);
   }
-  for (const path of ["services/inventory/routing", "services/storefront/instances/mesh-01/storefront", "proxies"]) {
+  const boxes = all(".graph :is(.node, .pill)").map((element) => ({ element, box: element.getBoundingClientRect() }));
+  for (const [index, { element, box }] of boxes.entries()) {
+    const overlaps = (/** @type {DOMRect} */ other) => box.left < other.right && other.left < box.right && box.top < other.bottom && other.top < box.bottom;
+    if (boxes.slice(index + 1).some((other) => overlaps(other.box))) defects.push(`${element.textContent} overlaps`);
+  }
+  return [...defects, ...all(".node > b").filter((name) => name.scrollHeight > name.clientHeight + 2).map((name) => `${name.textContent} is clipped`)];
+}
+
+test("a crowded graph with long and hostile names stays legible at every width", async (t) => {
+  const hostile = '</svg><img src=x onerror="alert(1)">';
+  const callers = Array.from({ length: 13 }, (_, index) => `settlement-reconciliation-worker-eu-west-${index}`);
+  const Node = "mesh-02";
+  t.after(() => first.request("PUT", "/v1/catalog/deregister", { Node }));
+  for (const [index, name] of callers.entries()) {
+    const remote = { DestinationName: index % 4 ? `remote-${index % 5}` : hostile, DestinationPeer: `peer-${index % 3}`, LocalBindPort: 9192 };
+    await registerInMesh(first, name, { Node, Upstreams: [{ DestinationName: "inventory", LocalBindPort: 9191 }, remote] });
+  }
+  const page = await open();
+  for (const path of ["services/inventory/topology", "topology"]) {
+    await page.setViewportSize({ width: 1440, height: 900 });
+    await page.goto(first.page(path));
+    await expect(page.getByRole("link", { name: "not drawn" })).isVisible();
+    assert.deepEqual(await page.evaluate(findLayoutDefects), [], path);
+    assert.deepEqual(await findViolations(page), [], path);
+  }
+  await page.setViewportSize({ width: 1200, height: 900 });
+  assert.deepEqual(await page.evaluate(findLayoutDefects), []);
+  await expect(page.locator(".node", { hasText: hostile }).first()).isVisible();
+  assert.equal(await page.locator("main img").count(), 0);
+  await page.setViewportSize({ width: 360, height: 800 });
+  assert.deepEqual(await findViolations(page), []);
+  const paths = ["topology", "services/inventory/topology", "services/inventory/routing", `services/${callers[0]}/instances/${Node}/${callers[0]}`, "proxies"];
+  for (const path of paths) {
     await page.goto(first.page(path));
     assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
   }
@@ -78,7 +135,9 @@ test("a card's link keeps the token, and ACLs hide the rest", async () => {
   const limited = await open();
   await logIn(limited, aclCluster, { token: SecretID, persist: true });
   await limited.goto(aclCluster.page("services/storefront/topology"));
-  await expect(callTo(limited, "inventory").getByText("needs service:read on inventory")).isVisible();
+  await expect(callTo(limited, "Services hidden by ACLs").getByText("needs service:read")).isVisible();
+  assert.doesNotMatch(await limited.content(), /inventory|frontend-service/);
+  assert.deepEqual(await findViolations(limited), []);
   assertNoPageErrors();
 });
 
@@ -114,13 +173,14 @@ test("rates come from both proxies' series, and absent ones are not zero", async
     envoy_response_code_class: code,
   });
   const texts = await showRates(200, {
-    upstream_rq_xx: [sample(envoy("v1", "2"), 9), sample(envoy("v2", "5"), 1), sample({ ...envoy("v1", "5"), consul_source_namespace: "other" }, 7)],
+    upstream_rq_xx: [sample(envoy("v1", "2"), 9), sample(envoy("v2", "5"), 1), sample(envoy("v2", "4"), 10), sample({ ...envoy("v1", "5"), consul_source_namespace: "other" }, 7)],
+    upstream_cx_none_healthy: [sample({ envoy_cluster_name: "db.default.east.external.domain.consul" }, 1)],
     upstream_cx_total: [
       sample({ envoy_cluster_name: "db.default.east.external.domain.consul" }, 2.5),
       sample({ envoy_cluster_name: "idle.default.dc1.internal.domain.consul" }, 0),
     ],
   });
-  assert.deepEqual(texts.slice(0, 4), ["10 req/s, 10% errors", "2.5 conn/s", "0 conn/s", "No data"]);
+  assert.deepEqual(texts.slice(0, 4), ["20 req/s, 5% 5xx, 50% 4xx", "2.5 conn/s, 1 failed/s", "0 conn/s", "No data"]);
   assert.deepEqual(await showRates(403, {}), [...Array(4).fill("Unknown"), "Rates are unknown: 403 Permission denied"]);
   assertNoPageErrors();
 });

@@ -109,10 +109,10 @@ export async function seedClusters() {
  * Registers an instance and its sidecar in the catalog. No proxy runs.
  * @param {import("./cluster.js").Cluster} cluster
  * @param {string} name
- * @param {{ Upstreams?: object[], Status?: string }} [sidecar]
+ * @param {{ Upstreams?: object[], Status?: string, Node?: string }} [sidecar]
  */
-export async function registerInMesh(cluster, name, { Upstreams = [], Status = "passing" } = {}) {
-  const node = { Node: "mesh-01", Address: "127.0.0.1" };
+export async function registerInMesh(cluster, name, { Upstreams = [], Status = "passing", Node = "mesh-01" } = {}) {
+  const node = { Node, Address: "127.0.0.1" };
   const Meta = { version: "1" };
   const Check = { Name: name, ServiceID: name, Status: "passing", Notes: "Owned by the shop team", Output: "HTTP 200\nall shards are up" };
   await cluster.request("PUT", "/v1/catalog/register", { ...node, Service: { ID: name, Service: name, Port: 9100, Meta }, Check });

@@ -20,7 +20,7 @@ async function listen() {
   return { server, port: /** @type {import("node:net").AddressInfo} */ (server.address()).port };
 }
 
-export async function freePort() {
+async function freePort() {
   const { server, port } = await listen();
   await once(server.close(), "close");
   return port;
@@ -28,8 +28,10 @@ export async function freePort() {
 
 /** Runs `consul connect proxy`. @param {Cluster} cluster @param {string[]} flags */
 function runProxy(cluster, flags) {
+  const binary = process.env.CONSUL_BINARY;
+  if (!binary) throw new Error("set CONSUL_BINARY, or run these tests with `cargo xtask browser`");
   const env = { ...process.env, CONSUL_HTTP_ADDR: cluster.address, CONSUL_HTTP_TOKEN: cluster.token };
-  const proxy = spawn(process.env.CONSUL_BINARY ?? "consul", ["connect", "proxy", ...flags], { env, stdio: "ignore" });
+  const proxy = spawn(binary, ["connect", "proxy", ...flags], { env, stdio: "ignore" });
   stops.push(() => proxy.kill());
   return proxy;
 }

@@ -28,10 +28,10 @@ function destination(labels) {
 }
 
 /** @param {number} rate */
-const format = (rate) => (rate >= 1000 ? `${(rate / 1000).toFixed(1)}k` : rate > 0 && rate < 0.01 ? "<0.01" : String(Number(rate.toPrecision(3))));
+const format = (rate) => (rate >= 1000 ? `${(rate / 1000).toFixed(1)}k` : rate > 0 && rate < 0.01 ? "<0.01" : String(Number(rate.toPrecision(rate < 100 ? 2 : 3))));
 
 /**
- * Describes the rates of one call, in a long and a short form. Returns null if it has no series.
+ * Describes the rates of one call. `short` has only its worst figure. Returns null if it has no series.
  * @param {Samples} samples The series of the call's source and destination.
  * @param {string} namespace
  */
@@ -43,15 +43,19 @@ function describe(samples, namespace) {
   const isHttp = requests.length > 0;
   if (!isHttp && !connections.length) return null;
   const total = sum(isHttp ? requests : connections);
-  const text = `${format(total)} ${isHttp ? "req" : "conn"}/s`;
-  if (!isHttp) {
-    const failed = sum(failures);
-    return failed > 0 ? [`${text}, ${format(failed)} failed/s`, `${format(failed)} failed/s`] : [text, text];
-  }
-  if (total === 0) return [text, text];
-  const errors = (100 * sum(requests.filter(({ metric }) => metric.envoy_response_code_class === "5"))) / total;
-  const percent = errors > 0 && errors < 1 ? "<1" : errors.toFixed(0);
-  return [`${text}, ${percent}% errors`, `${format(total)}/s · ${percent}% err`];
+  const rate = `${format(total)} ${isHttp ? "req" : "conn"}/s`;
+  const share = (/** @type {string} */ digit) => {
+    const percent = (100 * sum(requests.filter(({ metric }) => metric.envoy_response_code_class === digit))) / total;
+    return percent > 0 ? `${percent < 1 ? "<1" : percent.toFixed(0)}% ${digit}xx` : "";
+  };
+  // A request that finds no instance has no response in the cluster's series, and a denied one has status 403.
+  const [serverErrors, failed, clientErrors] = [share("5"), sum(failures) > 0 ? `${format(sum(failures))} failed/s` : "", share("4")];
+  const problems = [serverErrors, failed, clientErrors].filter(Boolean);
+  return {
+    long: [rate, ...(problems.length || !isHttp || total === 0 ? problems : ["no errors"])].join(", "),
+    short: problems.length ? `${format(total)}/s · ${problems[0]}` : rate,
+    hasErrors: Boolean(serverErrors || failed),
+  };
 }
 
 /**
@@ -102,14 +106,16 @@ async function update(authFetch, note) {
   let found;
   try {
     found = await read(authFetch, [...new Set(cells.map(({ service }) => service))], note.dataset.datacenter ?? "");
-    note.textContent = "Rates are averages over 2 minutes, measured at the caller's proxy. Errors are 5xx responses.";
+    note.textContent = "Rates are averages over 2 minutes, measured at the caller's proxy.";
   } catch (error) {
     note.textContent = `Rates are unknown: ${error instanceof Error ? error.message : error}`;
   }
   for (const { element, service, namespace, cluster } of cells) {
     const samples = found?.get(JSON.stringify([service, cluster]));
     const texts = samples && describe(samples, namespace);
-    element.textContent = texts ? texts[Number(element.hasAttribute("data-short"))] : found ? "No data" : "Unknown";
+    const missing = found ? "No data" : "Unknown";
+    element.textContent = element.hasAttribute("data-short") ? (texts?.short ?? "") : (texts?.long ?? missing);
+    element.toggleAttribute("data-errors", Boolean(texts?.hasErrors));
   }
 }
 

@@ -7,16 +7,20 @@ use model::CheckServiceNode;
 use syntax::shell::quoted;
 
 use super::{
-    ICONS, button::Button, callers::CallerTable, checks::CheckTable, cluster::ClusterLabel,
-    footer::ListFooter, freshness::FreshnessLabel, joined, service_header::ServiceHeader,
+    ICONS, bar::FilterBar, button::Button, callers::CallerTable, checks::CheckTable,
+    cluster::ClusterLabel, footer::ListFooter, freshness::FreshnessLabel, joined,
+    service_header::ServiceHeader,
 };
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
     data::{Health, Service, Sidecars, UiAction},
-    page::{CallDraft, IntentionDraft, ListOptions, MeshPage},
+    page::{CallDraft, IntentionDraft, ListOptions, MeshPage, Page},
     url,
 };
+
+/// Number of instances that are listed without filters.
+const FEW_INSTANCES: usize = 10;
 
 #[derive(Template)]
 #[template(path = "service.html")]
@@ -36,6 +40,7 @@ pub(super) struct View<'a> {
     consumers: Vec<ClusterLabel>,
     tags: String,
     dns: String,
+    bar: Option<FilterBar>,
     rows: Vec<Row<'a>>,
     footer: ListFooter,
     checks: CheckTable<'a>,
@@ -54,6 +59,7 @@ struct Row<'a> {
     mark: Badge,
     status: Health,
     address: String,
+    tags: String,
     checks: String,
     /// Status of the instance's sidecars; `None` if it has none.
     sidecar: Option<Badge>,
@@ -121,6 +127,7 @@ impl<'a> View<'a> {
                 .collect(),
             tags: joined(&tags),
             dns: if escaped == *service.name { dns } else { String::new() },
+            bar: filter(context, &escaped, &mut rows),
             footer: ListFooter::paginate(context, &mut rows),
             rows,
             checks: CheckTable::new(
@@ -145,6 +152,25 @@ impl<'a> View<'a> {
             ),
         }
     }
+}
+
+/// Applies the page's filters to the instances of a local service, if it has many.
+fn filter(
+    context: &RenderContext<'_>,
+    escaped: &str,
+    rows: &mut Vec<Row<'_>>,
+) -> Option<FilterBar> {
+    let Page { list, location, .. } = &context.data.page;
+    if rows.len() <= FEW_INSTANCES || !location.peer.is_empty() {
+        return None;
+    }
+    rows.retain(|Row { instance, address, tags, .. }| {
+        list.matches("", [&*instance.service.id, &*instance.node.node, &**address, &**tags])
+    });
+    let statuses: Vec<_> = rows.iter().map(|row| (row.mark.word, row.mark.tone)).collect();
+    rows.retain(|row| list.matches_status(row.mark.word));
+    let path = format!("services/{escaped}");
+    Some(FilterBar::new(context, &path, "Search instance, node or tag", &statuses))
 }
 
 fn proxies_url(context: &RenderContext<'_>, service: &Service) -> String {
@@ -194,6 +220,7 @@ fn row<'a>(
         mark: Badge::health((!is_stale).then_some(status)),
         status,
         address: address(instance),
+        tags: joined(&service.tags),
         checks: match checks.len() - passing {
             0 => passing.to_string(),
             _ => format!("{passing} of {}", checks.len()),

@@ -109,6 +109,19 @@ fn dashboard_link_has_the_encoded_name_of_a_local_service() {
 }
 
 #[test]
+fn instances_of_a_large_service_can_be_searched() {
+    let mut sample = SampleCluster::empty();
+    for index in 0..11 {
+        let instance =
+            json!({"ID": format!("db-{index}"), "Service": "db", "Tags": [format!("t{index}x")]});
+        register(&mut sample, instance, "passing");
+    }
+    let html = sample.html("fra1/services/db?filter=t7x");
+    assert_eq!(html.matches("<tr id=\"i-").count(), 1);
+    assert!(row(&html, "db-7").contains("t7x"));
+}
+
+#[test]
 fn node_page_counts_the_sidecar_towards_its_instance() {
     let mut sample = SampleCluster::empty();
     mesh_service(&mut sample, "web", "critical", &json!([]));

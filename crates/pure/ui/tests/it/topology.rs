@@ -106,7 +106,10 @@ fn proxy_status_decides_although_all_checks_pass() {
         let (mut sample, id) = (web_and_db(), format!("{proxy}-sidecar-proxy"));
         sample.proxies.remove(&id);
         sample.proxies.extend(status.map(|status| (id, status)));
-        assert_call(&sample.html("fra1/services/db/topology"), "web → calls db", state, reason);
+        let html = sample.html("fra1/services/db/topology");
+        assert_call(&html, "web → calls db", state, reason);
+        let has_faulty_card = html.contains("Proxy fault</span> <span>");
+        assert_eq!(has_faulty_card, matches!(state, "Broken" | "Degraded"), "{html}");
     }
 }
 
@@ -135,6 +138,7 @@ fn call_from_a_peer_needs_an_active_peering() {
     for (peer, state, reason) in cases {
         assert_call(&html, &format!("app in {peer} → calls db"), state, reason);
     }
+    assert!(html.contains("call?source=app&#38;source-peer=ams1&#38;"), "{html}");
     assert_call(&html, "app in ams1 → calls All services (*)", "Unknown", "each service");
     let rules = format!(r#"{READ_NODES} service_prefix "" {{ policy = "read" }}"#);
     let html = sample.data_with_rules("fra1/topology", &rules).html(&shell());

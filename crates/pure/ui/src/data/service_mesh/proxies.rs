@@ -1,7 +1,7 @@
 //! Sidecars and gateways, with the status that their agents report.
 
 use model::{
-    CheckServiceNode, Scope, Tenancy,
+    CheckServiceNode, Scope, Str, Tenancy,
     catalog::{CONNECT_PROXY, GATEWAY_KINDS},
     mesh::proxy_status::ConfigState,
     tenancy::namespace_matches,
@@ -24,6 +24,8 @@ pub struct ProxyRow {
     pub report: ProxyReport,
     /// The worst status among the proxy's checks and its node's.
     pub health: Health,
+    /// Name of the check that has this status, if it is a failing one.
+    pub failing_check: Option<Str>,
     /// Most severe first.
     pub findings: Vec<Finding>,
 }
@@ -50,7 +52,12 @@ impl ProxyRow {
     pub(super) fn new(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
         let report = ProxyReport::of(proxy, leader);
         let findings = report.findings(leader.now());
-        Self { report, health: Health::worst(&proxy.checks), findings }
+        let health = Health::worst(&proxy.checks);
+        let worst = proxy.checks.iter().find(|check| Health::from_status(&check.status) == health);
+        let failing_check = worst
+            .filter(|_| health.is_failing())
+            .map(|check| if check.name.is_empty() { &check.check_id } else { &check.name }.clone());
+        Self { report, health, failing_check, findings }
     }
 }
 

@@ -26,7 +26,8 @@ pub(super) struct CallRow {
     /// The cause of `state` in at most two words.
     pub(super) label: &'static str,
     pub(super) decision: Badge,
-    /// `path` in at most two words.
+    pub(super) has_gateway: bool,
+    /// The routing rule on the path in one word; empty for none.
     pub(super) via: &'static str,
     /// The gateway or routing rule on the path; empty for a direct call.
     pub(super) path: String,
@@ -45,18 +46,19 @@ impl CallRow {
         let destination = PartyLabel::new(context, &call.destination);
         let (decision, reasons) = judge(context, call, &source, &destination);
         let allowed = if call.origin == Origin::Linked { "Linked" } else { "Allowed" };
-        let is_measured = from.peer.is_empty() && from.is_in_catalog() && to.is_in_catalog();
+        let is_named = from.is_in_catalog() && to.is_in_catalog();
+        let is_measured = is_named && from.peer.is_empty();
         let is_failover = matches!(call.origin, Origin::Failover(_));
-        let is_checkable = is_measured && call.source.kind.is_empty();
+        let is_checkable = is_named && call.source.kind.is_empty();
         Self {
             id: element_id("call", &[names(from), names(to)].concat()),
             state: reasons.first().map_or(AVAILABLE, |reason| reason.state),
             label: reasons.first().map_or(allowed, |reason| reason.label),
             note: reasons.iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join(" "),
-            via: match (&call.origin, call.gateways.is_empty()) {
-                (Origin::Failover(_), _) => "failover",
-                (_, false) => "via gateway",
-                (Origin::Routed(_), _) => "routed",
+            has_gateway: !call.gateways.is_empty(),
+            via: match call.origin {
+                Origin::Failover(_) => "failover",
+                Origin::Routed(_) => "routed",
                 _ => "",
             },
             decision,
@@ -148,15 +150,19 @@ pub(super) fn rate_selector(
 fn check_url(context: &RenderContext<'_>, from: &ServiceRef, to: &ServiceRef) -> String {
     let unless =
         |name: &Str, implied: &str| if **name == *implied { "".into() } else { name.clone() };
+    // The page is in the tenancy of the local end, and of the source if both are local.
+    let local = if from.peer.is_empty() { from } else { to };
+    let implied = |end: &ServiceRef| if end.peer.is_empty() { &*local.namespace } else { "" };
     let draft = CallDraft {
         source: from.name.clone(),
+        source_peer: from.peer.clone(),
+        source_namespace: unless(&from.namespace, implied(from)),
         destination: to.name.clone(),
         peer: to.peer.clone(),
-        namespace: unless(&to.namespace, if to.peer.is_empty() { &from.namespace } else { "" }),
-        partition: unless(&to.partition, &from.partition),
-        ..CallDraft::default()
+        namespace: unless(&to.namespace, implied(to)),
+        partition: unless(&to.partition, &local.partition),
     };
-    format!("{}call{}", prefix(context, from, ""), draft.query())
+    format!("{}call{}", prefix(context, local, ""), draft.query())
 }
 
 #[derive(Clone, Debug, Template)]

@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     context::{Badge, RenderContext},
+    data::Presence,
     page::Tab,
     url::element_id,
 };
@@ -34,6 +35,8 @@ const CARD_MARGIN: usize = 8;
 const GROUP_HEADER: usize = 46;
 const GROUP_FOOTER: usize = 6;
 const GROUP_GAP: usize = 12;
+/// Rounds of reordering.
+const SWEEPS: usize = 3;
 /// Characters that fit on the two lines of a card's name.
 const NAME_CHARS: usize = 37;
 
@@ -82,6 +85,7 @@ impl Cluster {
 struct Card<'a> {
     label: &'a PartyLabel,
     name: String,
+    mark: Option<Badge>,
     detail: String,
 }
 
@@ -89,13 +93,20 @@ impl HtmlSafe for Card<'_> {}
 
 impl<'a> Card<'a> {
     fn new(label: &'a PartyLabel) -> Self {
-        let count = label.count.trim_end_matches(" healthy");
+        let is_untracked = label.presence == Presence::Untracked && !label.is_stale;
         let detail = match label.kind.as_str() {
-            "" => count,
+            _ if is_untracked => "Health is not tracked",
+            _ if label.overall.word != label.mark.word => "",
+            "" => label.count.trim_end_matches(" healthy"),
             "connect proxy" => "sidecar",
             _ => "gateway",
         };
-        Self { label, name: shortened(&label.name, NAME_CHARS), detail: detail.to_owned() }
+        Self {
+            label,
+            name: shortened(&label.name, NAME_CHARS),
+            mark: (!is_untracked).then_some(label.overall),
+            detail: detail.to_owned(),
+        }
     }
 }
 
@@ -150,9 +161,9 @@ impl Edge<'_> {
     }
 
     /// Returns the path in a box that is 100 wide and has the slot's height.
-    fn path(&self, is_outbound: &bool) -> String {
+    fn path(&self, side: &Side<'_>) -> String {
         let (slot, hub) = (SLOT / 2, self.end());
-        match is_outbound {
+        match side.is_outbound {
             true => format!("M0 {hub}C26 {hub} 18 {slot} 44 {slot}H100"),
             false => format!("M0 {slot}H56C82 {slot} 74 {hub} 100 {hub}"),
         }
@@ -230,6 +241,19 @@ impl<'a> Side<'a> {
         spokes.flat_map(|spoke| &mut spoke.edges)
     }
 
+    /// Orders the cards of each box by the middle cards that their edges lead to.
+    fn follow(&mut self, hubs: &[Hub<'_>], height: usize) {
+        for edge in self.edges() {
+            let hub = hubs.iter().find(|hub| edge.near.is(hub.card.label));
+            edge.hub_y = hub.map_or(0, |hub| hub.y);
+        }
+        for group in &mut self.groups {
+            group.spokes.iter_mut().for_each(|spoke| spoke.edges.sort_by_key(|edge| edge.hub_y));
+            group.spokes.sort_by_key(|spoke| mean(spoke.edges.iter().map(|edge| edge.hub_y)));
+        }
+        self.place(height);
+    }
+
     /// Positions the slots of a column that is centered in `height`.
     fn place(&mut self, height: usize) {
         let mut y = (height - self.height()) / 2;
@@ -252,14 +276,34 @@ fn mean(values: impl IntoIterator<Item = usize>) -> usize {
     sum.checked_div(count).unwrap_or(0)
 }
 
-/// Builds the middle column and positions everything. To avoid crossings, each card moves to the
-/// mean position of its neighbors. The order does not depend on health, so cards stay in place.
+/// Builds the middle column and positions everything. To avoid crossings, each card repeatedly
+/// moves to the mean position of its neighbors. The order does not depend on health, so cards stay
+/// in place while the same calls are drawn.
 fn arrange<'a>(sides: &mut [Side<'a>; 2], focus: Option<&'a PartyLabel>) -> Vec<Hub<'a>> {
     let outer_height = sides.iter().map(Side::height).max().unwrap_or(0);
+    sides.iter_mut().for_each(|side| side.place(outer_height));
+    let mut hubs = Vec::new();
+    for _ in 0..SWEEPS {
+        hubs = order_hubs(sides, focus);
+        let height = place_hubs(&mut hubs, outer_height);
+        sides.iter_mut().for_each(|side| side.follow(&hubs, height));
+    }
+    // The edges of one card end side by side, in the order of their slots.
+    for side in sides {
+        for hub in &hubs {
+            let ends: Vec<_> = side.edges().filter(|edge| edge.near.is(hub.card.label)).collect();
+            let top = hub.y - ends.len().saturating_sub(1) * PITCH / 2;
+            ends.into_iter().enumerate().for_each(|(at, edge)| edge.hub_y = top + at * PITCH);
+        }
+    }
+    hubs
+}
+
+/// Returns the middle cards in the order of their edges' slots.
+fn order_hubs<'a>(sides: &mut [Side<'a>; 2], focus: Option<&'a PartyLabel>) -> Vec<Hub<'a>> {
     let mut neighbors: BTreeMap<String, (&PartyLabel, [Vec<usize>; 2])> = BTreeMap::new();
     neighbors.extend(focus.map(|focus| (focus.key(), (focus, Default::default()))));
-    for side in sides.iter_mut() {
-        side.place(outer_height);
+    for side in sides {
         let is_outbound = side.is_outbound;
         for edge in side.edges() {
             let entry = neighbors.entry(edge.near.key());
@@ -275,24 +319,6 @@ fn arrange<'a>(sides: &mut [Side<'a>; 2], focus: Option<&'a PartyLabel>) -> Vec<
     });
     let mut hubs: Vec<Hub<'a>> = hubs.collect();
     hubs.sort_by_key(|hub| hub.y);
-    let height = place_hubs(&mut hubs, outer_height);
-    let centers: BTreeMap<String, usize> =
-        hubs.iter().map(|hub| (hub.card.label.key(), hub.y)).collect();
-    for side in sides {
-        for edge in side.edges() {
-            edge.hub_y = centers.get(&edge.near.key()).copied().unwrap_or(0);
-        }
-        for group in &mut side.groups {
-            group.spokes.iter_mut().for_each(|spoke| spoke.edges.sort_by_key(|edge| edge.hub_y));
-            group.spokes.sort_by_key(|spoke| mean(spoke.edges.iter().map(|edge| edge.hub_y)));
-        }
-        side.place(height);
-        for center in centers.values() {
-            let ends: Vec<_> = side.edges().filter(|edge| edge.hub_y == *center).collect();
-            let top = center - ends.len().saturating_sub(1) * PITCH / 2;
-            ends.into_iter().enumerate().for_each(|(at, edge)| edge.hub_y = top + at * PITCH);
-        }
-    }
     hubs
 }
 

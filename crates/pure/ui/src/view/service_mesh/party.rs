@@ -1,10 +1,11 @@
 //! The name, link and health of a service in a topology or a discovery chain.
 
 use askama::{Template, filters::HtmlSafe};
+use troubleshoot::report::Status;
 
 use crate::{
     context::{Badge, RenderContext, Tone},
-    data::{Party, Presence, ServiceRef},
+    data::{Party, Presence, ProxyFault, ServiceRef},
     page::MeshPage,
     view::rule::display_name,
 };
@@ -29,6 +30,8 @@ pub(super) struct PartyLabel {
     pub(super) presence: Presence,
     pub(super) is_stale: bool,
     pub(super) mark: Badge,
+    /// `mark`, or the status of the service's proxies if that is worse.
+    pub(super) overall: Badge,
     /// Such as `2 of 3 healthy`; empty if unknown.
     pub(super) count: String,
 }
@@ -49,6 +52,7 @@ impl PartyLabel {
             presence,
             is_stale,
             mark: presence_badge(presence),
+            overall: overall_badge(presence, party.proxy_fault.as_ref()),
             count: match presence {
                 Presence::Known { healthy, instances, .. } => {
                     format!("{healthy} of {instances} healthy")
@@ -68,7 +72,17 @@ impl PartyLabel {
     }
 }
 
-pub(super) const fn presence_badge(presence: Presence) -> Badge {
+pub(super) fn overall_badge(presence: Presence, fault: Option<&ProxyFault>) -> Badge {
+    let health = presence_badge(presence);
+    let Some(fault) = fault.filter(|fault| fault.status != Status::Unknown) else { return health };
+    let proxies = match fault.is_total {
+        true => Badge::small(Tone::Bad, "critical", "Proxy fault"),
+        false => Badge::small(Tone::Warn, "warning", "Proxy fault"),
+    };
+    if proxies.tone.sort_key() < health.tone.sort_key() { proxies } else { health }
+}
+
+const fn presence_badge(presence: Presence) -> Badge {
     match presence {
         Presence::Known { status, .. } => Badge::health(Some(status)),
         Presence::Absent => Badge::small(Tone::Bad, "critical", "No instances"),

@@ -9,7 +9,7 @@ use super::{
     call::{CallRow, CallTable, RatesNote, filter},
     graph::{Cluster, Graph, tally},
     judgement::{DEGRADED, rank},
-    party::presence_badge,
+    party::overall_badge,
 };
 use crate::{
     command::Commands,
@@ -86,7 +86,7 @@ fn local_cluster(context: &RenderContext<'_>, data: &PeerTopology) -> Cluster {
     let presence = data.mesh_gateways.presence;
     let Presence::Known { healthy, instances, .. } = presence else { return cluster };
     Cluster {
-        mark: Some(presence_badge(presence)),
+        mark: Some(overall_badge(presence, data.mesh_gateways.proxy_fault.as_ref())),
         detail: format!("{healthy} of {instances} gateways"),
         ..cluster
     }

@@ -57,9 +57,8 @@ impl<'a> View<'a> {
 /// Combines the reported status with the health checks, either of which can fail alone.
 pub(super) fn state(proxy: &ProxyRow) -> Badge {
     match (Status::of(&proxy.findings), proxy.health) {
-        (Status::Broken, _) | (_, Health::Critical) => {
-            Badge::small(Tone::Bad, "critical", "Broken")
-        }
+        (Status::Broken, _) => Badge::small(Tone::Bad, "critical", "Broken"),
+        (_, Health::Critical) => Badge::health(Some(Health::Critical)),
         (Status::Unknown, _) => UNKNOWN,
         (Status::Warning, _) | (_, Health::Warning) => {
             Badge::small(Tone::Warn, "warning", "Warning")
@@ -90,7 +89,7 @@ struct Row<'a> {
     software: &'a str,
     config: String,
     leaf: String,
-    has_failing_check: bool,
+    failing_check: Option<&'a str>,
     problems: Vec<&'a Finding>,
     /// The last rejection, which remains after the proxy has recovered.
     rejection: String,
@@ -126,7 +125,7 @@ fn row<'a>(context: &RenderContext<'_>, proxy: &'a ProxyRow) -> Row<'a> {
             .and_then(|status| status.leaf)
             .map(|leaf| minute(leaf.valid_before))
             .unwrap_or_default(),
-        has_failing_check: proxy.health.is_failing(),
+        failing_check: proxy.failing_check.as_deref(),
         problems: proxy.findings.iter().filter(|finding| finding.status != Status::Ok).collect(),
         rejection: rejection
             .map(|it| format!("{}, {}: {}", minute(it.at), it.resource_type, it.message))
