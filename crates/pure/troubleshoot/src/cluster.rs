@@ -21,6 +21,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use self::agents::Probe;
+pub use self::quorum::{NO_TOLERANCE, is_electing};
 use crate::report::{Finding, Status};
 
 /// Maximum number of members or tokens that are named for one condition.
@@ -71,24 +72,52 @@ pub struct ServerSummary {
 pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     let quorum::Quorum { leader, failure_tolerance, servers, mut findings } =
         quorum::assess(&facts.agent, &facts.probes);
-    let reports = facts.probes.iter().filter_map(Probe::report);
-    findings.extend(reports.flat_map(|report| report.findings.iter().cloned()));
+    findings.extend(facts.probes.iter().flat_map(|probe| own_findings(probe, &facts.agent)));
     findings.extend(clock::findings(&facts.probes, leader.as_deref()));
     findings.extend(versions::finding(&facts.probes));
-    let silent = facts.probes.iter().filter(|probe| probe.is_unreachable());
-    let mut silent: Vec<&str> = silent.map(|probe| probe.name.as_str()).collect();
-    silent.retain(|name| servers.iter().any(|server| server.name == *name));
-    findings.extend(pool::findings(&facts.pool, &silent));
+    let is_listed = |probe: &&Probe| servers.iter().any(|server| server.name == probe.name);
+    let listed: Vec<&Probe> = facts.probes.iter().filter(is_listed).collect();
+    findings.extend(pool::findings(&facts.pool, &listed));
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
     let (status, agent) = (Status::of(&findings), facts.agent.clone());
     ClusterReport { status, agent, leader, failure_tolerance, servers, findings }
 }
 
-/// Returns the report of a client agent that cannot verify the caller's token. It reveals only what
+/// Returns an agent's findings about itself. Their commands change the agent that the CLI talks to,
+/// so only those of the `asked` agent are offered.
+fn own_findings(probe: &Probe, asked: &str) -> Vec<Finding> {
+    let name = &probe.name;
+    let mut findings = probe.report().map(|report| report.findings.clone()).unwrap_or_default();
+    for finding in findings.iter_mut().filter(|finding| !finding.commands.is_empty()) {
+        if name == asked {
+            finding.details.push(format!("The command applies to {name}, and needs acl:write."));
+        } else {
+            finding.commands.clear();
+            finding.details.push(format!("For a command to paste, run consul doctor on {name}."));
+        }
+    }
+    findings
+}
+
+/// The reason why no server can verify a token.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outage {
+    /// A client agent got no result from any server.
+    NoServers,
+    /// The servers have no tokens yet, because they have never had a leader.
+    NeverFormed,
+}
+
+/// Returns the report for a caller whose token cannot be verified. It reveals only what
 /// `/v1/status/leader` tells every client.
-pub fn without_servers(agent: &str) -> ClusterReport {
-    let finding = quorum::no_servers(agent)
-        .detail("Nothing else was checked, because only a server can verify the ACL token.");
+pub fn unverified(agent: &str, outage: Outage) -> ClusterReport {
+    let finding = match outage {
+        Outage::NoServers => quorum::no_servers(agent)
+            .detail("If servers are running, they may lack a leader: run consul doctor on one."),
+        Outage::NeverFormed => quorum::never_formed(),
+    };
+    let finding =
+        finding.detail("Nothing else was checked, because no server can verify the ACL token.");
     let (agent, findings) = (agent.to_owned(), vec![finding]);
     ClusterReport { status: Status::Broken, agent, findings, ..ClusterReport::default() }
 }
@@ -99,6 +128,14 @@ fn list_names<T: AsRef<str>>(names: &[T]) -> String {
     match names.len().saturating_sub(MAX_LISTED) {
         0 => listed.join(", "),
         more => format!("{} and {more} more", listed.join(", ")),
+    }
+}
+
+/// Returns the flag that selects a partition, with a leading space, or nothing for the default.
+fn partition_flag(partition: &str) -> String {
+    match partition {
+        "" | model::tenancy::DEFAULT => String::new(),
+        _ => format!(" -partition={}", syntax::shell::quoted(partition)),
     }
 }
 

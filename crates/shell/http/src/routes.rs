@@ -251,7 +251,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/internal/ui/gateway-intentions/", [GET], gateways::intentions),
     open!("/v1/internal/ui/metrics-proxy/", [GET], metrics_proxy::proxy_metrics),
     endpoint!("/v1/internal/ui/service-topology/", [GET], ui_topology::service),
-    endpoint!("/v1/operator/doctor", [GET], operator::doctor),
+    open!("/v1/operator/doctor", [GET], operator::doctor),
     endpoint!("/v1/operator/usage", [GET], operator::usage),
     endpoint!("/v1/operator/raft/configuration", [GET], operator::raft_configuration),
     endpoint!("/v1/operator/raft/peer", [DELETE], operator::remove_peer),

@@ -141,6 +141,23 @@ impl ClientCaBundle {
     pub fn is_empty(&self) -> bool {
         self.roots.is_empty()
     }
+
+    /// Returns the start and the end of the validity of the CA that `identity` depends on, or else
+    /// of any CA. Of several candidates the last to expire counts, because a bundle may hold
+    /// obsolete CAs.
+    pub fn validity(&self, identity: Option<&OperatorIdentity>) -> Option<(Timestamp, Timestamp)> {
+        let chain = identity.map_or(&[][..], |identity| &identity.certified.cert);
+        let chain: Vec<_> = chain.iter().filter_map(|der| cert_info::parse(der).ok()).collect();
+        let authorities = self.certificates.iter().filter_map(|der| cert_info::parse(der).ok());
+        let authority = authorities.max_by_key(|authority| {
+            let is_issuer = chain.iter().any(|it| it.issuer() == authority.subject());
+            (is_issuer, authority.validity().not_after.timestamp())
+        })?;
+        let validity = authority.validity();
+        let [start, end] = [validity.not_before, validity.not_after]
+            .map(|time| cert_info::to_timestamp(time.timestamp()));
+        Some((start, end))
+    }
 }
 
 impl Default for ClientCaBundle {
@@ -237,6 +254,30 @@ mod tests {
         assert!(matches!(authority.add_pem(junk.as_bytes()), Err(OperatorError::NoTrustAnchor)));
         assert!(matches!(authority.add_pem(key.as_bytes()), Err(OperatorError::NoCertificate)));
         assert_eq!(authority.roots.len(), 3);
+    }
+
+    #[test]
+    fn validity_is_that_of_the_issuer_or_else_of_the_last_ca_to_expire() {
+        let authority = |name: &str, year| {
+            let mut params = rcgen::CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::CommonName, name);
+            params.not_after = rcgen::date_time_ymd(year, 1, 1);
+            let key = rcgen::KeyPair::generate().unwrap();
+            let pem = params.self_signed(&key).unwrap().pem();
+            let chain = OperatorChain::from_pem(pem.as_bytes()).unwrap();
+            (pem, chain.not_after, chain.with_key(key.serialize_pem().as_bytes()).unwrap())
+        };
+        let [old, new, renewed, absent] =
+            [("a", 2030), ("b", 2050), ("a", 2040), ("c", 2035)].map(|it| authority(it.0, it.1));
+        let mut bundle = ClientCaBundle::new();
+        assert_eq!(bundle.validity(None), None);
+        bundle.add_pem(format!("{}{}", new.0, old.0).as_bytes()).unwrap();
+        let end = |bundle: &ClientCaBundle, identity| bundle.validity(identity).unwrap().1;
+        assert_eq!(end(&bundle, None), new.1);
+        assert_eq!(end(&bundle, Some(&absent.2)), new.1);
+        assert_eq!(end(&bundle, Some(&old.2)), old.1);
+        bundle.add_pem(renewed.0.as_bytes()).unwrap();
+        assert_eq!(end(&bundle, Some(&old.2)), renewed.1);
     }
 
     proptest! {

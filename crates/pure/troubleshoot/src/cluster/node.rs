@@ -3,8 +3,9 @@
 //! The findings also feed the `doctor.findings` gauge, so that alerts and `consul doctor` agree.
 
 use model::Timestamp;
+use syntax::shell::quoted;
 
-use super::{format_span, list_names, seconds_between};
+use super::{format_span, list_names, partition_flag, seconds_between, tokens};
 use crate::report::{Finding, Status};
 
 const CANNOT_WRITE: &str = "server.cannot-write";
@@ -29,7 +30,7 @@ pub const GAUGE_CODES: [&str; 15] = [
     DISK_NOT_CHECKED,
     CERTIFICATE_EXPIRING,
     CERTIFICATE_INVALID,
-    super::tokens::EXPIRING,
+    tokens::EXPIRING,
     TOKEN_EXPIRING,
     TOKEN_REJECTED,
     DNS_TOKEN,
@@ -49,6 +50,8 @@ const DAY_SECONDS: u64 = 86_400;
 #[derive(Clone, Debug, Default)]
 pub struct NodeFacts {
     pub name: String,
+    pub datacenter: String,
+    pub partition: String,
     pub now: Timestamp,
     /// The reason why this server rejects writes.
     pub write_failure: Option<String>,
@@ -81,7 +84,7 @@ pub struct Validity {
 /// The facts that follow from an agent's configuration.
 #[derive(Clone, Debug, Default)]
 pub struct Configuration {
-    /// Certificate files, each named by its setting and path.
+    /// Certificate and CA files, each named by its setting and path.
     pub certificates: Vec<(String, Validity)>,
     /// `auto_reload_config`, which suggests that a program renews the certificates.
     pub reloads_automatically: bool,
@@ -141,9 +144,9 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
         let senders = list_names(&facts.undecryptable);
         let summary = format!("{name} could not decrypt recent gossip from {senders}");
         findings.push(Finding::warning(UNDECRYPTABLE, summary).detail(
-            "The agents have different gossip keys. On the wrong one, set encrypt to the pool's \
-             key, delete serf/local.keyring in its data_dir, and restart it.",
-        ));
+            "If the sender is an agent, the two have different gossip keys. On the wrong one, set \
+             encrypt to the pool's key, delete serf/local.keyring in its data_dir, and restart it.",
+        ).detail("This finding ends 90 s after the last such message."));
     }
     if let Some(root) = facts.mesh_root {
         let remedy =
@@ -152,7 +155,7 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
         findings.extend(finding.map(|finding| finding.detail(remedy)));
     }
     match &facts.configuration {
-        Some(configuration) => findings.extend(configuration_findings(name, *now, configuration)),
+        Some(configuration) => findings.extend(configuration_findings(facts, configuration)),
         None => {
             let subject = format!("the state of the certificates, tokens and settings of {name}");
             findings.push(Finding::needs("settings.not-checked", &subject, "agent:read"));
@@ -163,14 +166,14 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
 
 fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
     let Disk { available_bytes, total_bytes, available_inodes, total_inodes } = disk;
-    // A tenth of a large disk is plenty, and 2 GiB may be all of a small one.
-    let lacks_space =
-        available_bytes < total_bytes / 50 || available_bytes < (total_bytes / 10).min(2 * GIB);
-    let (is_exhausted, remainder) = if lacks_space {
+    // A share alone is too much of a large disk, and a size alone may be all of a small one.
+    let min_bytes = (total_bytes / 10).min(2 * GIB).max((total_bytes / 50).min(20 * GIB));
+    let has_no_inode = total_inodes > 0 && available_inodes == 0;
+    let (is_exhausted, remainder) = if available_bytes < min_bytes && !has_no_inode {
         let (available, total) = (format_size(available_bytes), format_size(total_bytes));
         (available_bytes < MIB, format!("{available} of {total} are free"))
-    } else if available_inodes < (total_inodes / 50).min(10_000) {
-        (available_inodes == 0, format!("{available_inodes} of {total_inodes} inodes are free"))
+    } else if has_no_inode || available_inodes < (total_inodes / 50).min(10_000) {
+        (has_no_inode, format!("{available_inodes} of {total_inodes} inodes are free"))
     } else {
         return None;
     };
@@ -217,8 +220,8 @@ fn certificate_finding(
     })
 }
 
-fn configuration_findings(name: &str, now: Timestamp, facts: &Configuration) -> Vec<Finding> {
-    let mut findings = Vec::new();
+fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Finding> {
+    let (name, now, mut findings) = (&node.name, node.now, Vec::new());
     // A renewal by hand needs some days, however short the certificate's lifetime is.
     let min_notice = if facts.reloads_automatically { 0 } else { 3 * DAY_SECONDS };
     for (file, validity) in &facts.certificates {
@@ -227,22 +230,37 @@ fn configuration_findings(name: &str, now: Timestamp, facts: &Configuration) -> 
         let finding = certificate_finding(&subject, *validity, now, min_notice);
         findings.extend(finding.map(|finding| finding.detail(remedy)));
     }
-    findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(name, kind, *it)));
+    findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
     if facts.is_dns_denied {
         let summary = format!("DNS on {name} finds no services: its token cannot read them");
-        findings.push(
-            Finding::warning(DNS_TOKEN, summary)
-                .detail(
-                    "Create a token with consul acl token create -templated-policy builtin/dns.",
-                )
-                .detail(format!("Set it as acl.tokens.dns on {name}, then run consul reload.")),
-        );
+        let finding = Finding::warning(DNS_TOKEN, summary).detail(format!(
+            "Create a token with the templated policy builtin/dns. On {name}, set it as \
+             acl.tokens.dns and run consul reload."
+        ));
+        findings.push(offer_token(finding, node, "dns"));
     }
     findings.extend(exposure_findings(name, &facts.exposure));
     findings
 }
 
-fn token_finding(name: &str, kind: &str, state: TokenState) -> Option<Finding> {
+/// Adds the command that sets a new agent token, for the kinds that have standard permissions.
+fn offer_token(finding: Finding, node: &NodeFacts, kind: &str) -> Finding {
+    let flags = match kind {
+        "dns" => "-description=DNS -templated-policy=builtin/dns".to_owned(),
+        "agent" => {
+            let identity = quoted(&format!("{}:{}", node.name, node.datacenter));
+            format!("-description=Agent -node-identity={identity}")
+        }
+        _ => return finding,
+    };
+    let flags = flags + &partition_flag(&node.partition);
+    let caveat = "Without acl.enable_token_persistence, a reload or a restart drops a token that \
+                  consul acl set-agent-token has set.";
+    finding.detail(caveat).command(tokens::replacement_command(kind, &flags))
+}
+
+fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Finding> {
+    let name = &node.name;
     let subject = format!("the {kind} token of {name}");
     let finding = match state {
         TokenState::Valid => return None,
@@ -258,10 +276,12 @@ fn token_finding(name: &str, kind: &str, state: TokenState) -> Option<Finding> {
             Finding::broken(TOKEN_REJECTED, format!("{subject} has expired or does not exist"))
         }
     };
-    Some(finding.detail(format!(
+    let finding = finding.detail(format!(
         "Create a new token. On {name}, set it as acl.tokens.{kind} and run consul reload, or pass \
          it to consul acl set-agent-token {kind}."
-    )))
+    ));
+    // A token that still works may have more permissions than the standard ones.
+    Some(if finding.is_broken() { offer_token(finding, node, kind) } else { finding })
 }
 
 fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
@@ -348,6 +368,9 @@ mod tests {
             (GIB, 20 * GIB, Status::Warning),
             (50 * GIB, 1_000 * GIB, Status::Ok),
             (10 * GIB, 1_000 * GIB, Status::Warning),
+            (200 * GIB, 2_000 * GIB, Status::Ok),
+            (300 * GIB, 20_000 * GIB, Status::Ok),
+            (19 * GIB, 20_000 * GIB, Status::Warning),
             (0, 0, Status::Ok),
         ] {
             let disk = Disk { available_bytes, total_bytes, ..Disk::default() };
@@ -358,10 +381,12 @@ mod tests {
 
     #[test]
     fn exhausted_inodes_are_a_full_disk() {
-        let disk =
-            Disk { available_bytes: GIB, total_bytes: GIB, available_inodes: 0, total_inodes: 900 };
-        let findings = judge(|facts, _| facts.disk = Some(Ok(disk)));
-        assert_eq!(findings[0].summary, "the disk of s1 is full: 0 of 900 inodes are free");
+        for available_bytes in [GIB, 10 * MIB] {
+            let disk =
+                Disk { available_bytes, total_bytes: GIB, available_inodes: 0, total_inodes: 900 };
+            let findings = judge(|facts, _| facts.disk = Some(Ok(disk)));
+            assert_eq!(findings[0].summary, "the disk of s1 is full: 0 of 900 inodes are free");
+        }
     }
 
     #[test]
@@ -416,6 +441,23 @@ mod tests {
             ];
         });
         assert_eq!(found, [UNDECRYPTABLE, TOKEN_REJECTED, TOKEN_EXPIRING, DNS_TOKEN]);
+    }
+
+    #[test]
+    fn only_unusable_tokens_with_standard_permissions_have_a_command() {
+        let commands = |kind, state| {
+            let mut findings = judge(|facts, it| {
+                (facts.name, facts.datacenter) = ("a b".into(), "dc1".into());
+                facts.partition = "finance".into();
+                it.tokens = vec![(kind, state)];
+            });
+            findings.remove(0).commands.concat()
+        };
+        let command = commands("agent", TokenState::Rejected);
+        assert!(command.contains(" -node-identity='a b:dc1' -partition=finance | "), "{command}");
+        assert!(command.ends_with("| consul acl set-agent-token agent -"), "{command}");
+        assert_eq!(commands("agent", TokenState::Expiring(60)), "");
+        assert_eq!(commands("default", TokenState::Rejected), "");
     }
 
     #[test]

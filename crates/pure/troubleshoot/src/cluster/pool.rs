@@ -2,19 +2,27 @@
 
 use syntax::shell::quote_arguments;
 
-use super::{MAX_LISTED, list_names};
+use super::{MAX_LISTED, agents::Probe, list_names, partition_flag};
 use crate::report::{Finding, Status};
 
 /// The gossip pool as the asking agent sees it.
 #[derive(Clone, Debug, Default)]
 pub struct PoolFacts {
     /// Failed members that the caller may read.
-    pub failed: Vec<String>,
+    pub failed: Vec<FailedMember>,
     /// Living HashiCorp Consul servers that the caller may read.
     pub consul_servers: Vec<String>,
+    /// Living HashiCorp Consul client agents that the caller may read.
+    pub consul_clients: Vec<String>,
     /// `true` if ACLs may hide members from the caller.
     pub is_filtered: bool,
     pub keys: Keys,
+}
+
+#[derive(Clone, Debug)]
+pub struct FailedMember {
+    pub name: String,
+    pub partition: String,
 }
 
 /// The result of asking all members for their gossip keys.
@@ -47,11 +55,16 @@ pub struct KeySpread {
     pub missing: Vec<String>,
 }
 
-/// Judges the pool. The `unreachable` servers that Raft still counts have their own findings.
-pub(super) fn findings(pool: &PoolFacts, unreachable: &[&str]) -> Vec<Finding> {
-    let is_new = |name: &&String| !unreachable.contains(&name.as_str());
-    let failed: Vec<&String> = pool.failed.iter().filter(is_new).collect();
-    let mut findings: Vec<_> = failed.iter().take(MAX_LISTED).map(|it| failed_member(it)).collect();
+/// Judges the pool. The unreachable ones of the `servers` have their own findings.
+pub(super) fn findings(pool: &PoolFacts, servers: &[&Probe]) -> Vec<Finding> {
+    let unreachable = servers.iter().filter(|server| server.is_unreachable());
+    let unreachable: Vec<&str> = unreachable.map(|server| server.name.as_str()).collect();
+    let is_new = |member: &&FailedMember| !unreachable.contains(&member.name.as_str());
+    let failed: Vec<&FailedMember> = pool.failed.iter().filter(is_new).collect();
+    let judge = |member: &&FailedMember| {
+        failed_member(member, servers.iter().any(|server| server.name == member.name))
+    };
+    let mut findings: Vec<_> = failed.iter().take(MAX_LISTED).map(judge).collect();
     if let more @ 1.. = failed.len().saturating_sub(MAX_LISTED) {
         findings.push(
             Finding::warning("member.failed", format!("{more} more agents have failed"))
@@ -66,6 +79,14 @@ pub(super) fn findings(pool: &PoolFacts, unreachable: &[&str]) -> Vec<Finding> {
                 .detail("Finish the migration, then stop them."),
         );
     }
+    if !pool.consul_clients.is_empty() {
+        let summary =
+            format!("Consul client agents are alive: {}", list_names(&pool.consul_clients));
+        findings
+            .push(Finding::warning("version.consul-client", summary).detail(
+                "Proconsul's servers reject their requests. Run Proconsul on those nodes.",
+            ));
+    }
     if pool.is_filtered {
         let subject = "the state of the other agents";
         findings.push(Finding::needs("member.not-checked", subject, "node:read on all nodes"));
@@ -78,16 +99,23 @@ pub(super) fn findings(pool: &PoolFacts, unreachable: &[&str]) -> Vec<Finding> {
         }
         Keys::Failed(cause) => findings
             .push(Finding::unknown("gossip.not-checked", format!("{subject} is unknown: {cause}"))),
-        Keys::Listed(survey) => findings.extend(key_findings(survey, unreachable)),
+        Keys::Listed(survey) => findings.extend(key_findings(survey, &unreachable)),
     }
     findings
 }
 
-fn failed_member(name: &str) -> Finding {
-    Finding::warning("member.failed", format!("agent {name} does not respond to gossip"))
+fn failed_member(member: &FailedMember, is_running: bool) -> Finding {
+    let FailedMember { name, partition } = member;
+    let finding =
+        Finding::warning("member.failed", format!("agent {name} does not respond to gossip"));
+    if is_running {
+        return finding.detail("It is running. Allow TCP and UDP on its port 8301.");
+    }
+    let (partition, name) = (partition_flag(partition), quote_arguments(&[name]));
+    finding
         .detail("Its services are critical. Restart it, or allow TCP and UDP on its port 8301.")
         .detail("If it is gone for good, remove it and its services with this command.")
-        .command(format!("consul force-leave {}", quote_arguments(&[name])))
+        .command(format!("consul force-leave{partition} {name}"))
 }
 
 fn key_findings(survey: &KeySurvey, unreachable: &[&str]) -> Vec<Finding> {

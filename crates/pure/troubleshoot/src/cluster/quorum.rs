@@ -9,6 +9,8 @@ use super::{
 };
 use crate::report::{Finding, Status};
 
+pub const NO_TOLERANCE: &str = "quorum.no-tolerance";
+
 /// Minimum duration of a reported lag. Autopilot's threshold of 200 ms is also crossed by a pause
 /// on a healthy server.
 const MIN_LAG_SECONDS: u64 = 2;
@@ -42,6 +44,24 @@ impl Reference<'_> {
     }
 }
 
+/// Returns `true` if no server leads, but enough voters respond to elect one.
+pub fn is_electing(probes: &[Probe]) -> bool {
+    let may_lead = |probe: &Probe| match &probe.outcome {
+        Outcome::Responded { .. } => probe.raft().is_some_and(|view| view.is_leader),
+        Outcome::Unreachable(_) => false,
+        Outcome::Unsupported | Outcome::Rejected(_) => true,
+    };
+    let can_vote = |server: &&RaftServer| {
+        let probe = probes.iter().find(|probe| probe.node_id == server.node_id);
+        probe.and_then(Probe::raft).is_some_and(|view| view.can_write)
+    };
+    let has_quorum = |view: &RaftView| {
+        let voters = view.servers.iter().filter(|server| server.is_voter);
+        voters.clone().filter(can_vote).count() > voters.count() / 2
+    };
+    !probes.iter().any(may_lead) && probes.iter().filter_map(Probe::raft).any(has_quorum)
+}
+
 pub(super) fn assess(agent: &str, probes: &[Probe]) -> Quorum {
     let views = probes.iter().filter_map(|source| Some(Reference { source, view: source.raft()? }));
     // Of two clusters in one gossip pool, the larger one is taken for the intended one.
@@ -60,8 +80,14 @@ pub(super) fn assess(agent: &str, probes: &[Probe]) -> Quorum {
     quorum
 }
 
+pub(super) fn never_formed() -> Finding {
+    Finding::broken("quorum.no-leader", "no leader: the servers have not formed a cluster")
+        .detail("Start as many servers as bootstrap_expect names, with the same value on all.")
+        .detail("Each needs a retry_join that names another server.")
+}
+
 pub(super) fn no_servers(agent: &str) -> Finding {
-    Finding::broken("quorum.no-servers", format!("{agent} reaches no server"))
+    Finding::broken("quorum.no-servers", format!("{agent} reaches no working server"))
         .detail("Start the servers, or check that this agent can reach their ports 8300 and 8301.")
         .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
 }
@@ -71,9 +97,7 @@ fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: boo
     let finding = if servers.iter().all(|probe| probe.is_unreachable()) {
         no_servers(agent)
     } else if has_response && servers.iter().all(|it| it.is_unreachable() || it.raft().is_some()) {
-        Finding::broken("quorum.no-leader", "no leader: the servers have not formed a cluster")
-            .detail("Start as many servers as bootstrap_expect names, with the same value on all.")
-            .detail("Each needs a retry_join that names another server.")
+        never_formed()
     } else {
         Finding::unknown("quorum.not-checked", "the quorum is unknown: no server described it")
             .detail("consul operator raft list-peers -stale shows the Raft configuration.")
@@ -86,7 +110,11 @@ fn assess_without_configuration(agent: &str, probes: &[Probe], has_response: boo
 }
 
 fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>) -> Quorum {
-    let leader = reference.leader();
+    // Followers still name a leader that has lost its lease.
+    let is_deposed = |name: &&str| {
+        probes.iter().any(|it| it.name == *name && it.raft().is_some_and(|view| !view.is_leader))
+    };
+    let leader = reference.leader().filter(|name| !is_deposed(name));
     let mut quorum = Quorum { leader: leader.map(str::to_owned), ..Quorum::default() };
     let (mut voters, mut failing) = (0, Vec::new());
     for server in &reference.view.servers {
@@ -228,11 +256,11 @@ fn no_leader(voters: usize, failing: &[&str]) -> Finding {
     let (working, needed) = (voters.saturating_sub(failing.len()), voters / 2 + 1);
     let summary = format!("no leader: {working} of {voters} voters work, and {needed} are needed");
     let finding = Finding::broken("quorum.no-leader", summary)
-        .detail("Writes and consistent reads fail. Stale reads still work.");
+        .detail("Writes fail, and so do reads that do not allow stale results.");
     if working >= needed {
         return finding.detail(
-            "An election takes seconds. If this lasts, check that the servers reach each other on \
-             port 8300 and that their tls.internal_rpc settings match.",
+            "The election does not finish. Check that the servers reach each other on port 8300, \
+             and that their tls.internal_rpc settings match.",
         );
     }
     finding.detail(format!("Restore the quorum by bringing back {}.", list_names(failing))).detail(
@@ -248,7 +276,7 @@ fn no_tolerance(voters: usize, failing: &[&str]) -> Finding {
         [] => "Add a server: three voters tolerate one failure.".to_owned(),
         _ => format!("Repair or replace {} before you restart a server.", list_names(failing)),
     };
-    Finding::warning("quorum.no-tolerance", summary)
+    Finding::warning(NO_TOLERANCE, summary)
         .detail("The cluster loses its quorum if one more voter fails.")
         .detail(remedy)
 }

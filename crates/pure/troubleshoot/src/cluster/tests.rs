@@ -5,7 +5,7 @@ use proptest::prelude::*;
 
 use super::{
     agents::{AgentReport, Outcome, RaftProblem, RaftServer, RaftView},
-    pool::{KeySpread, KeySurvey, Keys},
+    pool::{FailedMember, KeySpread, KeySurvey, Keys},
     *,
 };
 
@@ -76,6 +76,10 @@ fn depose_leader(facts: &mut ClusterFacts) {
     }
 }
 
+fn failed(name: &str) -> Vec<FailedMember> {
+    vec![FailedMember { name: name.into(), partition: "default".into() }]
+}
+
 fn outline(facts: &ClusterFacts) -> Vec<String> {
     let findings = diagnose(facts).findings;
     findings.iter().map(|finding| format!("{} {}", finding.status, finding.code)).collect()
@@ -104,7 +108,7 @@ fn dead_server_is_reported_once_and_uses_up_the_tolerance() {
     let mut facts = cluster(3);
     set_unhealthy(&mut facts, 2, 0);
     set_unreachable(&mut facts, 2);
-    facts.pool.failed = vec!["s3".into()];
+    facts.pool.failed = failed("s3");
     assert_eq!(outline(&facts), ["BROKEN server.unreachable", "WARNING quorum.no-tolerance"]);
     assert_eq!(diagnose(&facts).servers[2].status, Status::Broken);
 }
@@ -122,6 +126,8 @@ fn server_without_a_report_is_never_ok() {
             facts.probes[index].outcome = outcome.clone();
             let report = diagnose(&facts);
             assert_eq!(report.status, Status::Unknown, "{outcome:?}");
+            let is_skewed = report.findings.iter().any(|it| it.code == "version.skew");
+            assert_eq!(is_skewed, outcome == Outcome::Unsupported);
             assert_eq!(report.servers[index].status, Status::Unknown);
             assert_eq!(report.leader.as_deref(), Some("s1"));
         }
@@ -135,13 +141,61 @@ fn server_without_a_report_is_never_ok() {
 fn lost_quorum_names_the_missing_voters() {
     let mut facts = cluster(3);
     depose_leader(&mut facts);
-    assert!(diagnose(&facts).findings[0].details[1].starts_with("An election"));
+    assert!(diagnose(&facts).findings[0].details[1].starts_with("The election"));
     set_unreachable(&mut facts, 0);
     set_unreachable(&mut facts, 1);
     let report = diagnose(&facts);
     assert_eq!((report.leader, report.failure_tolerance), (None, None));
     assert_eq!(report.findings[0].summary, "no leader: 1 of 3 voters work, and 2 are needed");
     assert!(report.findings[0].details[1].contains("s1, s2"));
+}
+
+#[test]
+fn leader_that_has_lost_its_lease_does_not_lead() {
+    let mut facts = cluster(3);
+    raft(&mut facts, 0).is_leader = false;
+    assert_eq!(outline(&facts), ["BROKEN quorum.no-leader"]);
+}
+
+#[test]
+fn election_is_awaited_only_if_it_can_succeed() {
+    let mut facts = cluster(3);
+    assert!(!is_electing(&facts.probes));
+    facts.probes[0].outcome = Outcome::Unsupported;
+    assert!(!is_electing(&facts.probes));
+    set_unreachable(&mut facts, 0);
+    assert!(is_electing(&facts.probes));
+    raft(&mut facts, 1).can_write = false;
+    assert!(!is_electing(&facts.probes));
+    set_unreachable(&mut facts, 1);
+    assert!(!is_electing(&facts.probes));
+}
+
+#[test]
+fn running_server_is_never_to_be_forced_out() {
+    let mut facts = cluster(3);
+    facts.pool.failed = failed("s2");
+    assert_eq!(outline(&facts), ["WARNING member.failed"]);
+    assert!(diagnose(&facts).findings[0].commands.is_empty());
+}
+
+#[test]
+fn commands_of_other_agents_are_not_offered() {
+    let mut facts = cluster(3);
+    for index in 0..2 {
+        report(&mut facts, index).findings = vec![Finding::broken("a.b", "").command("fix")];
+    }
+    let findings = diagnose(&facts).findings;
+    assert_eq!(findings[0].commands, ["fix"]);
+    assert!(findings[1].commands.is_empty());
+    assert!(findings[1].details[0].ends_with("run consul doctor on s2."));
+}
+
+#[test]
+fn consul_agents_in_the_pool_are_reported() {
+    let mut facts = cluster(1);
+    (facts.pool.consul_servers, facts.pool.consul_clients) = (vec!["a".into()], vec!["b".into()]);
+    assert_eq!(outline(&facts), ["WARNING version.consul-server", "WARNING version.consul-client"]);
 }
 
 #[test]
@@ -186,7 +240,7 @@ fn server_outside_the_configuration_is_waiting_or_a_second_cluster() {
     assert_eq!(outline(&facts), ["BROKEN quorum.split"]);
     assert_eq!(diagnose(&facts).leader.as_deref(), Some("s1"));
     set_unreachable(&mut facts, 3);
-    facts.pool.failed = vec!["s4".into()];
+    facts.pool.failed = failed("s4");
     assert_eq!(outline(&facts), ["WARNING member.failed"]);
 }
 
@@ -252,10 +306,10 @@ fn unchecked_parts_of_the_pool_are_unknown() {
 #[test]
 fn failed_members_are_limited_and_their_names_are_quoted() {
     let mut facts = cluster(1);
-    facts.pool.failed = vec!["-a; b".into(); 500];
+    facts.pool.failed = vec![FailedMember { name: "-a; b".into(), partition: "hr".into() }; 500];
     let findings = diagnose(&facts).findings;
     assert_eq!(findings.len(), MAX_LISTED + 1);
-    assert_eq!(findings[0].commands, ["consul force-leave -- '-a; b'"]);
+    assert_eq!(findings[0].commands, ["consul force-leave -partition=hr -- '-a; b'"]);
     assert_eq!(findings[MAX_LISTED].summary, "490 more agents have failed");
 }
 

@@ -10,12 +10,26 @@ pub const EXPIRING: &str = "token.expiring";
 /// Remaining lifetime below which a token is reported.
 const WARNING_SECONDS: u64 = 7 * 86_400;
 
+/// Returns `true` if a token that expires at this time may have to be reported.
+pub fn is_near(expiration: Timestamp, now: Timestamp) -> bool {
+    seconds_between(now, expiration) < WARNING_SECONDS
+}
+
 /// Returns the remaining seconds of a token that an operator must replace soon. A token from a
 /// login is exempt, because its holder logs in again.
 pub fn expires_soon(token: &Token, now: Timestamp) -> Option<u64> {
-    let remaining = seconds_between(now, token.expiration_time?);
-    let is_due = token.auth_method.is_empty() && remaining < WARNING_SECONDS;
-    (is_due && !token.is_expired(now)).then_some(remaining)
+    let expiration = token.expiration_time?;
+    let is_due = token.auth_method.is_empty() && is_near(expiration, now);
+    (is_due && !token.is_expired(now)).then(|| seconds_between(now, expiration))
+}
+
+/// Returns a command that creates a token with `flags`, and sets it as the agent token `kind`. The
+/// secret passes through a pipe, so that it appears in no command line.
+pub(crate) fn replacement_command(kind: &str, flags: &str) -> String {
+    format!(
+        "consul acl token create {flags} | awk '$1 == \"SecretID:\" {{ print $2 }}' \
+         | consul acl set-agent-token {kind} -"
+    )
 }
 
 /// Reports the stored tokens that expire soon, the earliest first.

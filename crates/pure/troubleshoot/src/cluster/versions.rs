@@ -2,15 +2,21 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{agents::Probe, list_names};
+use super::{
+    agents::{Outcome, Probe},
+    list_names,
+};
 use crate::report::Finding;
 
 pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
     let mut releases: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for probe in probes {
-        if let Some(report) = probe.report() {
-            releases.entry(report.release.clone()).or_default().push(&probe.name);
-        }
+        let release = match &probe.outcome {
+            Outcome::Responded { report, .. } => report.release.as_str(),
+            Outcome::Unsupported => "an older release",
+            Outcome::Unreachable(_) | Outcome::Rejected(_) => continue,
+        };
+        releases.entry(release.to_owned()).or_default().push(&probe.name);
     }
     if releases.len() > 1 {
         let finding = Finding::warning("version.skew", "the agents run different releases");

@@ -2,6 +2,7 @@
 //!
 //! The agent asks every server directly, so that the diagnosis needs no leader. Each server
 //! authorizes the caller's token against its own store, and reports only what the token may read.
+//! During an election and just after startup, the diagnosis is repeated until there is a leader.
 
 pub(crate) mod local;
 mod pool;
@@ -13,20 +14,24 @@ use std::{
 };
 
 use futures_util::future::BoxFuture;
-use model::Caller;
+use model::{
+    Caller, Tenancy,
+    acl::{Access, Permission, Resource},
+};
 use server::RpcError;
-use tokio::sync::Semaphore;
+use tokio::{sync::Semaphore, time::Instant};
 use troubleshoot::cluster::{
-    self, ClusterFacts, ClusterReport,
+    self, ClusterFacts, ClusterReport, Outage,
     agents::{Outcome, Probe},
 };
 
 use super::{Agent, Shared};
-use crate::permissions::AgentAction;
 pub(super) use remote::ReportService;
 
-/// Maximum wait of a client agent for the verification of its own tokens.
-const TOKEN_WAIT: Duration = Duration::from_secs(4);
+const MAX_ELECTION_WAIT: Duration = Duration::from_secs(30);
+/// Time in which a new agent is expected to find a leader.
+const STARTUP_WAIT: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state that diagnoses share.
 #[derive(Debug)]
@@ -36,12 +41,17 @@ pub(super) struct DoctorState {
     /// Limits the threads that a hung file system can block to one.
     disk_permit: Arc<Semaphore>,
     keys: pool::KeyCache,
+    created: Instant,
 }
 
 impl DoctorState {
     pub(super) fn new() -> Arc<Self> {
-        let disk_permit = Arc::new(Semaphore::new(1));
-        Arc::new(Self { agent: OnceLock::new(), disk_permit, keys: pool::KeyCache::default() })
+        Arc::new(Self {
+            agent: OnceLock::new(),
+            disk_permit: Arc::new(Semaphore::new(1)),
+            keys: pool::KeyCache::default(),
+            created: Instant::now(),
+        })
     }
 
     pub(super) fn attach(&self, agent: &Agent) {
@@ -70,17 +80,46 @@ pub fn diagnose_cluster<'a>(
 async fn diagnose(
     agent: &Agent,
     caller: &Caller,
-    allow_cached: bool,
+    mut allow_cached: bool,
 ) -> Result<ClusterReport, RpcError> {
+    // An election that ends while requests are held fails none of them, so it is not a problem.
+    let hold = agent.startup_config().performance.rpc_hold_timeout;
+    let election_deadline = Instant::now() + hold.min(MAX_ELECTION_WAIT);
+    let startup_deadline = agent.shared.node.doctor.created + STARTUP_WAIT;
+    loop {
+        let (report, is_electing) = attempt(agent, caller, allow_cached).await?;
+        let now = Instant::now();
+        let is_starting = report.leader.is_none() && now < startup_deadline;
+        if !(is_starting || is_electing && now < election_deadline) {
+            return Ok(report);
+        }
+        allow_cached = true;
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Returns a report, and `true` if an election is under way.
+async fn attempt(
+    agent: &Agent,
+    caller: &Caller,
+    allow_cached: bool,
+) -> Result<(ClusterReport, bool), RpcError> {
     let name = agent.local().node().node.to_string();
     agent.cluster().prepare(caller).await;
-    let identity = agent.cluster().identify(caller)?;
-    match agent.authorize(caller, AgentAction::ReadOperator) {
-        Err(_) if identity.is_unresolved() => return Ok(cluster::without_servers(&name)),
+    let identity = match agent.cluster().identify(caller) {
+        Err(RpcError::TokenNotFound { is_bootstrapped: false }) if !has_leader(agent).await => {
+            return Ok((cluster::unverified(&name, Outage::NeverFormed), false));
+        }
+        identity => identity?,
+    };
+    match require_read(agent, caller, Resource::Operator) {
+        Err(_) if identity.is_unresolved() => {
+            return Ok((cluster::unverified(&name, Outage::NoServers), false));
+        }
         authorized => authorized?,
     }
     let own = async {
-        let report = Box::pin(local::report(agent, caller, TOKEN_WAIT)).await;
+        let report = Box::pin(local::report(agent, caller)).await;
         let (sent_ms, received_ms) = (report.clock_ms, report.clock_ms);
         Probe {
             node_id: agent.node_id().to_owned(),
@@ -94,5 +133,25 @@ async fn diagnose(
     let (own, mut probes, pool) = tokio::join!(own, servers, pool);
     probes.push(own);
     probes.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(cluster::diagnose(&ClusterFacts { agent: name, probes, pool }))
+    let is_electing = cluster::is_electing(&probes);
+    Ok((cluster::diagnose(&ClusterFacts { agent: name, probes, pool }), is_electing))
+}
+
+/// Requires read access to `operator`, to `keyring`, or to `agent` on this node.
+fn require_read(agent: &Agent, caller: &Caller, resource: Resource) -> Result<(), RpcError> {
+    let node = agent.local().node();
+    let tenancy = Tenancy::of_partition(&node.partition);
+    let required = match resource {
+        Resource::Agent => Permission::named(resource, Access::Read, &tenancy, &node.node),
+        Resource::Keyring => Permission::unnamed(resource, Access::Read, &Tenancy::default()),
+        _ => Permission::unnamed(resource, Access::Read, &tenancy),
+    };
+    agent.cluster().require(caller, &required)
+}
+
+async fn has_leader(agent: &Agent) -> bool {
+    match agent.server() {
+        Some(_) => agent.cluster().known_status().leader.is_some(),
+        None => Box::pin(agent.cluster().status()).await.is_ok_and(|it| it.leader.is_some()),
+    }
 }

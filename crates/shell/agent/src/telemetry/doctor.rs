@@ -1,19 +1,15 @@
 //! The gauges for the conditions that `consul doctor` reports.
 
-use std::time::Duration;
-
 use futures_util::future::BoxFuture;
 use model::Caller;
-use troubleshoot::cluster::node::GAUGE_CODES;
+use server::ServerHealth;
+use troubleshoot::cluster::{NO_TOLERANCE, node::GAUGE_CODES};
 
 use super::gauges::Gauge;
 use crate::{
     Agent,
-    agent::doctor::local::{self, Inspection},
+    agent::doctor::local::{self, Inspection, TokenLookup},
 };
-
-/// Maximum delay of a scrape while a client agent reaches no server.
-const TOKEN_WAIT: Duration = Duration::from_millis(500);
 
 /// Erases the future's type: proving `Send` through it exceeds the compiler's recursion limit.
 pub(super) fn collect_doctor_gauges(agent: &Agent) -> BoxFuture<'_, Vec<Gauge>> {
@@ -22,7 +18,7 @@ pub(super) fn collect_doctor_gauges(agent: &Agent) -> BoxFuture<'_, Vec<Gauge>> 
 
 async fn collect(agent: &Agent) -> Vec<Gauge> {
     let Inspection { disk, status, findings } =
-        local::inspect(agent, &Caller::Agent, TOKEN_WAIT).await;
+        local::inspect(agent, &Caller::Agent, TokenLookup::Cached).await;
     let mut gauges = vec![
         Gauge::new("agent.release", 1_u64).with_label("release", &local::release()),
         Gauge::new("agent.clock", local::clock_ms() / 1_000),
@@ -37,6 +33,10 @@ async fn collect(agent: &Agent) -> Vec<Gauge> {
         gauges.push(Gauge::new("agent.disk.total_bytes", disk.total_bytes));
     }
     let mut health = status.map(|status| status.health).unwrap_or_default();
+    // Non-voters do not count, and a single voter tolerates no failure by design.
+    let voters = health.iter().filter(|health| health.server.is_voter).count();
+    let lacks_tolerance = voters > 1 && ServerHealth::summarize(&health).1 == 0;
+    gauges.push(Gauge::new("doctor.findings", lacks_tolerance).with_label("code", NO_TOLERANCE));
     // A node that returned without its data is listed twice, and a series must be unique.
     health.dedup_by(|a, b| a.server.node == b.server.node);
     gauges.extend(health.iter().map(|health| {

@@ -23,6 +23,7 @@ pub(crate) struct CertificateValidity {
     file: TlsFile,
     not_before: Timestamp,
     not_after: Timestamp,
+    is_authority: bool,
 }
 
 /// The currently loaded certificates.
@@ -31,7 +32,13 @@ pub(crate) struct Certificates(Mutex<Vec<CertificateValidity>>);
 
 impl CertificateValidity {
     pub(crate) fn new(file: &TlsFile, chain: &OperatorChain) -> Self {
-        Self { file: file.clone(), not_before: chain.not_before, not_after: chain.not_after }
+        let (not_before, not_after) = (chain.not_before, chain.not_after);
+        Self { file: file.clone(), not_before, not_after, is_authority: false }
+    }
+
+    pub(crate) fn of_authority(file: &TlsFile, validity: (Timestamp, Timestamp)) -> Self {
+        let (not_before, not_after) = validity;
+        Self { file: file.clone(), not_before, not_after, is_authority: true }
     }
 
     /// Returns a warning if the certificate has expired, is not yet valid or expires soon. The
@@ -65,10 +72,10 @@ impl Certificates {
         *self.0.lock() = certificates;
     }
 
-    /// Returns the earliest expiry time among the loaded certificates.
+    /// Returns the earliest expiry time among the agent's own certificates.
     pub(crate) fn earliest_expiry(&self) -> Option<Timestamp> {
         let certificates = self.0.lock();
-        certificates.iter().map(|certificate| certificate.not_after).min()
+        certificates.iter().filter(|it| !it.is_authority).map(|it| it.not_after).min()
     }
 
     /// Returns the validity of each certificate, with its path and setting.
@@ -102,7 +109,7 @@ mod tests {
     fn warning(lifetime_days: i64, age_days: i64) -> Option<String> {
         let file = TlsFile { key: "tls.https.cert_file", path: "/c.pem".into() };
         let (not_before, not_after) = (Timestamp(0), Timestamp(lifetime_days * NANOS_PER_DAY));
-        CertificateValidity { file, not_before, not_after }
+        CertificateValidity { file, not_before, not_after, is_authority: false }
             .warning(Timestamp(age_days * NANOS_PER_DAY))
     }
 

@@ -48,7 +48,7 @@ pub(crate) struct TlsFiles {
     grpc: ListenerSettings,
     /// Unlike the other sections, this one has `client_ca` even without `verify_incoming`.
     pub(super) internal_rpc: ListenerSettings,
-    /// Validity period of each certificate file, without duplicates.
+    /// Validity period of each certificate file and CA setting, without duplicates.
     pub(crate) certificates: Vec<CertificateValidity>,
     /// One-line warnings about likely mistakes.
     pub(crate) warnings: Vec<String>,
@@ -97,6 +97,11 @@ fn read_section(
         section.identity.as_ref().map(|files| read_identity(files, report)).transpose()?;
     let authority =
         section.authority.as_ref().map(|from| read_client_authority(from, report)).transpose()?;
+    if let Some(TlsAuthority::File(file) | TlsAuthority::Directory(file)) = &section.authority
+        && let Some(validity) = authority.as_ref().and_then(|it| it.validity(identity.as_ref()))
+    {
+        report.add_certificate(CertificateValidity::of_authority(file, validity));
+    }
     Ok(ListenerSettings {
         identity,
         client_ca: authority,
@@ -116,10 +121,7 @@ fn read_identity(
         let problem = format!("skipped {} malformed PEM blocks", chain.malformed_blocks);
         report.warn(certificate, &problem);
     }
-    let validity = CertificateValidity::new(certificate, &chain);
-    if !report.certificates.contains(&validity) {
-        report.certificates.push(validity);
-    }
+    report.add_certificate(CertificateValidity::new(certificate, &chain));
     chain.with_key(&read(key)?).map_err(|cause| match cause {
         OperatorError::KeyMismatch => file_error(key, Cause::Mismatch(certificate.path.clone())),
         OperatorError::Certificate(_) => file_error(certificate, cause.into()),
@@ -197,6 +199,12 @@ fn file_error(file: &TlsFile, cause: Cause) -> TlsFileError {
 }
 
 impl LoadReport {
+    fn add_certificate(&mut self, validity: CertificateValidity) {
+        if !self.certificates.contains(&validity) {
+            self.certificates.push(validity);
+        }
+    }
+
     /// Records a warning about a file. Duplicates are omitted, because several sections may name
     /// the same file.
     fn warn(&mut self, file: &TlsFile, problem: &str) {

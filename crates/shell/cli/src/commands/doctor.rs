@@ -7,7 +7,7 @@ use crate::client::ClientError;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::output::findings::format_findings;
+use crate::output::findings::format_local_findings;
 use crate::output::go_json::Layout;
 use crate::output::{columns, terminal};
 use crate::report::{Failure, Report};
@@ -55,7 +55,15 @@ impl Subcommand for Doctor {
         };
         let client = call.client(&self.http).map_err(|failure| failure.exit(EXIT_COULD_NOT_RUN))?;
         let failed = |error: ClientError| {
-            Failure::new(format!("Error diagnosing the cluster: {error}")).exit(EXIT_COULD_NOT_RUN)
+            let cause = match error {
+                ClientError::Status { code: 404, .. } => {
+                    "the agent does not support this command; upgrade it, or ask another agent \
+                     with -http-addr"
+                        .to_owned()
+                }
+                error => error.to_string(),
+            };
+            Failure::new(format!("Error diagnosing the cluster: {cause}")).exit(EXIT_COULD_NOT_RUN)
         };
         let response = client.get("/v1/operator/doctor").send_ok().await.map_err(failed)?;
         let diagnosis: ClusterReport = response.json().map_err(failed)?;
@@ -74,7 +82,7 @@ fn format_report(report: &ClusterReport) -> String {
         blocks.push(columns::table([header].into_iter().chain(report.servers.iter().map(row))));
     }
     if !report.findings.is_empty() {
-        blocks.push(format_findings(&report.findings));
+        blocks.push(format_local_findings(&report.findings));
     }
     let outcome = match (report.status, report.findings.len()) {
         (Status::Ok, 0) => "no problems found".to_owned(),

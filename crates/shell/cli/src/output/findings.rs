@@ -10,10 +10,15 @@ const INDENT: usize = 9;
 /// Formats each finding as a status line followed by its details and remedy, without a final
 /// newline. Findings may come from a peer, so no field can start a line of its own.
 pub(crate) fn format_findings(findings: &[Finding]) -> String {
-    findings.iter().flat_map(lines).collect::<Vec<_>>().join("\n")
+    findings.iter().flat_map(|finding| lines(finding, true)).collect::<Vec<_>>().join("\n")
 }
 
-fn lines(finding: &Finding) -> Vec<String> {
+/// Like [`format_findings`], for a command whose findings never concern a peer.
+pub(crate) fn format_local_findings(findings: &[Finding]) -> String {
+    findings.iter().flat_map(|finding| lines(finding, false)).collect::<Vec<_>>().join("\n")
+}
+
+fn lines(finding: &Finding, names_actor: bool) -> Vec<String> {
     let indented = |text: &str| format!("{:INDENT$}{}", "", escape_line(text));
     let mut lines = vec![format!("{:<INDENT$}{}", finding.status, escape_line(&finding.summary))];
     lines.extend(finding.details.iter().map(|detail| indented(detail)));
@@ -24,7 +29,7 @@ fn lines(finding: &Finding) -> Vec<String> {
     if !finding.commands.is_empty() {
         lines.push(indented(&format!("Run in {cluster}:")));
         lines.extend(finding.commands.iter().map(|command| indented(&format!("  {command}"))));
-    } else if finding.status == Status::Broken {
+    } else if names_actor && finding.status == Status::Broken {
         lines.push(indented(&format!("Fix this in {cluster}.")));
     }
     lines

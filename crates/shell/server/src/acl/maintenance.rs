@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{
-    Secret, Str, Tenancy,
+    Secret, Str, Tenancy, Timestamp,
     acl::{ANONYMOUS_ACCESSOR, ANONYMOUS_SECRET, Policy, Token, builtin_policies},
 };
 use state::{Accepted, AclCommand, Command, TableId, WALL_CLOCK_VERSION, query};
@@ -39,7 +39,7 @@ pub(crate) async fn maintain_acls(replica: &Replica, term: &Term) {
             return;
         }
         let has_failed = written.is_err() || expired.is_err();
-        let expiry = replica.store().next_acl_token_expiration();
+        let expiry = next_expiration(replica);
         tokio::select! {
             is_leader = term.next_change(&mut changes, has_failed) => {
                 if !is_leader {
@@ -51,10 +51,12 @@ pub(crate) async fn maintain_acls(replica: &Replica, term: &Term) {
     }
 }
 
+fn next_expiration(replica: &Replica) -> Option<Timestamp> {
+    replica.store().acl_tokens_by_expiration().next()?.expiration_time
+}
+
 async fn expire_tokens(replica: &Replica) -> Result<(), RpcError> {
-    let has_expired = || {
-        replica.store().next_acl_token_expiration().is_some_and(|expiry| expiry <= replica.now())
-    };
+    let has_expired = || next_expiration(replica).is_some_and(|expiry| expiry <= replica.now());
     while has_expired() {
         let command = Command::Acl(AclCommand::Expire);
         if replica.command(command).await? != Accepted::Bool(true) {

@@ -179,7 +179,10 @@ fn expired_tokens_are_removed_in_order() {
     put_token(&mut store, expiring("late", 1_000)).unwrap();
     put_token(&mut store, expiring("soon", 5)).unwrap();
     put_token(&mut store, token("never", &[])).unwrap();
-    assert_eq!(store.next_acl_token_expiration(), Some(Timestamp(5_000_000_000)));
+    assert_eq!(
+        store.acl_tokens_by_expiration().next().unwrap().expiration_time,
+        Some(Timestamp(5_000_000_000))
+    );
     assert!(store.acl_token("ssoon", Timestamp(4_999_999_999)).is_some());
     assert!(
         store.acl_token("ssoon", Timestamp(5_000_000_000)).is_none(),
@@ -189,7 +192,10 @@ fn expired_tokens_are_removed_in_order() {
     assert_eq!(apply_acl(&mut store, change).unwrap_err(), "Cannot find token \"soon\"");
     apply_acl(&mut store, AclCommand::Expire).unwrap();
     assert_eq!(tokens(&store).len(), 2);
-    assert_eq!(store.next_acl_token_expiration(), Some(Timestamp(1_000_000_000_000)));
+    assert_eq!(
+        store.acl_tokens_by_expiration().next().unwrap().expiration_time,
+        Some(Timestamp(1_000_000_000_000))
+    );
     put_token(&mut store, token("soon", &[])).unwrap();
 }
 

@@ -142,10 +142,10 @@ impl Store {
         self.acl_bootstrap.get(&Key::of(&[])).map(|index| **index)
     }
 
-    /// Returns the earliest expiration time of any token.
-    pub fn next_acl_token_expiration(&self) -> Option<Timestamp> {
-        let (_, row) = self.acl_token_ends.rows.get_min()?;
-        self.acl_tokens.get(&row.value)?.expiration_time
+    /// Returns the tokens that have an expiration time, the earliest first.
+    pub fn acl_tokens_by_expiration(&self) -> impl Iterator<Item = &Token> {
+        let keys = self.acl_token_ends.rows.values();
+        keys.filter_map(|row| self.acl_tokens.get(&row.value)).map(Arc::as_ref)
     }
 }
 

@@ -10,7 +10,7 @@ use model::{
     release::Build,
 };
 use server::{LocalStatus, RpcError, Server, ServerHealth, ServerStatus};
-use state::query::{CaRootsGet, PartitionList, TokenFilter, TokenList};
+use state::query::{CaRootsGet, NamespaceList, PartitionList};
 use troubleshoot::{
     cluster::{
         agents::{AgentReport, RaftProblem, RaftServer, RaftView},
@@ -20,9 +20,14 @@ use troubleshoot::{
     report::Finding,
 };
 
-use crate::{Agent, ads::exposure, permissions::AgentAction, system::wall_clock};
+use super::require_read;
+use crate::{Agent, ads::exposure, system::wall_clock};
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum wait of a client agent for the verification of its tokens, in a report.
+const REPORT_TOKEN_WAIT: Duration = Duration::from_secs(4);
+/// The same for gauges, which wait only for a token that has never been used.
+const GAUGE_TOKEN_WAIT: Duration = Duration::from_millis(500);
 /// Age of a server's state above which it may lack a new token.
 const MAX_STATE_AGE: Duration = Duration::from_secs(5);
 /// The agent tokens that a server must know.
@@ -32,6 +37,15 @@ const CHECKED_TOKENS: [AgentTokenKind; 4] = [
     AgentTokenKind::FileRegistration,
     AgentTokenKind::Dns,
 ];
+
+/// The source of a client agent's knowledge of its tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TokenLookup {
+    /// A server, unless the cached result is still valid.
+    Current,
+    /// The last result, which is refreshed in the background.
+    Cached,
+}
 
 /// The result of an agent's checks on itself.
 #[derive(Debug)]
@@ -55,8 +69,8 @@ pub(crate) fn clock_ms() -> i64 {
     wall_clock::now().0 / 1_000_000
 }
 
-pub(super) async fn report(agent: &Agent, caller: &Caller, token_wait: Duration) -> AgentReport {
-    let Inspection { status, findings, .. } = inspect(agent, caller, token_wait).await;
+pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
+    let Inspection { status, findings, .. } = inspect(agent, caller, TokenLookup::Current).await;
     AgentReport {
         node_id: agent.node_id().to_owned(),
         release: release(),
@@ -66,24 +80,28 @@ pub(super) async fn report(agent: &Agent, caller: &Caller, token_wait: Duration)
     }
 }
 
-/// Checks this agent as far as `caller` may read it. A client agent waits up to `token_wait` for a
-/// server to verify its agent tokens.
-pub(crate) async fn inspect(agent: &Agent, caller: &Caller, token_wait: Duration) -> Inspection {
-    let (disk, ()) = tokio::join!(read_disk(agent), resolve_tokens(agent, token_wait));
+/// Checks this agent as far as `caller` may read it.
+pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup) -> Inspection {
+    // Many clusters never use DNS, and need no token for it.
+    let checks_dns = agent.cluster().acls_enabled() && has_served_dns(agent);
+    let (disk, ()) = tokio::join!(read_disk(agent), resolve_tokens(agent, checks_dns, lookup));
     let (status, now) = (agent.server().map(Server::local_status), wall_clock::now());
     let leader = agent.server().filter(|_| status.as_ref().is_some_and(is_leader));
     let is_current =
         status.as_ref().is_none_or(|it| it.last_contact.is_some_and(|age| age < MAX_STATE_AGE));
-    let may_read = agent.authorize(caller, AgentAction::ReadAgent).is_ok();
+    let may_read = require_read(agent, caller, Resource::Agent).is_ok();
     let senders = agent.pool().serf().undecryptable_senders();
+    let node = agent.local().node();
     let facts = NodeFacts {
-        name: agent.local().node().node.to_string(),
+        name: node.node.to_string(),
+        datacenter: node.datacenter.to_string(),
+        partition: node.partition.to_string(),
         now,
         write_failure: agent.server().and_then(Server::write_failure),
         disk,
         undecryptable: senders.iter().map(ToString::to_string).collect(),
         mesh_root: leader.and_then(mesh_root),
-        configuration: may_read.then(|| configuration(agent, now, is_current)),
+        configuration: may_read.then(|| configuration(agent, now, is_current, checks_dns)),
     };
     let mut findings = node::findings(&facts);
     if let Some(server) = leader.filter(|_| agent.cluster().acls_enabled()) {
@@ -155,37 +173,49 @@ fn mesh_root(server: &Server) -> Option<Validity> {
     Some(Validity { not_before: root.not_before, not_after: root.not_after })
 }
 
-/// Reports the stored tokens that expire soon, in the partitions whose tokens the caller may list.
+/// Reports the stored tokens that expire soon, in the namespaces whose tokens the caller may list.
 fn token_findings(server: &Server, caller: &Caller, now: Timestamp) -> Vec<Finding> {
-    let (mut lists, mut is_filtered) = (Vec::new(), false);
-    let (cluster, partitions) = (server.cluster(), server.cached_result(&PartitionList));
-    let has_expiring = server.store().next_acl_token_expiration().is_some();
-    for partition in partitions.value() {
-        let tenancy = Tenancy::all_namespaces(&partition.name);
-        let required = Permission::unnamed(Resource::Acl, Access::Read, &tenancy);
-        if cluster.require(caller, &required).is_err() {
-            is_filtered = true;
-        } else if has_expiring {
-            lists
-                .push(server.cached_result(&TokenList { tenancy, filter: TokenFilter::default() }));
-        }
-    }
-    let stored = lists.iter().flat_map(|list| list.value()).map(|token| &**token);
-    let hidden = || Finding::needs("token.not-checked", "the expiry of ACL tokens", "acl:read");
+    let (cluster, store) = (server.cluster(), server.store());
+    // A check for all namespaces at once would pass with a grant in any of them.
+    let may_read = |tenancy: Tenancy| {
+        cluster.require(caller, &Permission::unnamed(Resource::Acl, Access::Read, &tenancy)).is_ok()
+    };
+    let is_filtered = server.cached_result(&PartitionList).value().iter().any(|partition| {
+        let partition = &partition.name;
+        let namespaces = server.cached_result(&NamespaceList { partition: partition.clone() });
+        let mut names = namespaces.value().iter().map(|namespace| namespace.name.clone());
+        !names.all(|namespace| may_read(Tenancy { partition: partition.clone(), namespace }))
+    });
+    let stored = store
+        .acl_tokens_by_expiration()
+        .take_while(|token| token.expiration_time.is_some_and(|end| tokens::is_near(end, now)))
+        .filter(|token| !is_filtered || may_read(token.tenancy()));
+    let hidden = || {
+        Finding::needs(
+            "token.not-checked",
+            "the expiry of ACL tokens",
+            "acl:read in all namespaces",
+        )
+    };
     tokens::finding(stored, now).into_iter().chain(is_filtered.then(hidden)).collect()
 }
 
 /// Fills a client agent's token cache. A token that stays unresolved is reported as unverified.
-async fn resolve_tokens(agent: &Agent, wait: Duration) {
+async fn resolve_tokens(agent: &Agent, checks_dns: bool, lookup: TokenLookup) {
     if agent.server().is_some() || !agent.cluster().acls_enabled() {
         return;
     }
     let tokens = agent.agent_tokens();
     let mut callers: Vec<Caller> =
         CHECKED_TOKENS.into_iter().filter_map(|kind| tokens.caller_of(kind)).collect();
-    if has_served_dns(agent) {
-        callers.push(tokens.dns_caller());
-    }
+    callers.extend(checks_dns.then(|| tokens.dns_caller()));
+    let wait = match lookup {
+        TokenLookup::Current => REPORT_TOKEN_WAIT,
+        TokenLookup::Cached => {
+            callers.retain(|it| matches!(agent.cluster().identify(it), Err(RpcError::NotCached)));
+            GAUGE_TOKEN_WAIT
+        }
+    };
     let mut pending = Vec::new();
     for caller in &callers {
         pending.push(agent.cluster().prepare(caller));
@@ -198,7 +228,12 @@ fn has_served_dns(agent: &Agent) -> bool {
 }
 
 /// Reads the configuration. Unless `is_current`, the local store may lack a valid token.
-fn configuration(agent: &Agent, now: Timestamp, is_current: bool) -> Configuration {
+fn configuration(
+    agent: &Agent,
+    now: Timestamp,
+    is_current: bool,
+    checks_dns: bool,
+) -> Configuration {
     let state = |caller: Caller| match agent.cluster().identify(&caller) {
         Ok(identity) if identity.is_unresolved() => TokenState::Unverified,
         Ok(identity) => {
@@ -215,8 +250,7 @@ fn configuration(agent: &Agent, now: Timestamp, is_current: bool) -> Configurati
         certificates: agent.shared.certificates.validities(),
         reloads_automatically: agent.startup_config().auto_reload,
         tokens: CHECKED_TOKENS.into_iter().filter(|_| has_acls).filter_map(token).collect(),
-        // Many clusters never use DNS, and need no token for it.
-        is_dns_denied: has_acls && is_current && has_served_dns(agent) && is_dns_denied(agent),
+        is_dns_denied: checks_dns && is_current && is_dns_denied(agent),
         exposure: read_exposure(agent),
     }
 }

@@ -10,17 +10,25 @@ use model::{
 use serf::{KeyOperation, KeyReport, KeyUsage};
 use server::Identity;
 use tokio::{sync::Mutex, time::Instant};
-use troubleshoot::cluster::pool::{KeySpread, KeySurvey, Keys, PoolFacts};
+use troubleshoot::cluster::pool::{FailedMember, KeySpread, KeySurvey, Keys, PoolFacts};
 
-use crate::{Agent, permissions::AgentAction};
+use super::require_read;
+use crate::Agent;
 
 /// Exceeds the time for which the query waits for a silent member of a pool of thousands.
 const KEY_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_CACHED_AGE: Duration = Duration::from_secs(60);
 
-/// The last survey with the time of its start. It is locked during a query, so that concurrent
-/// diagnoses share the next one.
-pub(super) type KeyCache = Mutex<Option<(Instant, Keys)>>;
+/// The last survey. It is locked during a query, so that concurrent diagnoses share the next one.
+pub(super) type KeyCache = Mutex<Option<CachedSurvey>>;
+
+#[derive(Debug)]
+pub(super) struct CachedSurvey {
+    start: Instant,
+    /// Number of living members at the start. After a change, the survey may omit a member.
+    members: usize,
+    keys: Keys,
+}
 
 pub(super) async fn facts(
     agent: &Agent,
@@ -38,15 +46,20 @@ pub(super) async fn facts(
         if !identity.can_read_node(&Scope::local(member.partition()), &member.name) {
             continue;
         }
-        if member.status == MemberStatus::Failed {
-            facts.failed.push(member.name.to_string());
-        } else if member.status == MemberStatus::Alive && member.is_consul_server() {
-            facts.consul_servers.push(member.name.to_string());
+        let name = || member.name.to_string();
+        match member.status {
+            MemberStatus::Failed => {
+                let partition = member.partition().to_owned();
+                facts.failed.push(FailedMember { name: name(), partition });
+            }
+            MemberStatus::Alive if member.is_consul_server() => facts.consul_servers.push(name()),
+            MemberStatus::Alive if !member.is_proconsul() => facts.consul_clients.push(name()),
+            _ => {}
         }
     }
     facts.keys = if !agent.pool().serf().is_encrypted() {
         Keys::Unused
-    } else if agent.authorize(caller, AgentAction::ReadKeyring).is_err() {
+    } else if require_read(agent, caller, Resource::Keyring).is_err() {
         Keys::Denied
     } else {
         let keys = tokio::time::timeout(KEY_TIMEOUT, list_keys(agent, allow_cached)).await;
@@ -58,17 +71,20 @@ pub(super) async fn facts(
 async fn list_keys(agent: &Agent, allow_cached: bool) -> Keys {
     let arrival = Instant::now();
     let mut cache = agent.shared.node.doctor.keys.lock().await;
-    if let Some((start, keys)) = &*cache
-        && (*start > arrival || allow_cached && arrival < *start + MAX_CACHED_AGE)
-    {
-        return keys.clone();
+    let members =
+        agent.pool().members().values().filter(|it| it.status == MemberStatus::Alive).count();
+    if let Some(last) = &*cache {
+        let is_recent = arrival < last.start + MAX_CACHED_AGE && members == last.members;
+        if last.start > arrival || allow_cached && is_recent {
+            return last.keys.clone();
+        }
     }
     let start = Instant::now();
     let keys = match Box::pin(agent.pool().serf().keyring(KeyOperation::List, 0)).await {
         Ok(report) => Keys::Listed(survey(&report)),
         Err(error) => return Keys::Failed(error.to_string()),
     };
-    *cache = Some((start, keys.clone()));
+    *cache = Some(CachedSurvey { start, members, keys: keys.clone() });
     keys
 }
 

@@ -4,14 +4,14 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::{StreamExt, future::BoxFuture, stream};
-use model::{Caller, Secret, Str, member::MemberStatus};
+use model::{Caller, Secret, Str, acl::Resource, member::MemberStatus};
 use rpc::{Body, CallError, Handler, Lane, Peer, Rejection, RejectionKind};
 use serde::{Deserialize, Serialize};
 use state::msgpack;
 use troubleshoot::cluster::agents::{AgentReport, Outcome, Probe};
 
-use super::{DoctorState, local};
-use crate::{Agent, permissions::AgentAction};
+use super::{DoctorState, local, require_read};
+use crate::Agent;
 
 const METHOD: &str = "agent.doctor";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -56,8 +56,8 @@ impl ReportService {
         let agent = agent.ok_or_else(|| Rejection::unavailable("it is starting or stopping"))?;
         let caller = Caller::Client(token);
         agent.cluster().prepare(&caller).await;
-        agent.authorize(&caller, AgentAction::ReadOperator).map_err(Rejection::forbidden)?;
-        let report = Box::pin(local::report(&agent, &caller, Duration::ZERO)).await;
+        require_read(&agent, &caller, Resource::Operator).map_err(Rejection::forbidden)?;
+        let report = Box::pin(local::report(&agent, &caller)).await;
         Ok(serde_json::to_vec(&report).map_err(Rejection::internal)?.into())
     }
 }
