@@ -7,7 +7,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} has no leader. Run consul operator raft list-peers -stale."
+          summary: "{{ $labels.job }} has no leader. Run consul doctor on a server."
       - alert: ConsulServerUnhealthy
         expr: consul_autopilot_healthy == 0
         for: 5m
@@ -39,13 +39,22 @@ groups:
         annotations:
           summary: "Data imported from {{ $labels.peer_name }} may be stale. Run consul peering doctor."
       - alert: ConsulAgentDown
-        expr: up == 0 and on (job, instance) max_over_time(consul_agent_release[1d])
+        # The alert's own series keeps it active after the last sample has left the range.
+        expr: >-
+          up == 0 and on (job, instance)
+          (max_over_time(consul_agent_release[1d]) or ALERTS{alertname="ConsulAgentDown"})
         for: 2m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot be scraped. Run consul doctor."
+      - alert: ConsulGaugesMissing
+        expr: consul_server_isLeader unless on (job, instance) consul_agent_release
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Most alerts do not cover {{ $labels.instance }}. Set telemetry.disable_hostname, or upgrade it."
       - alert: ConsulNoFailureTolerance
-        expr: consul_autopilot_failure_tolerance == 0 and consul_raft_peers > 1 and consul_server_isLeader == 1
+        expr: consul_doctor_findings{code="quorum.no-tolerance"} > 0
         for: 5m
         labels: { severity: warning }
         annotations:

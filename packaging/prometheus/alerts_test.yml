@@ -15,7 +15,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, job: a }
             exp_annotations:
-              summary: "a has no leader. Run consul operator raft list-peers -stale."
+              summary: "a has no leader. Run consul doctor on a server."
   - interval: 1m
     input_series:
       - { series: 'consul_autopilot_healthy{job="a", instance="s1"}', values: 0+0x90 }
@@ -78,39 +78,43 @@ tests:
               summary: "Data imported from east may be stale. Run consul peering doctor."
   - interval: 1m
     input_series:
-      - { series: 'up{job="a", instance="s1"}', values: 1 0+0x89 }
+      - { series: 'up{job="a", instance="s1"}', values: 1 0+0x1460 }
       - { series: 'consul_agent_release{job="a", instance="s1", release="1"}', values: 1 stale }
-      - { series: 'up{job="a", instance="s2"}', values: 1+0x90 }
+      - { series: 'up{job="a", instance="s2"}', values: 1+0x1460 }
       - { series: 'consul_agent_release{job="a", instance="s2", release="1"}', values: 1+0x90 }
-      - { series: 'up{job="other", instance="s1"}', values: 0+0x90 }
+      - { series: 'up{job="other", instance="s1"}', values: 0+0x1460 }
     alert_rule_test:
       - { alertname: ConsulAgentDown, eval_time: 0m, exp_alerts: [] }
       - alertname: ConsulAgentDown
-        eval_time: 70m
+        eval_time: 1450m
         exp_alerts:
           - exp_labels: { severity: critical, job: a, instance: s1 }
             exp_annotations:
               summary: "s1 cannot be scraped. Run consul doctor."
   - interval: 1m
     input_series:
-      - { series: 'consul_autopilot_failure_tolerance{job="a", instance="s1"}', values: 0+0x90 }
-      - { series: 'consul_raft_peers{job="a", instance="s1"}', values: 3+0x90 }
       - { series: 'consul_server_isLeader{job="a", instance="s1"}', values: 1+0x90 }
-      - { series: 'consul_autopilot_failure_tolerance{job="single", instance="s1"}', values: 0+0x90 }
-      - { series: 'consul_raft_peers{job="single", instance="s1"}', values: 1+0x90 }
-      - { series: 'consul_server_isLeader{job="single", instance="s1"}', values: 1+0x90 }
-      - { series: 'consul_autopilot_failure_tolerance{job="healthy", instance="s1"}', values: 1+0x90 }
-      - { series: 'consul_raft_peers{job="healthy", instance="s1"}', values: 3+0x90 }
-      - { series: 'consul_server_isLeader{job="healthy", instance="s1"}', values: 1+0x90 }
-      - { series: 'consul_autopilot_failure_tolerance{job="leaderless", instance="s1"}', values: 0+0x90 }
-      - { series: 'consul_raft_peers{job="leaderless", instance="s1"}', values: 3+0x90 }
-      - { series: 'consul_server_isLeader{job="leaderless", instance="s1"}', values: 0+0x90 }
+      - { series: 'consul_server_isLeader{job="a", instance="s2"}', values: 0+0x90 }
+      - { series: 'consul_agent_release{job="a", instance="s1", release="1"}', values: 1+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulGaugesMissing, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulGaugesMissing
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s2 }
+            exp_annotations:
+              summary: "Most alerts do not cover s2. Set telemetry.disable_hostname, or upgrade it."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="quorum.no-tolerance"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="b", instance="s1", code="quorum.no-tolerance"}', values: 0+0x90 }
+      - { series: 'consul_doctor_findings{job="b", instance="s1", code="disk.low"}', values: 1+0x90 }
     alert_rule_test:
       - { alertname: ConsulNoFailureTolerance, eval_time: 0m, exp_alerts: [] }
       - alertname: ConsulNoFailureTolerance
         eval_time: 70m
         exp_alerts:
-          - exp_labels: { severity: warning, job: a, instance: s1 }
+          - exp_labels: { severity: warning, job: a, instance: s1, code: quorum.no-tolerance }
             exp_annotations:
               summary: "a loses its quorum if one more server fails. Run consul doctor."
   - interval: 1m

@@ -61,14 +61,14 @@ pub fn isolate(body: impl FnOnce()) {
 /// Like [`isolate`], but needs no privileges where user namespaces are allowed, and fails if the
 /// machine cannot create namespaces and veth links.
 pub fn isolate_unprivileged(body: impl FnOnce()) {
-    const USER_FLAGS: [&str; 3] = ["--user", "--map-root-user", "--net"];
+    const USER_FLAGS: [&str; 4] = ["--user", "--map-root-user", "--net", "--mount"];
     const SCRIPT: &str = "nsenter --net --target $$ ip link add type veth";
     if is_isolated() {
         return body();
     }
     match probe(&USER_FLAGS, SCRIPT) {
         Ok(()) => run_again(&USER_FLAGS),
-        Err(_) if probe(&["--net"], SCRIPT).is_ok() => run_again(&["--net"]),
+        Err(_) if probe(&ROOT_FLAGS, SCRIPT).is_ok() => run_again(&ROOT_FLAGS),
         Err(cause) => panic!(
             "this test needs user namespaces (or root), veth, unshare, nsenter and ip: {cause}"
         ),

@@ -119,31 +119,37 @@ pub(crate) fn find_or_unpack(name: &str, dir: &Path) -> Result<Program, String> 
     Ok(Program { program, library_dir: find_library_dir(&root) })
 }
 
-/// Like [`find_or_unpack`], for a program that is in the first available of `packages`.
-pub(crate) fn find_or_unpack_from(
+/// Like [`find_or_unpack`], for a program that is in the first available of `packages` and needs
+/// none of its dependencies.
+pub(crate) fn find_or_unpack_alone(
     name: &str,
     packages: &[&str],
     dir: &Path,
 ) -> Result<Program, String> {
-    if let Some(program) = find_in_path(name) {
-        return Ok(Program { program, library_dir: None });
-    }
     let root = dir.join(name);
-    let program = root.join("usr/bin").join(name);
+    let program = find_in_path(name).unwrap_or_else(|| root.join("usr/bin").join(name));
     if !program.is_file() {
-        let available = || {
-            let is_known =
-                |package: &&str| packages_to_install(package).is_ok_and(|it| !it.is_empty());
-            packages.iter().copied().find(is_known)
+        // An interrupted run must not leave a truncated program under the final name.
+        let staging = dir.join(format!("{name}.partial"));
+        let io_error = |e: std::io::Error| format!("{}: {e}", staging.display());
+        let _ = std::fs::remove_dir_all(&staging);
+        std::fs::create_dir_all(&staging).map_err(io_error)?;
+        let download = |package: &&str| {
+            let output = apt_command().args(["download", package]).current_dir(&staging).output();
+            output.is_ok_and(|output| output.status.success())
         };
-        if available().is_none() {
-            run(Command::new("apt-get").args(["--quiet=2", "update"]))?;
+        if !packages.iter().any(download) {
+            run(apt_command().arg("update"))?;
+            if !packages.iter().any(download) {
+                return Err(format!("apt-get can download none of {packages:?}"));
+            }
         }
-        let package = available().ok_or_else(|| format!("apt-get offers none of {packages:?}"))?;
-        unpack(package, &root)?;
+        extract_packages(&staging)?;
+        let _ = std::fs::remove_dir_all(&root);
+        std::fs::rename(&staging, &root).map_err(io_error)?;
     }
     match program.is_file() {
-        true => Ok(Program { program, library_dir: find_library_dir(&root) }),
+        true => Ok(Program { program, library_dir: None }),
         false => Err(format!("the Debian package does not contain {name}")),
     }
 }
@@ -159,6 +165,11 @@ fn unpack(package: &str, root: &Path) -> Result<(), String> {
         }
     };
     run(Command::new("apt-get").args(["--quiet=2", "download"]).args(packages).current_dir(root))?;
+    extract_packages(root)
+}
+
+/// Extracts the Debian packages in `root` into that directory.
+fn extract_packages(root: &Path) -> Result<(), String> {
     let files = std::fs::read_dir(root).map_err(|e| e.to_string())?;
     for file in files.filter_map(Result::ok).map(|file| file.path()) {
         if file.extension().is_some_and(|extension| extension == "deb") {

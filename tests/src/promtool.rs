@@ -20,10 +20,10 @@ pub fn check_alert_rules() -> Result<(), String> {
 
 fn find() -> Result<Program, String> {
     let dir = project::root().join("target/lint/debian");
-    programs::find_or_unpack_from("promtool", &PACKAGES, &dir).map_err(|error| {
+    programs::find_or_unpack_alone("promtool", &PACKAGES, &dir).map_err(|error| {
         format!(
-            "the alert rules need promtool: install the package prometheus from Debian or \
-             conda-forge ({error})"
+            "the alert rules need promtool on PATH: install the package promtool or prometheus \
+             ({error})"
         )
     })
 }

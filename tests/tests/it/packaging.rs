@@ -9,6 +9,7 @@ use product_tests::peers::{Cluster, connect_with_retry};
 use product_tests::poll;
 use product_tests::project::root;
 use product_tests::scratch::Scratch;
+use regex::Regex;
 
 use crate::consul_binary;
 
@@ -155,6 +156,31 @@ fn cluster_dashboard_and_alerts_use_only_metrics_that_a_leader_exports() {
         let missing = metrics.iter().find(|name| !exported.contains(name.as_str()));
         missing.map_or(Ok(()), |name| Err(format!("{name} is missing")))
     });
+}
+
+#[test]
+fn alerts_select_exactly_the_codes_that_an_agent_exports() {
+    let scratch = Scratch::new("alert-codes").unwrap();
+    let mut spec = AgentSpec::new(&consul_binary(), "server", "dc1");
+    spec.extra_hcl =
+        r#"telemetry { prometheus_retention_time = "1h" disable_hostname = true }"#.to_owned();
+    let agent = Agent::start(&scratch, spec).unwrap();
+    let scrape = agent.request("GET", "/v1/agent/metrics?format=prometheus", "").unwrap().body;
+    let rules = std::fs::read_to_string(root().join("packaging/prometheus/alerts.yml")).unwrap();
+    let label = Regex::new(r#"consul_doctor_findings\{code=~?"([^"]+)"\}"#).unwrap();
+    let values = |text: &str| -> Vec<String> {
+        label.captures_iter(text).map(|found| found[1].to_owned()).collect()
+    };
+    let (codes, selectors) = (values(&scrape), values(&rules));
+    assert!(codes.len() > 10, "{scrape}");
+    let selects =
+        |selector: &str, code: &str| Regex::new(&format!("^({selector})$")).unwrap().is_match(code);
+    for code in &codes {
+        assert!(selectors.iter().any(|it| selects(it, code)), "no alert selects {code}");
+    }
+    for selector in &selectors {
+        assert!(codes.iter().any(|it| selects(selector, it)), "{selector} selects no code");
+    }
 }
 
 #[test]

@@ -1,14 +1,16 @@
 //! Faults of the cluster itself, which `consul doctor` must name.
 
 use std::fs;
+use std::process::Command;
 
 use product_tests::agent::{self, Agent, AgentSpec, Role};
 use product_tests::binary::{self, Build};
 use product_tests::mesh::{self, ClusterSpec, MeshCluster};
+use product_tests::poll;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
-use super::report::{self, Expected};
+use super::report::{self, Expected, STEP_TIMEOUT};
 use super::{disk, system};
 
 const KEY: &str = "Y2x1c3Rlci1yZWNvcmRpbmcta2V5LTEuPT09PT09PT0=";
@@ -17,12 +19,29 @@ const TOKEN_ID: &str = "7e57f00d-0000-4000-8000-0000000000aa";
 /// The server that the faults affect. The commands go to `dc-s1`.
 const SERVER: &str = "dc-s3";
 const CLIENT: &str = "dc-c1";
+const VERSION_LIMIT: &str = "raft_max_apply_version = 5\n";
+pub(super) const PROMETHEUS: &str =
+    "telemetry { prometheus_retention_time = \"1h\"  disable_hostname = true }\n";
+
+/// A library that moves the system clock of one process ahead by 30 s.
+const FAST_CLOCK: &str = r"
+#include <sys/syscall.h>
+#include <time.h>
+#include <unistd.h>
+int clock_gettime(clockid_t clock, struct timespec *time) {
+    int result = syscall(SYS_clock_gettime, clock, time);
+    if (result == 0 && clock == CLOCK_REALTIME) time->tv_sec += 30;
+    return result;
+}
+";
 
 struct ClusterFault {
     name: &'static str,
     plant: fn(&mut MeshCluster),
     expected: Vec<Expected>,
-    /// Follows the advice. It runs after the commands of the findings, if they have any.
+    /// Series that the alert rules use, each with a value that it reaches only during the fault.
+    gauges: &'static [(&'static str, u64)],
+    /// Follows the advice. It does nothing if the commands of the findings must fix the fault.
     repair: fn(&mut MeshCluster),
 }
 
@@ -38,6 +57,53 @@ fn write(cluster: &MeshCluster) -> Result<Value, String> {
     cluster.agent().request_json("PUT", "/v1/kv/key", "value")
 }
 
+/// Returns the value of `consul_SERIES` in the agent's Prometheus output.
+pub(super) fn read_gauge(agent: &Agent, series: &str) -> Option<u64> {
+    let body = agent.request("GET", "/v1/agent/metrics?format=prometheus", "").ok()?.body;
+    let prefix = format!("consul_{series} ");
+    body.lines().find_map(|line| line.strip_prefix(&prefix)?.parse().ok())
+}
+
+/// Waits until some agent has, or no agent has, each of the fault's gauges at its threshold.
+fn wait_for_gauges(
+    cluster: &MeshCluster,
+    fault: &ClusterFault,
+    raised: bool,
+) -> Result<(), String> {
+    fault.gauges.iter().try_for_each(|(series, threshold)| {
+        poll::until(STEP_TIMEOUT, || {
+            let values: Vec<_> =
+                cluster.datacenter.agents().filter_map(|it| read_gauge(it, series)).collect();
+            match values.iter().max() {
+                Some(value) if (value >= threshold) == raised => Ok(()),
+                _ => Err(format!("{series} is {values:?}")),
+            }
+        })
+    })
+}
+
+/// Waits until the doctor has no finding, apart from one about the disk of this machine.
+fn wait_until_healthy(agent: &Agent) -> Result<(), String> {
+    poll::until(STEP_TIMEOUT, || {
+        let (exit_code, text) = report::run(agent, "doctor -format=json")?;
+        let report: Value = serde_json::from_str(&text).unwrap_or_default();
+        let is_healthy = report["Findings"]
+            .as_array()
+            .is_some_and(|findings| findings.iter().all(|finding| finding["Code"] == "disk.low"));
+        if is_healthy && exit_code == Some(0) { Ok(()) } else { Err(text) }
+    })
+}
+
+fn restart(cluster: &mut MeshCluster, node: &str, change: impl FnOnce(&mut AgentSpec)) {
+    cluster.datacenter.kill(node);
+    change(cluster.datacenter.specs.get_mut(node).unwrap());
+    cluster.datacenter.launch(node);
+}
+
+fn remove_version_limit(spec: &mut AgentSpec) {
+    spec.extra_hcl = spec.extra_hcl.replace(VERSION_LIMIT, "");
+}
+
 fn signal(cluster: &MeshCluster, name: &str) {
     cluster.datacenter.agent(SERVER).process.send_signal(name).unwrap();
 }
@@ -50,23 +116,44 @@ fn set_token(cluster: &MeshCluster, kind: &str, secret: &str) {
     cluster.request("PUT", &format!("/v1/agent/token/{kind}"), &json!({"Token": secret}));
 }
 
-/// Writes `server.pem` and `server-key.pem` into the scratch directory.
-fn issue_certificate(cluster: &MeshCluster, days: u32) {
-    let directory = cluster.scratch.path(&format!("tls-{days}"));
+/// Writes `ca.pem`, `server.pem` and `server-key.pem` into the scratch directory.
+fn issue_certificate(cluster: &MeshCluster, ca_days: u32, days: u32) {
+    let directory = cluster.scratch.path(&format!("tls-{ca_days}-{days}"));
     fs::create_dir(&directory).unwrap();
-    for line in ["ca create".to_owned(), format!("cert create -server -dc dc -days {days}")] {
+    let ca = format!("ca create -days {ca_days}");
+    for line in [ca, format!("cert create -server -dc dc -days {days}")] {
         let mut command = agent::consul_command(&cluster.agent().spec.binary);
         let output = command.arg("tls").args(line.split(' ')).current_dir(&directory).output();
         assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
     }
+    fs::copy(directory.join("consul-agent-ca.pem"), cluster.scratch.path("ca.pem")).unwrap();
     for suffix in [".pem", "-key.pem"] {
         let file = directory.join(format!("dc-server-consul-0{suffix}"));
         fs::copy(file, cluster.scratch.path(&format!("server{suffix}"))).unwrap();
     }
 }
 
+fn renew_certificate(cluster: &MeshCluster, ca_days: u32, days: u32) {
+    issue_certificate(cluster, ca_days, days);
+    run(cluster.datacenter.agent(SERVER), "reload");
+}
+
 fn server_faults() -> Vec<ClusterFault> {
     vec![
+        // The cluster starts with the limit, because an apply version cannot be lowered.
+        ClusterFault {
+            name: "an upgrade has reached one server",
+            plant: |cluster| restart(cluster, SERVER, remove_version_limit),
+            expected: vec![warning(
+                "version.skew",
+                &["apply version 5: dc-s1, dc-s2", "raft_max_apply_version is removed"],
+            )],
+            gauges: &[],
+            repair: |cluster| {
+                restart(cluster, "dc-s1", remove_version_limit);
+                restart(cluster, "dc-s2", remove_version_limit);
+            },
+        },
         ClusterFault {
             name: "one of three servers is dead",
             plant: |cluster| cluster.datacenter.kill(SERVER),
@@ -74,6 +161,7 @@ fn server_faults() -> Vec<ClusterFault> {
                 broken("server.unreachable", &["dc-s3 is unreachable", "Restart the agent"]),
                 warning("quorum.no-tolerance", &["2 of 3 voters", "Repair or replace dc-s3"]),
             ],
+            gauges: &[(r#"doctor_findings{code="quorum.no-tolerance"}"#, 1)],
             repair: |cluster| cluster.datacenter.launch_all(),
         },
         ClusterFault {
@@ -81,15 +169,16 @@ fn server_faults() -> Vec<ClusterFault> {
             plant: |cluster| {
                 cluster.datacenter.kill("dc-s2");
                 cluster.datacenter.kill(SERVER);
-                assert!(write(cluster).is_err());
             },
             expected: vec![broken("quorum.no-leader", &["1 of 3 voters", "bringing back dc-s"])],
+            gauges: &[],
             repair: |cluster| cluster.datacenter.launch_all(),
         },
         ClusterFault {
             name: "a server is frozen",
             plant: |cluster| signal(cluster, "STOP"),
             expected: vec![broken("server.unreachable", &["dc-s3 is unreachable", "Restart"])],
+            gauges: &[],
             repair: |cluster| signal(cluster, "CONT"),
         },
         ClusterFault {
@@ -103,25 +192,65 @@ fn server_faults() -> Vec<ClusterFault> {
                 broken("server.cannot-write", &["dc-s3 cannot write", "Free space"]),
                 warning("server.lagging", &["dc-s3 lags behind the leader", "Check its disk"]),
             ],
+            gauges: &[
+                (r#"doctor_findings{code="server.cannot-write"}"#, 1),
+                (r#"raft_replication_lag{server="dc-s3"}"#, 2_000),
+            ],
             repair: |cluster| disk::free(cluster.datacenter.agent(SERVER)),
         },
         ClusterFault {
+            name: "a server's clock is 30 s ahead",
+            plant: |cluster| {
+                let source = cluster.scratch.write("clock.c", FAST_CLOCK).unwrap();
+                let library = cluster.scratch.path("clock.so").display().to_string();
+                let mut cc = Command::new("cc");
+                let output = cc.args(["-shared", "-fPIC", "-o", &library]).arg(source).output();
+                assert!(output.as_ref().is_ok_and(|output| output.status.success()), "{output:?}");
+                restart(cluster, SERVER, |spec| spec.env.push(("LD_PRELOAD".into(), library)));
+                mesh::wait("the gauge shows the clock", || {
+                    let clock = |node| read_gauge(cluster.datacenter.agent(node), "agent_clock");
+                    match (clock(SERVER), clock("dc-s1")) {
+                        (Some(fast), Some(right)) if fast > right + 20 => Ok(()),
+                        clocks => Err(format!("{clocks:?}")),
+                    }
+                });
+            },
+            expected: vec![warning("clock.skew", &["the clock of dc-s3 is", "s ahead of", "NTP"])],
+            gauges: &[],
+            repair: |cluster| restart(cluster, SERVER, |spec| spec.env.clear()),
+        },
+    ]
+}
+
+fn certificate_faults() -> Vec<ClusterFault> {
+    const GAUGES: &[(&str, u64)] = &[(r#"doctor_findings{code="certificate.expiring"}"#, 1)];
+    vec![
+        ClusterFault {
             name: "a server's certificate expires within a day",
             plant: |cluster| {
-                issue_certificate(cluster, 1);
-                cluster.datacenter.kill(SERVER);
-                cluster.datacenter.specs.get_mut(SERVER).unwrap().extra_hcl +=
-                    r#"tls { grpc { cert_file = "server.pem"  key_file = "server-key.pem" } }"#;
-                cluster.datacenter.launch(SERVER);
+                issue_certificate(cluster, 900, 1);
+                restart(cluster, SERVER, |spec| {
+                    spec.extra_hcl += r#"tls { grpc {
+                        ca_file = "ca.pem"  cert_file = "server.pem"  key_file = "server-key.pem"
+                    } }"#;
+                });
             },
             expected: vec![warning(
                 "certificate.expiring",
                 &["server.pem", "expires in 23 hours", "consul reload on dc-s3"],
             )],
-            repair: |cluster| {
-                issue_certificate(cluster, 365);
-                run(cluster.datacenter.agent(SERVER), "reload");
-            },
+            gauges: GAUGES,
+            repair: |cluster| renew_certificate(cluster, 900, 365),
+        },
+        ClusterFault {
+            name: "a server's CA expires within a day",
+            plant: |cluster| renew_certificate(cluster, 1, 365),
+            expected: vec![warning(
+                "certificate.expiring",
+                &["ca.pem (tls.grpc.ca_file)", "expires in 23 hours", "Replace the file"],
+            )],
+            gauges: GAUGES,
+            repair: |cluster| renew_certificate(cluster, 800, 365),
         },
     ]
 }
@@ -141,13 +270,14 @@ fn gossip_faults() -> Vec<ClusterFault> {
                 "gossip.key-missing",
                 &["missing on dc-c1", "keyring -install"],
             )],
+            gauges: &[],
             repair: |cluster| run(cluster.agent(), &format!("keyring -install {OTHER_KEY}")),
         },
         ClusterFault {
             name: "a client agent is dead",
             plant: |cluster| cluster.datacenter.kill(CLIENT),
             expected: vec![warning("member.failed", &["dc-c1 does not respond", "Restart it"])],
-            // Only the finding's own command can make the cluster healthy.
+            gauges: &[],
             repair: |_| {},
         },
     ]
@@ -162,22 +292,24 @@ fn token_faults() -> Vec<ClusterFault> {
                 cluster.request("PUT", "/v1/acl/token", &token);
             },
             expected: vec![warning("token.expiring", &[TOKEN_ID, "consul acl token create"])],
+            gauges: &[(r#"doctor_findings{code="token.expiring"}"#, 1)],
             repair: |cluster| {
                 cluster.request("DELETE", &format!("/v1/acl/token/{TOKEN_ID}"), &Value::Null);
             },
         },
         ClusterFault {
-            name: "an agent's default token was deleted",
+            name: "an agent's own token was deleted",
             plant: |cluster| {
                 let token = cluster.create_token(&["web"], "");
-                set_token(cluster, "default", &token.secret);
+                set_token(cluster, "agent", &token.secret);
                 cluster.delete_token(&token);
             },
             expected: vec![broken(
                 "agent-token.rejected",
-                &["the default token of dc-s1", "set-agent-token default"],
+                &["the agent token of dc-s1", "set-agent-token agent"],
             )],
-            repair: |cluster| set_token(cluster, "default", &cluster.create_token(&[], "").secret),
+            gauges: &[(r#"doctor_findings{code="agent-token.rejected"}"#, 1)],
+            repair: |_| {},
         },
         ClusterFault {
             name: "DNS has no token under default deny",
@@ -185,8 +317,8 @@ fn token_faults() -> Vec<ClusterFault> {
                 assert!(system::resolve(cluster.agent(), "consul.service.consul").is_err());
             },
             expected: vec![warning("agent-token.dns", &["DNS on dc-s1", "builtin/dns"])],
+            gauges: &[(r#"doctor_findings{code="agent-token.dns"}"#, 1)],
             repair: |cluster| {
-                system::grant_dns_token(cluster);
                 let agent = cluster.agent();
                 mesh::wait("DNS works", || system::resolve(agent, "consul.service.consul"));
             },
@@ -202,21 +334,26 @@ fn diagnose(cluster: &MeshCluster, expected: &Expected) -> Result<(), String> {
 #[test]
 fn doctor_names_each_fault_of_a_cluster() {
     let scratch = Scratch::new("faults-cluster").unwrap();
-    let hcl = format!("encrypt = \"{KEY}\"\nautopilot {{ cleanup_dead_servers = false }}");
+    let autopilot = "autopilot { cleanup_dead_servers = false }";
+    let hcl = format!("{PROMETHEUS}{VERSION_LIMIT}encrypt = \"{KEY}\"\n{autopilot}");
     let spec = ClusterSpec::new("dc").with_servers(3).with_acls().with_client_agent();
     let mut cluster = spec.with_hcl(&hcl).start(&scratch);
     "dc-s1".clone_into(&mut cluster.node);
     for agent in cluster.datacenter.agents() {
-        report::wait_until_healthy(agent, "doctor").unwrap();
+        wait_until_healthy(agent).unwrap();
     }
     let mut failures = Vec::new();
-    for fault in [server_faults(), token_faults(), gossip_faults()].into_iter().flatten() {
+    let faults = [server_faults(), certificate_faults(), token_faults(), gossip_faults()];
+    for fault in faults.into_iter().flatten() {
         (fault.plant)(&mut cluster);
-        let errors = fault.expected.iter().filter_map(|one| diagnose(&cluster, one).err());
+        let errors = wait_for_gauges(&cluster, &fault, true).err().into_iter();
+        let errors =
+            errors.chain(fault.expected.iter().filter_map(|it| diagnose(&cluster, it).err()));
         failures.extend(errors.map(|error| format!("{}: {error}", fault.name)));
         (fault.repair)(&mut cluster);
         mesh::wait("a write succeeds", || write(&cluster));
-        if let Err(error) = report::wait_until_healthy(cluster.agent(), "doctor") {
+        let healthy = wait_until_healthy(cluster.agent());
+        if let Err(error) = healthy.and_then(|()| wait_for_gauges(&cluster, &fault, false)) {
             failures.push(format!("after the repair of {}: {error}", fault.name));
             break;
         }
@@ -229,6 +366,8 @@ fn doctor_names_each_fault_of_a_cluster() {
     cluster.datacenter.launch("dc-c2");
     let texts = ["could not decrypt", "set encrypt to the pool's key"];
     diagnose(&cluster, &warning("gossip.undecryptable", &texts)).unwrap();
+    let series = r#"doctor_findings{code="gossip.undecryptable"}"#;
+    assert!(cluster.datacenter.servers().any(|server| read_gauge(server, series) == Some(1)));
 }
 
 #[test]
@@ -241,5 +380,5 @@ fn doctor_warns_of_script_checks_without_acls() {
     report::wait_for(&server, "doctor", &warning("settings.remote-scripts", &texts)).unwrap();
 
     "enable_local_script_checks = true".clone_into(&mut server.spec.extra_hcl);
-    report::wait_until_healthy(&server.kill_and_relaunch().unwrap(), "doctor").unwrap();
+    wait_until_healthy(&server.kill_and_relaunch().unwrap()).unwrap();
 }

@@ -7,6 +7,7 @@ use product_tests::namespace::{self, shell};
 use product_tests::scratch::Scratch;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
+use super::cluster::{PROMETHEUS, read_gauge};
 use super::report::{self, Expected};
 
 /// Restarts a server so that it ignores SIGXFSZ, which a real full disk would not send.
@@ -37,12 +38,13 @@ fn limit_file_size(server: &Agent, bytes: Option<u64>) {
 
 #[test]
 fn doctor_warns_of_a_disk_that_is_99_percent_full() {
-    namespace::isolate(|| {
+    namespace::isolate_unprivileged(|| {
         let scratch = Scratch::new("faults-disk").unwrap();
         let data_dir = scratch.path("server-data");
         let quoted = format!("'{}'", data_dir.display());
         shell(&format!("mkdir {quoted}; mount -t tmpfs -o size=200m,mode=700 tmpfs {quoted}"));
-        let spec = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "server", "dc1");
+        let mut spec = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "server", "dc1");
+        PROMETHEUS.clone_into(&mut spec.extra_hcl);
         let server = Agent::start(&scratch, spec).unwrap();
         report::wait_until_healthy(&server, "doctor").unwrap();
 
@@ -51,6 +53,7 @@ fn doctor_warns_of_a_disk_that_is_99_percent_full() {
         shell(&format!("head -c {filler} /dev/zero > {quoted}/filler"));
         let texts = ["the disk of server is almost full", "Free space"];
         report::wait_for(&server, "doctor", &Expected::new("warning", "disk.low", &texts)).unwrap();
+        assert_eq!(read_gauge(&server, r#"doctor_findings{code="disk.low"}"#), Some(1));
 
         shell(&format!("rm {quoted}/filler"));
         report::wait_until_healthy(&server, "doctor").unwrap();
