@@ -8,11 +8,10 @@ use super::{
     target::{Nearby, Target},
     trail::Verdict,
 };
-use crate::report::{Finding, Status};
-
-/// The secret passes through a pipe, so that it appears in no command line.
-const SET_TOKEN: &str = "consul acl token create -description=DNS -templated-policy=builtin/dns \
-    | awk '$1 == \"SecretID:\" { print $2 }' | consul acl set-agent-token dns -";
+use crate::{
+    cluster::tokens::{DNS_FLAGS, replacement_command},
+    report::{Finding, Status},
+};
 
 /// The access of an agent's DNS token to the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,7 +48,7 @@ pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) 
         .detail("DNS uses acl.tokens.dns, or else the default or the anonymous token.")
         .detail("Run the command on that node. It lets DNS clients look up every service and node.")
         .detail("Set acl.tokens.dns or acl.enable_token_persistence to keep it across restarts.")
-        .command(SET_TOKEN)
+        .command(replacement_command("dns", DNS_FLAGS))
 }
 
 /// Returns the addresses that DNS answers with, for the instances that have a port.

@@ -246,7 +246,7 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
 /// Adds the command that sets a new agent token, for the kinds that have standard permissions.
 fn offer_token(finding: Finding, node: &NodeFacts, kind: &str) -> Finding {
     let flags = match kind {
-        "dns" => "-description=DNS -templated-policy=builtin/dns".to_owned(),
+        "dns" => tokens::DNS_FLAGS.to_owned(),
         "agent" => {
             let identity = quoted(&format!("{}:{}", node.name, node.datacenter));
             format!("-description=Agent -node-identity={identity}")

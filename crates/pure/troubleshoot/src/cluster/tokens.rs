@@ -7,6 +7,9 @@ use crate::report::Finding;
 
 pub const EXPIRING: &str = "token.expiring";
 
+/// Flags of `consul acl token create` for a DNS token.
+pub(crate) const DNS_FLAGS: &str = "-description=DNS -templated-policy=builtin/dns";
+
 /// Remaining lifetime below which a token is reported.
 const WARNING_SECONDS: u64 = 7 * 86_400;
 
