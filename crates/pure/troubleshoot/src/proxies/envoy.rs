@@ -67,7 +67,7 @@ pub fn certificates(certs: &Value, now: &str) -> Finding {
     Finding::ok("certificate", "Certificates are valid")
 }
 
-/// Returns `true` if `/certs` has a leaf certificate that expires at this time, in RFC 3339 and UTC.
+/// Returns `true` if `/certs` has a leaf certificate that expires at this RFC 3339 time in UTC.
 pub fn has_leaf(certs: &Value, valid_before: &str) -> bool {
     let mut leaves = items(&certs["certificates"]).flat_map(|one| items(&one["cert_chain"]));
     leaves.any(|leaf| leaf["expiration_time"] == valid_before)

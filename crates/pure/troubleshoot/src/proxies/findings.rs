@@ -49,7 +49,7 @@ pub(super) fn judge(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     let is_new = |warning: &&String| status.problem.as_ref() != Some(*warning);
     let warnings: Vec<String> = status.warnings.iter().filter(is_new).cloned().collect();
     if !warnings.is_empty() {
-        let summary = format!("{} ignores some of its settings", facts.subject);
+        let summary = format!("{} has settings that do not take effect", facts.subject);
         let finding = Finding::warning("proxy.unsupported", summary);
         findings.push(Finding { details: warnings, ..finding });
     }
@@ -79,8 +79,8 @@ fn silence(facts: &Facts<'_>) -> Finding {
         Some(Silence::NotReported) | None => (
             "proxy.unreported",
             "no agent has reported it",
-            "Only an agent on that node reports it, and its agent token needs node:write. After all \
-             servers have restarted, reports arrive within a minute.",
+            "Only an agent on that node reports it, and its agent token needs node:write. After \
+             all servers have restarted, reports arrive within a minute.",
         ),
     };
     let summary = format!("the status of {} is unknown: {cause}", facts.subject);
@@ -94,6 +94,13 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let Facts { subject, start_arguments, .. } = facts;
     let program = if status.is_built_in() { "proxy" } else { "envoy" };
     let start = format!("Start it on that node: consul connect {program} {start_arguments}");
+    let options = match status.is_built_in() {
+        true => "With ACLs, add -token-file: the token needs service:write on its service.",
+        false => {
+            "Add -grpc-addr unless the agent's gRPC port is 8502. With ACLs, add -token-file: the \
+             token needs service:write on its service."
+        }
+    };
     let severity = if status.problem_is_critical { Status::Broken } else { Status::Warning };
     let new =
         |status, code: &str, text: &str| Finding::new(status, code, format!("{subject} {text}"));
@@ -108,12 +115,14 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
         ConfigState::NeverConnected => {
             new(Status::Broken, "proxy.never-connected", "has never connected to its agent")
                 .detail(start)
-                .detail("If it runs, see its log: its token needs service:write on its service.")
+                .detail(options)
+                .detail("If it runs already, see its log.")
         }
         ConfigState::Disconnected => {
             new(Status::Broken, "proxy.disconnected", "is disconnected from its agent")
                 .detail("It has stopped, or runs without updates.")
                 .detail(start)
+                .detail(options)
         }
         ConfigState::Denied => new(Status::Broken, "proxy.token-rejected", "has a rejected token"),
         // The built-in proxy rejects only a listener that it cannot open, which has no check.

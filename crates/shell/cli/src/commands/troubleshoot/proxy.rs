@@ -94,11 +94,15 @@ async fn check_envoy(
         Err(reason) => Err(reason),
     };
     // Each node may have a proxy with this ID, and the admin interface may be another node's.
-    let status = status.and_then(|status| match status.leaf {
-        Some(leaf) if !envoy::has_leaf(&certificates, &leaf.valid_before.to_string()) => Err(format!(
-            "this Envoy lacks the certificate that was sent to {id}; set -http-addr to Envoy's agent"
-        )),
-        _ => Ok(status),
+    let status = status.and_then(|status| {
+        let expiry = status.leaf.map(|leaf| leaf.valid_before.to_string());
+        match expiry.is_none_or(|expiry| envoy::has_leaf(&certificates, &expiry)) {
+            true => Ok(status),
+            false => Err(format!(
+                "This Envoy lacks the certificate that the agent sent to {id}. Set -http-addr to \
+                 the agent of this Envoy"
+            )),
+        }
     });
     let mut findings = vec![envoy::certificates(&certificates, &now().to_string())];
     findings.push(rejections(envoy::total(&stats, REJECTIONS), status.as_ref().ok()));
