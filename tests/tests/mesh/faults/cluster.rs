@@ -328,7 +328,7 @@ fn token_faults() -> Vec<ClusterFault> {
 
 fn diagnose(cluster: &MeshCluster, expected: &Expected) -> Result<(), String> {
     let finding = report::wait_for(cluster.agent(), "doctor", expected)?;
-    report::apply_remedy(cluster.agent(), &finding)
+    report::apply_remedy(cluster.agent(), &finding).map(drop)
 }
 
 #[test]
