@@ -277,15 +277,14 @@ pageTest(first, "only the visible lines are highlighted, exactly where the field
   await valueField(page).evaluate((field) => field.scrollTo(field.scrollWidth, field.scrollHeight));
   const widest = page.locator('[data-token="string"]');
   await expect(widest).isVisible();
-  // The token ends the widest line, which follows 1,000 others.
-  const offsets = await widest.evaluate((token) => {
+  // Each half of the copy's last character must lie over the same half in the field.
+  const textAfterCaret = await widest.evaluate((token) => {
+    const { right, top, bottom } = token.getBoundingClientRect();
     const field = /** @type {HTMLTextAreaElement} */ (document.querySelector("#value"));
-    const [box, { right, top, bottom }, style] = [field.getBoundingClientRect(), token.getBoundingClientRect(), getComputedStyle(field)];
-    const lineEnd = box.left + field.clientLeft + field.scrollWidth - field.scrollLeft - parseFloat(style.paddingRight);
-    const lineMiddle = box.top + field.clientTop + parseFloat(style.paddingTop) + 1000.5 * parseFloat(style.lineHeight) - field.scrollTop;
-    return [right - lineEnd, (top + bottom) / 2 - lineMiddle];
+    const textAfter = (/** @type {number} */ x, /** @type {number} */ y) => field.value.slice(document.caretPositionFromPoint(x, y)?.offset).slice(0, 9);
+    return [textAfter(right - 2, top + 1), textAfter(right - 6, bottom - 1)];
   });
-  assert.ok(offsets.every((pixels) => Math.abs(pixels) < 1.5), `${offsets}`);
+  assert.deepEqual(textAfterCaret, ["\n}", '"\n}']);
   assert.match(await page.locator(".line-numbers").innerText(), /\n1001\n1002$/);
   const [editor, listing] = [await page.locator("#editor").boundingBox(), await page.locator("#listing").boundingBox()];
   assert.ok(editor && listing && editor.y < listing.y, "the editor comes first at 360 px");
@@ -294,7 +293,7 @@ pageTest(first, "only the visible lines are highlighted, exactly where the field
 
 pageTest(aclCluster, "saving a token or a policy does not undo a concurrent change", async (page) => {
   const policy = await aclCluster.request("PUT", "/v1/acl/policy", { Name: "revoked", Rules: 'operator = "write"' });
-  const kept = { Local: true, ServiceIdentities: [{ ServiceName: "shop", Datacenters: ["dc3"] }] };
+  const kept = { Local: true, NodeIdentities: [{ NodeName: "shop", Datacenter: "other" }] };
   const token = await aclCluster.request("PUT", "/v1/acl/token", { ...kept, Policies: [{ ID: policy.ID }], ExpirationTTL: "1h" });
   const tokenPath = `/v1/acl/token/${token.AccessorID}`;
   await visit(page, aclCluster.page(`acls/tokens/${token.AccessorID}`));
@@ -304,8 +303,8 @@ pageTest(aclCluster, "saving a token or a policy does not undo a concurrent chan
   await expect(page.getByText("This was modified after you opened it.")).isVisible();
   await click(page, "Save");
   await expect(page.getByText("Saved the token")).isVisible();
-  const { Description, Policies, Local, ServiceIdentities, ExpirationTime } = await aclCluster.request("GET", tokenPath);
-  assert.deepEqual([Description, Policies ?? [], { Local, ServiceIdentities }, ExpirationTime], ["renamed", [], kept, token.ExpirationTime]);
+  const { Description, Policies, Local, NodeIdentities, ExpirationTime } = await aclCluster.request("GET", tokenPath);
+  assert.deepEqual([Description, Policies ?? [], { Local, NodeIdentities }, ExpirationTime], ["renamed", [], kept, token.ExpirationTime]);
 
   const policyPath = `/v1/acl/policy/${policy.ID}`;
   await visit(page, aclCluster.page(`acls/policies/${policy.ID}`));
