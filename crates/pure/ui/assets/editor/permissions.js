@@ -11,7 +11,7 @@ import { part } from "./host.js";
 const PATH_TYPES = ["PathPrefix", "PathExact", "PathRegex"];
 const MATCHERS = ["Exact", "Prefix", "Suffix", "Contains", "Regex", "Present"];
 /** Number of permissions whose fields are built in one task. */
-const BATCH_SIZE = 5;
+const BATCH_SIZE = 3;
 
 /** @type {WeakMap<Element, Json>} */
 const originals = new WeakMap();

@@ -110,6 +110,9 @@ export function setStatus(word) {
 
 // ---- Loading pages
 
+/** Path and query of the content on display. */
+let fetchedPath = location.pathname + location.search;
+
 /** Fetches the current URL. Returns null if the user navigated away in the meantime. */
 async function fetchPage() {
   const requestedUrl = location.href;
@@ -117,6 +120,7 @@ async function fetchPage() {
   const page = parseHtml(await response.text());
   if (location.href !== requestedUrl) return null;
   if (!find(".shell", page)) throw new Error(`${response.status}`);
+  fetchedPath = location.pathname + location.search;
   // The server rejected the token, and the fetched page shows a notice about it.
   if (page.body.dataset.visitor === "former") clearToken();
   return page;
@@ -197,7 +201,7 @@ export async function navigate(next, { replaceHistory = false } = {}) {
 
 addEventListener("popstate", () => {
   // Navigating to an anchor on the same page also fires `popstate`.
-  if (!location.hash) loadPage().catch(() => setStatus("As of"));
+  if (!location.hash || location.pathname + location.search !== fetchedPath) loadPage().catch(() => setStatus("As of"));
 });
 
 /** Loads the editors' script, which is a separate asset, if a form needs it. */

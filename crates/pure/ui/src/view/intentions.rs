@@ -127,7 +127,7 @@ impl<'a> View<'a> {
             rows: rules.into_iter().map(|rule| row(context, rule)).collect(),
             create: Button::link(
                 "Create intention",
-                context.href("intentions#new"),
+                context.href("intentions#caller"),
                 context.missing_permission(UiAction::WriteIntentions),
             ),
             save: Button::submit(

@@ -53,6 +53,7 @@ struct Row {
     node: String,
     node_url: String,
     ttl: String,
+    lock_delay: String,
     behavior: &'static str,
     checks: String,
     /// Text and URL of each link to a lock. The URL is empty if a browser cannot request it.
@@ -135,6 +136,7 @@ impl Row {
             node: session.node.to_string(),
             node_url: context.node_url("", &session.node),
             ttl: if session.ttl().is_some() { &*session.ttl } else { "None" }.to_owned(),
+            lock_delay: GoDuration::from_std(session.lock_delay()).to_string(),
             behavior: match session.behavior {
                 Behavior::Release => "Release locks",
                 Behavior::Delete => "Delete keys",
