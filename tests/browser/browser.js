@@ -10,6 +10,8 @@ import { TIMEOUT_MS } from "./cluster.js";
 
 const browser = await chromium.launch({ executablePath: process.env.CHROMIUM });
 export const close = () => browser.close();
+/** Closes all pages, which would otherwise keep polling and updating. */
+export const closePages = () => Promise.all(browser.contexts().map((context) => context.close()));
 
 /** Errors recorded from all pages. @type {string[]} */
 const pageErrors = [];
@@ -44,5 +46,5 @@ export async function open({ width = 1440, height = 900, dark = false, script = 
 
 /** Asserts that no page threw an error, violated its CSP or contacted another origin. */
 export function assertNoPageErrors() {
-  assert.deepEqual(pageErrors, []);
+  assert.deepEqual(pageErrors.splice(0), []);
 }

@@ -1,19 +1,23 @@
-//! The UI's budgets with 2,000 services, 10,000 keys and 50 peers. Sizes are asserted. Times are
-//! printed next to their budgets, because they depend on the machine.
+//! Measures the UI's budgets with 2,000 services, 10,000 keys and 50 connected peers. Run it with
+//! `cargo xtask browser scale`. Sizes are asserted. Times are printed next to their budgets,
+//! because they depend on the machine.
 
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { after, afterEach, test } from "node:test";
 
-import { assertNoPageErrors, open } from "./browser.js";
+import { assertNoPageErrors, close, closePages, open } from "./browser.js";
 import { first, second } from "./cluster.js";
 import { expect } from "./expect.js";
-import { exportTo } from "./pages.js";
-import { waitForReports } from "./steps.js";
+import { exportTo, seedClusters } from "./pages.js";
+import { loadWithinBudget, MAX_FIRST_LOAD_BYTES } from "./transfer.js";
 
 /** @typedef {import("./browser.js").Page} Page */
 
-const [SERVICES, KEYS, PEERS] = [2000, 10_000, 50];
-const BUDGET = { firstLoadBytes: 100_000, taskMs: 50, peerChangeMs: 300 };
+afterEach(closePages);
+after(close);
+
+const [SERVICES, SIDECARS, KEYS, PEERS] = [2000, 200, 10_000, 50];
+const BUDGET = { taskMs: 50, peerChangeMs: 300 };
 /** Maximum number of operations in a transaction. */
 const BATCH = 128;
 
@@ -21,11 +25,13 @@ const MEASURED_PAGES = [
   "overview",
   "services",
   "services?page=7",
+  "services/svc-0000/topology",
   "nodes",
   "peers",
   "peers/cluster-02",
   "peers/cluster-02/export",
   "topology",
+  "proxies",
   "intentions",
   "call",
   "kv/bulk/",
@@ -40,55 +46,75 @@ const MEASURED_PAGES = [
  */
 const numbered = (length, create) => Array.from({ length }, (_, index) => create(String(index).padStart(4, "0"), index));
 
-/** Adds the services, keys and pending peerings to the first cluster. */
+/** Each peer is a partition of the second cluster that exports one service. @param {string} name */
+async function addPeer(name) {
+  await second.request("PUT", "/v1/partition", { Name: name });
+  const { PeeringToken } = await first.request("POST", "/v1/peering/token", { PeerName: name });
+  await second.request("POST", `/v1/peering/establish?partition=${name}`, { PeerName: first.name, PeeringToken });
+  await second.request("PUT", `/v1/catalog/register?partition=${name}`, { Node: name, Address: "127.0.0.1", Service: { Service: "shop", Port: 8080 } });
+  const Services = [{ Name: "shop", Consumers: [{ Peer: first.name }] }];
+  await second.request("PUT", `/v1/config?partition=${name}`, { Kind: "exported-services", Name: name, Services });
+}
+
 async function seed() {
+  await seedClusters();
+  for (const name of numbered(PEERS - 1, (number) => `peer-${number}`)) await addPeer(name);
   const nodes = numbered(100, (number, index) => ({ Node: { Verb: "set", Node: { Node: `bulk-${number}`, Address: `127.0.1.${index + 1}` } } }));
-  const services = numbered(SERVICES, (number, index) => ({
-    Service: { Verb: "set", Node: nodes[index % nodes.length].Node.Node.Node, Service: { ID: `svc-${number}`, Service: `svc-${number}`, Port: 8080 } },
-  }));
+  const onNode = (/** @type {number} */ index, /** @type {object} */ Service) => ({ Service: { Verb: "set", Node: nodes[index % nodes.length].Node.Node.Node, Service } });
+  const services = numbered(SERVICES, (number, index) => onNode(index, { ID: `svc-${number}`, Service: `svc-${number}`, Port: 8080 }));
+  const sidecars = numbered(SIDECARS, (number, index) => {
+    const DestinationPeer = `peer-${String(index % (PEERS - 1)).padStart(4, "0")}`;
+    const Upstreams = [{ DestinationName: "svc-0000", LocalBindPort: 9191 }, { DestinationName: "shop", DestinationPeer, LocalBindPort: 9192 }];
+    const Proxy = { DestinationServiceName: `svc-${number}`, DestinationServiceID: `svc-${number}`, Upstreams };
+    return onNode(index, { ID: `proxy-${number}`, Service: `proxy-${number}`, Kind: "connect-proxy", Port: 8081, Proxy });
+  });
   const keys = numbered(KEYS, (number) => ({ KV: { Verb: "set", Key: `bulk/key-${number}`, Value: btoa(number) } }));
-  const operations = [...nodes, ...services, ...keys];
+  const operations = [...nodes, ...services, ...sidecars, ...keys];
   for (let start = 0; start < operations.length; start += BATCH) await first.request("PUT", "/v1/txn", operations.slice(start, start + BATCH));
-  for (const PeerName of numbered(PEERS - 1, (number) => `peer-${number}`)) await first.request("POST", "/v1/peering/token", { PeerName });
+  await first.waitFor("/v1/peerings", (peers) => peers.filter((/** @type {any} */ peer) => peer.State === "ACTIVE").length === PEERS);
 }
 
 /**
- * Opens a page with an empty cache that records its long tasks.
- * @param {string} path
- * @param {number} [width]
+ * Runs `action`, and describes the longest task of the page's main thread. Its CPU time excludes
+ * the time for which other processes kept the thread waiting.
+ * @param {Page} page
+ * @param {() => Promise<unknown>} action
  */
-async function openMeasured(path, width) {
-  const page = await open({ width });
-  await page.addInitScript(() => {
-    const record = Object.assign(window, { longestTask: 0 });
-    new PerformanceObserver((list) => {
-      for (const { duration } of list.getEntries()) record.longestTask = Math.max(record.longestTask, duration);
-    }).observe({ type: "longtask", buffered: true });
-  });
-  await page.goto(first.page(path));
-  await waitForReports(page);
-  return page;
-}
-
-/** Formats the longest task so far. Browsers report only tasks over 50 ms. @param {Page} page */
-async function longestTask(page) {
-  const longest = await page.evaluate(() => Math.round(/** @type {any} */ (window).longestTask));
-  return longest ? `${longest} ms, over the budget of ${BUDGET.taskMs} ms` : `within ${BUDGET.taskMs} ms`;
+async function longestTask(page, action) {
+  const browser = page.context().browser();
+  assert(browser);
+  await browser.startTracing(page, { categories: ["disabled-by-default-devtools.timeline"] });
+  /** @type {Buffer} */
+  let trace;
+  try {
+    await action();
+  } finally {
+    trace = await browser.stopTracing();
+  }
+  /** @type {{ name: string, pid: number, tid: number, dur?: number, tdur?: number, args: { name?: string } }[]} */
+  const events = JSON.parse(trace.toString()).traceEvents;
+  const mainThreads = new Set(events.filter(({ args }) => args?.name === "CrRendererMain").map(({ pid, tid }) => `${pid} ${tid}`));
+  const tasks = events.filter(({ name, pid, tid }) => name === "RunTask" && mainThreads.has(`${pid} ${tid}`));
+  assert(tasks.length > 0, "the trace has no tasks");
+  const longest = (/** @type {"dur" | "tdur"} */ field) => Math.round(tasks.reduce((most, task) => Math.max(most, task[field] ?? 0), 0) / 1000);
+  return `longest task ${longest("dur")} ms (CPU ${longest("tdur")} ms)`;
 }
 
 test("large lists are paginated and load within the size budget", async () => {
   await seed();
+  console.log(`Budgets: ${MAX_FIRST_LOAD_BYTES} bytes, ${BUDGET.taskMs} ms for a task, ${BUDGET.peerChangeMs} ms for a change at the peer`);
+  const page = await open();
+  // The first page of a new browser also loads its fonts.
+  await page.goto(first.page("settings"));
   for (const path of MEASURED_PAGES) {
-    const page = await openMeasured(path);
-    const bytes = await page.evaluate(() => {
-      const loaded = /** @type {PerformanceResourceTiming[]} */ ([...performance.getEntriesByType("navigation"), ...performance.getEntriesByType("resource")]);
-      return loaded.filter((entry) => entry.initiatorType !== "fetch").reduce((sum, entry) => sum + entry.encodedBodySize, 0);
-    });
-    console.log(`${path}: ${bytes} bytes, longest task ${await longestTask(page)}`);
-    assert(bytes > 0 && bytes <= BUDGET.firstLoadBytes, `${path}: ${bytes} bytes`);
+    const bytes = await loadWithinBudget(page, first.page(path));
     const rows = await page.locator("#list tbody tr").count();
     assert(rows <= 100, `${path}: ${rows} rows`);
-    await page.context().close();
+    const task = await longestTask(page, async () => {
+      await page.reload();
+      await page.waitForFunction(() => document.querySelector("#fresh[data-tone=ok]") && !document.querySelector("[aria-busy]"));
+    });
+    console.log(`${path}: ${bytes} bytes, ${task}`);
   }
   assertNoPageErrors();
 });
@@ -99,37 +125,52 @@ test("page links and the export button stay in view at 360 px", async () => {
     const isInView = await control.evaluate((element) => element.getBoundingClientRect().bottom <= innerHeight);
     assert(isInView, `${control} is below the window`);
   };
-  const page = await openMeasured("services?filter=svc-", 360);
+  const page = await open({ width: 360 });
+  await page.goto(first.page("services?filter=svc-"));
   await assertInView(page.getByRole("link", { name: "Next" }));
   await page.getByRole("link", { name: "Next" }).click();
   await expect(page.getByText(`101–200 of ${SERVICES}`)).isVisible();
 
-  await page.goto(first.page("peers/peer-0000/export"));
+  await page.goto(first.page("peers/cluster-02/export"));
   const save = page.getByRole("button", { name: "Export services" });
   await assertInView(save);
-  await page.getByRole("button", { name: "Next" }).click();
-  await page.getByRole("checkbox", { name: "svc-0150" }).check();
-  await page.getByLabel("Search services").fill("svc-1999");
-  await page.getByRole("checkbox", { name: "svc-1999" }).check();
-  console.log(`export form: longest task ${await longestTask(page)}`);
+  // Locators by role would be the longest tasks.
+  const choice = (/** @type {string} */ name) => page.locator(`input[value*='"${name}"']`);
+  const task = await longestTask(page, async () => {
+    await page.locator("[data-step='1']").click();
+    await choice("svc-0150").check();
+    await page.locator("[data-filter]").fill("svc-1999");
+    await choice("svc-1999").check();
+  });
+  console.log(`paging, searching and choosing in the export form: ${task}`);
   await save.click();
   for (const name of ["svc-0150", "svc-1999"]) await expect(page.getByRole("rowheader", { name })).isVisible();
   assertNoPageErrors();
 });
 
-test("a change at the peer appears in the list of 2,000 services", async () => {
+test("a change at the peer appears in an open page", async () => {
   await second.register("probe", 9040);
   await exportTo(second, first, ["probe"]);
   await first.waitFor("/v1/health/service/probe?peer=cluster-02", (rows) => rows.length === 1);
-  const page = await openMeasured("services?sort=name");
-  const latencies = [];
-  for (const [verb, label] of /** @type {const} */ ([["warn", "Warning"], ["pass", "Passing"], ["fail", "Critical"], ["pass", "Passing"]])) {
-    const seen = page.waitForFunction((label) => document.querySelector("tr[id$=-probe]")?.textContent?.includes(label), label, { polling: "raf" });
-    const start = performance.now();
-    await second.report("probe", verb);
-    await seen;
-    latencies.push(Math.round(performance.now() - start));
+  const page = await open();
+  for (const [path, selector] of [["services?sort=name", "tr[id$=-probe]"], ["../:cluster-02/dc1/services/probe", "main .head"]]) {
+    await page.goto(first.page(path));
+    await page.locator("#fresh[data-tone=ok]").waitFor();
+    /** @type {number[]} */
+    const latencies = [];
+    const task = await longestTask(page, async () => {
+      for (let round = 0; round < 10; round += 1) {
+        const [verb, label] = /** @type {const} */ ([["fail", "Critical"], ["pass", "Passing"]])[round % 2];
+        // Updates are batched within 100 ms of the previous one; the budget is for a single change.
+        await page.waitForTimeout(500);
+        const seen = page.waitForFunction(([selector, label]) => document.querySelector(selector)?.textContent?.includes(label) && Date.now(), [selector, label]);
+        const start = Date.now();
+        await second.report("probe", verb);
+        latencies.push(Number(await (await seen).jsonValue()) - start);
+      }
+    });
+    latencies.sort((one, other) => one - other);
+    console.log(`${path}: change at the peer seen after ${latencies[5]} ms (median of 10; at most ${latencies[9]} ms), ${task}`);
   }
-  console.log(`seen after ${latencies.join(", ")} ms (budget: ${BUDGET.peerChangeMs} ms), longest task ${await longestTask(page)}`);
   assertNoPageErrors();
 });

@@ -8,6 +8,7 @@ import { aclCluster, first } from "./cluster.js";
 import { expect } from "./expect.js";
 import { PAGES } from "./pages.js";
 import { logIn, row, waitForReports } from "./steps.js";
+import { loadWithinBudget } from "./transfer.js";
 
 test("Consul's bookmarks open the overview and the settings", async () => {
   const page = await open();
@@ -34,6 +35,18 @@ test("a report that cannot be refreshed is withdrawn", async () => {
   await expect(servers.getByText("1 of 1 healthy")).isVisible();
 });
 
+test("a report whose checks hang is withdrawn", async () => {
+  const page = await open();
+  await page.clock.install();
+  await page.goto(first.page("overview"));
+  const servers = page.getByRole("region", { name: "Servers" });
+  await expect(servers.getByText("1 of 1 healthy")).isVisible();
+  await new Promise((held) => page.route(/report=servers/, held));
+  await page.clock.fastForward(11_000);
+  await expect(servers.getByText("Unknown. The checks have not finished")).isVisible();
+  await expect(servers.getByText("1 of 1 healthy")).isHidden();
+});
+
 test("the overview shows the servers only to a token that may read them", async () => {
   const page = await open();
   await page.goto(aclCluster.page("overview"));
@@ -45,6 +58,14 @@ test("the overview shows the servers only to a token that may read them", async 
   assertNoPageErrors();
 });
 
+/** @param {import("./browser.js").Page} page @param {string} source @param {string} destination */
+async function checkCall(page, source, destination) {
+  await page.getByLabel("Source", { exact: true }).fill(source);
+  await page.getByLabel("Destination", { exact: true }).fill(destination);
+  await page.getByRole("button", { name: "Check the call" }).click();
+  return page.getByRole("region", { name: "Result" });
+}
+
 test("a call from a service without a sidecar is reported as broken", async () => {
   await first.register("meshless", 9030);
   await first.waitFor("/v1/catalog/service/meshless", (rows) => rows.length === 1);
@@ -53,12 +74,38 @@ test("a call from a service without a sidecar is reported as broken", async () =
   await page.getByRole("link", { name: "Can A call B?" }).click();
   await page.getByRole("button", { name: "Check the call" }).click();
   await expect(page.getByText("Enter the source service.")).isVisible();
-  await page.getByLabel("Source", { exact: true }).fill("meshless");
-  await page.getByLabel("Destination", { exact: true }).fill("backend-service");
-  await page.getByRole("button", { name: "Check the call" }).click();
-  const result = page.getByRole("region", { name: "Result" });
+  const result = await checkCall(page, "meshless", "backend-service");
   await expect(result.getByText("No. The call fails")).isVisible();
   assert.match(await result.getByRole("listitem").last().innerText(), /sidecar/);
+  assertNoPageErrors();
+});
+
+test("a call from a peer is checked at its destination", async () => {
+  const page = await open();
+  await page.goto(first.page("call"));
+  await page.getByLabel("Source cluster").selectOption("cluster-02");
+  const result = await checkCall(page, "frontend-service", "meshless");
+  await expect(result.getByText("No. The call fails")).isVisible();
+  assert.match(await result.getByRole("listitem").last().innerText(), /not exported/);
+  assertNoPageErrors();
+});
+
+test("with ACLs, calls and search results depend on the token", async () => {
+  await aclCluster.request("PUT", "/v1/catalog/register", { Node: "vault-01", Address: "127.0.0.1", Service: { Service: "ledger" } });
+  const page = await open();
+  const [call, search] = [aclCluster.page("call?source=ledger&destination=bank"), aclCluster.page("search?filter=ledger")];
+  const result = page.getByRole("region", { name: "Result" });
+  await page.goto(call);
+  await expect(result.getByText("not every hop was checked")).isVisible();
+  assert.match(await result.innerText(), /needs service:read/);
+  await page.goto(search);
+  await expect(page.getByText("Parts of this page need service:read")).isVisible();
+  await expect(row(page, "ledger")).isHidden();
+  await logIn(page, aclCluster, { persist: true });
+  await page.goto(call);
+  await expect(result.getByText("No. The call fails")).isVisible();
+  await page.goto(search);
+  await expect(row(page, "ledger")).isVisible();
   assertNoPageErrors();
 });
 
@@ -98,6 +145,14 @@ test("the switcher changes the namespace, and an unknown one is not found", asyn
   assert.equal(response?.status(), 404);
   await first.request("DELETE", "/v1/namespace/switched");
   assertNoPageErrors();
+});
+
+test("the heaviest pages load within the size budget, also with a token", async () => {
+  const page = await open();
+  for (const path of [PAGES.overview, PAGES.peer, PAGES["service-topology"], PAGES["config-entry"], PAGES.intentions]) await loadWithinBudget(page, first.page(path));
+  // With a token the page is fetched twice, because a navigation cannot send the header.
+  await logIn(page, aclCluster, { persist: true });
+  for (const path of [PAGES.overview, PAGES["config-new"]]) await loadWithinBudget(page, aclCluster.page(path));
 });
 
 test("no page is wider than 360 px", async () => {

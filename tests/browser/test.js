@@ -1,9 +1,10 @@
 //! Runs the suites in order. Each depends on the state left by the previous ones.
 
-import { after } from "node:test";
+import { after, afterEach } from "node:test";
 
-import { close } from "./browser.js";
+import { close, closePages } from "./browser.js";
 
+afterEach(closePages);
 after(close);
 
 await import("./peering.js");
@@ -17,5 +18,3 @@ await import("./provider.js");
 await import("./mesh.js");
 await import("./shell.js");
 await import("./accessible.js");
-// This suite is last, because its data would push the rows of the others off their first page.
-await import("./scale.js");

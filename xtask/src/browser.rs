@@ -6,13 +6,19 @@ use product_tests::browser::prepare;
 
 use crate::step;
 
-/// Runs the browser tests. `cargo xtask test` runs this command as one of its jobs.
-pub(crate) fn run() -> Result<(), String> {
+/// Runs the browser tests. `cargo xtask test` runs this command as one of its jobs. With the
+/// argument `scale`, measures the UI's budgets instead.
+pub(crate) fn run(arguments: &[String]) -> Result<(), String> {
+    let script = match arguments {
+        [] => "test.js",
+        [suite] if suite == "scale" => "scale.js",
+        _ => return Err("usage: cargo xtask browser [scale]".to_owned()),
+    };
     let browser = prepare()?;
     step::print_heading("type-check scripts");
     browser.check_types()?;
     step::print_heading("the web UI in a browser");
-    browser.run("test.js", &[], &binary::path(Build::Plain)?)
+    browser.run(script, &[], &binary::path(Build::Plain)?)
 }
 
 /// Captures the README's screenshots, or screenshots of all pages if a directory is given.

@@ -39,7 +39,8 @@ Usage: cargo xtask <command>
                published clients. --quick skips the linters, the slow suites, and
                test binaries that passed before and have not changed
   lint         Lint JavaScript, Python, Go and shell (part of test)
-  browser      Test the web UI of two clusters in a real browser (part of test)
+  browser [scale]
+               Test the web UI in a real browser (part of test), or measure it with large lists
   clients      Test Go, Python and JavaScript clients, Prometheus and HAProxy (part of test)
   screenshot [FOLDER]
                Capture the README's screenshots, or all pages into FOLDER
@@ -75,7 +76,7 @@ fn main() -> ExitCode {
         Some("demo") => demo::run(rest),
         Some("test") => gate::test(rest),
         Some("lint") => require_no_arguments(rest).and_then(|()| gate::lint()),
-        Some("browser") => require_no_arguments(rest).and_then(|()| browser::run()),
+        Some("browser") => browser::run(rest),
         Some("clients") => require_no_arguments(rest).and_then(|()| clients::run()),
         Some("screenshot") => browser::screenshot(rest),
         Some("storm") => storm::run(rest),

@@ -1,7 +1,8 @@
 //! Diagnostic reports, which come from running checks and not from the store.
 //!
 //! Checks may take seconds, so a page is first served with an empty panel for each report. The
-//! script then requests the same page with `?report=KIND` and copies the filled panel from it.
+//! script then requests the filled panel with `?report=KIND&panel`. Without `panel`, the response
+//! is the whole page, for browsers without JavaScript.
 
 use std::time::Duration;
 

@@ -80,6 +80,13 @@ impl PageData {
         }))
     }
 
+    /// Renders only the panel of `report`, for the script that polls it.
+    pub fn report_html(&self, shell: &Shell, report: &Report) -> String {
+        let (now, kind, report) = (Some(self.now), report.kind, Some(report));
+        let context = RenderContext { shell, data: self, now, fingerprint: "", report };
+        strip_markers(&render_template(&panel::ReportPanel::new(&context, kind)))
+    }
+
     /// Renders the parts of the page that update live.
     pub fn parts(&self, shell: &Shell) -> Parts {
         Parts::extract(&self.render(&RenderContext {

@@ -33,7 +33,7 @@ export async function runReport(panel) {
   };
   const overdue = setTimeout(withdraw, REPORT_OVERDUE_AFTER, "The checks have not finished yet.");
   try {
-    const response = await authFetch(panel.dataset.report ?? "", { signal: AbortSignal.timeout(REPORT_TIMEOUT) });
+    const response = await authFetch(`${panel.dataset.report}&panel`, { signal: AbortSignal.timeout(REPORT_TIMEOUT) });
     const fresh = parseHtml(await response.text()).getElementById(result.id);
     if (!fresh || !find(".checked", fresh)) throw new Error(`the server returned ${response.status}`);
     if (!panel.isConnected) return;

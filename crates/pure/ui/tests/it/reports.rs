@@ -105,6 +105,16 @@ fn overview_shows_findings_when_the_store_cannot_be_read() {
 }
 
 #[test]
+fn polled_report_is_only_its_panel() {
+    let data = SampleCluster::new().data("fra1/overview");
+    let content = ReportContent::Findings(vec![Finding::broken("quorum", "2 servers are down")]);
+    let report = Report { kind: ReportKind::Doctor, checked_at: data.now, content };
+    let panel = data.report_html(&shell(), &report);
+    assert!(panel.starts_with("<section") && panel.contains("2 servers are down"), "{panel}");
+    assert!(data.html_with_report(&shell(), Some(&report)).contains(&panel));
+}
+
+#[test]
 fn report_that_could_not_run_is_unknown() {
     let content = ReportContent::Failed("Permission denied".to_owned());
     let html = render("fra1/overview", ReportKind::Doctor, content);

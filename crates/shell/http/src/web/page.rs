@@ -58,19 +58,22 @@ impl UiRequest {
             query_page(&self.api, caller, &page),
             report::run(&self.api, caller, &page, kind),
         );
-        match read {
+        let now = report.checked_at;
+        let (data, status) = match read {
             Ok(read) => {
                 let data = read.result.value();
                 let status = if data.is_found() { StatusCode::OK } else { StatusCode::NOT_FOUND };
                 // A cached result has the time of its first read, which may precede the report.
-                let data = PageData { now: report.checked_at, ..PageData::clone(data) };
-                html_reply(data.html_with_report(shell, Some(&report))).with_status(status)
+                (PageData { now, ..PageData::clone(data) }, status)
             }
-            Err(HttpError { status, text }) => {
-                let data = PageData::error(page, &text, report.checked_at);
-                html_reply(data.html_with_report(shell, Some(&report))).with_status(status)
-            }
-        }
+            Err(HttpError { status, text }) => (PageData::error(page, &text, now), status),
+        };
+        let wants_panel = self.query.split('&').any(|parameter| parameter == "panel");
+        let html = match wants_panel && data.is_found() {
+            true => data.report_html(shell, &report),
+            false => data.html_with_report(shell, Some(&report)),
+        };
+        html_reply(html).with_status(status)
     }
 
     /// Resolves a path and query string to a page of the local datacenter.
