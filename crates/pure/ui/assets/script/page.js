@@ -227,8 +227,6 @@ export function initPage() {
     pageUrl = /** @type {HTMLAnchorElement | null} */ (find("[data-close]", dialog))?.href ?? location.pathname;
     show(dialog);
   } else find("[autofocus]")?.focus();
-  // On a narrow screen the current link may be scrolled out of view.
-  all(":is(.tabs, .facets) [aria-current]").forEach((link) => link.scrollIntoView({ block: "nearest", inline: "center" }));
   all("form").forEach((form) => updateCommands(/** @type {HTMLFormElement} */ (form)));
   loadEditors();
   listen(document.body.dataset.updates);

@@ -24,6 +24,7 @@ export async function runReport(panel) {
   const result = find("[data-result]", panel);
   if (!result || reportRuns.get(panel)?.endedAt === Infinity) return;
   const run = { version: panel.dataset.version, endedAt: Infinity };
+  const isAwaited = panel.id === "report-call" && !reportRuns.has(panel);
   reportRuns.set(panel, run);
   result.ariaBusy = "true";
   // An old result must not pass for the current state.
@@ -39,6 +40,8 @@ export async function runReport(panel) {
     if (!panel.isConnected) return;
     showError(panel, "");
     replace(fresh);
+    // On a narrow screen the form fills the window.
+    if (isAwaited && scrollY === 0 && result.getBoundingClientRect().top > innerHeight - 100) panel.scrollIntoView();
   } catch (error) {
     const isFromServer = error instanceof Error && error.name === "Error";
     withdraw(`The checks could not run: ${isFromServer ? error.message : "the server did not respond"}.`);

@@ -1,6 +1,7 @@
 //! The notice above a page whose content is restricted by ACLs.
 
 use askama::{Template, filters::HtmlSafe};
+use model::Str;
 
 use super::RenderContext;
 use crate::{page::PageKind, shell::UserIdentity};
@@ -41,11 +42,11 @@ impl AclNotice {
             ),
             [] => ("You are not logged in.".to_owned(), "Some results may not be shown."),
             missing_reads if has_token => (
-                format!("{subject} {}.", missing_reads.join(" and ")),
+                format!("{subject} {}.", listed(missing_reads)),
                 "Your token does not grant this access.",
             ),
             missing_reads => (
-                format!("{subject} {}.", missing_reads.join(" and ")),
+                format!("{subject} {}.", listed(missing_reads)),
                 "Log in with a token that grants this access.",
             ),
         };
@@ -62,5 +63,13 @@ impl AclNotice {
             headline,
             detail,
         }
+    }
+}
+
+/// Formats permissions as `a`, `a and b` or `a, b and c`.
+fn listed(permissions: &[Str]) -> String {
+    match permissions {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => permissions.join(""),
     }
 }

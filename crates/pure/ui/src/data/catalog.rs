@@ -20,6 +20,9 @@ pub struct NodeRow {
     pub peer: Str,
     /// IP address or host name.
     pub address: Str,
+    /// The Consul version that the node's agent reports; empty without an agent.
+    pub version: Str,
+    pub is_server: bool,
     /// The worst status among the node-level checks. Service checks are not included.
     pub status: Health,
     /// Number of service instances.
@@ -121,7 +124,11 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
         let namespace = &page.location.tenancy.namespace;
         let nodes = reader.query(&query::NodeList { scope: scope.clone() });
         let mut counts: BTreeMap<Str, (usize, usize)> = BTreeMap::new();
+        let mut servers = BTreeSet::new();
         for instance in instances(reader, scope.clone(), namespace) {
+            if &*instance.service.id == "consul" {
+                servers.insert(instance.node.node.clone());
+            }
             let (all, failing_count) = counts.entry(instance.node.node.clone()).or_default();
             *all += 1;
             *failing_count += usize::from(Health::worst(&instance.checks).is_failing());
@@ -146,6 +153,8 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
                 name: node.node.clone(),
                 peer: node.peer_name.clone(),
                 address: node.address.clone(),
+                version: node.meta.get("consul-version").cloned().unwrap_or_default(),
+                is_server: servers.contains(&node.node),
                 status,
                 instances,
                 failing_count,

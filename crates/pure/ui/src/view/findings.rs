@@ -1,6 +1,6 @@
 //! Lists of diagnostic findings, each with its cause, the cluster that must act, and commands.
 
-use askama::Template;
+use askama::{Template, filters::HtmlSafe};
 use model::peering::{Diagnosis, Step, Verdict};
 use troubleshoot::report::{Finding, Status};
 
@@ -42,6 +42,25 @@ struct Remedy {
     /// Text above the command, such as the cluster in which to run it.
     instruction: String,
     command: String,
+}
+
+/// The text of a finding, with its spans in backticks as code.
+#[derive(Clone, Debug, Template)]
+#[template(
+    source = "{% for part in parts %}{% if loop.index % 2 == 0 %}<code>{{ part }}</code>{% else %}{{ part }}{% endif %}{% endfor %}",
+    ext = "html"
+)]
+pub(super) struct Prose<'t> {
+    parts: Vec<&'t str>,
+}
+
+impl HtmlSafe for Prose<'_> {}
+
+impl<'t> Prose<'t> {
+    pub(super) fn new(text: &'t str) -> Self {
+        let is_balanced = text.matches('`').count().is_multiple_of(2);
+        Self { parts: if is_balanced { text.split('`').collect() } else { vec![text] } }
+    }
 }
 
 pub(super) const fn status_badge(status: Status) -> Badge {

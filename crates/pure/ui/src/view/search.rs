@@ -46,7 +46,9 @@ impl<'a> View<'a> {
         let kinds: Vec<_> = results.hits.iter().map(|hit| (hit.kind.label(), Tone::None)).collect();
         let mut hits: Vec<&Hit> =
             results.hits.iter().filter(|hit| page.list.matches_status(hit.kind.label())).collect();
-        hits.sort_by_key(|hit| !hit.name.eq_ignore_ascii_case(&page.list.text));
+        hits.sort_by_key(|hit| {
+            (!hit.name.eq_ignore_ascii_case(&page.list.text), !hit.matched.is_empty())
+        });
         let footer = ListFooter::paginate(context, &mut hits);
         Self {
             context,

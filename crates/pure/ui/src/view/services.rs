@@ -45,7 +45,7 @@ impl<'a> View<'a> {
         let list = &context.data.page.list;
         let matches_search = |service: &&ServiceRow| {
             let others = service.tags.iter().chain(&service.matched_instance);
-            let texts = others.map(|text| &**text).chain([&*service.name]);
+            let texts = others.map(|text| &**text).chain([&*service.name, &*service.kind]);
             list.matches(&service.peer, texts)
         };
         let mut rows: Vec<Row<'a>> =

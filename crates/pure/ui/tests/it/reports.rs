@@ -115,6 +115,13 @@ fn polled_report_is_only_its_panel() {
 }
 
 #[test]
+fn commands_in_a_finding_are_shown_as_code() {
+    let finding = Finding::broken("x", "an odd ` stays").detail("Run `a < b` again.");
+    let html = render(CALL, ReportKind::Call, ReportContent::Findings(vec![finding]));
+    assert!(html.contains("an odd ` stays") && html.contains("Run <code>a &#60; b</code> again."));
+}
+
+#[test]
 fn report_that_could_not_run_is_unknown() {
     let content = ReportContent::Failed("Permission denied".to_owned());
     let html = render("fra1/overview", ReportKind::Doctor, content);
