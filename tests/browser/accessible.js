@@ -3,8 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import axe from "axe-core";
-
+import { findViolations } from "./audit.js";
 import { assertNoPageErrors, open } from "./browser.js";
 import { first, aclCluster } from "./cluster.js";
 import { expect } from "./expect.js";
@@ -16,17 +15,8 @@ import { logIn, waitForReports } from "./steps.js";
  * @param {import("./browser.js").Page} page
  */
 async function findings(page) {
-  const found = [];
   await waitForReports(page);
-  for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
-    await page.emulateMedia({ colorScheme });
-    await page.evaluate(axe.source);
-    const { violations } = await page.evaluate(() => /** @type {any} */ (window).axe.run({ resultTypes: ["violations"] }));
-    for (const { id, nodes } of /** @type {import("axe-core").Result[]} */ (violations)) {
-      found.push(`${colorScheme}: ${id}: ${nodes.map((node) => node.html.slice(0, 200)).join(" ")}`);
-    }
-  }
-  return found;
+  return findViolations(page);
 }
 
 test("axe finds no violations on any page or dialog, in both themes", async () => {
@@ -47,6 +37,17 @@ test("axe finds no violations on any page or dialog, in both themes", async () =
   assertNoPageErrors();
 });
 
+test("axe finds no violations in the menus of a narrow window", async () => {
+  const page = await open({ width: 360 });
+  await page.goto(first.page("overview"));
+  assert.deepEqual(await findings(page), []);
+  for (const name of ["Menu", "Namespace default"]) {
+    await page.getByRole("button", { name }).click();
+    assert.deepEqual(await findings(page), [], name);
+    await page.keyboard.press("Escape");
+  }
+});
+
 test("axe finds no violations with ACLs, with and without a token", async () => {
   const pages = await seedAcls();
   const page = await open();
@@ -56,7 +57,7 @@ test("axe finds no violations with ACLs, with and without a token", async () => 
     for (const finding of await findings(page)) failures.push(`${path}, without a token: ${finding}`);
   }
   await logIn(page, aclCluster, { persist: true });
-  for (const path of Object.values(pages)) {
+  for (const path of [...Object.values(pages), "services", "search?filter=e", "call?source=storefront&destination=inventory", "settings"]) {
     await page.goto(aclCluster.page(path));
     await expect(page.locator("[data-visitor=holder]")).isVisible();
     for (const finding of await findings(page)) failures.push(`${path}: ${finding}`);

@@ -11,7 +11,9 @@ export async function findViolations(page) {
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(axe.source);
   for (const colorScheme of /** @type {const} */ (["light", "dark"])) {
     await page.emulateMedia({ colorScheme });
-    const { violations } = await page.evaluate(() => /** @type {any} */ (window).axe.run({ resultTypes: ["violations"] }));
+    // The themes differ only in their colors.
+    const runOnly = colorScheme === "dark" ? ["color-contrast", "link-in-text-block"] : undefined;
+    const { violations } = await page.evaluate((runOnly) => /** @type {any} */ (window).axe.run({ resultTypes: ["violations"], runOnly }), runOnly);
     for (const { id, nodes } of /** @type {import("axe-core").Result[]} */ (violations)) {
       found.push(`${colorScheme}: ${id}: ${nodes.map((node) => node.html.slice(0, 200)).join(" ")}`);
     }

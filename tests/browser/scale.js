@@ -66,7 +66,7 @@ async function seed() {
     const DestinationPeer = `peer-${String(index % (PEERS - 1)).padStart(4, "0")}`;
     const Upstreams = [{ DestinationName: "svc-0000", LocalBindPort: 9191 }, { DestinationName: "shop", DestinationPeer, LocalBindPort: 9192 }];
     const Proxy = { DestinationServiceName: `svc-${number}`, DestinationServiceID: `svc-${number}`, Upstreams };
-    return onNode(index, { ID: `proxy-${number}`, Service: `proxy-${number}`, Kind: "connect-proxy", Port: 8081, Proxy });
+    return onNode(index, { ID: `proxy-${number}`, Service: `svc-${number}-sidecar-proxy`, Kind: "connect-proxy", Port: 8081, Proxy });
   });
   const keys = numbered(KEYS, (number) => ({ KV: { Verb: "set", Key: `bulk/key-${number}`, Value: btoa(number) } }));
   const operations = [...nodes, ...services, ...sidecars, ...keys];

@@ -1,8 +1,11 @@
 //! The overview, diagnostic reports, global search, the tenancy switcher and narrow screens.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { connect, createServer } from "node:net";
 import { test } from "node:test";
 
+import { findViolations } from "./audit.js";
 import { assertNoPageErrors, open } from "./browser.js";
 import { aclCluster, first } from "./cluster.js";
 import { expect } from "./expect.js";
@@ -117,6 +120,47 @@ test("the peer list shows the doctor's finding about a pending peering", async (
   await expect(finding).isVisible();
   await first.request("DELETE", "/v1/peering/unused");
   await expect(finding).isHidden();
+  assertNoPageErrors();
+});
+
+test("a failing peering is flagged in the header, and can be retried", async (context) => {
+  const generate = (/** @type {object} */ options) => aclCluster.request("POST", "/v1/peering/token", { PeerName: "relayed", ...options });
+  const [address] = JSON.parse(atob((await generate({})).PeeringToken)).ServerAddresses;
+  /** @type {import("node:net").Socket[]} */
+  const sockets = [];
+  let isBlocked = false;
+  const relay = createServer((client) => {
+    if (isBlocked) return client.destroy();
+    const server = connect(Number(address.split(":")[1]), "127.0.0.1");
+    for (const socket of [client, server]) sockets.push(socket.on("error", () => {}));
+    client.pipe(server).pipe(client);
+  });
+  const block = () => {
+    isBlocked = true;
+    for (const socket of sockets) socket.destroy();
+  };
+  context.after(() => (block(), relay.close()));
+  await once(relay.listen(0, "127.0.0.1"), "listening");
+  const { port } = /** @type {import("node:net").AddressInfo} */ (relay.address());
+  const { PeeringToken } = await generate({ ServerExternalAddresses: [`127.0.0.1:${port}`] });
+  await first.request("POST", "/v1/peering/establish", { PeerName: "relayed", PeeringToken });
+  const page = await open({ width: 360 });
+  await page.goto(first.page("peers"));
+  await expect(row(page, "relayed").getByText("Active")).isVisible();
+
+  block();
+  await expect(page.getByRole("button", { name: "Menu 1 failing" })).isVisible();
+  await expect(page.getByRole("region", { name: "Peering diagnosis" }).getByText("relayed:", { exact: true })).isVisible();
+  assert.deepEqual(await findViolations(page), []);
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  await page.getByRole("button", { name: "Retry now" }).click();
+  await expect(page.getByText("Still not connected")).isVisible();
+  // Unblocking only now keeps the dialer's own retry from removing the button first.
+  await page.route("**/v1/peering/retry/*", (route) => ((isBlocked = false), route.continue()));
+  await page.getByRole("button", { name: "Retry now" }).click();
+  await expect(page.getByText("Connected to the peer")).isVisible();
+  await expect(row(page, "relayed").getByText("Active")).isVisible();
+  await first.request("DELETE", "/v1/peering/relayed");
   assertNoPageErrors();
 });
 

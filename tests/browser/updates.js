@@ -5,6 +5,7 @@ import { test } from "node:test";
 import { assertNoPageErrors, open } from "./browser.js";
 import { first, second } from "./cluster.js";
 import { expect } from "./expect.js";
+import { row } from "./steps.js";
 
 test("a change in the peer appears without a reload", async () => {
   const page = await open();
@@ -14,6 +15,23 @@ test("a change in the peer appears without a reload", async () => {
     await expect(page.locator("main .head").getByText(label)).isVisible();
   }
   assertNoPageErrors();
+});
+
+test("a resumed page shows data that changed back while it was paused", async () => {
+  await first.register("flapping", 9008);
+  await first.report("flapping", "fail");
+  const becomes = (/** @type {string} */ status) => first.waitFor("/v1/health/checks/flapping", (checks) => checks[0]?.Status === status);
+  await becomes("critical");
+  const page = await open();
+  await page.goto(first.page("services?filter=flapping&peer=."));
+  await first.report("flapping", "pass");
+  await expect(row(page, "flapping").getByText("Passing")).isVisible();
+  await page.getByRole("button", { name: "Pause updates" }).click();
+  await first.report("flapping", "fail");
+  await becomes("critical");
+  await page.getByRole("button", { name: "Pause updates" }).click();
+  await expect(row(page, "flapping").getByText("Critical")).isVisible();
+  await first.request("PUT", "/v1/agent/service/deregister/flapping");
 });
 
 test("pages are readable without JavaScript", async () => {

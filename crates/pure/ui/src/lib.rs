@@ -26,9 +26,8 @@
 //! # Live updates
 //!
 //! PATH is the percent-encoded path and query of a page, and MARK is the [`Parts::fingerprint`] of
-//! the version that the browser shows. The server remembers the [`Parts`] that the browser has. It
-//! starts with the page's current parts if their fingerprint equals MARK, and with no parts
-//! otherwise. After each change, it sends [`Part::to_event`] for each part returned by
+//! the version that the browser shows. The server first sends [`Part::to_event`] for each part
+//! returned by [`Parts::missing_from`], and after each change for each part returned by
 //! [`Parts::changed_since`]. It also sends [`heartbeat_event`] at the start and every ten seconds.
 
 mod url;

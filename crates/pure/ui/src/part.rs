@@ -4,13 +4,20 @@
 //! must have an `id`, which the client-side script uses to find the DOM node to replace. Parts can
 //! nest.
 
-use std::{collections::BTreeMap, fmt::Write};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+};
 
 use model::Timestamp;
 use sha2::{Digest, Sha256};
 
 const BEGIN_MARKER: &str = "<!--[-->";
 const END_MARKER: &str = "<!--]-->";
+/// Number of hex digits for each part in a fingerprint.
+const DIGEST_LENGTH: usize = 10;
+/// Keeps the URL of the update stream short. Further parts are sent again when it connects.
+const MAX_FINGERPRINT_PARTS: usize = 150;
 
 /// An HTML element that is replaced in the browser when its content changes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,26 +79,41 @@ impl Parts {
     pub fn changed_since(&self, older: &Self) -> Vec<&Part> {
         let skeletons: BTreeMap<&str, &str> =
             older.0.iter().map(|part| (part.id.as_str(), part.skeleton.as_str())).collect();
+        self.outermost(|part| skeletons.get(part.id.as_str()) != Some(&part.skeleton.as_str()))
+    }
+
+    /// Returns the parts that must be sent to a browser whose page has this fingerprint.
+    pub fn missing_from(&self, fingerprint: &str) -> Vec<&Part> {
+        let known: BTreeSet<&[u8]> =
+            fingerprint.as_bytes().chunks(DIGEST_LENGTH).take(MAX_FINGERPRINT_PARTS).collect();
+        self.outermost(|part| !known.contains(part.digest().as_bytes()))
+    }
+
+    /// Identifies this version of the page by a digest of each part, so that one change between
+    /// loading a page and subscribing to it does not resend the others.
+    pub fn fingerprint(&self) -> String {
+        self.0.iter().take(MAX_FINGERPRINT_PARTS).map(Part::digest).collect()
+    }
+
+    /// Returns the parts that satisfy `is_changed` and are not inside another such part.
+    fn outermost(&self, is_changed: impl Fn(&Part) -> bool) -> Vec<&Part> {
         let (mut covered, mut changed) = (vec![false; self.0.len()], Vec::new());
         for (index, part) in self.0.iter().enumerate() {
             covered[index] = part.parent.is_some_and(|outer| covered[outer]);
-            if !covered[index] && skeletons.get(part.id.as_str()) != Some(&part.skeleton.as_str()) {
+            if !covered[index] && is_changed(part) {
                 covered[index] = true;
                 changed.push(part);
             }
         }
         changed
     }
-
-    /// Returns a short hash that identifies this version of the page.
-    pub fn fingerprint(&self) -> String {
-        let mut hash = Sha256::new();
-        self.0.iter().for_each(|part| hash.update(&part.skeleton));
-        hex::encode(&hash.finalize()[..6])
-    }
 }
 
 impl Part {
+    fn digest(&self) -> String {
+        hex::encode(&Sha256::digest(&self.skeleton)[..DIGEST_LENGTH / 2])
+    }
+
     /// Encodes the part as a server-sent event.
     pub fn to_event(&self) -> String {
         let mut event = "event: part\n".to_owned();
@@ -142,6 +164,15 @@ mod tests {
         assert_eq!(changed_html(&new, &old), [r#"<li id="b">3</li>"#]);
         assert_eq!(changed_html(&new, &new), Vec::<String>::new());
         assert_ne!(old.fingerprint(), new.fingerprint());
+    }
+
+    #[test]
+    fn fingerprint_selects_the_parts_that_changed() {
+        let (old, new) = (list(&[("a", "1"), ("b", "2")]), list(&[("a", "1"), ("b", "3")]));
+        for older in [&old, &new, &list(&[("a", "1")]), &Parts::default()] {
+            assert_eq!(new.missing_from(&older.fingerprint()), new.changed_since(older));
+        }
+        assert_eq!(new.missing_from("é not a fingerprint"), new.missing_from(""));
     }
 
     #[test]

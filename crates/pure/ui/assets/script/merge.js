@@ -72,7 +72,11 @@ function isBusy(old, fresh) {
  */
 export function replace(fresh) {
   const old = document.getElementById(fresh.id);
-  deferred.delete(fresh.id);
+  // A deferred update must not undo this one later.
+  for (const [id, waiting] of deferred) {
+    if (id === fresh.id || fresh.querySelector(`#${CSS.escape(id)}`)) deferred.delete(id);
+    else waiting.querySelector(`#${CSS.escape(fresh.id)}`)?.replaceWith(fresh.cloneNode(true));
+  }
   if (!old) return;
   if (isBusy(old, fresh)) {
     deferred.set(fresh.id, fresh);
@@ -84,6 +88,9 @@ export function replace(fresh) {
   if (focus?.isConnected && focus !== document.activeElement) focus.focus({ preventScroll: true });
   refreshAges();
 }
+
+/** Forgets the deferred updates, which a new stream supersedes. */
+export const discardDeferred = () => deferred.clear();
 
 /** Retries the deferred updates. */
 export function flushDeferred() {

@@ -5,7 +5,7 @@ import { showTime, now, setClock, refreshAges } from "./clock.js";
 import { all, fields, find, parseHtml, setText } from "./elements.js";
 import { events } from "./events.js";
 import { updateCommands } from "./form.js";
-import { merge, replace } from "./merge.js";
+import { discardDeferred, merge, replace } from "./merge.js";
 import { runDueReports } from "./reports.js";
 import { authFetch, clearToken, hasToken } from "./session.js";
 import { applySettings, readSetting } from "./settings.js";
@@ -27,6 +27,7 @@ let streamController = new AbortController();
 export function listen(next) {
   streamUrl = next ?? streamUrl;
   stopListening();
+  discardDeferred();
   if (isPaused || !streamUrl) return;
   connectedAt = Date.now();
   streamController = new AbortController();
@@ -49,7 +50,11 @@ async function consumeUpdates(signal) {
       const hasSamePermissions = fresh?.id !== "rights" || find("#rights")?.isEqualNode(fresh);
       // The page's object was deleted. A dialog that deleted it opens the next page itself.
       const isGone = fresh?.id === "absent" && !find("#absent, dialog[open]");
-      if (fresh) replace(fresh);
+      if (fresh) {
+        // The page no longer has its fingerprint, even if the data changes back while disconnected.
+        streamUrl = streamUrl.replace(/&mark=\w*/, "");
+        replace(fresh);
+      }
       if (!hasSamePermissions || isGone) return refresh().catch(() => setStatus("As of"));
       setStatus("Live");
     }

@@ -13,7 +13,7 @@ use hyper::body::Frame;
 use model::{Caller, acl::ANONYMOUS_ACCESSOR};
 use server::Identity;
 use tokio::time::{Instant, sleep_until};
-use ui::{Page, Parts, Shell, UserIdentity, heartbeat_event, page::PageKind};
+use ui::{Page, Shell, UserIdentity, heartbeat_event, page::PageKind};
 
 use super::{UiRequest, page, visitor::UiCaller};
 use crate::{
@@ -156,13 +156,11 @@ impl Subscription {
         let read = page::query_page(&self.api, &self.caller, &self.page).await.ok()?;
         let view = self.api.views().get_or_create(&self.view_key, &read.result);
         let parts = view.parts(&self.shell);
-        let empty = Parts::default();
-        let before = match &self.last_sent {
-            Some((last_sent, _)) => last_sent.parts(&self.shell),
-            None if parts.fingerprint() == self.fingerprint => parts,
-            None => &empty,
+        let changed = match &self.last_sent {
+            Some((last_sent, _)) => parts.changed_since(last_sent.parts(&self.shell)),
+            None => parts.missing_from(&self.fingerprint),
         };
-        let events = parts.changed_since(before).into_iter().map(ui::Part::to_event).collect();
+        let events = changed.into_iter().map(ui::Part::to_event).collect();
         self.last_sent = Some((view, identity));
         self.next_update = Instant::now() + MIN_UPDATE_INTERVAL;
         Some(events)
