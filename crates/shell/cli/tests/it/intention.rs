@@ -77,6 +77,32 @@ fn replaces_intention_only_with_replace_flag() {
 }
 
 #[test]
+fn replace_adds_one_source_to_a_config_entry() {
+    let legacy_error =
+        "cannot use legacy intention API to edit intentions with a destination of \"b\"";
+    let server = MockServer::start(vec![
+        MockResponse::new("GET", EXACT_PATH, 404, "Intention not found"),
+        MockResponse::new("POST", INTENTIONS_PATH, 500, legacy_error),
+        MockResponse::put(EXACT_PATH, true),
+    ]);
+    let outcome = run_intention(&CliRunner::against(&server), &["create", "-replace", "a", "b"]);
+    assert_eq!(outcome, success("Created: a => b (allow)\n"));
+    assert_eq!(server.request_lines()[2], format!("PUT {EXACT_PATH}?destination=b&source=a"));
+}
+
+#[test]
+fn replace_keeps_l7_permissions() {
+    let row = json!({ "SourceName": "a", "DestinationName": "b", "Permissions": [{}] });
+    let server = MockServer::start(vec![MockResponse::get(EXACT_PATH, row)]);
+    let outcome = run_intention(&CliRunner::against(&server), &["create", "-replace", "a", "b"]);
+    let text = "Error replacing intention with source \"a\" and destination \"b\": its L7 \
+                permissions would be lost; edit them with 'consul config write', or run 'consul \
+                intention delete' first\n";
+    assert_eq!(outcome, failure(1, text));
+    assert_eq!(server.requests().len(), 1);
+}
+
+#[test]
 fn check_sends_described_request() {
     let check = "/v1/connect/intentions/check";
     let server = MockServer::start(vec![MockResponse::get(check, json!({ "Allowed": true }))]);

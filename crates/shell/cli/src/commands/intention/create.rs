@@ -42,7 +42,8 @@ impl Subcommand for Create {
              because each cluster authorizes connections to its own services.",
             "$ consul intention create peer:east/web db",
             "The command fails if an intention with the same source and destination already \
-             exists. Use -replace to overwrite the existing intention entirely.",
+             exists. Use -replace to overwrite the existing intention entirely, unless it has L7 \
+             permissions.",
         ],
     };
     const ARGUMENTS: PositionalArgs = PositionalArgs::Accepted;
@@ -76,12 +77,22 @@ impl Subcommand for Create {
         let client = call.client(&self.http)?;
         for (body, row) in bodies {
             let endpoints = ["Source", "Destination"].map(|side| full_name(&body, side));
-            if self.replace && intention_exists(&client, &row, &endpoints).await? {
+            let existing = match self.replace {
+                true => find_intention(&client, &row, &endpoints).await?,
+                false => None,
+            };
+            if let Some(existing) = existing {
                 let text = format!(
                     "Error replacing intention with source \"{}\" and destination \"{}\"",
                     row.source(),
                     row.destination()
                 );
+                if existing.permissions.is_some_and(|list| !list.is_empty()) {
+                    return Err(Failure::new(format!(
+                        "{text}: its L7 permissions would be lost; edit them with 'consul config \
+                         write', or run 'consul intention delete' first"
+                    )));
+                }
                 upsert_intention(&client, endpoints, &body).await.context(&text)?;
                 continue;
             }
@@ -116,11 +127,11 @@ async fn upsert_intention(
     request.query("destination", destination).json(body).send_ok().await.map(drop)
 }
 
-async fn intention_exists(
+async fn find_intention(
     client: &Client,
     row: &IntentionRow,
     endpoints: &[String; 2],
-) -> Result<bool, Failure> {
+) -> Result<Option<IntentionRow>, Failure> {
     let text = format!(
         "Error looking up intention for replacement with source \"{}\" and destination \"{}\"",
         row.source(),
@@ -129,7 +140,8 @@ async fn intention_exists(
     let [source, destination] = endpoints.clone();
     let request = client.get("/v1/connect/intentions/exact");
     let response = request.query("source", source).query("destination", destination).send().await;
-    Ok(response.and_then(|response| response.ok_or_not_found()).context(&text)?.is_some())
+    let found = response.and_then(|response| response.ok_or_not_found()).context(&text)?;
+    found.map(|response| response.json()).transpose().context(&text)
 }
 
 /// An error from building intentions out of the command-line arguments.
