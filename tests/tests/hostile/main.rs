@@ -33,6 +33,7 @@ mod session;
 mod admission;
 mod certificates;
 mod claims;
+mod inquiries;
 mod kill_sync;
 mod misled;
 mod slow_peer;

@@ -1,6 +1,8 @@
 //! Calls and peering through mesh gateways, with Consul and its Envoys on the other side. The tests
 //! are skipped unless `CONSUL_ORACLE` names a Consul binary.
 
+use std::process::Command;
+
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, Service, ServiceSpec,
 };
@@ -63,6 +65,44 @@ impl Side {
     }
 }
 
+/// Runs a printed command in a shell, against `cluster` and with its binary.
+fn run_advice(cluster: &MeshCluster, command: &Value) -> String {
+    let spec = &cluster.agent().spec;
+    let script = format!("consul() {{ \"$0\" \"$@\"; }}; {}", command.as_str().unwrap());
+    let mut shell = Command::new("sh");
+    shell.env_clear().env("CONSUL_HTTP_ADDR", format!("127.0.0.1:{}", spec.http_port));
+    let output = shell.arg("-c").arg(script).arg(&spec.binary).output().unwrap();
+    assert!(output.status.success(), "{command}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Consul cannot be asked, so its hops are unknown, and the advice must show them there.
+fn assert_diagnosis_advises_consul(ours: &Side, theirs: &Side) {
+    let path = "/v1/agent/troubleshoot/call?source=web&destination=peer:theirs/db";
+    let unchecked = |report: &Value| {
+        let mut findings = report["Findings"].as_array().unwrap().iter();
+        findings.find(|finding| finding["Code"] == "destination.unchecked").cloned()
+    };
+    let report = ours.cluster.wait_for(path, |report| unchecked(report).is_some());
+    assert_eq!(report["Status"], "unknown", "{report}");
+    let finding = unchecked(&report).unwrap();
+    assert!(finding["Summary"].as_str().unwrap().contains("it runs Consul"), "{finding}");
+
+    theirs.cluster.request("PUT", "/v1/agent/check/fail/service:db?note=no-disk", &Value::Null);
+    let is_down = |report: &Value| report["Findings"][0]["Kind"] == "ImportsCritical";
+    let doctor = ours.cluster.wait_for("/v1/peering/doctor/theirs", is_down);
+    assert!(run_advice(&theirs.cluster, &doctor["Steps"][0]["Command"]).contains("no-disk"));
+    let commands = finding["Commands"].as_array().unwrap();
+    let shown = ["ours", r#""Name": "db""#, "db-sidecar-proxy", "no-disk", r#""Peer": "ours""#];
+    assert_eq!(commands.len(), shown.len());
+    for (command, expected) in commands.iter().zip(shown) {
+        let output = run_advice(&theirs.cluster, command);
+        assert!(output.contains(expected), "{command}: {output}");
+    }
+    theirs.cluster.set_check(&theirs.db, "pass");
+    call::wait_for_tcp(ours.web.upstream("db"), "theirs-db");
+}
+
 fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
     let Some(oracle) = mesh::oracle() else { return };
     let scratch = Scratch::new(name).unwrap();
@@ -83,6 +123,8 @@ fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
     assert!(forwarded.unwrap() > 0);
     // A direct stream would be a finding.
     ours.cluster.wait_for("/v1/peering/doctor/theirs", |report| report["Verdict"] == "OK");
+
+    assert_diagnosis_advises_consul(&ours, &theirs);
 
     // Consul learns the health of the instances behind the gateway.
     for (verb, status) in [("fail", "critical"), ("pass", "passing")] {

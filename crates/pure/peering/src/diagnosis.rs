@@ -5,8 +5,9 @@
 //! imported and exported services. The resulting findings determine the verdict and are rendered as
 //! a summary, detail lines and suggested commands. This module does no I/O.
 
-mod endpoints;
+mod addresses;
 mod mesh;
+mod proxies;
 mod rejection;
 mod report;
 mod services;
@@ -15,17 +16,21 @@ use model::{
     PeeringState, Str, Timestamp,
     peering::{Diagnosis, Finding, Freshness, ServiceHealth, StoredPeering, Verdict},
 };
-use state::{Reader, Store};
+use state::{Reader, Store, query::LeaderView};
 use syntax::spelling::closest;
 
-pub use endpoints::{has_stray_loopback, imported_endpoints, is_loopback};
+pub use addresses::{
+    DialOutcome, ImportedEndpoint, ServerMachines, imported_endpoints, is_loopback,
+    shares_node_address,
+};
+pub use proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};
 pub use rejection::classify_rejection;
 pub use report::{NO_GATEWAY_WARNING, peering_command};
 
 use report::Report;
 
 /// Stored state, probe result and local settings from which a peering is diagnosed.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct DiagnosisInput<'a> {
     pub store: &'a Store,
     /// The peering to diagnose, including its live stream status.
@@ -37,6 +42,8 @@ pub struct DiagnosisInput<'a> {
     /// Set if the stream does not use a mesh gateway, although it is configured to.
     pub gateway_problem: Option<Finding>,
     pub observed: Observations,
+    /// The source of the proxies' status.
+    pub leader: &'a dyn LeaderView,
     /// Peer name that the suggested commands assign to this cluster on the remote side. Equal to
     /// the local datacenter name.
     pub local_name: &'a str,
@@ -48,6 +55,12 @@ pub struct DiagnosisInput<'a> {
     pub now: Timestamp,
 }
 
+impl std::fmt::Debug for DiagnosisInput<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DiagnosisInput").field("probe", &self.probe).finish_non_exhaustive()
+    }
+}
+
 /// Facts that are neither in the store nor about the stream's connection.
 #[derive(Clone, Debug, Default)]
 pub struct Observations {
@@ -56,8 +69,26 @@ pub struct Observations {
     pub peer_cannot_write: bool,
     /// `true` if the requesting agent serves DNS with a token that may not read imported services.
     pub is_dns_denied: bool,
+    /// `true` if clients depend on that token, so that its lack of access is a problem.
+    pub is_dns_required: bool,
     /// Results of dialing the [`imported_endpoints`].
-    pub dial_findings: Vec<Finding>,
+    pub dials: Vec<(ImportedEndpoint, DialOutcome)>,
+}
+
+/// The findings about one peering.
+#[derive(Default)]
+struct Findings {
+    /// These decide the verdict, unless they are informational.
+    firm: Vec<Finding>,
+    /// These also occur in systems that work as intended. Scripts depend on the verdict, so they
+    /// never change it, but the summary of a healthy peering mentions them.
+    doubts: Vec<Finding>,
+}
+
+impl Findings {
+    fn add(&mut self, finding: Finding, is_firm: bool) {
+        if is_firm { self.firm.push(finding) } else { self.doubts.push(finding) }
+    }
 }
 
 /// Observed state of the connection to a peer.
@@ -78,19 +109,21 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let reader = Reader::new(input.store);
     let imported = services::imported_service_health(&reader, input);
     let exported = services::exported_service_health(&reader, input);
-    let mut findings = connection_findings(input);
-    let (verdict, observed) = (connection_verdict(&findings), &input.observed);
-    findings.extend(observed.write_failure.clone().map(|reason| Finding::CannotWrite { reason }));
+    let mut found = Findings { firm: connection_findings(input), doubts: Vec::new() };
+    let (verdict, observed) = (connection_verdict(&found.firm), &input.observed);
+    found.firm.extend(observed.write_failure.clone().map(|reason| Finding::CannotWrite { reason }));
+    let is_connected = verdict.is_none();
+    let is_dns_denied = observed.is_dns_denied && !imported.is_empty();
     let verdict = verdict.unwrap_or_else(|| {
-        findings.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
-        findings.extend(input.gateway_problem.clone());
-        findings.extend(services::service_findings(&reader, input));
-        findings.extend(mesh::mesh_findings(&reader, input));
-        findings.extend(endpoints::endpoint_findings(&reader, input));
-        findings.extend(observed.dial_findings.iter().cloned());
-        let is_dns_denied = observed.is_dns_denied && !imported.is_empty();
-        findings.extend(is_dns_denied.then_some(Finding::DnsTokenDenied));
-        match findings.iter().all(is_informational) {
+        found.firm.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
+        found.firm.extend(input.gateway_problem.clone());
+        found.firm.extend(services::service_findings(&reader, input));
+        found.firm.extend(mesh::mesh_findings(&reader, input));
+        proxies::add_findings(&reader, input, &mut found);
+        addresses::add_findings(&reader, input, &mut found);
+        let breaks_dns = is_dns_denied && observed.is_dns_required;
+        found.firm.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
+        match found.firm.iter().all(is_informational) {
             true => Verdict::Ok,
             false => Verdict::Impaired,
         }
@@ -106,13 +139,15 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         remote_partition: &peering.remote.partition,
         local_name: input.local_name,
         is_dialer: input.row.is_dialer(),
+        is_peer_consul: is_connected && live.is_some_and(|it| it.last_verified_request.is_none()),
+        is_dns_denied,
         broken_for_ms: broken_for_ms.map(i64::cast_unsigned),
         freshness: live.and_then(|live| live.freshness),
         now: input.now,
         imported: &imported,
         exported: &exported,
     };
-    let Report { summary, details, steps } = report::render(verdict, &findings, &context);
+    let Report { summary, details, steps } = report::render(verdict, &found, &context);
     Diagnosis {
         name: peering.name.clone(),
         partition: peering.partition.clone(),
@@ -120,7 +155,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         summary,
         details,
         steps,
-        findings,
+        findings: [found.firm, found.doubts].concat(),
         state: Some(peering.state),
         addresses: input.row.dial_addresses().to_vec(),
         broken_for_ms: context.broken_for_ms,
@@ -138,6 +173,9 @@ struct ReportContext<'a> {
     remote_partition: &'a str,
     local_name: &'a str,
     is_dialer: bool,
+    /// `true` if the peer is connected and sends no proofs, so it lacks Proconsul's commands too.
+    is_peer_consul: bool,
+    is_dns_denied: bool,
     broken_for_ms: Option<u64>,
     freshness: Option<Freshness>,
     now: Timestamp,
@@ -156,7 +194,8 @@ pub fn diagnose_unknown_peer(
     let exported = Reader::new(store).exports_to(partition, name);
     let exported = exported.iter().map(|service| service.to_string().into()).collect();
     let suggestion = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
-    let findings = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];
+    let firm = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];
+    let found = Findings { firm, doubts: Vec::new() };
     let context = ReportContext {
         store,
         peer: name,
@@ -164,13 +203,15 @@ pub fn diagnose_unknown_peer(
         remote_partition: "",
         local_name: "",
         is_dialer: false,
+        is_peer_consul: false,
+        is_dns_denied: false,
         broken_for_ms: None,
         freshness: None,
         now: Timestamp::default(),
         imported: &[],
         exported: &[],
     };
-    let Report { summary, details, steps } = report::render(Verdict::Missing, &findings, &context);
+    let Report { summary, details, steps } = report::render(Verdict::Missing, &found, &context);
     Diagnosis {
         name: name.clone(),
         partition: partition.clone(),
@@ -178,7 +219,7 @@ pub fn diagnose_unknown_peer(
         summary,
         details,
         steps,
-        findings,
+        findings: found.firm,
         state: None,
         addresses: Vec::new(),
         broken_for_ms: None,
@@ -222,16 +263,14 @@ fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
     })
 }
 
-/// Returns `true` if the finding describes a setup that may be intentional, or only adds detail to
-/// another finding. Such a finding does not affect the verdict.
+/// Returns `true` if the finding describes a setup that may be intentional. Such a finding does not
+/// affect the verdict.
 const fn is_informational(finding: &Finding) -> bool {
     matches!(
         finding,
         Finding::NoAllowingIntention { .. }
             | Finding::ChainsBypassed { .. }
             | Finding::NoMeshGateway
-            | Finding::ProxiesCritical { .. }
-            | Finding::EndpointsUnchecked { .. }
     )
 }
 

@@ -69,5 +69,6 @@ pub use resource::Resource;
 pub use resume::StoredServices;
 pub use source::{ChainTarget, ExportSource, MeshRoute};
 pub use store_exports::StoreExports;
+pub use store_route::used_resolvers;
 pub use termination::Termination;
 pub use write_attempt::{WriteAttempt, WriteError};

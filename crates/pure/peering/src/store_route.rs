@@ -4,11 +4,13 @@
 //! gateway the peer dials the service's own sidecars or terminating gateways, whatever the chain
 //! says.
 
+use std::collections::BTreeSet;
+
 use model::{
     CheckServiceNode, CheckStatus, QualifiedName, Str, Tenancy,
     catalog::{CONNECT_PROXY, selectors::InstanceFilter},
-    config_entry::{Entries, Subset},
-    mesh::discovery_chain::{self, Chain, ChainNode},
+    config_entry::{Entries, Subset, Weight},
+    mesh::discovery_chain::{self, Chain, ChainNode, ChainResolver},
 };
 use state::{
     Reader,
@@ -53,6 +55,30 @@ impl Export<'_> {
     pub(crate) fn target_names(self) -> Option<Vec<QualifiedName>> {
         let chain = self.chain()?;
         Some(self.local_targets(&chain).map(target_name).collect())
+    }
+
+    /// Returns a target of the chain that gets calls, but has neither a healthy instance nor a
+    /// working failover. A router's own service need not exist.
+    pub(crate) fn dead_end(self) -> Option<String> {
+        let chain = self.chain()?;
+        let is_virtual = matches!(chain.nodes.get(&chain.start_node)?, ChainNode::Router { .. })
+            && self.reader.exported_instances(self.partition, self.service).is_empty();
+        let works = |target: &discovery_chain::ChainTarget| {
+            let instances = self.instances(&target_name(target), &target.subset);
+            self.is_local(target) && instances.health(&target.subset) != CheckStatus::Critical
+        };
+        used_resolvers(&chain).into_iter().find_map(|resolver| {
+            let primary = chain.targets.get(&resolver.target)?;
+            let failover = resolver.failover.iter().flat_map(|failover| &failover.targets);
+            let name = target_name(primary);
+            let is_fine = (is_virtual && name == *self.service)
+                || works(primary)
+                || failover.filter_map(|id| chain.targets.get(id)).any(works);
+            (!is_fine).then(|| match &*primary.service_subset {
+                "" => name.to_string(),
+                subset => format!("subset {subset} of {name}"),
+            })
+        })
     }
 
     /// Returns `true` if the chain sends some calls elsewhere than to all of the service's own
@@ -134,6 +160,33 @@ impl TargetInstances {
             best_status(&self.terminating_gateways, subset).max(self.terminated_health);
         best_status(&self.sidecars, subset).min(terminated)
     }
+}
+
+/// Returns the resolvers that get calls. Those behind a split without weight, or behind a route
+/// that follows one for all requests, get none.
+pub fn used_resolvers(chain: &Chain) -> Vec<&ChainResolver> {
+    let (mut pending, mut seen) = (vec![&chain.start_node], BTreeSet::new());
+    let mut resolvers = Vec::new();
+    while let Some(id) = pending.pop() {
+        match chain.nodes.get(id).filter(|_| seen.insert(id)) {
+            Some(ChainNode::Router { routes, .. }) => {
+                // The last route is the default route, which matches all requests.
+                let all = routes.last().map(|route| &route.definition.matching);
+                let last = routes.iter().position(|route| {
+                    route.definition.matching.is_none() || Some(&route.definition.matching) == all
+                });
+                let used = routes.iter().take(last.map_or(0, |last| last + 1));
+                pending.extend(used.rev().map(|route| &route.next_node));
+            }
+            Some(ChainNode::Splitter { splits, .. }) => {
+                let used = splits.iter().filter(|split| split.weight != Weight::default());
+                pending.extend(used.rev().map(|split| &split.next_node));
+            }
+            Some(ChainNode::Resolver { resolver, .. }) => resolvers.push(resolver),
+            None => {}
+        }
+    }
+    resolvers
 }
 
 /// Returns the best status among `instances`, counting those that get no traffic as critical.

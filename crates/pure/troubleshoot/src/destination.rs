@@ -14,13 +14,14 @@ mod disclosure;
 mod facts;
 mod findings;
 mod gather;
+mod no_reply;
 mod paths;
 mod wording;
 
-pub use disclosure::{Inquiry, MAX_REPLY_BYTES};
+pub use disclosure::Inquiry;
 pub use facts::{Facts, Host};
-pub use findings::Unchecked;
 pub use gather::DestinationQuery;
+pub use no_reply::{NoReply, Unchecked};
 pub use wording::Subject;
 
 #[cfg(test)]

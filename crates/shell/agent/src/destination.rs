@@ -72,7 +72,7 @@ async fn ask_peer(
     };
     Ok(match agent.cluster().operate(caller, request).await? {
         Ok(facts) => facts.findings(subject),
-        Err(reason) => vec![subject.unchecked(reason)],
+        Err(no_reply) => vec![no_reply.finding(subject)],
     })
 }
 
@@ -85,7 +85,7 @@ fn describe_failure(error: &RpcError, subject: &Subject) -> Finding {
     let permission = match (peer.is_empty(), source.peer.is_empty()) {
         (true, true) => format!("service:read on {}", destination.name),
         (true, false) => format!("mesh:read, and service:read on {}", destination.name),
-        (false, _) => format!("peering:read, and service:read on {}", source.service.name),
+        (false, _) => "peering:read, and read access to all services and nodes".to_owned(),
     };
     Finding::needs("destination.unreadable", &state, &permission)
 }

@@ -65,6 +65,7 @@ pub use logging::feed::{LogFeed, LogReader};
 pub use logging::file::LogFile;
 pub use model::release::COMPATIBLE_VERSION;
 pub use net::connections::{ConnectionPermit, Connections, LastRequest};
+pub use net::dns::metric::has_served_dns;
 pub use net::listeners::{ApiListeners, Listener};
 pub use net::preface::PrefaceTimeout;
 pub use net::rate_limiter::{RateLimited, RateLimiter, Rpc};

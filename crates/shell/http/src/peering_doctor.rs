@@ -2,16 +2,36 @@
 
 use agent::Agent;
 use mesh::DefaultPolicy;
-use model::{Scope, Str, tenancy::default_name};
+use model::{
+    Scope, Str, Tenancy,
+    acl::{Access, Names, Permission, Resource},
+    tenancy::default_name,
+};
 use server::{DiagnosePeerings, RpcError};
 
 use crate::intention_policy::effective_default;
 
+/// The access of the agent's DNS token to imported services. It depends on neither the peer nor
+/// the name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DnsAccess {
+    Allowed,
+    /// The token reads only some services, which is presumably intended.
+    Restricted,
+    None,
+}
+
 /// Adds the agent's own settings. An empty `name` selects all peerings of the partition.
 pub(crate) async fn request(agent: &Agent, partition: Str, name: Str) -> DiagnosePeerings {
     let config = agent.config();
+    let dns = match config.listeners.dns.is_empty() {
+        true => DnsAccess::Allowed,
+        false => dns_access(agent, &partition).await,
+    };
     DiagnosePeerings {
-        is_dns_denied: !config.listeners.dns.is_empty() && is_dns_denied(agent, &partition).await,
+        is_dns_denied: dns != DnsAccess::Allowed,
+        // The DNS port is open by default, but many clusters never use it.
+        is_dns_required: dns == DnsAccess::None && agent::has_served_dns(agent.metrics()),
         partition,
         name,
         domain: config.dns.domain.trim_end_matches('.').into(),
@@ -19,16 +39,22 @@ pub(crate) async fn request(agent: &Agent, partition: Str, name: Str) -> Diagnos
     }
 }
 
-/// Returns `true` if the agent's DNS token is unknown or may not read imported services. That
-/// permission depends on neither the peer nor the name.
-async fn is_dns_denied(agent: &Agent, partition: &str) -> bool {
+async fn dns_access(agent: &Agent, partition: &str) -> DnsAccess {
     let (cluster, dns) = (agent.cluster(), agent.agent_tokens().dns_caller());
     cluster.prepare(&dns).await;
+    let token = match cluster.identify(&dns) {
+        Ok(token) if !token.is_unresolved() => token,
+        Err(RpcError::TokenNotFound { .. }) => return DnsAccess::None,
+        // The diagnosis itself fails if the servers cannot be reached.
+        _ => return DnsAccess::Allowed,
+    };
     let (scope, any) = (Scope::peer(partition, "peer"), default_name());
-    match cluster.identify(&dns) {
-        Ok(token) => {
-            !token.can_read_service(&scope, &any, &any) || !token.can_read_node(&scope, &any)
-        }
-        Err(error) => matches!(error, RpcError::TokenNotFound { .. }),
+    if token.can_read_service(&scope, &any, &any) && token.can_read_node(&scope, &any) {
+        return DnsAccess::Allowed;
+    }
+    let (resource, tenancy) = (Resource::Service, Tenancy::all_namespaces(partition));
+    match token.allows(&Permission { resource, access: Access::Read, names: Names::Any, tenancy }) {
+        true => DnsAccess::Restricted,
+        false => DnsAccess::None,
     }
 }

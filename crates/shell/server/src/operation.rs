@@ -23,7 +23,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{RequestId, Store};
-use troubleshoot::destination::{Facts, Unchecked};
+use troubleshoot::destination::{Facts, NoReply};
 
 use crate::{
     RpcError,
@@ -112,7 +112,7 @@ operations! {
     /// Diagnoses peerings.
     DiagnosePeerings => Vec<Diagnosis>,
     /// Asks a peer for the state of one of its exported services.
-    InquireOfPeer => Result<Facts, Unchecked>,
+    InquireOfPeer => Result<Facts, NoReply>,
     /// Dials a peer immediately. Returns `false` if the peering does not exist.
     RetryPeering => bool,
     /// Deletes a peering.

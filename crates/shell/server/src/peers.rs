@@ -54,6 +54,7 @@ use model::{
 use peering::{StoreExports, StoredServices};
 use raft::rt;
 use rpc::{Body, Rejection};
+use state::query::LeaderView;
 use state::{Accepted, Command};
 
 use crate::{
@@ -87,7 +88,14 @@ pub(crate) struct PeeringManager {
     mirror: Arc<StreamMirror>,
     pending_routes: PendingRoutes,
     inquiries: Arc<InquiryRouter>,
+    /// A view that also has the status of proxies. It is built from this manager's own overlay.
+    leader_view: Option<Arc<dyn SharedView>>,
 }
+
+/// A [`LeaderView`] that tasks can share.
+pub(crate) trait SharedView: LeaderView + std::fmt::Debug + Send + Sync {}
+
+impl<T: LeaderView + std::fmt::Debug + Send + Sync> SharedView for T {}
 
 impl PeeringManager {
     pub(crate) fn new(replica: Replica, ca: Arc<CaManager>, tasks: Tasks) -> Self {
@@ -96,7 +104,26 @@ impl PeeringManager {
         let forwarder = Forwarder::new(options.links.clone(), options.rpc_hold_timeout, metrics);
         let mirror = Arc::new(StreamMirror::new(replica.clone()));
         let (streams, pending_routes, inquiries) = Default::default();
-        Self { replica, ca, tasks, forwarder, streams, mirror, pending_routes, inquiries }
+        Self {
+            replica,
+            ca,
+            tasks,
+            forwarder,
+            streams,
+            mirror,
+            pending_routes,
+            inquiries,
+            leader_view: None,
+        }
+    }
+
+    /// Lets diagnoses read the status of proxies from `view`.
+    pub(crate) fn with_leader_view(self, view: Arc<dyn SharedView>) -> Self {
+        Self { leader_view: Some(view), ..self }
+    }
+
+    fn leader_view(&self) -> Arc<dyn SharedView> {
+        self.leader_view.clone().unwrap_or_else(|| Arc::new(self.overlay()))
     }
 
     /// Starts the tasks that run on followers too.

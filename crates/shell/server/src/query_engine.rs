@@ -25,7 +25,7 @@ use state::{
 
 use crate::{
     Identity,
-    peers::StreamOverlay,
+    peers::{SharedView, StreamOverlay},
     proxy_status::ProxyStatuses,
     replica::Replica,
     result_cache::{CachedResult, ResultCache, ResultWatch},
@@ -142,7 +142,7 @@ impl LeaderView for Overlay {
 #[derive(Debug)]
 pub(crate) struct QueryEngine {
     replica: Replica,
-    overlay: Overlay,
+    overlay: Arc<Overlay>,
     cache: ResultCache,
     blocked_readers: AtomicU64,
 }
@@ -153,7 +153,7 @@ impl QueryEngine {
         streams: StreamOverlay,
         proxies: Arc<ProxyStatuses>,
     ) -> Self {
-        let overlay = Overlay { streams, proxies };
+        let overlay = Arc::new(Overlay { streams, proxies });
         Self { replica, overlay, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
     }
 
@@ -173,12 +173,16 @@ impl QueryEngine {
         self.replica.consensus().watchers().watched_keys()
     }
 
+    pub(crate) fn leader_view(&self) -> Arc<dyn SharedView> {
+        self.overlay.clone()
+    }
+
     /// Returns the current, unfiltered result, shared with all readers of an equal query.
     pub(crate) fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
         self.cache.get(query, || {
             let streams = Q::READS_STREAMS.then(|| self.overlay.streams.watch());
             let (value, index, registration) =
-                self.replica.read_and_watch(|reader| query.run(reader, &self.overlay));
+                self.replica.read_and_watch(|reader| query.run(reader, &*self.overlay));
             (value, ResultWatch::new(index, registration, streams))
         })
     }
@@ -224,13 +228,13 @@ impl QueryEngine {
             None if !query.is_cacheable() => {
                 let store = self.replica.store();
                 let reader = Reader::new(&store);
-                let value = query.run(&reader, &self.overlay);
+                let value = query.run(&reader, &*self.overlay);
                 CachedResult::unshared(value, reader.finish().0)
             }
             _ => self.cached_result(query),
         };
         let index = result.index();
-        if let Some(live) = Q::with_stream_status(result.value(), &self.overlay) {
+        if let Some(live) = Q::with_stream_status(result.value(), &*self.overlay) {
             result = CachedResult::unshared(live, index);
         }
         QueryResult {
@@ -265,7 +269,7 @@ impl QueryEngine {
         match authorizer {
             Some(authorizer) => self.run_restricted(query, authorizer).0,
             None if query.is_cacheable() => self.cached_result(query).into_value(),
-            None => query.run(&Reader::new(&self.replica.store()), &self.overlay),
+            None => query.run(&Reader::new(&self.replica.store()), &*self.overlay),
         }
     }
 
@@ -303,7 +307,7 @@ impl QueryEngine {
         }
         if !query.is_fully_visible(all.value(), authorizer) {
             let (value, is_filtered) = self.run_restricted(query, authorizer);
-            let value = Q::with_stream_status(&value, &self.overlay).unwrap_or(value);
+            let value = Q::with_stream_status(&value, &*self.overlay).unwrap_or(value);
             // The filtered query may have read a newer store, from which a row of `all` that is
             // hidden from the caller has been deleted. So even if nothing was filtered, `all` is
             // safe to return only if the two values are equal.
@@ -321,7 +325,7 @@ impl QueryEngine {
     fn run_restricted<Q: Query>(&self, query: &Q, authorizer: &Authorizer) -> (Q::Output, bool) {
         let store = self.replica.store();
         let reader = Reader::with_authorizer(&store, authorizer);
-        (query.run(&reader, &self.overlay), reader.filtered_by_acls())
+        (query.run(&reader, &*self.overlay), reader.filtered_by_acls())
     }
 }
 

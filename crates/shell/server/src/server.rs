@@ -71,6 +71,7 @@ impl Server {
         let proxies = Arc::new(ProxyStatuses::new(replica.clone(), peerings.overlay()));
         let queries =
             Arc::new(QueryEngine::new(replica.clone(), peerings.overlay(), proxies.clone()));
+        let peerings = peerings.with_leader_view(queries.leader_view());
         let tokens = TokenWriter::new(replica.clone());
         let logins = Arc::new(LoginManager::new(replica.clone(), tokens.clone()));
         let membership = Membership::new(replica.clone());

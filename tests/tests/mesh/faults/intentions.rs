@@ -47,8 +47,11 @@ pub(super) fn l7() -> Vec<Fault> {
         Fault::new("an L7 intention denies every request", |system| {
             set_permission(system, &json!({"Action": "deny", "HTTP": {"PathPrefix": "/"}}));
         })
-        .broken(Destination, "intention.l7-denied", &["allows no request", "Add a permission"])
-        .fixed_by(CREATE),
+        .broken(
+            Destination,
+            "intention.l7-denied",
+            &["allows no request", "Add a permission"],
+        ),
         Fault::new("an L7 intention allows only another path", |system| {
             set_permission(system, &json!({"Action": "allow", "HTTP": {"PathPrefix": "/health"}}));
         })

@@ -16,14 +16,22 @@ pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> 
     let peering = &input.row.peering;
     let (partition, datacenter) = (&*peering.partition, &Str::from(input.local_name));
     let gateways = reader.mesh_gateways(partition);
-    let mut uncallable: BTreeMap<&str, Vec<Str>> = BTreeMap::new();
+    let mut uncallable: BTreeMap<String, Vec<Str>> = BTreeMap::new();
     let mut bypassed = Vec::new();
     for service in &reader.exports_to(partition, &peering.name) {
         let export = Export { reader, datacenter, partition, service };
         if !is_mesh_service(reader, partition, service) {
             continue;
         }
-        if let Some(reason) = call_problem(export, &gateways) {
+        let dead_end = || {
+            let is_applied = !gateways.is_empty() && export.is_rerouted();
+            let target = is_applied.then(|| export.dead_end()).flatten()?;
+            Some(format!(
+                "its router, splitter or resolver sends calls to {target}, which has no healthy \
+                 instance in the mesh"
+            ))
+        };
+        if let Some(reason) = call_problem(export, &gateways).map(str::to_owned).or_else(dead_end) {
             uncallable.entry(reason).or_default().push(display_name(service));
         } else if gateways.is_empty()
             && reader.has_proxy(partition, service)
@@ -34,7 +42,7 @@ pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> 
     }
     let uncallable = uncallable
         .into_iter()
-        .map(|(reason, services)| Finding::ExportsUncallable { services, reason: reason.into() });
+        .map(|(reason, services)| Finding::ExportsUncallable { services, reason });
     let bypassed = (!bypassed.is_empty()).then_some(Finding::ChainsBypassed { services: bypassed });
     uncallable.chain(bypassed).chain(find_uncallable_imports(reader, input)).collect()
 }

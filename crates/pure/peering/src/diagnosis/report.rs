@@ -10,7 +10,7 @@ use model::{
     peering::{Finding, Freshness, Step, Verdict},
 };
 
-use super::{ReportContext, is_informational};
+use super::{Findings, ReportContext, is_informational};
 
 pub use commands::peering_command;
 pub use connection::NO_GATEWAY_WARNING;
@@ -74,14 +74,17 @@ impl Report {
 }
 
 /// Renders all findings into one report.
-pub(super) fn render(
-    verdict: Verdict,
-    findings: &[Finding],
-    context: &ReportContext<'_>,
-) -> Report {
-    let reports = findings.iter().map(|finding| render_finding(finding, context));
+pub(super) fn render(verdict: Verdict, found: &Findings, context: &ReportContext<'_>) -> Report {
+    let Findings { firm: findings, doubts } = found;
+    let reports = findings.iter().chain(doubts).map(|finding| render_finding(finding, context));
     let mut report = match verdict {
-        Verdict::Ok => reports.fold(services::render_healthy(context), Report::merge),
+        Verdict::Ok => {
+            let mut healthy = services::render_healthy(context);
+            for doubt in doubts {
+                healthy.summary += &format!("; {}", render_finding(doubt, context).summary);
+            }
+            reports.fold(healthy, Report::merge)
+        }
         Verdict::Impaired => {
             let problems = findings.iter().filter(|finding| !is_informational(finding));
             let mut problems: Vec<String> =

@@ -20,7 +20,7 @@ use super::DiagnosisInput;
 use crate::store_route::Export;
 
 /// Maximum number of critical instances reported per service.
-const MAX_INSTANCES: usize = 5;
+pub(super) const MAX_INSTANCES: usize = 5;
 /// Maximum length of reported check output, in characters.
 const MAX_OUTPUT_CHARS: usize = 200;
 
@@ -134,28 +134,22 @@ pub(super) fn display_name(name: &QualifiedName) -> Str {
 
 /// Returns `true` if the instance is critical or in maintenance. DNS responses exclude such
 /// instances.
-fn is_critical(instance: &CheckServiceNode) -> bool {
+pub(super) fn is_critical(instance: &CheckServiceNode) -> bool {
     instance.status() >= CheckStatus::Critical
 }
 
-pub(super) fn summarize_unhealthy_service(
+fn summarize_unhealthy_service(
     name: &QualifiedName,
     instances: &[CheckServiceNode],
 ) -> UnhealthyService {
     let instance = |instance: &CheckServiceNode| {
-        let (node, service) = (&instance.node, &instance.service);
-        let host = if service.address.is_empty() { &node.address } else { &service.address };
         let critical = |check: &&std::sync::Arc<HealthCheck>| {
             CheckStatus::parse(&check.status).is_none_or(|status| status >= CheckStatus::Critical)
         };
         let failing = instance.checks.iter().filter(critical);
         UnhealthyInstance {
-            node: node.node.clone(),
-            address: match host.contains(':') {
-                true => format!("[{host}]:{}", service.port),
-                false => format!("{host}:{}", service.port),
-            }
-            .into(),
+            node: instance.node.node.clone(),
+            address: instance_address(instance),
             checks: failing.map(|check| summarize_check(check)).collect(),
         }
     };
@@ -165,7 +159,15 @@ pub(super) fn summarize_unhealthy_service(
     }
 }
 
-fn summarize_check(check: &HealthCheck) -> FailingCheck {
+pub(super) fn instance_address(CheckServiceNode { node, service, .. }: &CheckServiceNode) -> Str {
+    let host = if service.address.is_empty() { &node.address } else { &service.address };
+    match host.contains(':') {
+        true => format!("[{host}]:{}", service.port).into(),
+        false => format!("{host}:{}", service.port).into(),
+    }
+}
+
+pub(super) fn summarize_check(check: &HealthCheck) -> FailingCheck {
     // A maintenance check has the operator's reason in its notes.
     let is_maintenance = &*check.check_id == NODE_MAINTENANCE
         || check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX);

@@ -9,6 +9,8 @@ use state::{Command, Envelope, FORMAT, Reply, RequestId, query};
 
 use super::*;
 
+mod calls;
+
 /// The current time in these tests, 2026-12-18T15:58:00Z, in Unix milliseconds.
 const NOW_MS: u64 = 1_797_609_480_000;
 const ADDRESS: &str = "10.9.0.1:8503";
@@ -22,11 +24,13 @@ const FIX_EXPORT_COMMANDS: [&str; 3] = [
 struct Fixture {
     store: Store,
     observed: Observations,
+    leader: calls::Leader,
 }
 
 impl Fixture {
     fn new() -> Self {
-        let mut fixture = Self { store: Store::default(), observed: Observations::default() };
+        let (store, observed, leader) = Default::default();
+        let mut fixture = Self { store, observed, leader };
         let dialer = json!({
             "ID": "a", "Name": "cluster-a", "State": "ESTABLISHING", "PeerID": "far",
             "PeerServerAddresses": [ADDRESS],
@@ -105,6 +109,7 @@ impl Fixture {
         row.live = Some(LiveStatus {
             freshness: Some(Freshness::Verified { at: ago(seconds), index: 9 }),
             outage_started_at: (probe != ConnectionProbe::Responsive).then(|| ago(151)),
+            last_verified_request: (!self.leader.is_peer_consul).then_some(1),
             trouble: trouble.map(str::to_owned),
             ..LiveStatus::default()
         });
@@ -115,6 +120,7 @@ impl Fixture {
             address_problems: vec!["the token names 127.0.0.1:8503 only".to_owned()],
             gateway_problem: None,
             observed: self.observed.clone(),
+            leader: &self.leader,
             local_name: "dc2",
             domain: "consul",
             default_allow: false,
@@ -364,6 +370,7 @@ fn commands_include_partition_of_each_side() {
         address_problems: Vec::new(),
         gateway_problem: None,
         observed: Observations::default(),
+        leader: &calls::Leader::default(),
         local_name: "dc2",
         domain: "consul",
         default_allow: false,
@@ -413,73 +420,4 @@ fn commands_quote_peer_supplied_address() {
     let (address, reason) = ("a;$(b):8503".into(), "unknown".into());
     let diagnosis = Fixture::new().diagnose_dial_failure(Finding::NoSuchHost { address, reason });
     assert_eq!(suggested_commands(&diagnosis)[0], "getent hosts 'a;$(b)'");
-}
-
-impl Fixture {
-    fn diagnose_connected(&self, peer: &str) -> Diagnosis {
-        self.diagnose(peer, PeeringState::Active, ConnectionProbe::Responsive)
-    }
-
-    fn register_sidecar(&mut self, address: &str, status: &str) {
-        let sidecar = json!({
-            "Kind": "connect-proxy", "ID": "envoy", "Service": "envoy", "Port": 21000,
-            "Address": address, "Proxy": {"DestinationServiceName": "web"},
-        });
-        self.apply(&json!({"Register": {
-            "scope": {"partition": "default", "peer": ""}, "node": node(),
-            "service": sidecar, "checks": [check("envoy", status, "refused")],
-        }}));
-    }
-}
-
-#[test]
-fn each_observed_fault_impairs_the_peering() {
-    let mut fixture = Fixture::new();
-    fixture.import("web", "passing");
-    let none = Observations::default;
-    let (address, services, reason) =
-        ("10.9.0.1:21000".into(), vec!["web".into()], "timed out".into());
-    let dial_findings = vec![Finding::EndpointUnreachable { address, services, reason }];
-    for (observed, summary) in [
-        (Observations { write_failure: Some("full".into()), ..none() }, "leader cannot write"),
-        (Observations { peer_cannot_write: true, ..none() }, "leader of cluster-a cannot write"),
-        (Observations { is_dns_denied: true, ..none() }, "DNS token"),
-        (Observations { dial_findings, ..none() }, "is unreachable"),
-    ] {
-        fixture.observed = observed;
-        let diagnosis = fixture.diagnose_connected("cluster-a");
-        assert_eq!(diagnosis.verdict, Verdict::Impaired);
-        assert!(diagnosis.summary.contains(summary), "{diagnosis:?}");
-        assert!(!diagnosis.summary.contains("verified"), "{diagnosis:?}");
-    }
-}
-
-#[test]
-fn names_stopped_sidecar_and_loopback_address() {
-    let mut fixture = Fixture::new();
-    fixture.register("web", "passing", "");
-    fixture.export(&["web"]);
-    fixture.register_sidecar("", "critical");
-    let diagnosis = fixture.diagnose_connected("cluster-b");
-    assert_eq!(diagnosis.verdict, Verdict::Impaired);
-    assert!(diagnosis.details.concat().contains("envoy on vm: check"), "{diagnosis:?}");
-    fixture.register_sidecar("127.0.0.1", "passing");
-    let loopback = Finding::LoopbackExported { services: vec!["web".into()] };
-    assert!(fixture.diagnose_connected("cluster-b").findings.contains(&loopback));
-    fixture.register_sidecar("", "passing");
-    assert_eq!(fixture.diagnose_connected("cluster-b").verdict, Verdict::Ok);
-}
-
-#[test]
-fn prints_maintenance_reason() {
-    let mut fixture = Fixture::new();
-    let mut maintenance = check("web", "critical", "");
-    maintenance["CheckID"] = json!("_service_maintenance:web");
-    maintenance["Notes"] = json!("new disks");
-    fixture.apply(&json!({"Register": {
-        "scope": {"partition": "default", "peer": ""}, "node": node(),
-        "service": service("web"), "checks": [maintenance],
-    }}));
-    fixture.export(&["web"]);
-    assert!(fixture.diagnose_connected("cluster-b").details.concat().contains("new disks"));
 }

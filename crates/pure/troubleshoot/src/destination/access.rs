@@ -2,6 +2,7 @@
 
 use mesh::{DefaultPolicy, Rule, decide, rules, rules_for};
 use model::{
+    acl::{Access::Read, Permission, Resource},
     config_entry::{Action, IntentionPermission},
     intention::{Caller, Service, matches_name},
 };
@@ -13,9 +14,25 @@ use super::facts::{Access, Verdict};
 /// Maximum number of near misses, and of L7 permissions, that are listed.
 const MAX_LINES: usize = 8;
 
-/// Decides as the proxies do. Only the near misses are filtered by ACLs: `service:read` on the
-/// destination entitles a token to the deciding intention, as in `consul intention check`.
+/// Decides as the proxies do. `service:read` on the destination entitles a token to the verdict, as
+/// in `consul intention check`, but the evidence needs `intention:read`.
 pub(super) fn read(
+    reader: &Reader<'_>,
+    source: &Caller,
+    destination: &Service,
+    default: DefaultPolicy,
+) -> Access {
+    let mut access = evaluate(reader, source, destination, default);
+    let Service { name, tenancy } = destination;
+    let required = Permission::named(Resource::Intention, Read, tenancy, name);
+    if reader.missing_permission(&required).is_some() {
+        access.evidence =
+            vec![format!("The intentions are unknown: needs intention:read on {name}.")];
+    }
+    access
+}
+
+fn evaluate(
     reader: &Reader<'_>,
     source: &Caller,
     destination: &Service,

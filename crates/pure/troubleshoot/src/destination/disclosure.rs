@@ -11,7 +11,7 @@ use model::{
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
-use state::{Reader, Store};
+use state::{Reader, Store, query::LeaderView};
 
 use super::{
     facts::{Access, Facts, MAX_PATHS, MAX_TARGETS, Path, PathKind, Paths, Target},
@@ -19,7 +19,7 @@ use super::{
 };
 
 /// Maximum size of a reply, in bytes.
-pub const MAX_REPLY_BYTES: usize = 64 << 10;
+pub(super) const MAX_REPLY_BYTES: usize = 64 << 10;
 /// Maximum length of a name in an inquiry or a reply, in bytes.
 const MAX_NAME_BYTES: usize = 256;
 
@@ -51,6 +51,7 @@ impl Inquiry {
     pub fn read(
         self,
         store: &Store,
+        leader: &dyn LeaderView,
         (partition, peer): (Str, Str),
         datacenter: Str,
         default: DefaultPolicy,
@@ -62,7 +63,7 @@ impl Inquiry {
         let source = Caller { peer, service: service(default_name(), self.source) };
         let destination = service(partition, self.destination);
         DestinationQuery { source, destination, datacenter, default }
-            .read_without_export_hints(&Reader::new(store))
+            .read_without_export_hints(&Reader::new(store), leader)
     }
 }
 
@@ -86,6 +87,7 @@ impl Facts {
             name: None,
             is_destination: target.is_destination,
             is_registered: target.is_registered,
+            is_empty_subset: target.is_empty_subset,
             requires_jwt: target.requires_jwt,
             paths: restricted_paths(&target.paths, target.is_destination),
             access: (target.access.as_ref())
@@ -99,6 +101,7 @@ impl Facts {
             cannot_write: self.cannot_write,
             gateways: restricted_paths(&self.gateways, true),
             targets: self.targets.iter().take(MAX_TARGETS).map(target).collect(),
+            is_routed: self.is_routed,
             has_more_targets: self.has_more_targets || self.targets.len() > MAX_TARGETS,
             hints: Vec::new(),
         }
@@ -134,7 +137,7 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
 }
 
 /// Returns an empty name unless `name` is harmless in a terminal, a sentence and a command.
-fn plain_name(name: &Str) -> Str {
+pub(super) fn plain_name(name: &Str) -> Str {
     let is_plain = name.len() <= MAX_NAME_BYTES
         && !name.starts_with('-')
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));

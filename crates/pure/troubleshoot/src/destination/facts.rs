@@ -30,6 +30,8 @@ pub struct Facts {
     pub(super) gateways: Paths,
     /// The services at which calls end. Empty if a discovery chain leaves the cluster.
     pub(super) targets: Vec<Target>,
+    /// `true` if the chain starts with a router, whose own service need not exist.
+    pub(super) is_routed: bool,
     /// `true` if the chain has further targets, which were not diagnosed.
     pub(super) has_more_targets: bool,
     /// Advice about a missing export. Never sent to a peer.
@@ -44,6 +46,8 @@ pub(super) struct Target {
     /// `false` if a discovery chain leads here from another name.
     pub(super) is_destination: bool,
     pub(super) is_registered: bool,
+    /// `true` if the service has instances, but the chain selects a subset without any.
+    pub(super) is_empty_subset: bool,
     /// `true` if an intention requires a JWT, which closes every inbound listener.
     pub(super) requires_jwt: bool,
     pub(super) paths: Paths,
@@ -98,6 +102,10 @@ pub(super) enum Fault {
     ListenerClosed,
     ProxyConfig,
     ProxyDown,
+    /// The proxy's agent has removed it from the catalog, because its token is rejected.
+    Withdrawn,
+    /// The proxy passes its checks, but does not respond to its agent.
+    Unresponsive,
     Loopback,
     Maintenance,
     ApplicationDown,
@@ -105,12 +113,14 @@ pub(super) enum Fault {
     Refused,
     /// Like `Refused`, and the instance is registered with another port.
     WrongPort,
+    /// The proxy passes its checks, but is disconnected from its agent.
+    Disconnected,
     /// The proxy gets calls, but serves only a part of its configuration.
     ConfigWarning,
     /// The application has no health check, and was not dialed.
     NoCheck,
-    /// The sidecar forwards to a port other than the instance's, which was not dialed.
-    OtherPort,
+    /// The sidecar forwards to an address that was neither checked nor dialed.
+    OtherAddress,
     /// A fault that only a later version knows.
     #[serde(other)]
     Other,
@@ -166,7 +176,21 @@ pub struct Host {
 impl Fault {
     /// Returns `true` if the path may well work.
     pub(super) const fn is_doubt(self) -> bool {
-        matches!(self, Self::ConfigWarning | Self::NoCheck | Self::OtherPort | Self::Other)
+        matches!(
+            self,
+            Self::Disconnected
+                | Self::ConfigWarning
+                | Self::NoCheck
+                | Self::OtherAddress
+                | Self::Other
+        )
+    }
+}
+
+impl Verdict {
+    /// Returns `true` if some calls reach the application.
+    const fn admits(self) -> bool {
+        matches!(self, Self::Allowed | Self::AllowedByDefault | Self::PerRequest)
     }
 }
 
@@ -178,16 +202,22 @@ impl Path {
             || application.node_address.parse::<IpAddr>().is_ok_and(|node| {
                 node == host.address || (node.is_loopback() && host.address.is_loopback())
             });
-        let is_undecided = matches!(self.fault, None | Some(Fault::NoCheck | Fault::OtherPort));
+        let is_undecided = matches!(self.fault, None | Some(Fault::NoCheck | Fault::OtherAddress));
         (is_same_machine && self.is_in_service && is_undecided)
             .then(|| SocketAddr::new(application.ip, application.port))
     }
 }
 
 impl Facts {
-    /// Returns the addresses on `host`'s own machine to which sidecars forward calls.
+    /// Returns the addresses on `host`'s own machine to which sidecars forward calls. A peer's
+    /// source that the intentions deny must not cause a connection, or learn its result.
     pub fn applications_on(&self, host: &Host) -> Vec<SocketAddr> {
-        let paths = self.targets.iter().flat_map(|target| &target.paths.listed);
+        let is_admitted = |target: &&Target| {
+            let verdict = target.access.as_ref().map(|access| access.verdict);
+            self.consumer.is_empty()
+                || (!target.requires_jwt && verdict.is_some_and(Verdict::admits))
+        };
+        let paths = self.targets.iter().filter(is_admitted).flat_map(|it| &it.paths.listed);
         let addresses: BTreeSet<_> = paths.filter_map(|path| path.application_on(host)).collect();
         addresses.into_iter().take(MAX_DIALS).collect()
     }

@@ -1,53 +1,13 @@
 //! Turns the facts about a destination into findings, in the order of a call's path.
 
 use model::{QualifiedName, Tenancy, intention::Service, tenancy::DEFAULT};
-use serde::{Deserialize, Serialize};
 use syntax::shell::{quote_arguments, quoted};
 
 use super::{
     facts::{Access, Facts, Fault, Path, PathKind, Paths, Target, Verdict},
-    wording::{Owner, Subject, describe_fault},
+    wording::{Owner, Subject, describe_fault, qualified, tenancy_flag},
 };
 use crate::report::{Finding, Status};
-
-/// The reason why a peer supplied no facts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unchecked {
-    NotConnected,
-    /// The peer runs Consul, or a version of Proconsul without inquiries.
-    Unsupported,
-    RateLimited,
-    Timeout,
-    /// The peer rejected the inquiry, or its reply cannot be decoded.
-    Invalid,
-}
-
-impl Subject {
-    /// Reports that the peer's hops are unknown, with commands that Consul has too.
-    pub fn unchecked(&self, reason: Unchecked) -> Finding {
-        let (peer, name) = (&self.peer, qualified(&self.destination));
-        let reason = match reason {
-            Unchecked::NotConnected => "it is not connected",
-            Unchecked::Unsupported => "it runs Consul or an earlier Proconsul, and cannot be asked",
-            Unchecked::RateLimited => "it was asked too often; try again in a second",
-            Unchecked::Timeout => "it did not reply in time",
-            Unchecked::Invalid => "it sent no valid reply",
-        };
-        let summary = format!("the state of {name} in {peer} is unknown: {reason}");
-        Finding::unknown("destination.unchecked", summary)
-            .detail(format!(
-                "In {peer}, check that {name} is exported to this cluster, that its sidecars and \
-                 instances are healthy, and that an intention with this cluster as its Peer allows \
-                 {}.",
-                qualified(&self.source.service)
-            ))
-            .actor(&**peer)
-            .command("consul config read -kind exported-services -name default")
-            .command("consul peering list")
-            .command("consul watch -type checks -state critical")
-            .command(format!("consul intention match -destination {}", quote_arguments(&[&name])))
-    }
-}
 
 impl Facts {
     /// Returns the findings up to and including the first broken hop.
@@ -115,7 +75,7 @@ impl View<'_> {
     fn source_argument(self) -> Option<String> {
         let (source, peer) = (&self.subject.source.service, &self.facts.consumer);
         match self.crosses_peering() {
-            true => (!peer.is_empty()).then(|| format!("peer:{peer}/{}", qualified(source))),
+            true => is_one_name(peer).then(|| format!("peer:{peer}/{}", qualified(source))),
             false if source.tenancy == self.subject.destination.tenancy => Some(in_full(source)),
             false => {
                 let Tenancy { partition, namespace } = &source.tenancy;
@@ -127,7 +87,10 @@ impl View<'_> {
     /// Returns the source and `destination` as the arguments of a command.
     fn arguments(self, destination: &QualifiedName) -> Option<String> {
         let QualifiedName { namespace, name } = destination.clone();
-        let partition = Some(self.facts.partition.clone()).filter(|name| !name.is_empty())?;
+        let (partition, source) = (self.facts.partition.clone(), &self.subject.source.service);
+        if ![&partition, &name, &source.name].iter().all(|name| is_one_name(name)) {
+            return None;
+        }
         let destination = in_full(&Service { name, tenancy: Tenancy { partition, namespace } });
         Some(quote_arguments(&[&self.source_argument()?, &destination]))
     }
@@ -159,17 +122,14 @@ impl View<'_> {
         let mut finding = Finding::broken("export.missing", summary);
         finding.details.extend(facts.hints.iter().cloned());
         finding.details.push("Check the name too: `*` exports only registered services.".into());
-        if facts.consumer.is_empty() || facts.partition.is_empty() {
+        let names = [&facts.consumer, &facts.partition, &subject.destination.name];
+        if !names.iter().all(|name| is_one_name(name)) {
             return finding;
         }
-        let flag = |flag: &str, value: &str| match value {
-            DEFAULT => String::new(),
-            value => format!(" -{flag} {}", quoted(value)),
-        };
         finding.command(format!(
             "consul services export{}{} -name {} -consumer-peers {}",
-            flag("partition", &facts.partition),
-            flag("namespace", &subject.destination.tenancy.namespace),
+            tenancy_flag("partition", &facts.partition),
+            tenancy_flag("namespace", &subject.destination.tenancy.namespace),
             quoted(&subject.destination.name),
             quoted(&facts.consumer)
         ))
@@ -192,16 +152,13 @@ impl View<'_> {
             )]
         } else if target.paths.is_hidden || target.paths.total > 0 {
             judge(&target.paths, Owner { label: &label, namespace })
-        } else if target.is_registered {
-            vec![Finding::broken("sidecar.missing", format!("{label} has no sidecar")).detail(
-                "It is outside the mesh. Add `connect { sidecar_service {} }` to its registration \
-                 and start the proxy, or link it to a terminating gateway.",
-            )]
         } else {
-            let summary = format!("no instance of {label} is registered");
-            let mut finding = Finding::broken("destination.unregistered", summary);
-            finding.details.extend(target.hints.iter().cloned());
-            vec![finding.detail("Register it with `consul services register`.")]
+            let mut finding = self.absence(target, &label);
+            finding.details.splice(0..0, target.hints.iter().cloned());
+            if !finding.is_broken() {
+                return vec![finding];
+            }
+            vec![finding]
         };
         findings.push(match &target.access {
             Some(access) => self.intention(access, &label, name.as_ref()),
@@ -211,6 +168,37 @@ impl View<'_> {
             }
         });
         findings
+    }
+
+    /// Explains why no proxy leads to the target.
+    fn absence(self, target: &Target, label: &str) -> Finding {
+        if target.is_empty_subset {
+            let summary = format!("calls go to a subset of {label} that has no instance");
+            return Finding::broken("destination.empty-subset", summary).detail(
+                "Correct the subset's filter in the service-resolver, or the tags and metadata of \
+                 the instances and their sidecars.",
+            );
+        }
+        if target.is_registered {
+            return Finding::broken("sidecar.missing", format!("{label} has no sidecar")).detail(
+                "It is outside the mesh. Add `connect { sidecar_service {} }` to its registration \
+                 and start the proxy, or link it to a terminating gateway.",
+            );
+        }
+        let (code, summary) =
+            ("destination.unregistered", format!("no instance of {label} is registered"));
+        match target.is_destination {
+            true if self.facts.is_routed && self.facts.targets.len() > 1 => {
+                Finding::unknown(code, summary)
+                    .detail("Requests that its service-router sends to no other service fail.")
+            }
+            true => Finding::broken(code, summary)
+                .detail("Register it with `consul services register`."),
+            false => Finding::broken(code, summary).detail(
+                "Register it with `consul services register`, or correct the service-router, \
+                 service-splitter or service-resolver that leads to it.",
+            ),
+        }
     }
 
     fn intention(self, access: &Access, label: &str, name: Option<&QualifiedName>) -> Finding {
@@ -244,7 +232,7 @@ impl View<'_> {
                     "intention.l7-denied",
                     format!("an L7 intention allows no request from {source} to {label}"),
                 ),
-                "Add a permission that allows requests, or replace the permissions with an allow.",
+                "Add a permission that allows the requests to the service-intentions entry.",
             ),
             Verdict::PerRequest => (
                 Finding::unknown(
@@ -262,7 +250,9 @@ impl View<'_> {
             ),
         };
         finding.details.extend(access.evidence.iter().cloned());
-        let arguments = name.filter(|_| finding.is_broken()).and_then(|name| self.arguments(name));
+        // An allow would override L7 permissions, and with them every request that they deny.
+        let is_l4 = matches!(access.verdict, Verdict::Denied | Verdict::DeniedByDefault);
+        let arguments = name.filter(|_| is_l4).and_then(|name| self.arguments(name));
         finding
             .commands
             .extend(arguments.map(|it| format!("consul intention create -replace {it}")));
@@ -307,12 +297,9 @@ fn judge(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     findings
 }
 
-/// Formats `[namespace/]name`.
-fn qualified(service: &Service) -> String {
-    match &*service.tenancy.namespace {
-        DEFAULT => service.name.to_string(),
-        namespace => format!("{namespace}/{}", service.name),
-    }
+/// Returns `false` for a name that a command would read as a wildcard, a list or a qualified name.
+fn is_one_name(name: &str) -> bool {
+    !name.is_empty() && name != "*" && !name.contains([',', '/']) && !name.starts_with("peer:")
 }
 
 /// Formats `[[partition/]namespace/]name`.

@@ -13,8 +13,9 @@ use model::{
     catalog::{SIDECAR_SUFFIX, selectors::InstanceFilter},
     config_entry::{Entries, Subset},
     intention::{Caller, Service},
-    mesh::discovery_chain::{ChainNode, ChainTarget},
+    mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget, is_http_like, protocol},
 };
+use peering::{diagnosis::ServerMachines, used_resolvers};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
@@ -28,6 +29,7 @@ use super::{
     facts::{Facts, Fault, MAX_TARGETS, Path, PathKind, Paths, Target},
     paths::Rows,
 };
+use crate::proxies::{ProxyReport, ProxyStatusQuery};
 
 /// Query for the [`Facts`] about a service of this cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -46,8 +48,15 @@ pub struct DestinationQuery {
 impl Query for DestinationQuery {
     type Output = Facts;
 
-    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Facts {
-        self.read(reader)
+    const READS_STREAMS: bool = true;
+
+    /// Reads the facts, with advice that only this cluster's operators may see.
+    fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Facts {
+        let mut facts = self.read_without_export_hints(reader, leader);
+        if !facts.is_exported {
+            facts.hints = self.export_hints(reader);
+        }
+        facts
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
@@ -75,17 +84,12 @@ impl Query for DestinationQuery {
 }
 
 impl DestinationQuery {
-    /// Reads the facts, with advice that only this cluster's operators may see.
-    pub fn read(&self, reader: &Reader<'_>) -> Facts {
-        let mut facts = self.read_without_export_hints(reader);
-        if !facts.is_exported {
-            facts.hints = self.export_hints(reader);
-        }
-        facts
-    }
-
     /// Reads nothing else about a service that is not exported to the source's peer.
-    pub(super) fn read_without_export_hints(&self, reader: &Reader<'_>) -> Facts {
+    pub(super) fn read_without_export_hints(
+        &self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+    ) -> Facts {
         let (partition, peer, name) = (self.partition(), &self.source.peer, self.name());
         let candidates = BTreeSet::from([name.case_folded()]);
         let is_exported =
@@ -97,6 +101,7 @@ impl DestinationQuery {
             cannot_write: false,
             gateways: Paths::default(),
             targets: Vec::new(),
+            is_routed: false,
             has_more_targets: false,
             hints: Vec::new(),
         };
@@ -107,20 +112,37 @@ impl DestinationQuery {
             true => reader.mesh_gateways(partition),
             false => Vec::new(),
         };
+        let servers = (!peer.is_empty()).then(|| ServerMachines::read(reader.store()));
+        let servers = servers.as_ref();
         if gateways.is_empty() {
-            facts.targets = vec![self.target(reader, &name, &Subset::default(), !peer.is_empty())];
+            facts.targets = vec![self.target(reader, leader, &name, &Subset::default(), servers)];
             return facts;
         }
         let diagnose = |proxy| {
             let kind = PathKind::MeshGateway;
-            Rows { kind, proxy, application: None, is_dialed_by_peer: true, only_passing: false }
-                .diagnose()
+            Rows {
+                kind,
+                proxy,
+                application: None,
+                servers,
+                leader,
+                only_passing: false,
+                is_http: false,
+            }
+            .diagnose()
         };
         facts.gateways = match self.may_read_all(reader, &gateways) {
             true => Paths::sample(gateways.iter().map(diagnose).collect()),
             false => Paths { is_hidden: true, ..Paths::default() },
         };
-        (facts.targets, facts.has_more_targets) = self.chain_targets(reader);
+        if let Some(chain) = export_chain(reader, partition, &name, &self.datacenter) {
+            let (start, resolvers) = (chain.nodes.get(&chain.start_node), used_resolvers(&chain));
+            facts.is_routed = matches!(start, Some(ChainNode::Router { .. }));
+            facts.has_more_targets = resolvers.len() > MAX_TARGETS;
+            let targets = resolvers.into_iter().take(MAX_TARGETS);
+            let targets = targets.map(|it| self.chain_target(reader, leader, &chain, it));
+            facts.targets = targets.collect::<Option<_>>().unwrap_or_default();
+        }
         facts
     }
 
@@ -155,51 +177,55 @@ impl DestinationQuery {
         })
     }
 
-    /// Returns the target that a mesh gateway uses for each resolver of the chain, and whether some
-    /// were omitted. There are none if any resolver has no target in this partition.
-    fn chain_targets(&self, reader: &Reader<'_>) -> (Vec<Target>, bool) {
-        let Some(chain) = export_chain(reader, self.partition(), &self.name(), &self.datacenter)
-        else {
-            return (Vec::new(), false);
-        };
+    /// Returns the target that a mesh gateway uses for `resolver`, or `None` if it has none in this
+    /// partition.
+    fn chain_target(
+        &self,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        chain: &Chain,
+        resolver: &ChainResolver,
+    ) -> Option<Target> {
         let is_local = |target: &&ChainTarget| {
             target.peer.is_empty()
                 && target.datacenter == self.datacenter
                 && target.partition == *self.partition()
         };
-        let read = |target: &ChainTarget| {
-            let (namespace, name) = (target.namespace.clone(), target.service.clone());
-            self.target(reader, &QualifiedName { namespace, name }, &target.subset, false)
+        let read = |chosen: &ChainTarget| {
+            let (namespace, name) = (chosen.namespace.clone(), chosen.service.clone());
+            let name = QualifiedName { namespace, name };
+            let mut target = self.target(reader, leader, &name, &chosen.subset, None);
+            if target.is_empty_subset {
+                let (subset, filter) = (&chosen.service_subset, &chosen.subset.filter);
+                let hint = format!("Subset {subset} of service-resolver {name} selects: {filter}");
+                target.hints.push(hint);
+            }
+            target
         };
-        let mut resolvers = chain.nodes.values().filter_map(|node| match node {
-            ChainNode::Resolver { resolver, .. } => Some(resolver),
-            ChainNode::Router { .. } | ChainNode::Splitter { .. } => None,
-        });
-        let mut targets = Vec::new();
-        for resolver in resolvers.by_ref().take(MAX_TARGETS) {
-            let failover = resolver.failover.iter().flat_map(|failover| &failover.targets);
-            let ids = std::iter::once(&resolver.target).chain(failover);
-            let candidates = ids.filter_map(|id| chain.targets.get(id)).filter(is_local);
-            let mut candidates = candidates.take(MAX_TARGETS).map(read);
-            let Some(primary) = candidates.next() else { return (Vec::new(), false) };
-            let is_used = |target: &Target| target.paths.in_service > 0 || target.paths.is_hidden;
-            let failover = if is_used(&primary) { None } else { candidates.find(is_used) };
-            targets.push(failover.unwrap_or(primary));
-        }
-        (targets, resolvers.next().is_some())
+        let failover = resolver.failover.iter().flat_map(|failover| &failover.targets);
+        let ids = std::iter::once(&resolver.target).chain(failover);
+        let candidates = ids.filter_map(|id| chain.targets.get(id)).filter(is_local);
+        let mut candidates = candidates.take(MAX_TARGETS).map(read);
+        let primary = candidates.next()?;
+        let is_used = |target: &Target| target.paths.in_service > 0 || target.paths.is_hidden;
+        let failover = if is_used(&primary) { None } else { candidates.find(is_used) };
+        Some(failover.unwrap_or(primary))
     }
 
+    /// `servers` is set if a peer's proxies dial the target's sidecars themselves.
     fn target(
         &self,
         reader: &Reader<'_>,
+        leader: &dyn LeaderView,
         name: &QualifiedName,
         subset: &Subset,
-        is_dialed_by_peer: bool,
+        servers: Option<&ServerMachines>,
     ) -> Target {
         let mut target = Target {
             name: None,
             is_destination: name.case_folded() == self.name().case_folded(),
             is_registered: false,
+            is_empty_subset: false,
             requires_jwt: false,
             paths: Paths { is_hidden: true, ..Paths::default() },
             access: None,
@@ -219,15 +245,20 @@ impl DestinationQuery {
         if ![&instances, &sidecars, &gateways].iter().all(|rows| self.may_read_all(reader, rows)) {
             return target;
         }
+        let defaults = reader.service_defaults(&service.tenancy, &service.name);
+        let is_http = is_http_like(&protocol(defaults, reader.proxy_defaults(self.partition())));
         let (only_passing, is_selected) = (subset.only_passing, selector(subset));
         let rows = |kind, proxy, application| Rows {
             kind,
             proxy,
             application,
-            is_dialed_by_peer,
+            servers,
+            leader,
             only_passing,
+            is_http,
         };
         let applications = Applications::new(&instances);
+        let has_sidecars = !sidecars.is_empty();
         let sidecars = sidecars.iter().filter(|row| is_selected(row) && row.service.port != 0);
         let mut paths: Vec<Path> = sidecars
             .map(|proxy| match proxy.service.kind.is_empty() {
@@ -236,18 +267,21 @@ impl DestinationQuery {
             })
             .collect();
         let best = instances.iter().filter(|row| is_selected(row)).min_by_key(|row| row.status());
-        let defaults = reader.service_defaults(&service.tenancy, &service.name);
         if best.is_some() || defaults.is_some_and(|defaults| defaults.destination.is_some()) {
             let diagnose = |proxy| rows(PathKind::TerminatingGateway, proxy, best).diagnose();
             paths.extend(gateways.iter().map(diagnose));
         }
-        target.is_registered = best.is_some() || !paths.is_empty();
+        paths.extend(withdrawn_sidecars(reader, leader, &service));
+        target.is_registered = !instances.is_empty() || !paths.is_empty();
+        target.is_empty_subset = paths.is_empty()
+            && !subset.filter.is_empty()
+            && (has_sidecars || (target.is_registered && best.is_none()));
         target.paths = Paths::sample(paths);
         for path in &mut target.paths.listed {
             self.explain_closed_listener(reader, &service.tenancy, path);
         }
         if !target.is_registered {
-            target.hints = self.registration_hint(reader, name, subset).into_iter().collect();
+            target.hints = self.registration_hint(reader, name).into_iter().collect();
         }
         target
     }
@@ -267,15 +301,7 @@ impl DestinationQuery {
         }
     }
 
-    fn registration_hint(
-        &self,
-        reader: &Reader<'_>,
-        name: &QualifiedName,
-        subset: &Subset,
-    ) -> Option<String> {
-        if !subset.filter.is_empty() {
-            return Some(format!("Only instances that match this filter count: {}", subset.filter));
-        }
+    fn registration_hint(&self, reader: &Reader<'_>, name: &QualifiedName) -> Option<String> {
         let (scope, namespace) = (Scope::local(self.partition()), name.namespace.clone());
         let registered = reader.query(&ServiceList { scope, namespace });
         let names = registered.keys().map(|name| &**name);
@@ -299,6 +325,20 @@ impl DestinationQuery {
         hints.truncate(MAX_TARGETS);
         hints
     }
+}
+
+/// Returns the sidecars that their agents keep out of the catalog, filtered by ACLs.
+fn withdrawn_sidecars(reader: &Reader<'_>, leader: &dyn LeaderView, of: &Service) -> Vec<Path> {
+    let query = ProxyStatusQuery { tenancy: of.tenancy.clone(), service: Some(of.name.clone()) };
+    let path = |report: ProxyReport| Path {
+        kind: PathKind::Sidecar,
+        node: report.node,
+        instance: Str::default(),
+        is_in_service: false,
+        fault: Some(Fault::Withdrawn),
+        internal: None,
+    };
+    query.withdrawn(reader, leader).into_iter().filter(ProxyReport::is_sidecar).map(path).collect()
 }
 
 /// An invalid filter selects nothing, as it does for proxies.

@@ -5,15 +5,16 @@ use std::net::{IpAddr, Ipv4Addr};
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck,
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
+    mesh::proxy_status::ConfigState,
 };
-use peering::diagnosis::{has_stray_loopback, is_loopback};
+use peering::diagnosis::{
+    ALIAS_CHECK, PROXY_CHECK_PREFIX, ServerMachines, is_loopback, reported_config_state,
+    shares_node_address,
+};
+use state::query::LeaderView;
 
 use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
 
-/// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
-const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
-/// Type of the check with which a sidecar repeats the health of its application.
-const ALIAS: &str = "alias";
 /// Maximum length of check output or of a maintenance reason, in characters.
 const MAX_OUTPUT_CHARS: usize = 300;
 
@@ -22,9 +23,12 @@ pub(super) struct Rows<'r> {
     pub(super) kind: PathKind,
     pub(super) proxy: &'r CheckServiceNode,
     pub(super) application: Option<&'r CheckServiceNode>,
-    /// `true` if a peer's proxies dial `proxy` themselves.
-    pub(super) is_dialed_by_peer: bool,
+    /// Set if a peer's proxies dial `proxy` themselves.
+    pub(super) servers: Option<&'r ServerMachines>,
+    pub(super) leader: &'r dyn LeaderView,
     pub(super) only_passing: bool,
+    /// `true` for HTTP, with which a sidecar accepts connections without dialing its application.
+    pub(super) is_http: bool,
 }
 
 type Found<'r> = (Fault, &'r CheckServiceNode, String);
@@ -50,7 +54,7 @@ impl<'r> Rows<'r> {
             && (self.kind != PathKind::TerminatingGateway
                 || self.application.is_none_or(|it| self.gets_calls(it)));
         let found = match is_in_service {
-            true => self.loopback().or_else(|| self.application_fault()),
+            true => self.loopback().or_else(|| self.application_fault()).or_else(|| self.status()),
             false => Some(self.exclusion()),
         };
         let found = found.or_else(|| self.config_warning()).or_else(|| self.doubt());
@@ -106,7 +110,9 @@ impl<'r> Rows<'r> {
             let is_config = |check: &HealthCheck| check.check_id.starts_with(PROXY_CHECK_PREFIX);
             self.failing(proxy, Fault::ProxyMaintenance, is_maintenance)
                 .or_else(|| self.failing(proxy, Fault::ProxyConfig, is_config))
-                .or_else(|| self.failing(proxy, Fault::ProxyDown, |check| &*check.kind != ALIAS))
+                .or_else(|| {
+                    self.failing(proxy, Fault::ProxyDown, |check| &*check.kind != ALIAS_CHECK)
+                })
         };
         let maintenance = || self.failing(self.application?, Fault::Maintenance, is_maintenance);
         self.node_fault(proxy)
@@ -129,12 +135,21 @@ impl<'r> Rows<'r> {
     }
 
     fn loopback(self) -> Option<Found<'r>> {
-        let (address, port) = self.proxy.dial_address(self.is_dialed_by_peer);
-        let node = &self.proxy.node.address;
-        (self.is_dialed_by_peer && has_stray_loopback(self.proxy)).then(|| {
+        let ((address, port), node) = (self.proxy.dial_address(true), &self.proxy.node.address);
+        self.servers?.is_stray_loopback(self.proxy).then(|| {
             let evidence = format!("It is registered at {address}:{port}, on a node at {node}.");
             (Fault::Loopback, self.proxy, evidence)
         })
+    }
+
+    /// A TCP check also passes if the proxy is frozen, or if another program has its port.
+    fn status(self) -> Option<Found<'r>> {
+        let fault = match reported_config_state(self.leader, self.proxy)? {
+            ConfigState::Unresponsive => Fault::Unresponsive,
+            ConfigState::Disconnected => Fault::Disconnected,
+            _ => return None,
+        };
+        Some((fault, self.proxy, "`consul troubleshoot proxies` shows its status.".to_owned()))
     }
 
     fn config_warning(self) -> Option<Found<'r>> {
@@ -153,13 +168,29 @@ impl<'r> Rows<'r> {
             let port = self.proxy.service.proxy.local_service_port;
             let evidence =
                 format!("local_service_port is {port}, and the instance's port is {registered}.");
-            return Some((Fault::OtherPort, self.proxy, evidence));
+            return Some((Fault::OtherAddress, self.proxy, evidence));
+        }
+        if self.is_http && self.is_checked_only_at_node_address() {
+            let evidence = "Its checks use the node's address, and the sidecar uses loopback.";
+            return Some((Fault::OtherAddress, self.proxy, evidence.to_owned()));
         }
         let has_check =
             |row: &CheckServiceNode| row.checks.iter().any(|check| !check.service_id.is_empty());
         let evidence = "The instance has no health check.";
         (!self.application.is_some_and(has_check))
             .then(|| (Fault::NoCheck, self.application.unwrap_or(self.proxy), evidence.to_owned()))
+    }
+
+    /// The catalog has no definition of an agent's check, but its output names the target.
+    fn is_checked_only_at_node_address(self) -> bool {
+        let node = &self.proxy.node.address;
+        let checks = self.application.iter().flat_map(|row| &row.checks);
+        let mut checks = checks.filter(|check| !check.service_id.is_empty()).peekable();
+        let target = format!("{node}:");
+        !is_loopback(node)
+            && self.dialable_application().is_some_and(|it| it.ip.is_loopback())
+            && checks.peek().is_some()
+            && checks.all(|check| check.output.contains(&target))
     }
 
     fn other_registered_port(self) -> Option<u16> {
@@ -170,20 +201,22 @@ impl<'r> Rows<'r> {
     }
 
     /// Returns `None` unless the application is on the node's own machine. A sidecar with an
-    /// address of its own has its own network namespace, in which `127.0.0.1` is another host.
+    /// address of its own, or with a mapped port as under Nomad, has its own network namespace, in
+    /// which `127.0.0.1` is another host.
     fn dialable_application(self) -> Option<Application> {
         let CheckServiceNode { node, service, .. } = self.proxy;
-        let is_on_node =
-            |address: &str| address.is_empty() || is_loopback(address) || *address == *node.address;
         let proxy = &service.proxy;
+        let is_mapped =
+            ["bind_address", "bind_port"].iter().any(|it| proxy.config.contains_key(*it));
         let ip = match &*proxy.local_service_address {
             "" | "localhost" => IpAddr::V4(Ipv4Addr::LOCALHOST),
             address => address.parse().ok()?,
         };
         let is_dialable = self.kind == PathKind::Sidecar
             && proxy.local_service_socket_path.is_empty()
-            && is_on_node(&service.address)
-            && is_on_node(&proxy.local_service_address);
+            && !is_mapped
+            && shares_node_address(self.proxy)
+            && (is_loopback(&ip.to_string()) || proxy.local_service_address == node.address);
         is_dialable.then(|| Application {
             node_address: node.address.clone(),
             ip,

@@ -1,25 +1,58 @@
 //! Tests that each fault at a destination is named, and that a peer learns nothing else.
 
-use std::net::{Ipv4Addr, SocketAddr};
+use std::{
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
 
 use mesh::DefaultPolicy;
 use model::{
-    ConfigEntry, QualifiedName, Tenancy,
+    CheckServiceNode, ConfigEntry, QualifiedName, Str, Tenancy, Timestamp,
     acl::{self, Authorizer, Rules},
+    agent::ScopedId,
     intention::{Caller, Service},
+    mesh::proxy_status::{ConfigState, ProxyStatus, ReportedStatus, WithdrawnProxy},
+    peering::StoredPeering,
 };
 use proptest::prelude::*;
 use serde_json::{Value, json};
-use state::{Command, Envelope, FORMAT, Reader, Reply, RequestId, Store};
+use state::{
+    Command, Envelope, FORMAT, Reader, Reply, RequestId, Store,
+    query::{LeaderView, Query},
+};
 
-use super::*;
+use super::{disclosure::MAX_REPLY_BYTES, *};
 use crate::report::{Finding, Status};
 
 const DENY: DefaultPolicy = DefaultPolicy::Implied(false);
 
 /// The cluster `east`, which runs `api` and calls its peer `west`.
+/// Every proxy has the same status.
 #[derive(Default)]
-struct East(Store);
+struct East(Store, Option<ProxyStatus>);
+
+impl LeaderView for East {
+    fn now(&self) -> Timestamp {
+        Timestamp::default()
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        row.clone()
+    }
+
+    fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+        Arc::clone(row)
+    }
+
+    fn proxy_status(&self, _: &CheckServiceNode) -> Option<ReportedStatus> {
+        self.report()
+    }
+
+    fn withdrawn_proxies(&self, _: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        let report = self.report().filter(|report| report.status.withdrawn.is_some());
+        Vec::from_iter(report.map(|it| ("n1".into(), ScopedId::new("default", "envoy-7"), it)))
+    }
+}
 
 fn check(id: &str, service: &str, status: &str) -> Value {
     json!({
@@ -113,16 +146,36 @@ impl East {
         self.write(&json!({"Kind": "service-intentions", "Name": "api", "Sources": sources}));
     }
 
+    fn use_http(&mut self) {
+        let config = json!({"protocol": "http"});
+        self.write(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": config}));
+    }
+
+    fn report(&self) -> Option<ReportedStatus> {
+        let status = Arc::new(self.1.clone()?);
+        Some(ReportedStatus { status, reported_at: self.now(), is_expired: false })
+    }
+
+    fn facts(&self, peer: &str) -> Facts {
+        query(peer).run(&Reader::new(&self.0), self)
+    }
+
+    fn facts_for_token(&self, rules: &str) -> Facts {
+        let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), acl::DefaultPolicy::Deny);
+        query("").run(&Reader::with_authorizer(&self.0, &authorizer), self)
+    }
+
     /// Returns what an operator of `east` sees about a source in `peer`.
     fn own_view(&self, peer: &str) -> Vec<Finding> {
-        query(peer).read(&Reader::new(&self.0)).findings(&subject(peer, ""))
+        self.facts(peer).findings(&subject(peer, ""))
     }
 
     fn reply(&self) -> String {
         let name = QualifiedName::in_default_namespace;
         let inquiry = Inquiry { source: name("web"), destination: name("api") };
         let inquiry = Inquiry::decode(&inquiry.encode()).unwrap();
-        let facts = inquiry.read(&self.0, ("default".into(), "west".into()), "dc1".into(), DENY);
+        let facts =
+            inquiry.read(&self.0, self, ("default".into(), "west".into()), "dc1".into(), DENY);
         String::from_utf8(facts.to_reply()).unwrap()
     }
 
@@ -212,7 +265,7 @@ fn lists_near_misses_only_in_the_destination_cluster() {
 #[test]
 fn l7_intention_is_never_ok() {
     let mut east = East::healthy();
-    east.write(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
+    east.use_http();
     for (action, status) in [("allow", Status::Unknown), ("deny", Status::Broken)] {
         let http = json!({"PathPrefix": "/v1", "Header": [{"Name": "key", "Exact": "hunter2"}]});
         east.intentions(
@@ -221,6 +274,7 @@ fn l7_intention_is_never_ok() {
         let findings = east.own_view("");
         let details = last(&findings).details.concat();
         assert_eq!(last(&findings).status, status);
+        assert!(last(&findings).commands.is_empty(), "an allow would drop the permissions");
         assert!(details.contains("path prefix /v1") && !details.contains("hunter2"), "{details}");
     }
 }
@@ -231,6 +285,8 @@ fn loopback_address_breaks_only_direct_calls_from_a_peer() {
     east.sidecar(8080, "127.0.0.1", &[]);
     assert_eq!(last(&east.peer_view()).code, "sidecar.loopback");
     assert_eq!(Status::of(&east.own_view("")), Status::Ok);
+    east.register(&json!({"ID": "consul", "Service": "consul"}), &[]);
+    assert_eq!(Status::of(&east.peer_view()), Status::Ok, "both may share the server's machine");
     east.gateway("critical");
     assert_eq!(last(&east.peer_view()).code, "gateway.down");
 }
@@ -249,6 +305,7 @@ fn gateway_with_partial_configuration_is_unknown() {
 fn chain_target_stays_anonymous_to_the_peer() {
     let mut east = East::healthy();
     east.gateway("passing");
+    east.use_http();
     let redirect = json!({"Service": "ledger"});
     east.write(&json!({"Kind": "service-resolver", "Name": "api", "Redirect": redirect}));
     assert_eq!(last(&east.peer_view()).code, "destination.unregistered");
@@ -260,7 +317,7 @@ fn chain_target_stays_anonymous_to_the_peer() {
 fn dials_application_only_on_its_own_machine() {
     let mut east = East::healthy();
     east.sidecar(9090, "", &[]);
-    let facts = query("").read(&Reader::new(&east.0));
+    let facts = east.facts("");
     let host = |last| Host { node: "other".into(), address: Ipv4Addr::new(10, 9, 0, last).into() };
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, 9090));
     assert_eq!(facts.applications_on(&host(2)), []);
@@ -274,12 +331,144 @@ fn dials_application_only_on_its_own_machine() {
 }
 
 #[test]
+fn http_application_that_is_checked_at_another_address_is_unknown() {
+    let mut east = East::healthy();
+    east.use_http();
+    for (address, status) in [("127.0.0.1", Status::Ok), ("10.9.0.1", Status::Unknown)] {
+        let mut alive = check("alive", "api-1", "passing");
+        alive["Output"] = json!(format!("TCP connect {address}:8080: Success"));
+        east.application(&[alive]);
+        assert_eq!(Status::of(&east.peer_view()), status);
+    }
+}
+
+#[test]
+fn denied_peer_causes_no_dial() {
+    let mut east = East::healthy();
+    let host = Host { node: "n1".into(), address: Ipv4Addr::new(10, 9, 0, 1).into() };
+    assert_eq!(east.facts("west").applications_on(&host).len(), 1);
+    east.intentions(&json!([{"Name": "web", "Action": "allow"}]));
+    assert_eq!(east.facts("west").applications_on(&host), []);
+}
+
+#[test]
+fn application_behind_a_mapped_port_is_not_dialed() {
+    let mut east = East::healthy();
+    let proxy = json!({
+        "DestinationServiceName": "api", "DestinationServiceID": "api-1", "LocalServicePort": 8080,
+        "Config": {"bind_address": "0.0.0.0", "bind_port": 25000},
+    });
+    let sidecar = json!({
+        "Kind": "connect-proxy", "ID": "envoy-7", "Service": "api-sidecar-proxy", "Port": 25000,
+        "Proxy": proxy,
+    });
+    east.register(&sidecar, &[]);
+    let host = Host { node: "n1".into(), address: Ipv4Addr::new(10, 9, 0, 1).into() };
+    assert_eq!(east.facts("").applications_on(&host), []);
+}
+
+#[test]
+fn sidecar_that_passes_its_checks_is_judged_by_its_status() {
+    let mut east = East::healthy();
+    for (state, code, status) in [
+        (ConfigState::Disconnected, "sidecar.disconnected", Status::Unknown),
+        (ConfigState::Unresponsive, "sidecar.unresponsive", Status::Broken),
+        (ConfigState::Current, "sidecar", Status::Ok),
+    ] {
+        east.1 = Some(ProxyStatus { state, ..ProxyStatus::default() });
+        let findings = east.peer_view();
+        assert_eq!(Status::of(&findings), status, "{findings:?}");
+        assert!(findings.iter().any(|finding| finding.code == code), "{findings:?}");
+    }
+}
+
+#[test]
+fn withdrawn_sidecar_is_not_missing() {
+    let mut east = East::default();
+    east.application(&[]);
+    east.export("west");
+    let (name, kind, service) = ("api-sidecar-proxy".into(), "connect-proxy".into(), "api".into());
+    let withdrawn = Some(Box::new(WithdrawnProxy { name, kind, service }));
+    east.1 = Some(ProxyStatus { withdrawn, ..ProxyStatus::default() });
+    assert!(last(&east.peer_view()).summary.contains("its token was rejected"));
+}
+
+#[test]
+fn names_empty_subset_only_in_the_destination_cluster() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    east.write(&json!({
+        "Kind": "service-resolver", "Name": "api", "DefaultSubset": "v2",
+        "Subsets": {"v2": {"Filter": "Service.Meta.version == two"}},
+    }));
+    assert_eq!(last(&east.peer_view()).code, "destination.empty-subset");
+    assert!(!east.reply().contains("v2") && !east.reply().contains("two"));
+    assert!(last(&east.own_view("west")).details[0].starts_with("Subset v2 of service-resolver"));
+}
+
+#[test]
+fn ignores_chain_targets_that_get_no_calls() {
+    let mut east = East::healthy();
+    east.gateway("passing");
+    east.use_http();
+    let splits = json!([{"Weight": 100}, {"Weight": 0, "Service": "canary"}]);
+    east.write(&json!({"Kind": "service-splitter", "Name": "api", "Splits": splits}));
+    let route = |prefix: &str, service: &str| {
+        let matching = json!({"HTTP": {"PathPrefix": prefix}});
+        json!({"Match": matching, "Destination": {"Service": service}})
+    };
+    for (first, status) in [("/", Status::Ok), ("/v1", Status::Broken)] {
+        let routes = [route(first, "api"), route("/v2", "gone")];
+        east.write(&json!({"Kind": "service-router", "Name": "api", "Routes": routes}));
+        assert_eq!(Status::of(&east.peer_view()), status, "{:?}", east.peer_view());
+    }
+}
+
+#[test]
+fn offers_no_command_that_would_grant_more_than_the_call() {
+    let east = East::healthy();
+    for peer in ["north,west", "*"] {
+        let findings = east.own_view(peer);
+        assert_eq!(
+            (&*last(&findings).code, &last(&findings).commands),
+            ("export.missing", &vec![])
+        );
+    }
+    let mut subject = subject("", "");
+    subject.source.service.name = "team/web".into();
+    let query = DestinationQuery { source: subject.source.clone(), ..query("") };
+    let findings = query.run(&Reader::new(&east.0), &east).findings(&subject);
+    assert_eq!((&*last(&findings).code, &last(&findings).commands), ("intention.missing", &vec![]));
+}
+
+#[test]
+fn intention_is_shown_only_with_intention_read() {
+    let mut east = East::healthy();
+    east.intentions(&json!([{"Name": "*", "Action": "deny"}]));
+    for (intentions, text) in [("read", "Intention: "), ("deny", "needs intention:read")] {
+        let rules = format!(r#"service "api" {{ policy = "read" intentions = "{intentions}" }}"#);
+        let findings = east.facts_for_token(&rules).findings(&subject("", ""));
+        assert!(last(&findings).details[0].contains(text), "{findings:?}");
+    }
+}
+
+#[test]
+fn advice_names_the_tenancy_of_the_peer_only_if_it_is_plain() {
+    let commands = |partition: &str| {
+        let no_reply =
+            NoReply { reason: Unchecked::Unsupported, remote_partition: partition.into() };
+        no_reply.finding(&subject("", "east")).commands
+    };
+    let exports = "consul config read -partition team -kind exported-services -name team";
+    assert_eq!(commands("team")[1], exports);
+    assert_eq!(commands("a; echo"), commands("default"));
+}
+
+#[test]
 fn hidden_rows_are_unknown() {
     let mut east = East::healthy();
     east.sidecar(8080, "", &[check("tcp", "envoy-7", "critical")]);
-    let rules = Rules::parse(r#"service "api" { policy = "read" }"#).unwrap();
-    let authorizer = Authorizer::new(rules, acl::DefaultPolicy::Deny);
-    let facts = query("").read(&Reader::with_authorizer(&east.0, &authorizer));
+    let facts = east.facts_for_token(r#"service "api" { policy = "read" }"#);
     assert!(!format!("{facts:?}").contains("n1"));
     let findings = facts.findings(&subject("", ""));
     assert_eq!(
@@ -292,7 +481,7 @@ fn hidden_rows_are_unknown() {
 fn drops_text_and_odd_names_from_a_reply() {
     let mut east = East::healthy();
     east.application(&[check("alive", "api-1", "critical")]);
-    let mut reply = serde_json::to_value(query("west").read(&Reader::new(&east.0))).unwrap();
+    let mut reply = serde_json::to_value(east.facts("west")).unwrap();
     reply["Consumer"] = json!("west; echo");
     reply["Targets"][0]["Paths"]["Listed"][0]["Node"] = json!("\u{1b}[2J");
     let facts = Facts::from_reply(reply.to_string().as_bytes()).unwrap();

@@ -107,6 +107,22 @@ fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
             format!("{proxy}{on_node} is down"),
             "Start it with `consul connect envoy` or `consul connect proxy`.",
         ),
+        Fault::Withdrawn => (
+            format!("{hop}.config"),
+            format!("{proxy}{on_node} is out of service, because its token was rejected"),
+            "Register it again with a valid token, and restart it.",
+        ),
+        Fault::Unresponsive => (
+            format!("{hop}.unresponsive"),
+            format!("{proxy}{on_node} gets calls, but does not respond to its agent"),
+            "It may be frozen or overloaded. See its log, or restart it.",
+        ),
+        Fault::Disconnected => (
+            format!("{hop}.disconnected"),
+            format!("{proxy}{on_node} gets calls, but is disconnected from its agent"),
+            "It runs without updates, or it has stopped. Restart it, and check that no other \
+             program has its port.",
+        ),
         Fault::Loopback => (
             format!("{hop}.loopback"),
             format!("{proxy}{on_node} is exported with a loopback address"),
@@ -136,12 +152,13 @@ fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
         Fault::NoCheck => (
             "application.unchecked".into(),
             format!("the state of {application} is unknown: it has no health check"),
-            "Add a health check. An application is dialed only on the diagnosing agent's machine.",
+            "Add a health check.",
         ),
-        Fault::OtherPort => (
+        Fault::OtherAddress => (
             "application.unchecked".into(),
-            format!("{proxy}{on_node} forwards to a port that no health check is known to cover"),
-            "Compare local_service_port with the port on which the application listens.",
+            format!("{proxy}{on_node} forwards to an address that no check is known to cover"),
+            "Check that the application listens at local_service_address and local_service_port. A \
+             trace on that node dials it.",
         ),
         Fault::Other => (
             "destination.unchecked".into(),
@@ -165,4 +182,20 @@ fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<Str
         namespace => format!("CONSUL_NAMESPACE={} ", quoted(namespace)),
     };
     (!id.is_empty()).then(|| format!("{environment}consul maint -disable -service {}", quoted(id)))
+}
+
+/// Formats `[namespace/]name`.
+pub(super) fn qualified(service: &Service) -> String {
+    match &*service.tenancy.namespace {
+        DEFAULT => service.name.to_string(),
+        namespace => format!("{namespace}/{}", service.name),
+    }
+}
+
+/// Formats ` -FLAG VALUE`, or nothing for the default partition or namespace.
+pub(super) fn tenancy_flag(flag: &str, value: &str) -> String {
+    match value {
+        DEFAULT => String::new(),
+        value => format!(" -{flag} {}", quoted(value)),
+    }
 }

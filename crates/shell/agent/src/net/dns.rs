@@ -4,7 +4,7 @@
 
 mod datagrams;
 mod framing;
-mod metric;
+pub(crate) mod metric;
 mod reads;
 mod recursors;
 mod sockets;

@@ -60,15 +60,21 @@ async fn peering_and_mesh_operations_survive() {
     assert_survives(&Operation::from(establish));
     for name in [name(), "missing".into()] {
         let (partition, domain) = (partition(), "consul".into());
-        let diagnose =
-            DiagnosePeerings { partition, name, domain, default_allow: true, is_dns_denied: false };
+        let diagnose = DiagnosePeerings {
+            partition,
+            name,
+            domain,
+            default_allow: true,
+            is_dns_denied: false,
+            is_dns_required: false,
+        };
         assert_eq!(run(cluster, diagnose).await.len(), 1);
     }
     let web = model::QualifiedName::in_default_namespace("web");
     let inquiry = troubleshoot::destination::Inquiry { source: web.clone(), destination: web };
     let inquire = crate::InquireOfPeer { partition: partition(), peer: name(), inquiry };
     assert_eq!(
-        run(cluster, inquire).await,
+        run(cluster, inquire).await.map_err(|error| error.reason),
         Err(troubleshoot::destination::Unchecked::NotConnected)
     );
     run(cluster, RequestProof { partition: partition(), peering_id: name() }).await;

@@ -16,6 +16,7 @@ use raft::rt::{
 };
 use troubleshoot::destination::{Facts, Host, Inquiry, Unchecked};
 
+use super::SharedView;
 use crate::{applications::dial_applications, replica::Replica};
 
 /// Allows for the peer's own dials of applications.
@@ -61,6 +62,7 @@ pub(super) struct StreamIdentity {
 pub(super) struct InquiryDriver {
     router: Arc<InquiryRouter>,
     replica: Replica,
+    leader: Arc<dyn SharedView>,
     stream: StreamIdentity,
     outgoing: mpsc::Receiver<Outgoing>,
     last_number: u64,
@@ -72,6 +74,7 @@ impl InquiryDriver {
     pub(super) fn new(
         router: Arc<InquiryRouter>,
         replica: Replica,
+        leader: Arc<dyn SharedView>,
         stream: StreamIdentity,
     ) -> Self {
         let (queue, outgoing) = mpsc::channel(MAX_OPEN_INQUIRIES);
@@ -81,7 +84,7 @@ impl InquiryDriver {
         }
         drop(queues);
         let (waiting, replies) = Default::default();
-        Self { router, replica, stream, outgoing, last_number: 0, waiting, replies }
+        Self { router, replica, leader, stream, outgoing, last_number: 0, waiting, replies }
     }
 
     /// Waits for the next event for the link. Cancel safe.
@@ -103,7 +106,8 @@ impl InquiryDriver {
         while let Some(effect) = link.poll_inquiry() {
             match effect {
                 InquiryEffect::Received { number, body } => {
-                    let body = build_reply(self.replica.clone(), self.stream.clone(), body);
+                    let (replica, leader) = (self.replica.clone(), Arc::clone(&self.leader));
+                    let body = build_reply(replica, leader, self.stream.clone(), body);
                     let event = move |body: Option<_>| Event::Reply {
                         number,
                         body: body.unwrap_or_default(),
@@ -131,7 +135,12 @@ impl Drop for InquiryDriver {
 }
 
 /// Returns `None` for an invalid inquiry.
-async fn build_reply(replica: Replica, stream: StreamIdentity, body: Vec<u8>) -> Option<Vec<u8>> {
+async fn build_reply(
+    replica: Replica,
+    leader: Arc<dyn SharedView>,
+    stream: StreamIdentity,
+    body: Vec<u8>,
+) -> Option<Vec<u8>> {
     let inquiry = Inquiry::decode(&body)?;
     let (store, options) = (replica.store(), replica.options());
     // A later peering may have taken over the name, and with it the exports.
@@ -139,11 +148,12 @@ async fn build_reply(replica: Replica, stream: StreamIdentity, body: Vec<u8>) ->
     let datacenter = options.datacenter.clone();
     let default = DefaultPolicy::Explicit(options.links.allows_peers_by_default());
     let peering = (stream.partition, stream.peer_name);
-    let reading = rt::run_blocking(move || inquiry.read(&store, peering, datacenter, default));
+    let reading =
+        rt::run_blocking(move || inquiry.read(&store, &*leader, peering, datacenter, default));
     let mut facts = reading.await.ok()?;
     let host = Host { node: options.node_name.clone(), address: options.advertise };
     dial_applications(&mut facts, &host, &options.links.peer_dial).await;
-    if replica.consensus().health().borrow().rejection_reason().is_some() {
+    if replica.write_failure().is_some() {
         facts.record_write_failure();
     }
     Some(facts.to_reply())

@@ -202,7 +202,12 @@ impl Pump {
             peer_name: self.peer_name.clone(),
         };
         let PeeringManager { inquiries, replica, .. } = &self.peerings;
-        InquiryDriver::new(Arc::clone(inquiries), replica.clone(), stream)
+        InquiryDriver::new(
+            Arc::clone(inquiries),
+            replica.clone(),
+            self.peerings.leader_view(),
+            stream,
+        )
     }
 
     fn handle(&mut self, event: Event) {

@@ -2,56 +2,50 @@
 
 use std::{io::ErrorKind, time::Duration};
 
-use futures_util::future::join_all;
-use model::peering::{Finding, StoredPeering};
-use peering::diagnosis::imported_endpoints;
+use futures_util::{FutureExt, StreamExt, stream};
+use model::peering::StoredPeering;
+use peering::diagnosis::{DialOutcome, ImportedEndpoint, imported_endpoints};
 use raft::rt;
 
-use super::{PeeringManager, gateways};
-use crate::links::PeerDial;
+use crate::{links::PeerDial, replica::Replica};
 
 /// Maximum number of endpoints dialed for one peering.
-const MAX_ENDPOINTS: usize = 16;
-/// Allows for one SYN retransmission.
+const MAX_ENDPOINTS: usize = 64;
+const MAX_CONCURRENT_DIALS: usize = 16;
+/// Allows for one SYN retransmission. No dial starts after this time either.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Opens and closes a TCP connection to each healthy endpoint, and returns the failures.
-pub(super) async fn dial_imports(peerings: &PeeringManager, row: &StoredPeering) -> Vec<Finding> {
-    let store = peerings.replica.store();
-    let mut endpoints: Vec<_> = imported_endpoints(&store, row).into_iter().collect();
-    let omitted = endpoints.len().saturating_sub(MAX_ENDPOINTS);
-    endpoints.truncate(MAX_ENDPOINTS);
-    let dial = &peerings.replica.options().links.peer_dial;
-    let errors =
-        join_all(endpoints.iter().map(|((host, port), _)| connect(dial, host, *port))).await;
-    // Servers that peer through gateways are often kept from the peer's network on purpose.
-    let is_isolated = gateways::advertised_addresses(&store).is_some();
-    let (mut findings, mut inconclusive) = (Vec::new(), 0);
-    for (((host, port), services), error) in endpoints.into_iter().zip(errors) {
-        let Some(kind) = error else { continue };
-        if is_isolated && kind != ErrorKind::ConnectionRefused {
-            inconclusive += 1;
-            continue;
-        }
-        let address = match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
+/// Opens and closes a TCP connection to each healthy endpoint.
+pub(super) async fn dial_imports(
+    replica: &Replica,
+    row: &StoredPeering,
+) -> Vec<(ImportedEndpoint, DialOutcome)> {
+    let options = replica.options();
+    let last_start = rt::now() + CONNECT_TIMEOUT;
+    let mut dials = Vec::new();
+    for endpoint in imported_endpoints(&replica.store(), row, options.advertise) {
+        let is_wanted = dials.len() < MAX_ENDPOINTS && endpoint.is_dialable();
+        let dial = async move {
+            let outcome = match is_wanted && rt::now() < last_start {
+                true => connect(&options.links.peer_dial, &endpoint).await,
+                false => DialOutcome::Skipped,
+            };
+            (endpoint, outcome)
         };
-        let (address, reason) = (address.into(), kind.to_string());
-        findings.push(Finding::EndpointUnreachable { address, services, reason });
+        dials.push(dial.boxed());
     }
-    let unchecked = [
-        (inconclusive, "the servers reach the peer only through mesh gateways".to_owned()),
-        (omitted, format!("only {MAX_ENDPOINTS} are dialed")),
-    ];
-    let unchecked = unchecked.into_iter().filter(|(count, _)| *count > 0);
-    findings.extend(unchecked.map(|(count, reason)| Finding::EndpointsUnchecked { count, reason }));
-    findings
+    let mut results: Vec<_> =
+        stream::iter(dials).buffer_unordered(MAX_CONCURRENT_DIALS).collect().await;
+    results.sort_by(|(a, _), (b, _)| (&a.host, a.port).cmp(&(&b.host, b.port)));
+    results
 }
 
-async fn connect(dial: &PeerDial, host: &str, port: u16) -> Option<ErrorKind> {
-    match rt::timeout_at(rt::now() + CONNECT_TIMEOUT, dial.connect(host, port)).await {
-        Ok(connected) => connected.err().map(|error| error.kind()),
-        Err(_) => Some(ErrorKind::TimedOut),
-    }
+async fn connect(dial: &PeerDial, endpoint: &ImportedEndpoint) -> DialOutcome {
+    let connecting = dial.connect(&endpoint.host, endpoint.port);
+    let kind = match rt::timeout_at(rt::now() + CONNECT_TIMEOUT, connecting).await {
+        Ok(Ok(_)) => return DialOutcome::Connected,
+        Ok(Err(error)) => error.kind(),
+        Err(_) => ErrorKind::TimedOut,
+    };
+    DialOutcome::Failed { reason: kind.to_string() }
 }

@@ -43,6 +43,18 @@ impl ReportContext<'_> {
         }
     }
 
+    /// Returns the command with which the peer's operator sees the checks that fail.
+    pub(super) fn remote_health_command(&self) -> String {
+        match (self.is_peer_consul, self.remote_partition) {
+            (false, _) => self.remote_command("doctor"),
+            (true, "" | DEFAULT) => "consul watch -type checks -state critical".to_owned(),
+            (true, partition) => format!(
+                "CONSUL_PARTITION={} consul watch -type checks -state critical",
+                quoted(partition)
+            ),
+        }
+    }
+
     /// Returns the command that exports `service` to `peer`.
     pub(super) fn export_command(&self, service: &QualifiedName, peer: &str) -> String {
         let partition = partition_flag(self.store, self.partition);

@@ -5,6 +5,12 @@ use syntax::shell::quoted;
 
 use super::{Report, ReportContext, connection::split_host_port, join_names, pluralize};
 
+/// Creates and sets a DNS token. The secret passes through a pipe, so that it appears in no command
+/// line.
+const SET_DNS_TOKEN_COMMAND: &str = "consul acl token create -description=DNS \
+    -templated-policy=builtin/dns | awk '$1 == \"SecretID:\" { print $2 }' \
+    | consul acl set-agent-token dns -";
+
 const LOOPBACK_ADVICE: &str = "A caller on another machine dials itself. Register an address that \
     it can reach, or none to use the node's.";
 
@@ -34,10 +40,12 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 ))
                 .with_step("From a caller's machine:", command, "tests TCP connectivity")
         }
-        Finding::EndpointsUnchecked { count, reason } => Report::default().with_detail(format!(
-            "Reachability is unknown for {}: {reason}. Use `consul troubleshoot call`.",
-            pluralize(*count, "imported endpoint")
-        )),
+        Finding::EndpointsUnchecked { count, reason } => {
+            let endpoints = pluralize(*count, "imported endpoint");
+            Report::new(format!("reachability of {endpoints} unknown"))
+                .with_detail(format!("Reachability is unknown: {reason}."))
+                .with_detail("To test it, run `consul troubleshoot call` on a caller's machine.")
+        }
         Finding::LoopbackExported { services } => {
             Report::new(format!("{peer} is given a loopback address"))
                 .with_detail(format!("Exported with a loopback address: {}.", names(services)))
@@ -46,8 +54,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         Finding::LoopbackImported { services } => {
             Report::new(format!("{peer} exports a loopback address"))
                 .with_detail(format!("Imported with a loopback address: {}.", names(services)))
-                .with_detail(LOOPBACK_ADVICE)
-                .with_step(&format!("On {peer}:"), context.remote_command("doctor"), "")
+                .with_detail(format!("Fix this in {peer}. {LOOPBACK_ADVICE}"))
         }
         Finding::ExportsOutsideMesh { services } => Report::new(format!(
             "{} no sidecar",
@@ -58,7 +65,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         ))
         .with_detail(format!(
             "{}: {peer} can only connect directly, and intentions do not apply. Register a \
-                 sidecar, or delete the intention.",
+             sidecar, or delete the intention.",
             names(services)
         )),
         Finding::DnsTokenDenied => Report::new(
@@ -67,12 +74,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         .with_detail(
             "DNS answers NXDOMAIN for them. The token needs read access to all services and nodes.",
         )
-        .with_step(
-            "To set a token:",
-            "consul acl set-agent-token dns \"$(consul acl token create -templated-policy \
-                     builtin/dns | awk '$1 == \"SecretID:\" { print $2 }')\"",
-            "",
-        ),
+        .with_step("To let DNS look up every service:", SET_DNS_TOKEN_COMMAND, ""),
         _ => Report::default(),
     }
 }

@@ -34,6 +34,9 @@ pub(super) fn render_healthy(context: &ReportContext<'_>) -> Report {
     if omitted > 0 {
         report = report.with_detail(format!("and {omitted} more"));
     }
+    if context.is_dns_denied {
+        report = report.with_detail("This agent's DNS token cannot read these DNS names.");
+    }
     report
 }
 
@@ -75,14 +78,18 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             let purpose = format!("To see the cause, run this on {peer}:");
             with_truncated_details(format_table(&rows.collect::<Vec<_>>()), report).with_step(
                 &purpose,
-                context.remote_command("doctor"),
+                context.remote_health_command(),
                 "",
             )
         }
-        Finding::ProxiesCritical { proxies } => with_truncated_details(
-            proxies.iter().flat_map(format_failing_instances).collect(),
-            Report::default(),
-        ),
+        Finding::ProxiesCritical { proxies } => {
+            let lines: Vec<String> = proxies.iter().flat_map(format_failing_instances).collect();
+            let summary = match lines.len() {
+                1 => "a sidecar or gateway of the exports is unhealthy",
+                _ => "sidecars or gateways of the exports are unhealthy",
+            };
+            with_truncated_details(lines, Report::new(summary.to_owned()))
+        }
         Finding::NoAllowingIntention { services } => Report::default().with_detail(format!(
             "No intention allows a service of {peer} to call these through the mesh: {}.",
             join_names(services.iter().map(|name| &**name))
@@ -99,7 +106,7 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             let purpose = format!("To see the cause, run this on {peer}:");
             Report::new(format!("{count} cannot be called through the mesh"))
                 .with_detail(format!("{names}: the mesh gateways or sidecars are critical."))
-                .with_step(&purpose, context.remote_command("doctor"), "")
+                .with_step(&purpose, context.remote_health_command(), "")
         }
         Finding::ChainsBypassed { services } => Report::default().with_detail(format!(
             "Without a mesh gateway, calls from {peer} bypass the routers, splitters and resolvers of: {}.",

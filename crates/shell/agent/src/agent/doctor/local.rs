@@ -21,7 +21,7 @@ use troubleshoot::{
 };
 
 use super::require_read;
-use crate::{Agent, ads::exposure, system::wall_clock};
+use crate::{Agent, ads::exposure, net::dns::metric::has_served_dns, system::wall_clock};
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum wait of a client agent for the verification of its tokens, in a report.
@@ -83,7 +83,7 @@ pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
 /// Checks this agent as far as `caller` may read it.
 pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup) -> Inspection {
     // Many clusters never use DNS, and need no token for it.
-    let checks_dns = agent.cluster().acls_enabled() && has_served_dns(agent);
+    let checks_dns = agent.cluster().acls_enabled() && has_served_dns(agent.metrics());
     let (disk, ()) = tokio::join!(read_disk(agent), resolve_tokens(agent, checks_dns, lookup));
     let (status, now) = (agent.server().map(Server::local_status), wall_clock::now());
     let leader = agent.server().filter(|_| status.as_ref().is_some_and(is_leader));
@@ -221,10 +221,6 @@ async fn resolve_tokens(agent: &Agent, checks_dns: bool, lookup: TokenLookup) {
         pending.push(agent.cluster().prepare(caller));
     }
     let _ = tokio::time::timeout(wait, join_all(pending)).await;
-}
-
-fn has_served_dns(agent: &Agent) -> bool {
-    agent.metrics().read().1.iter().any(|reading| reading.series.name == "dns.domain_query")
 }
 
 /// Reads the configuration. Unless `is_current`, the local store may lack a valid token.

@@ -1,12 +1,19 @@
 //! Selects the metric name under which a DNS query is timed.
 
 use dns::Step;
+use metrics::Metrics;
 
 /// Size of a message's header, in bytes.
 const HEADER_LEN: usize = 12;
 /// DNS response code returned for a name outside the agent's domains when no recursors are
 /// configured.
 const REFUSED: u8 = 5;
+const DOMAIN_QUERY: &str = "dns.domain_query";
+
+/// Returns `true` if the agent has received a query for its own domains since it started.
+pub fn has_served_dns(metrics: &Metrics) -> bool {
+    metrics.read().1.iter().any(|reading| reading.series.name == DOMAIN_QUERY)
+}
 
 /// Returns the metric name for a query, as in Consul: `dns.ptr_query` for names under `arpa.`,
 /// `dns.domain_query` for the agent's domains, and `None` for anything else.
@@ -19,7 +26,7 @@ pub(super) fn query_metric(packet: &[u8], step: &Step) -> Option<&'static str> {
     };
     match last_label(packet)?.eq_ignore_ascii_case(b"arpa") {
         true => Some("dns.ptr_query"),
-        false => is_authoritative.then_some("dns.domain_query"),
+        false => is_authoritative.then_some(DOMAIN_QUERY),
     }
 }
 

@@ -42,6 +42,9 @@ pub struct DiagnosePeerings {
     /// `true` if the requesting agent serves DNS with a token that may not read imported services.
     #[serde(default)]
     pub is_dns_denied: bool,
+    /// `true` if clients depend on that token.
+    #[serde(default)]
+    pub is_dns_required: bool,
 }
 
 impl DiagnosePeerings {
@@ -112,17 +115,17 @@ async fn diagnose_peering(
     row: &Arc<StoredPeering>,
 ) -> Diagnosis {
     let probe = probe_connection(peerings, row).await;
-    let dial_findings = match probe {
-        ConnectionProbe::Responsive => dial_imports(peerings, row).await,
+    let dials = match probe {
+        ConnectionProbe::Responsive => dial_imports(&peerings.replica, row).await,
         _ => Vec::new(),
     };
     let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
-    let health = peerings.replica.consensus().health().borrow().clone();
     let observed = Observations {
-        write_failure: health.rejection_reason().map(ToString::to_string),
+        write_failure: peerings.replica.write_failure(),
         peer_cannot_write: link.is_some_and(|link| link.peer_cannot_write),
         is_dns_denied: params.is_dns_denied,
-        dial_findings,
+        is_dns_required: params.is_dns_required,
+        dials,
     };
     let store = peerings.replica.store();
     // Reload the row: the probe may have revealed that the peer terminated the peering.
@@ -137,6 +140,7 @@ async fn diagnose_peering(
         address_problems: reachability_warnings(options, &store, &addresses),
         gateway_problem: gateway_problem(peerings, &store, &row),
         observed,
+        leader: &*peerings.leader_view(),
         local_name: &options.datacenter,
         domain: &params.domain,
         default_allow: params.default_allow,

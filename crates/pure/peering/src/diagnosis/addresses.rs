@@ -1,0 +1,261 @@
+//! Findings about the addresses at which calls across a peering arrive.
+//!
+//! A loopback address works if both clusters share a machine, and a firewall may admit the callers
+//! but not the leader. A finding is therefore a problem only if the catalog rules that out.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use model::{
+    CheckServiceNode, QualifiedName, Scope, Str,
+    catalog::{CONNECT_PROXY, CONSUL_SERVICE_NAME},
+    peering::{Finding, StoredPeering},
+    tenancy::{ALL_NAMESPACES, DEFAULT},
+};
+use state::{Reader, ServiceQuery, Store, exports::is_mesh_service, query};
+
+use super::{
+    DiagnosisInput, Findings,
+    services::{display_name, is_critical},
+};
+use crate::store_route::Export;
+
+/// Maximum number of addresses that one finding names.
+const MAX_ADDRESSES: usize = 5;
+
+/// A healthy imported sidecar or mesh gateway.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportedEndpoint {
+    pub host: Str,
+    pub port: u16,
+    pub services: Vec<Str>,
+    /// `true` if a proxy on the leader's machine calls it, so that the leader must reach it too.
+    pub has_caller_on_leader: bool,
+}
+
+/// The result of a test connection from the leader.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DialOutcome {
+    Connected,
+    Failed { reason: String },
+    Skipped,
+}
+
+impl ImportedEndpoint {
+    /// Returns `false` for a link-local address. The peer chooses the address, and on a cloud
+    /// machine that range holds the metadata service.
+    pub fn is_dialable(&self) -> bool {
+        match parse_ip(&self.host) {
+            Some(IpAddr::V4(ip)) => !ip.is_link_local(),
+            Some(IpAddr::V6(ip)) => !ip.is_unicast_link_local(),
+            None => true,
+        }
+    }
+
+    fn address(&self) -> String {
+        let Self { host, port, .. } = self;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+}
+
+fn parse_ip(host: &str) -> Option<IpAddr> {
+    host.trim_matches(['[', ']']).parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
+}
+
+/// Returns `true` for a host that means the machine of the client that dials it.
+pub fn is_loopback(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost")
+        || parse_ip(host).is_some_and(|ip| ip.is_loopback() || ip.is_unspecified())
+}
+
+/// Returns `true` if the instance has no network address apart from its node's.
+pub fn shares_node_address(instance: &CheckServiceNode) -> bool {
+    let address = &instance.service.address;
+    address.is_empty() || is_loopback(address) || *address == instance.node.address
+}
+
+/// The addresses of this cluster's servers.
+#[derive(Clone, Debug)]
+pub struct ServerMachines(Vec<Str>);
+
+impl ServerMachines {
+    pub fn read(store: &Store) -> Self {
+        let servers = store.query(&ServiceQuery {
+            scope: Scope::local(DEFAULT),
+            namespace: DEFAULT.into(),
+            name: CONSUL_SERVICE_NAME.into(),
+            connect: false,
+            tags: Vec::new(),
+        });
+        Self(servers.iter().map(|server| server.node.address.clone()).collect())
+    }
+
+    /// Returns `true` if peers dial `instance` at a loopback address, and it is on another machine
+    /// than the servers. The clusters then do not all run on one machine.
+    pub fn is_stray_loopback(&self, instance: &CheckServiceNode) -> bool {
+        has_loopback(instance) && self.is_elsewhere(&instance.node.address)
+    }
+
+    fn is_elsewhere(&self, host: &str) -> bool {
+        !is_loopback(host) && self.0.iter().all(|it| **it != *host.trim_matches(['[', ']']))
+    }
+
+    /// A dialer also knows from the peer's server addresses that the peer is on another machine.
+    fn is_misdirected(&self, instance: &CheckServiceNode, row: &StoredPeering) -> bool {
+        let is_remote = |it: &Str| it.rsplit_once(':').is_some_and(|it| self.is_elsewhere(it.0));
+        let servers = row.dial_addresses();
+        let is_peer_remote = !servers.is_empty() && servers.iter().all(is_remote);
+        self.is_stray_loopback(instance) || (is_peer_remote && has_loopback(instance))
+    }
+}
+
+fn has_loopback(instance: &CheckServiceNode) -> bool {
+    is_loopback(instance.dial_address(true).0)
+}
+
+/// Returns the endpoints that are worth dialing from the leader at `leader_address`, starting with
+/// those that it must reach. There are none in a partition without proxies.
+pub fn imported_endpoints(
+    store: &Store,
+    row: &StoredPeering,
+    leader_address: IpAddr,
+) -> Vec<ImportedEndpoint> {
+    let (reader, peering) = (Reader::new(store), &row.peering);
+    let scope = Scope::local(&peering.partition);
+    let sidecars = store.query(&query::InstancesOfKind { scope, kind: CONNECT_PROXY.into() });
+    let gateways = reader.mesh_gateways(&peering.partition);
+    if sidecars.is_empty() && gateways.is_empty() {
+        return Vec::new();
+    }
+    let is_on_leader = |proxy: &&CheckServiceNode| {
+        parse_ip(&proxy.node.address) == Some(leader_address) && shares_node_address(proxy)
+    };
+    let has_gateway_on_leader = gateways.iter().any(|gateway| is_on_leader(&gateway));
+    // If there is a mesh gateway, a firewall may keep the sidecars from dialing a peer themselves.
+    let direct = sidecars.iter().filter(|_| gateways.is_empty()).filter(is_on_leader);
+    let called: Vec<&Str> = (direct.flat_map(|sidecar| &sidecar.service.proxy.upstreams))
+        .filter(|upstream| upstream.destination_peer.eq_ignore_ascii_case(&peering.name))
+        .map(|upstream| &upstream.destination_name)
+        .collect();
+
+    let machines = ServerMachines::read(store);
+    let mut endpoints = BTreeMap::new();
+    for proxy in imported_rows(&reader, row) {
+        let is_healthy_proxy = !proxy.service.kind.is_empty() && !is_critical(&proxy);
+        if !is_healthy_proxy || machines.is_misdirected(&proxy, row) {
+            continue;
+        }
+        let ((host, port), name) = (proxy.dial_address(true), imported_name(&proxy));
+        let endpoint = endpoints.entry((host.clone(), port)).or_insert_with(|| ImportedEndpoint {
+            host: host.clone(),
+            port,
+            services: Vec::new(),
+            has_caller_on_leader: has_gateway_on_leader,
+        });
+        endpoint.has_caller_on_leader |= called.contains(&&name.name);
+        endpoint.services.push(display_name(&name));
+        endpoint.services.dedup();
+    }
+    let mut endpoints: Vec<_> = endpoints.into_values().collect();
+    endpoints.sort_by_key(|endpoint| !endpoint.has_caller_on_leader);
+    endpoints
+}
+
+pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
+    let machines = ServerMachines::read(input.store);
+    add_loopback_exports(reader, input, &machines, found);
+    found.firm.extend(find_loopback_imports(reader, input.row, &machines));
+    add_dials(&input.observed.dials, found);
+}
+
+fn add_loopback_exports(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+    machines: &ServerMachines,
+    found: &mut Findings,
+) {
+    let (row, datacenter) = (input.row, &Str::from(input.local_name));
+    let partition = &*row.peering.partition;
+    let gateways = reader.mesh_gateways(partition);
+    let (mut services, mut is_problem) = (Vec::new(), false);
+    for service in &reader.exports_to(partition, &row.peering.name) {
+        let export = Export { reader, datacenter, partition, service };
+        let dialed = match is_mesh_service(reader, partition, service) {
+            false => reader.exported_instances(partition, service),
+            true if gateways.is_empty() => export.route(false).direct_endpoints,
+            true => gateways.clone(),
+        };
+        let is_misdirected = dialed.iter().any(|instance| machines.is_misdirected(instance, row));
+        let is_suspect = |it: &CheckServiceNode| has_loopback(it) && !is_loopback(&it.node.address);
+        if is_misdirected || dialed.iter().any(is_suspect) {
+            services.push(display_name(service));
+        }
+        is_problem |= is_misdirected;
+    }
+    if !services.is_empty() {
+        found.add(Finding::LoopbackExported { services }, is_problem);
+    }
+}
+
+/// An application behind a sidecar may well listen on loopback, so only its proxies count.
+fn find_loopback_imports(
+    reader: &Reader<'_>,
+    row: &StoredPeering,
+    machines: &ServerMachines,
+) -> Option<Finding> {
+    let mut by_service: BTreeMap<QualifiedName, (bool, Option<bool>)> = BTreeMap::new();
+    for instance in imported_rows(reader, row) {
+        let (instances, proxies) = by_service.entry(imported_name(&instance)).or_default();
+        let flag =
+            if instance.service.kind.is_empty() { instances } else { proxies.get_or_insert(false) };
+        *flag |= machines.is_misdirected(&instance, row);
+    }
+    by_service.retain(|_, (instances, proxies)| proxies.unwrap_or(*instances));
+    let services: Vec<Str> = by_service.keys().map(display_name).collect();
+    (!services.is_empty()).then_some(Finding::LoopbackImported { services })
+}
+
+fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
+    let (mut inconclusive, mut skipped) = (Vec::new(), 0);
+    for (endpoint, outcome) in dials {
+        match outcome {
+            DialOutcome::Connected => {}
+            DialOutcome::Failed { reason } if endpoint.has_caller_on_leader => {
+                found.firm.push(Finding::EndpointUnreachable {
+                    address: endpoint.address().into(),
+                    services: endpoint.services.clone(),
+                    reason: reason.clone(),
+                });
+            }
+            DialOutcome::Failed { reason } => {
+                inconclusive.push(format!("{} ({reason})", endpoint.address()));
+            }
+            DialOutcome::Skipped => skipped += 1,
+        }
+    }
+    let count = inconclusive.len() + skipped;
+    let mut reasons = Vec::new();
+    if !inconclusive.is_empty() {
+        let more = if inconclusive.len() > MAX_ADDRESSES { " and others" } else { "" };
+        inconclusive.truncate(MAX_ADDRESSES);
+        reasons.push(format!(
+            "the leader cannot connect to {}{more}, but a firewall may admit only the callers",
+            inconclusive.join(", ")
+        ));
+    }
+    reasons.extend((skipped > 0).then(|| format!("{skipped} not dialed")));
+    if count > 0 {
+        found.doubts.push(Finding::EndpointsUnchecked { count, reason: reasons.join("; ") });
+    }
+}
+
+fn imported_rows(reader: &Reader<'_>, row: &StoredPeering) -> Vec<CheckServiceNode> {
+    let (partition, peer) = (row.peering.partition.clone(), row.peering.name.clone());
+    let query = query::ImportedInstances { partition, namespace: ALL_NAMESPACES.into(), peer };
+    reader.query(&query).unwrap_or_default()
+}
+
+fn imported_name(CheckServiceNode { service, .. }: &CheckServiceNode) -> QualifiedName {
+    let is_proxy = !service.kind.is_empty();
+    let name = if is_proxy { &service.proxy.destination_service_name } else { &service.service };
+    QualifiedName { namespace: service.namespace.clone(), name: name.clone() }
+}

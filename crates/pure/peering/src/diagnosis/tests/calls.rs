@@ -1,0 +1,276 @@
+//! Tests the findings about calls across a peering, and that only certain ones change the verdict.
+
+use std::net::Ipv4Addr;
+
+use model::{
+    CheckServiceNode,
+    agent::ScopedId,
+    mesh::proxy_status::{ConfigState, ProxyStatus, ReportedStatus, WithdrawnProxy},
+};
+
+use super::*;
+
+/// The leader's memory, in which every proxy has the same status.
+#[derive(Default)]
+pub(super) struct Leader {
+    pub(super) is_peer_consul: bool,
+    status: Option<ProxyStatus>,
+}
+
+impl Leader {
+    fn report(&self) -> Option<ReportedStatus> {
+        let status = Arc::new(self.status.clone()?);
+        Some(ReportedStatus { status, reported_at: self.now(), is_expired: false })
+    }
+}
+
+impl LeaderView for Leader {
+    fn now(&self) -> Timestamp {
+        Timestamp::from_millis(NOW_MS)
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        row.clone()
+    }
+
+    fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+        Arc::clone(row)
+    }
+
+    fn proxy_status(&self, _: &CheckServiceNode) -> Option<ReportedStatus> {
+        self.report()
+    }
+
+    fn withdrawn_proxies(&self, _: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        let report = self.report().filter(|report| report.status.withdrawn.is_some());
+        Vec::from_iter(report.map(|it| ("vm".into(), ScopedId::new("default", "envoy"), it)))
+    }
+}
+
+fn sidecar(id: &str, address: &str) -> Value {
+    json!({
+        "Kind": "connect-proxy", "ID": id, "Service": "envoy", "Port": 21000, "Address": address,
+        "Proxy": {"DestinationServiceName": "web"},
+    })
+}
+
+impl Fixture {
+    fn exporting_web() -> Self {
+        let mut fixture = Self::new();
+        fixture.register("web", "passing", "");
+        fixture.export(&["web"]);
+        fixture
+    }
+
+    /// Asserts the verdict, and returns the summary with the details.
+    #[track_caller]
+    fn expect(&self, peer: &str, verdict: Verdict) -> (String, String) {
+        let diagnosis = self.diagnose(peer, PeeringState::Active, ConnectionProbe::Responsive);
+        assert_eq!(diagnosis.verdict, verdict, "{diagnosis:?}");
+        (diagnosis.summary, diagnosis.details.concat())
+    }
+
+    fn register_on(&mut self, node: &Value, service: &Value, checks: &[Value]) {
+        self.apply(&json!({"Register": {
+            "scope": {"partition": "default", "peer": ""}, "node": node,
+            "service": service, "checks": checks,
+        }}));
+    }
+
+    fn register_sidecar(&mut self, id: &str, address: &str, status: &str) {
+        self.register_on(&node(), &sidecar(id, address), &[check(id, status, "refused")]);
+    }
+
+    fn register_server(&mut self) {
+        self.register_on(&node(), &service("consul"), &[]);
+    }
+
+    fn import_sidecar(&mut self, node_address: &str, address: &str) {
+        let Reply::Index(epoch) = self.apply(&json!({"ImportBegin": {"id": "a"}})) else {
+            panic!()
+        };
+        let mut proxy = sidecar("envoy", address);
+        proxy["Service"] = json!("web-sidecar-proxy");
+        let node = json!({"Node": "far", "Address": node_address});
+        let instances = json!([{"Node": node, "Service": proxy, "Checks": []}]);
+        let service =
+            json!({"namespace": "default", "name": "web-sidecar-proxy", "instances": instances});
+        self.apply(&json!({"ReplaceImported": {"id": "a", "epoch": epoch, "services": [service]}}));
+    }
+
+    fn write(&mut self, entry: &Value) {
+        let mut entry = model::ConfigEntry::decode(entry).unwrap();
+        entry.set_tenancy(&model::Tenancy::default());
+        entry.normalize().unwrap();
+        let tenancy = json!({"partition": "default", "namespace": "default"});
+        self.apply(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
+    }
+
+    /// Lets every dial from a leader at 10.9.0.`leader` fail.
+    fn fail_dials(&mut self, leader: u8) {
+        let row = self.store.peering_by_id("a").unwrap();
+        let address = Ipv4Addr::new(10, 9, 0, leader).into();
+        let failed = |endpoint| (endpoint, DialOutcome::Failed { reason: "timed out".into() });
+        let endpoints = imported_endpoints(&self.store, &row, address);
+        self.observed.dials = endpoints.into_iter().map(failed).collect();
+    }
+}
+
+#[test]
+fn leader_that_cannot_write_impairs_both_sides() {
+    let mut fixture = Fixture::new();
+    let none = Observations::default;
+    for (observed, text) in [
+        (Observations { write_failure: Some("full".into()), ..none() }, "leader cannot write"),
+        (Observations { peer_cannot_write: true, ..none() }, "leader of cluster-a cannot write"),
+    ] {
+        fixture.observed = observed;
+        let (summary, _) = fixture.expect("cluster-a", Verdict::Impaired);
+        assert!(summary.contains(text) && !summary.contains("verified"), "{summary}");
+    }
+}
+
+#[test]
+fn dns_token_impairs_only_where_dns_is_used() {
+    let mut fixture = Fixture::new();
+    fixture.import("web", "passing");
+    fixture.observed.is_dns_denied = true;
+    assert!(fixture.expect("cluster-a", Verdict::Ok).1.contains("DNS token cannot read"));
+    fixture.observed.is_dns_required = true;
+    assert!(fixture.expect("cluster-a", Verdict::Impaired).0.contains("DNS token"));
+}
+
+#[test]
+fn failed_dial_impairs_only_if_a_caller_shares_the_leaders_machine() {
+    let mut fixture = Fixture::new();
+    fixture.import_sidecar("10.8.0.1", "");
+    fixture.fail_dials(1);
+    assert_eq!(fixture.observed.dials, [], "no proxy could call it");
+
+    let mut caller = sidecar("caller", "");
+    caller["Proxy"]["Upstreams"] =
+        json!([{"DestinationName": "web", "DestinationPeer": "cluster-a", "LocalBindPort": 9}]);
+    fixture.register_on(&node(), &caller, &[]);
+    fixture.fail_dials(1);
+    let (summary, details) = fixture.expect("cluster-a", Verdict::Impaired);
+    assert!(summary.contains("unreachable") && details.contains("10.8.0.1:21000"), "{details}");
+
+    fixture.fail_dials(2);
+    let (summary, details) = fixture.expect("cluster-a", Verdict::Ok);
+    assert!(summary.ends_with("; reachability of 1 imported endpoint unknown"), "{summary}");
+    assert!(details.contains("10.8.0.1:21000 (timed out)"), "{details}");
+
+    let gateway = json!({"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443});
+    fixture.register_on(&json!({"Node": "edge", "Address": "10.9.0.3"}), &gateway, &[]);
+    for (leader, verdict) in [(1, Verdict::Ok), (3, Verdict::Impaired)] {
+        fixture.fail_dials(leader);
+        fixture.expect("cluster-a", verdict);
+    }
+}
+
+#[test]
+fn link_local_endpoint_is_not_dialable() {
+    for (host, expected) in [
+        ("169.254.0.9", false),
+        ("::ffff:169.254.0.9", false),
+        ("fe80::9", false),
+        ("10.0.0.9", true),
+    ] {
+        let (host, services) = (host.into(), Vec::new());
+        let endpoint = ImportedEndpoint { host, port: 1, services, has_caller_on_leader: true };
+        assert_eq!(endpoint.is_dialable(), expected, "{endpoint:?}");
+    }
+}
+
+#[test]
+fn loopback_address_impairs_only_across_machines() {
+    let mut fixture = Fixture::exporting_web();
+    fixture.register_sidecar("envoy", "127.0.0.1", "passing");
+    fixture.import_sidecar("10.9.0.1", "127.0.0.1");
+    for peer in ["cluster-a", "cluster-b"] {
+        assert!(fixture.expect(peer, Verdict::Impaired).0.contains("a loopback address"));
+    }
+    fixture.register_server();
+    assert!(!fixture.expect("cluster-a", Verdict::Ok).0.contains("loopback"));
+    assert!(fixture.expect("cluster-b", Verdict::Ok).0.ends_with("is given a loopback address"));
+}
+
+#[test]
+fn names_stopped_sidecar_even_if_another_works() {
+    let mut fixture = Fixture::exporting_web();
+    fixture.register_sidecar("envoy", "", "critical");
+    assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("envoy on vm: check"));
+    fixture.register_sidecar("other", "", "passing");
+    let (summary, details) = fixture.expect("cluster-b", Verdict::Ok);
+    assert!(summary.ends_with("is unhealthy") && details.contains("refused"), "{summary}");
+    fixture.register_sidecar("envoy", "", "passing");
+    assert!(!fixture.expect("cluster-b", Verdict::Ok).0.contains(';'));
+}
+
+#[test]
+fn names_sidecar_whose_checks_miss_its_fault() {
+    let mut fixture = Fixture::exporting_web();
+    let (name, kind, service) = ("envoy".into(), "connect-proxy".into(), "web".into());
+    let withdrawn = Some(Box::new(WithdrawnProxy { name, kind, service }));
+    fixture.leader.status = Some(ProxyStatus { withdrawn, ..ProxyStatus::default() });
+    assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("its token is rejected"));
+
+    fixture.register_sidecar("envoy", "", "passing");
+    for (state, verdict) in [
+        (ConfigState::Disconnected, Verdict::Impaired),
+        (ConfigState::Unresponsive, Verdict::Impaired),
+        (ConfigState::NeverConnected, Verdict::Ok),
+    ] {
+        fixture.leader.status = Some(ProxyStatus { state, ..ProxyStatus::default() });
+        fixture.expect("cluster-b", verdict);
+    }
+}
+
+#[test]
+fn intention_without_sidecar_is_mentioned_but_does_not_impair() {
+    let mut fixture = Fixture::exporting_web();
+    let sources = json!([{"Name": "shop", "Peer": "cluster-b", "Action": "allow"}]);
+    fixture.write(&json!({"Kind": "service-intentions", "Name": "web", "Sources": sources}));
+    assert!(fixture.expect("cluster-b", Verdict::Ok).0.ends_with("intention has no sidecar"));
+}
+
+#[test]
+fn names_dead_end_of_a_chain_unless_it_gets_no_calls() {
+    let mut fixture = Fixture::exporting_web();
+    fixture.register_sidecar("envoy", "", "passing");
+    let gateway = json!({"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443});
+    fixture.register_on(&node(), &gateway, &[]);
+    let http = json!({"protocol": "http"});
+    fixture.write(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": http}));
+    let mut split = |weight: u8, verdict| {
+        let splits = json!([{"Weight": 100 - weight}, {"Weight": weight, "Service": "canary"}]);
+        fixture.write(&json!({"Kind": "service-splitter", "Name": "web", "Splits": splits}));
+        fixture.expect("cluster-b", verdict).1
+    };
+    assert!(split(10, Verdict::Impaired).contains("sends calls to canary"));
+    split(0, Verdict::Ok);
+}
+
+#[test]
+fn consul_peer_is_given_a_command_that_it_has() {
+    let mut fixture = Fixture::new();
+    fixture.import("web", "critical");
+    for (is_peer_consul, command) in
+        [(false, "consul peering doctor"), (true, "consul watch -type checks -state critical")]
+    {
+        fixture.leader.is_peer_consul = is_peer_consul;
+        let probe = ConnectionProbe::Responsive;
+        let diagnosis = fixture.diagnose("cluster-a", PeeringState::Active, probe);
+        assert_eq!(suggested_commands(&diagnosis), [command]);
+    }
+}
+
+#[test]
+fn prints_maintenance_reason() {
+    let mut fixture = Fixture::exporting_web();
+    let mut maintenance = check("web", "critical", "");
+    maintenance["CheckID"] = json!("_service_maintenance:web");
+    maintenance["Notes"] = json!("new disks");
+    fixture.register_on(&node(), &service("web"), &[maintenance]);
+    assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("new disks"));
+}
