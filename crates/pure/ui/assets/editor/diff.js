@@ -4,7 +4,7 @@
 /** @typedef {{ sign: " " | "-" | "+", text: string }} Line */
 
 /** Limits on the search for the shortest diff. Beyond them, the changes are one replaced block. */
-const MAX_EDITS = 1000;
+const MAX_EDITS = 500;
 const MAX_COMPARISONS = 1_000_000;
 /** Number of unchanged lines shown around a change. */
 const CONTEXT_LINES = 3;
