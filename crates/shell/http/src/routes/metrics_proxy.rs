@@ -8,14 +8,15 @@ use futures_util::StreamExt;
 use http::{StatusCode, header::CONTENT_LENGTH};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
 use model::{
-    Tenancy,
+    Caller, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
 };
+use server::ReadOptions;
+use state::query::{NamespaceList, PartitionList};
 
 use crate::{call::Call, error::HttpError, response::reply::Reply};
 
-/// `GET /v1/internal/ui/metrics-proxy/PATH`. Requires read access to all nodes and services,
-/// because metrics can reveal information about any of them.
+/// `GET /v1/internal/ui/metrics-proxy/PATH`.
 pub(super) async fn proxy_metrics(call: Call) -> Result<Reply, HttpError> {
     let agent = call.api.agent();
     if !agent.startup_config().ui.enabled {
@@ -26,12 +27,7 @@ pub(super) async fn proxy_metrics(call: Call) -> Result<Reply, HttpError> {
     if proxy.base_url.is_none() {
         return Err(HttpError::not_found(MetricsProxyError::Disabled.to_string()));
     }
-    let read_all = |resource| {
-        let (access, names) = (Access::Read, Names::Every);
-        Required::Permission(Permission { resource, access, names, tenancy: Tenancy::default() })
-    };
-    let required = Required::All(vec![read_all(Resource::Node), read_all(Resource::Service)]);
-    call.cluster().require(&call.caller, &required)?;
+    require_read_all(&call).await?;
     // Never forward the ACL token to the backend.
     let query = call.params.pairs().filter(|(name, _)| *name != "token");
     let response =
@@ -52,4 +48,39 @@ pub(super) async fn proxy_metrics(call: Call) -> Result<Reply, HttpError> {
     let frames = frames.filter_map(|frame| std::future::ready(frame.ok().map(Ok::<_, Infallible>)));
     let stream = StreamBody::new(frames).boxed_unsync();
     Ok(Reply::proxied(head.status, headers, stream))
+}
+
+/// Requires read access to all nodes and services of every partition and namespace, because one
+/// query can return the metrics of any of them.
+async fn require_read_all(call: &Call) -> Result<(), HttpError> {
+    let cluster = call.cluster();
+    let read_all = |resource, tenancy| {
+        let (access, names) = (Access::Read, Names::Every);
+        Required::Permission(Permission { resource, access, names, tenancy })
+    };
+    let in_default = [Resource::Node, Resource::Service].map(|it| read_all(it, Tenancy::default()));
+    cluster.require(&call.caller, &Required::All(in_default.into()))?;
+    // A caller without a token is not told that a list is incomplete.
+    let has_token = !matches!(call.caller, Caller::Client(None));
+    let lister = if has_token { &call.caller } else { &Caller::Agent };
+    let partitions = cluster.query(lister, &PartitionList, ReadOptions::STALE).await?;
+    let (mut is_incomplete, mut required) = (partitions.filtered_by_acls, Vec::new());
+    for partition in partitions.result.value().iter().map(|row| &row.name) {
+        let list = NamespaceList { partition: partition.clone() };
+        let namespaces = cluster.query(lister, &list, ReadOptions::STALE).await?;
+        is_incomplete |= namespaces.filtered_by_acls;
+        required.push(read_all(Resource::Node, Tenancy::of_partition(partition)));
+        required.extend(namespaces.result.value().iter().map(|row| {
+            let tenancy = Tenancy { partition: partition.clone(), namespace: row.name.clone() };
+            read_all(Resource::Service, tenancy)
+        }));
+    }
+    if is_incomplete || cluster.require(&call.caller, &Required::All(required)).is_err() {
+        return Err(HttpError::new(
+            StatusCode::FORBIDDEN,
+            "Permission denied: metrics need service:read and node:read on all names in every \
+             partition and namespace",
+        ));
+    }
+    Ok(())
 }

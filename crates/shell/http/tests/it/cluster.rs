@@ -65,10 +65,15 @@ impl Cluster {
 
     /// Starts a default-deny agent with `secret` as its initial management token.
     pub(crate) async fn with_token(datacenter: &str, secret: &str) -> Self {
+        Self::with_token_and_config(datacenter, secret, "").await
+    }
+
+    pub(crate) async fn with_token_and_config(datacenter: &str, secret: &str, hcl: &str) -> Self {
+        let settings = format!("node_name = \"own\" {hcl}");
         let mut acl = AclSettings { enabled: true, ..AclSettings::default() };
         acl.default_policy = DefaultPolicy::Deny;
         acl.initial_management = Some(model::Secret::new(secret.to_owned()));
-        let cluster = Self::launch(datacenter, 18_000, "node_name = \"own\"", Some(acl)).await;
+        let cluster = Self::launch(datacenter, 18_000, &settings, Some(acl)).await;
         cluster
             .poll_until("/v1/connect/ca/roots", |response| response.body.contains("BEGIN"))
             .await;

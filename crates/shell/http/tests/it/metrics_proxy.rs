@@ -2,6 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
+use serde_json::{Value, json};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
@@ -53,6 +54,35 @@ async fn proxies_only_allowed_paths_to_configured_backend() {
         assert_eq!(cluster.get(&format!("{PROXY_PATH}{path}")).await.status, status, "{path}");
     }
     assert!(requests.lock().unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn needs_read_access_in_every_namespace() {
+    const ROOT: &str = "5b1c2d3e-4f50-4617-8293-a4b5c6d7e8f9";
+    let mut tasks = JoinSet::new();
+    let (port, _) = start_backend(&mut tasks).await;
+    let hcl = format!("ui_config {{ metrics_proxy {{ base_url = \"http://127.0.0.1:{port}\" }} }}");
+    let cluster = Cluster::with_token_and_config("dc1", ROOT, &hcl).await;
+    let put = async |path: &str, body: Value| {
+        let response = cluster.put(&format!("/v1/{path}?token={ROOT}"), &body.to_string()).await;
+        assert_eq!(response.status, 200, "{}", response.body);
+        response.json()
+    };
+    let rules = r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    put("acl/policy", json!({"Name": "read", "Rules": rules})).await;
+    let grant = json!({"Policies": [{"Name": "read"}]});
+    let token = put("acl/token", grant.clone()).await;
+    put("acl/token/00000000-0000-0000-0000-000000000002", grant).await;
+    let statuses = async || {
+        let mut found = Vec::new();
+        for secret in [ROOT, token["SecretID"].as_str().unwrap(), ""] {
+            found.push(cluster.get(&format!("{PROXY_PATH}/x?token={secret}")).await.status);
+        }
+        found
+    };
+    assert_eq!(statuses().await, [200, 200, 200]);
+    put("namespace", json!({"Name": "finance"})).await;
+    assert_eq!(statuses().await, [200, 403, 403]);
 }
 
 #[tokio::test]
