@@ -60,8 +60,8 @@ function findLayoutDefects() {
     const path = /** @type {SVGPathElement} */ (edge.querySelector(".line path"));
     const end = path.getPointAtLength(edge.closest("#graph-in") ? path.getTotalLength() : 0);
     const { x, y } = new DOMPoint(end.x, end.y).matrixTransform(path.getScreenCTM() ?? undefined);
-    const name = edge.querySelector(".near")?.textContent?.replace(/^\w+ /, "") ?? "";
-    const box = hubs.find((hub) => hub.getAttribute("title")?.startsWith(name))?.getBoundingClientRect();
+    const name = edge.querySelector(".near")?.textContent?.replace(/^\w+ /, "");
+    const box = hubs.find((hub) => !name || hub.getAttribute("title")?.startsWith(`${name},`))?.getBoundingClientRect();
     if (!box || y < box.top + 4 || y > box.bottom - 4 || x < box.left - 10 || x > box.right + 2) defects.push(`${edge.id} misses its card`);
   }
   const boxes = all(".graph :is(.node, .pill)").map((element) => ({ element, box: element.getBoundingClientRect() }));
@@ -89,7 +89,7 @@ test("a crowded graph with long and hostile names stays legible at every width",
     assert.deepEqual(await page.evaluate(findLayoutDefects), [], path);
     assert.deepEqual(await findViolations(page), [], path);
   }
-  await page.setViewportSize({ width: 1200, height: 900 });
+  await page.setViewportSize({ width: 1280, height: 900 });
   assert.deepEqual(await page.evaluate(findLayoutDefects), []);
   await expect(page.locator(".node", { hasText: hostile }).first()).isVisible();
   assert.equal(await page.locator("main img").count(), 0);

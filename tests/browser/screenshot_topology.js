@@ -7,10 +7,10 @@ import { stopWorkloads } from "./workload.js";
 
 const PICTURE = "docs/guides/topology.png";
 /** The edges' labels, once every proxy runs and every check has passed. */
-const SETTLED = { Allowed: 3, "L7 rules": 1, "Failing checks": 1, Denied: 1, "Peer decides": 3, Down: 1 };
+const SETTLED = { Allowed: 3, "L7 rules": 1, "Checks fail": 1, Denied: 1, "Peer decides": 3, Down: 1 };
 
 await runShop();
-const page = await open({ width: 1340, height: 1000 });
+const page = await open({ width: 1400, height: 1000 });
 await page.goto(first.page("topology"));
 await page.waitForFunction((settled) => {
   const labels = [...document.querySelectorAll(".graph .pill")].map((pill) => pill.lastChild?.textContent);

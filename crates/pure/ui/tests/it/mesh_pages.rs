@@ -2,7 +2,7 @@
 
 use model::{
     Timestamp,
-    mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus},
+    mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus, WithdrawnProxy},
 };
 use serde_json::json;
 use ui::{FeatureState, PageData, Shell};
@@ -85,6 +85,21 @@ fn proxy_without_a_report_is_unknown_although_its_checks_pass() {
     assert!(api.contains(" OK sidecar of api n1 envoy 1.40.0 current"), "{api}");
     let web = &rows(&html)[0];
     assert!(web.starts_with("web-sidecar-proxy Broken") && web.contains("cannot bind"), "{web}");
+}
+
+#[test]
+fn proxy_that_its_agent_withdrew_from_the_catalog_is_shown() {
+    let mut sample = SampleCluster::empty();
+    mesh_service(&mut sample, "web", "passing", &json!([upstream("db", "")]));
+    register(&mut sample, json!({"ID": "db-1", "Service": "db"}), "passing");
+    let [name, kind, service] = ["db-proxy", "connect-proxy", "db"].map(str::to_owned);
+    let withdrawn = Some(Box::new(WithdrawnProxy { name, kind, service }));
+    let status = ProxyStatus { state: ConfigState::Denied, withdrawn, ..running() };
+    sample.proxies.insert("db-proxy".to_owned(), status);
+    for path in ["proxies", "services/db/instances/n1/db-1", "services/web/topology"] {
+        let row = rows(&sample.html(&format!("fra1/{path}"))).swap_remove(0);
+        assert!(row.contains(" Broken ") && row.contains("has a rejected token"), "{path}: {row}");
+    }
 }
 
 #[test]

@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
     CheckServiceNode, ConfigEntry, HealthCheck, KvEntry, Node, NodeService, PeeringState, Scope,
-    Secret, Tenancy, Timestamp,
+    Secret, Str, Tenancy, Timestamp,
     acl::{Authorizer, DefaultPolicy, Rules},
+    agent::ScopedId,
     catalog::Registration,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
     peering::{Freshness, LiveStatus as Stream, StoredPeering},
@@ -47,6 +48,16 @@ impl query::LeaderView for SampleCluster {
     fn proxy_status(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
         let status = Arc::new(self.proxies.get(&*proxy.service.id)?.clone());
         Some(ReportedStatus { status, reported_at: self.now(), is_expired: false })
+    }
+
+    fn withdrawn_proxies(&self, _: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        let withdrawn = self.proxies.iter().filter(|(_, status)| status.withdrawn.is_some());
+        let report = |(id, status): (&String, &ProxyStatus)| {
+            let (status, reported_at) = (Arc::new(status.clone()), self.now());
+            let id = ScopedId { namespace: "default".into(), id: id.as_str().into() };
+            ("n1".into(), id, ReportedStatus { status, reported_at, is_expired: false })
+        };
+        withdrawn.map(report).collect()
     }
 }
 

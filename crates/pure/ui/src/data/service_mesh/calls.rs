@@ -19,7 +19,7 @@ use state::{
 use super::{
     directory::{Directory, Party, Presence, ServiceRef},
     links::{Link, Origin},
-    proxies::ProxyFault,
+    proxies::{ProxyFault, ProxyRow},
 };
 use crate::data::rule::Effect;
 
@@ -92,7 +92,7 @@ impl<'l> Calls<'l> {
         let tenancy = Tenancy::of_partition(partition);
         let read_peerings = Permission::unnamed(Resource::Peering, Access::Read, &tenancy);
         Self {
-            directory: Directory::new(leader),
+            directory: Directory::new(reader, leader, partition),
             rules: BTreeMap::new(),
             exports: BTreeMap::new(),
             subsets: BTreeMap::new(),
@@ -100,7 +100,7 @@ impl<'l> Calls<'l> {
             mesh_gateways: Gateway {
                 role: GatewayRole::LocalMesh,
                 presence: Presence::of(&gateways).unwrap_or_else(|| gateway.absence(reader)),
-                proxy_fault: ProxyFault::of(&gateways, leader),
+                proxy_fault: ProxyFault::of(gateways.iter().map(|it| ProxyRow::new(it, leader))),
             },
         }
     }

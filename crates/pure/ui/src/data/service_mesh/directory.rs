@@ -12,7 +12,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
 
-use super::proxies::ProxyFault;
+use super::proxies::{ProxyFault, ProxyRow};
 use crate::{
     data::{
         service_row::Health,
@@ -235,21 +235,28 @@ pub(super) struct Listing {
 /// Reads each service once per page.
 pub(super) struct Directory<'l> {
     leader: &'l dyn LeaderView,
+    withdrawn: Vec<ProxyRow>,
     listings: BTreeMap<ServiceRef, Rc<Listing>>,
 }
 
 impl<'l> Directory<'l> {
-    pub(super) fn new(leader: &'l dyn LeaderView) -> Self {
-        Self { leader, listings: BTreeMap::new() }
+    pub(super) fn new(reader: &Reader<'_>, leader: &'l dyn LeaderView, partition: &Str) -> Self {
+        let withdrawn = ProxyRow::withdrawn(reader, leader, &Tenancy::all_namespaces(partition));
+        Self { leader, withdrawn, listings: BTreeMap::new() }
     }
 
     pub(super) fn get(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Rc<Listing> {
-        let read = || Rc::new(read(reader, self.leader, service));
+        let read = || Rc::new(read(reader, self.leader, &self.withdrawn, service));
         Rc::clone(self.listings.entry(service.key()).or_insert_with(read))
     }
 }
 
-fn read(reader: &Reader<'_>, leader: &dyn LeaderView, service: &ServiceRef) -> Listing {
+fn read(
+    reader: &Reader<'_>,
+    leader: &dyn LeaderView,
+    withdrawn: &[ProxyRow],
+    service: &ServiceRef,
+) -> Listing {
     let unlisted = if service.is_hidden() { Presence::Hidden } else { Presence::Untracked };
     let mut party = Party::new(service.clone(), unlisted);
     if !service.is_in_catalog() {
@@ -286,9 +293,13 @@ fn read(reader: &Reader<'_>, leader: &dyn LeaderView, service: &ServiceRef) -> L
         party.kind = instance.service.kind.clone();
     }
     if service.peer.is_empty() {
-        let proxies = endpoints.iter().chain(&instances);
-        party.proxy_fault =
-            ProxyFault::of(proxies.filter(|proxy| !proxy.service.kind.is_empty()), leader);
+        let proxies = endpoints.iter().chain(&instances).filter(|it| !it.service.kind.is_empty());
+        let withdrawn = withdrawn.iter().filter(|row| {
+            row.report.partition == service.partition
+                && row.serves(&service.namespace, &service.name)
+        });
+        let rows = proxies.map(|proxy| ProxyRow::new(proxy, leader));
+        party.proxy_fault = ProxyFault::of(rows.chain(withdrawn.cloned()));
     }
     let gateways = endpoints.iter().filter(|item| &*item.service.kind == TERMINATING_GATEWAY);
     let lacks_sidecars = endpoints.is_empty() && !instances.is_empty();

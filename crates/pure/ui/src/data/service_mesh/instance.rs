@@ -56,7 +56,13 @@ impl Instance {
         let partition = &location.tenancy.partition;
         let mut chains = Chains::new(&location.datacenter);
         let (mut calls, mut upstreams) = (Calls::new(reader, leader, partition), Vec::new());
-        let mut proxies = Vec::new();
+        let mut proxies = ProxyRow::withdrawn(reader, leader, &location.tenancy);
+        proxies.retain(|row| {
+            let is_missing = location.peer.is_empty() && sidecars.is_empty();
+            is_missing
+                && row.report.node == instance.node.node
+                && row.serves(&location.tenancy.namespace, name)
+        });
         // The peer has the status of an imported proxy, and its upstreams refer to that catalog.
         let is_local_proxy =
             |proxy: &&CheckServiceNode| location.peer.is_empty() && !proxy.service.kind.is_empty();

@@ -12,7 +12,7 @@ use state::{
     query::{self, LeaderView},
 };
 use troubleshoot::{
-    proxies::ProxyReport,
+    proxies::{ProxyReport, ProxyStatusQuery},
     report::{Finding, Status},
 };
 
@@ -46,7 +46,29 @@ impl ProxyRow {
             let instances = reader.query(&query::InstancesOfKind { scope, kind: kind.into() });
             rows.extend(instances.iter().filter(is_here).map(|proxy| Self::new(proxy, leader)));
         }
+        rows.extend(Self::withdrawn(reader, leader, tenancy));
         rows
+    }
+
+    /// Lists the proxies that their agents keep out of the catalog.
+    pub(super) fn withdrawn(
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+        tenancy: &Tenancy,
+    ) -> Vec<Self> {
+        let query = ProxyStatusQuery { tenancy: tenancy.clone(), service: None };
+        let row = |report: ProxyReport| {
+            let findings = report.findings(leader.now());
+            Self { report, health: Health::Unchecked, failing_check: None, findings }
+        };
+        query.withdrawn(reader, leader).into_iter().map(row).collect()
+    }
+
+    /// Returns `true` if the proxy represents this service, or is registered under its name.
+    pub(super) fn serves(&self, namespace: &str, name: &str) -> bool {
+        let report = &self.report;
+        *report.namespace == *namespace
+            && [&report.service, &report.name].iter().any(|it| it.eq_ignore_ascii_case(name))
     }
 
     pub(super) fn new(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
@@ -71,18 +93,14 @@ pub struct ProxyFault {
 }
 
 impl ProxyFault {
-    pub(super) fn of<'p>(
-        proxies: impl IntoIterator<Item = &'p CheckServiceNode>,
-        leader: &dyn LeaderView,
-    ) -> Option<Self> {
+    pub(super) fn of(proxies: impl IntoIterator<Item = ProxyRow>) -> Option<Self> {
         // An ignored setting that protects traffic closes the listener, which is another finding.
         let affects_calls =
             |finding: &Finding| finding.status != Status::Ok && finding.code != "proxy.unsupported";
         // A known fault is worth more than an unknown status.
         let weight = |status: Status| (status != Status::Unknown, status.severity());
         let (mut worst, mut is_total) = (None::<Finding>, true);
-        for proxy in proxies {
-            let ProxyRow { report, findings, .. } = ProxyRow::new(proxy, leader);
+        for ProxyRow { report, findings, .. } in proxies {
             let finding = findings.into_iter().find(affects_calls);
             let may_serve = report.current().is_some_and(|status| {
                 matches!(status.state, ConfigState::Rejected | ConfigState::Current)

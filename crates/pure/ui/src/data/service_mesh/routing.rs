@@ -82,7 +82,10 @@ impl Routing {
             |kind: &&str| Entries::entry(reader, &location.tenancy, kind, name).is_some();
         let kinds = ["service-defaults"].into_iter().chain(ROUTING_KINDS);
         let mut routing = Self {
-            party: Directory::new(leader).get(reader, &service).party.clone(),
+            party: Directory::new(reader, leader, &service.partition)
+                .get(reader, &service)
+                .party
+                .clone(),
             protocol: "".into(),
             entries: kinds.filter(has_entry).map(Str::from).collect(),
             routes: Vec::new(),

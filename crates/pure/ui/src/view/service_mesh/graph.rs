@@ -164,8 +164,8 @@ impl Edge<'_> {
     fn path(&self, side: &Side<'_>) -> String {
         let (slot, hub) = (SLOT / 2, self.end());
         match side.is_outbound {
-            true => format!("M0 {hub}C26 {hub} 18 {slot} 44 {slot}H100"),
-            false => format!("M0 {slot}H56C82 {slot} 74 {hub} 100 {hub}"),
+            true => format!("M0 {hub}C22 {hub} 14 {slot} 36 {slot}H100"),
+            false => format!("M0 {slot}H64C86 {slot} 78 {hub} 100 {hub}"),
         }
     }
 }

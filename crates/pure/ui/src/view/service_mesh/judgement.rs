@@ -85,6 +85,10 @@ pub(super) fn judge(
     // A call that nothing attempts and that is denied anyway does not get worse with other faults.
     reasons.sort_by_key(|it| (it.state.word != BLOCKED.word, rank(it.state)));
     reasons.dedup_by(|a, b| a.text == b.text);
+    // Beside a known fault, doubts are noise.
+    if reasons.iter().any(|it| rank(it.state) < rank(UNKNOWN)) {
+        reasons.retain(|it| rank(it.state) < rank(UNKNOWN));
+    }
     (decision, reasons)
 }
 
@@ -234,7 +238,7 @@ fn destination_reason(call: &Call, label: &PartyLabel) -> Option<Reason> {
             down("Down", format!("No instance of {name} is healthy."))
         }
         Presence::Known { status: Health::Warning | Health::Critical, .. } => {
-            Some(reason(DEGRADED, "Failing checks", format!("{name} has failing checks.")))
+            Some(reason(DEGRADED, "Checks fail", format!("{name} has failing checks.")))
         }
         Presence::Known { status: Health::Unchecked, .. } => {
             Some(unknown(format!("{name} has no health checks.")))

@@ -119,7 +119,8 @@ fn tiles<'a>(context: &RenderContext<'a>, data: &PeerTopology, rows: &[CallRow])
     }
     tiles.sort_by_key(|tile| {
         let states = tile.calls.iter().map(|(state, _)| *state).chain([tile.mark]);
-        states.map(rank).min().map(|worst| worst.min(rank(DEGRADED) + 1))
+        let problem = states.map(rank).filter(|worst| *worst <= rank(DEGRADED)).min();
+        (problem.unwrap_or(u8::MAX), tile.calls.is_empty())
     });
     tiles.truncate(MAX_TILES);
     tiles

@@ -79,7 +79,8 @@ impl HtmlSafe for ProxyTable<'_> {}
 struct Row<'a> {
     id: String,
     name: &'a str,
-    href: String,
+    /// URL of the instance; `None` if the proxy is not in the catalog.
+    href: Option<String>,
     role: String,
     node: &'a str,
     node_url: String,
@@ -111,7 +112,9 @@ fn row<'a>(context: &RenderContext<'_>, proxy: &'a ProxyRow) -> Row<'a> {
     Row {
         id: element_id("x", &[&report.node, &report.namespace, &report.id]),
         name: &report.id,
-        href: context.href(&MeshPage::Instance { name, node, id }.path()),
+        href: status
+            .is_none_or(|status| status.withdrawn.is_none())
+            .then(|| context.href(&MeshPage::Instance { name, node, id }.path())),
         role: match report.is_sidecar() {
             true => format!("sidecar of {}", report.service),
             false => report.kind.replace('-', " "),
