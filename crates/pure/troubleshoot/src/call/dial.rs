@@ -7,7 +7,7 @@ use syntax::shell::quoted;
 
 use super::{
     target::Target,
-    trail::{CLOSED, Verdict},
+    trail::{CLOSED, UNTRUSTED, Verdict},
     vantage::{Vantage, is_loopback},
 };
 use crate::report::{Finding, Status};
@@ -150,13 +150,7 @@ impl Dials<'_> {
             Outcome::Untrusted(reason) if self.is_imported_loopback(address) => {
                 self.loopback(address).detail(format!("Another proxy answers there: {reason}."))
             }
-            Outcome::Untrusted(reason) => Finding::broken(
-                "certificate.untrusted",
-                format!("the certificate of {at} is rejected by node {from}: {reason}"),
-            )
-            .detail("Check that the address and port are those of this service's own sidecar.")
-            .detail("If they are, compare the clocks, and restart it to renew its certificate.")
-            .actor(peer),
+            Outcome::Untrusted(reason) => return Verdict::symptom(self.untrusted(address, reason)),
             Outcome::InvalidHandshake(reason) => Finding::broken(
                 "certificate.not-tls",
                 format!("{at} does not speak the mesh's TLS to node {from}: {reason}"),
@@ -190,6 +184,21 @@ impl Dials<'_> {
             true => Verdict::symptom(finding),
             false => Verdict::Final(finding),
         }
+    }
+
+    fn untrusted(&self, address: &HostPort, reason: &str) -> Finding {
+        let (target, from) = (self.target, self.vantage.node);
+        let way = if self.is_local_gateway { "through the local mesh gateway at" } else { "at" };
+        let summary = format!(
+            "the certificate of {target} {way} {address} is rejected by node {from}: {reason}"
+        );
+        Finding::broken(UNTRUSTED, summary)
+            .detail(
+                "Check that each of its sidecars in the catalog has the address and port of this \
+                 service's own sidecar. A gateway passes the connection on to any of them.",
+            )
+            .detail("If so, compare the clocks, and restart the sidecar to renew its certificate.")
+            .actor(&*target.peer)
     }
 
     fn closed(&self, address: &HostPort) -> Finding {

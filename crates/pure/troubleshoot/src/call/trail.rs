@@ -9,6 +9,8 @@ use crate::report::{Finding, Status};
 
 /// Code of a connection that the destination closes after the handshake.
 pub(super) const CLOSED: &str = "destination.closed";
+/// Code of a certificate that is not the destination's.
+pub(super) const UNTRUSTED: &str = "certificate.untrusted";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallRequest {
@@ -89,7 +91,7 @@ impl Verdict {
 /// they show none, those that are in doubt followed by the symptom itself.
 pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
     // The application and intentions come after the handshake, so they cannot prevent it.
-    let is_before_handshake = symptom.code.starts_with("reach");
+    let is_before_handshake = symptom.code.starts_with("reach") || symptom.code == UNTRUSTED;
     let is_possible = |hop: &Finding| match hop.code.split('.').next() {
         Some("intention") => may_be_denial,
         Some("application") => !is_before_handshake,
@@ -116,7 +118,7 @@ fn closed_by_application(mut finding: Finding) -> Finding {
     finding.details = vec![
         "The intentions allow the call, and the application passes its checks.".to_owned(),
         "If it closes connections that send nothing, calls may work. Otherwise see the logs of the \
-         application and of its sidecar."
+         application and of its sidecar, which also closes those beyond MaxInboundConnections."
             .to_owned(),
     ];
     finding

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use mesh::{
     Sidecar, UpstreamSpec,
-    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Plan},
+    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Plan, Protocol},
 };
 use model::{
     CheckServiceNode, Str, Tenancy,
@@ -44,9 +44,22 @@ pub struct Found {
     pub branches: Vec<Branch>,
     /// The address of the upstream's listener; `None` for a transparent proxy.
     pub listener: Option<String>,
+    pub protocol: Protocol,
 }
 
 impl Found {
+    /// Reports an upstream that uses another HTTP protocol than the destination's `own`. Proxies
+    /// differ in the combinations that they can convert.
+    pub fn protocol_conflict(&self, destination: &Target, own: Protocol) -> Option<Finding> {
+        (own.is_http() && self.protocol.is_http() && own != self.protocol).then(|| {
+            let [used, own] = [self.protocol, own].map(|it| format!("{it:?}").to_ascii_lowercase());
+            let summary =
+                format!("the upstream uses {used}, but the protocol of {destination} is {own}");
+            Finding::unknown("upstream.protocol", summary)
+                .detail("If requests get status 503, remove protocol from the upstream's config.")
+        })
+    }
+
     /// Reports the upstream as broken if the proxy has rejected its listener. A rejection names its
     /// resource only in the proxy's own message.
     pub fn rejection(&self, status: &ProxyStatus) -> Option<Finding> {
@@ -126,7 +139,7 @@ impl<'f> UpstreamFacts<'f> {
             Some(upstream) => format!("through upstream {upstream} on {}", upstream.listen),
             None => "through its transparent proxy".to_owned(),
         };
-        let finding = match &entrance.chain.forwarding {
+        let mut finding = match &entrance.chain.forwarding {
             Forwarding::Closed { reason } => Finding::broken(
                 "upstream.closed",
                 format!("the sidecar of {source} refuses calls to {destination}: {reason}"),
@@ -141,7 +154,15 @@ impl<'f> UpstreamFacts<'f> {
             _ => Finding::ok("upstream", format!("{source} calls {destination} {way}")),
         };
         let listener = entrance.upstream.as_ref().map(|upstream| upstream.listen.to_string());
-        Found { finding, branches, listener }
+        let Forwarding::Http(http) = &entrance.chain.forwarding else {
+            return Found { finding, branches, listener, protocol: Protocol::Tcp };
+        };
+        let routes = http.virtual_hosts.iter().flat_map(|host| &host.routes);
+        let timeout = routes.filter_map(|route| route.timeout).filter(|it| !it.is_zero()).min();
+        finding
+            .details
+            .extend(timeout.map(|it| format!("Its shortest request timeout is {it:?}.")));
+        Found { finding, branches, listener, protocol: http.protocol }
     }
 
     /// Explains that [`Self::find`] found nothing.

@@ -4,7 +4,7 @@ use std::{net::IpAddr, sync::Arc};
 
 use futures_util::future::join_all;
 use mesh::{
-    plan::Plan,
+    plan::{Plan, Protocol},
     planner::{Implementation, PlanError, PlanQuery, ProxyRef},
 };
 use model::{
@@ -40,6 +40,8 @@ use super::{
 struct Routing {
     /// Empty for an imported destination.
     targets: Vec<Target>,
+    /// The destination's protocol, without the override of any upstream.
+    protocol: Option<Protocol>,
     chain_error: Option<String>,
     virtual_ip: Option<IpAddr>,
 }
@@ -62,7 +64,7 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let rows = match next {
         Next::Sidecars(rows) => rows,
         Next::Destination { follows_chain } => {
-            check_gateways(tracer, &query).await?;
+            check_other_proxies(tracer, &query).await?;
             let targets = if follows_chain { &routing.targets[..] } else { &[] };
             return trace_without_plan(tracer, targets).await;
         }
@@ -111,7 +113,10 @@ async fn trace_sidecar(
         let nearby = tracer.nearby(destination).await?;
         return tracer.conclude(destination, facts.missing(&nearby)).await;
     };
-    tracer.trail.push(found.finding)?;
+    tracer.trail.push(found.finding.clone())?;
+    tracer
+        .trail
+        .extend(routing.protocol.and_then(|own| found.protocol_conflict(destination, own)))?;
     tracer.trail.extend(route::describe(destination, &found.branches))?;
     let origin = Origin {
         is_elsewhere: !tracer.vantage().shares_machine(&row.node),
@@ -143,12 +148,14 @@ async fn trace_without_plan(tracer: &mut Tracer<'_>, targets: &[Target]) -> Resu
     }
 }
 
-/// Adds the status of each instance of a source that is a gateway.
-async fn check_gateways(tracer: &mut Tracer<'_>, query: &ProxyStatusQuery) -> Result<(), Stopped> {
+/// Adds the status of a source's gateway instances, and of sidecars that have left the catalog.
+async fn check_other_proxies(
+    tracer: &mut Tracer<'_>,
+    query: &ProxyStatusQuery,
+) -> Result<(), Stopped> {
     let (node, now) = (&tracer.request.node, tracer.agent.cluster().now());
     let mut reports = tracer.try_read(query).await.unwrap_or_default();
-    reports
-        .retain(|it| !it.is_sidecar() && (node.is_empty() || it.node.eq_ignore_ascii_case(node)));
+    reports.retain(|it| node.is_empty() || it.node.eq_ignore_ascii_case(node));
     let reports = reports.iter().take(source::MAX_SIDECARS);
     tracer.trail.extend(reports.flat_map(|report| report.findings(now)))
 }
@@ -224,7 +231,10 @@ async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     };
     // The plan reports a chain that the token may not read.
     match tracer.try_read(&chain).await {
-        Ok(Ok(chain)) => routing.targets.extend(chain.targets.values().map(Target::of_chain)),
+        Ok(Ok(chain)) => {
+            routing.targets.extend(chain.targets.values().map(Target::of_chain));
+            routing.protocol = Some(Protocol::from_name(&chain.protocol));
+        }
         Ok(Err(error)) => routing.chain_error = Some(error.to_string()),
         Err(_) => {}
     }
@@ -247,7 +257,8 @@ fn running<'r>(
     let own_status = is_own.then(|| agent.proxy_configs().status(&scoped));
     let report = reports.iter().find(|it| it.node == node.node && it.id == *id).cloned();
     let (status, findings) = match (report, own_status) {
-        (Some(report), Some(status)) => {
+        (Some(report), Some(mut status)) => {
+            status.withdrawn = report.last_report.as_ref().and_then(|last| last.withdrawn.clone());
             (Some(status.clone()), report.with_local_status(status, now).findings(now))
         }
         (Some(report), None) => (report.current().cloned(), report.findings(now)),

@@ -1,5 +1,6 @@
 //! Upstreams, discovery chains and their endpoints.
 
+use mesh::plan::Protocol;
 use model::mesh::proxy_status::{ConfigState, ProxyStatus};
 use serde_json::json;
 
@@ -122,6 +123,21 @@ fn follows_each_split_and_names_its_share() {
     assert_eq!(routing.details, ["87.5% of requests to api", "12.5% of requests to canary"]);
     let context = ["The discovery chain of api sends 12.5% of requests to canary."];
     assert_eq!(branches[1].context(&api), context);
+}
+
+#[test]
+fn shows_the_request_timeout_and_doubts_an_overridden_protocol() {
+    let upstream =
+        json!({"DestinationName": "api", "LocalBindPort": 9191, "Config": {"protocol": "grpc"}});
+    let mut cluster = Cluster::with_upstreams(&json!([upstream]));
+    cluster.write(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
+    cluster.write(&json!({"Kind": "service-resolver", "Name": "api", "RequestTimeout": "5ms"}));
+    let api = [target("", "api")];
+    let found = found(&cluster, &api);
+    assert_eq!(found.finding.details, ["Its shortest request timeout is 5ms."]);
+    let conflict = found.protocol_conflict(&api[0], Protocol::Http).unwrap();
+    assert_eq!(conflict.summary, "the upstream uses grpc, but the protocol of api is http");
+    assert_eq!(found.protocol_conflict(&api[0], Protocol::Grpc), None);
 }
 
 #[test]
