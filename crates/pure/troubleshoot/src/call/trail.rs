@@ -35,11 +35,12 @@ impl CallRequest {
         Target { peer: self.source_peer.clone(), service: self.source.clone() }
     }
 
-    /// Returns the command that traces this call with another flag.
+    /// Returns the command that traces this call with `flag`, which may be empty.
     pub(super) fn command(&self, flag: &str) -> String {
         let [source, destination] =
             [&self.source_target(), &self.destination].map(|it| it.argument(&self.source.tenancy));
-        format!("consul troubleshoot call {flag} {}", quote_arguments(&[&source, &destination]))
+        let command = format!("consul troubleshoot call {flag}");
+        format!("{} {}", command.trim_end(), quote_arguments(&[&source, &destination]))
     }
 }
 

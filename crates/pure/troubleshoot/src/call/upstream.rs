@@ -20,7 +20,7 @@ use super::{
     dead_end::write_command,
     route::{Branch, branches},
     target::{Nearby, Target},
-    trail::Verdict,
+    trail::{CallRequest, Verdict},
 };
 use crate::report::Finding;
 
@@ -107,6 +107,10 @@ impl<'f> UpstreamFacts<'f> {
         })
     }
 
+    fn source(&self) -> Target {
+        Target::new("", self.plan.tenancy.clone(), &self.plan.service)
+    }
+
     fn entrances(&self) -> Vec<Entrance<'f>> {
         let sidecar = Sidecar::from_registration(&self.sidecar.node, &self.sidecar.service);
         let upstreams = sidecar.map(|sidecar| sidecar.upstreams).unwrap_or_default();
@@ -131,7 +135,7 @@ impl<'f> UpstreamFacts<'f> {
     }
 
     fn found(&self, entrance: &Entrance<'_>, branches: Vec<Branch>) -> Found {
-        let (source, destination) = (&self.plan.service, self.destination);
+        let (source, destination) = (self.source(), self.destination);
         let way = match &entrance.upstream {
             Some(query) if query.is_query => {
                 format!("through prepared query {query} on {}", query.listen)
@@ -188,6 +192,12 @@ impl<'f> UpstreamFacts<'f> {
         Verdict::Final(match namesake {
             Some(other) if other.is_local() && other.service == destination.service => {
                 peer_omitted(nearby, destination)
+            }
+            // Nothing has the name that was typed, so it probably stands for the upstream.
+            Some(other) if destination.is_local() && nearby.lacks(name) => {
+                let summary = format!("{destination} is not registered; the upstream is {other}");
+                let request = CallRequest::new(self.source().service, other.clone());
+                Finding::unknown("destination.other-name", summary).command(request.command(""))
             }
             Some(other) => {
                 let summary = format!("{sidecar} has an upstream for {other}, not {destination}");

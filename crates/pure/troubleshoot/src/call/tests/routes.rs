@@ -109,6 +109,15 @@ fn tells_apart_the_reasons_for_a_missing_upstream() {
 }
 
 #[test]
+fn destination_typed_without_its_peer_is_no_alarm() {
+    let upstream = json!({"DestinationName": "api", "DestinationPeer": "east", "LocalBindPort": 1});
+    let cluster = Cluster::with_upstreams(&json!([upstream]));
+    let finding = missing(&cluster, target("", "api"), &nearby(&["web"], &["east"]));
+    assert_eq!(finding.status, Status::Unknown);
+    assert_eq!(finding.commands, ["consul troubleshoot call web peer:east/api"]);
+}
+
+#[test]
 fn follows_each_split_and_names_its_share() {
     let mut cluster = calling_api();
     cluster.write(
