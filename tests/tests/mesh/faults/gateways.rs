@@ -1,7 +1,7 @@
 //! Faults of a call that passes through a mesh gateway in each cluster.
 
-use product_tests::ports;
-use serde_json::json;
+use product_tests::{mesh, ports};
+use serde_json::{Value, json};
 
 use super::fault::Fault;
 use super::system::Side::{Caller, Destination};
@@ -49,6 +49,14 @@ fn close_wan_address(system: &mut System) {
     system.on_restore(|system| system.start_proxy(REMOTE));
 }
 
+/// Makes the peer's gateway terminate TLS.
+fn export_http(system: &mut System) {
+    system.use_http(&["api"]);
+    let is_http = |rows: &Value| rows[0]["Service"]["Connect"]["PeerMeta"]["Protocol"] == "http";
+    system.cluster(Caller).wait_for("/v1/health/connect/api?peer=east", is_http);
+    mesh::wait("the call succeeds", || system.call());
+}
+
 /// Faults that the peer's gateway hides from the caller.
 pub(super) fn behind() -> Vec<Fault> {
     vec![
@@ -62,6 +70,21 @@ pub(super) fn behind() -> Vec<Fault> {
         ),
         Fault::new("the gateway cannot reach the sidecar", |it| it.misdirect(ports::free_port()))
             .broken(Destination, "reach.no-handshake", &["cannot reach the next hop"]),
+        Fault::new("the export uses HTTP", export_http).harmless(),
+        Fault::new("the gateway cannot forward requests to the sidecar", |system| {
+            export_http(system);
+            system.misdirect(ports::free_port());
+        })
+        .unknown(
+            Destination,
+            "gateway.not-relayed",
+            &["status 503", "Open the sidecar's port"],
+        ),
+        Fault::new("the sidecar behind an HTTP gateway is frozen", |system| {
+            export_http(system);
+            system.freeze(Hop::Sidecar(Destination));
+        })
+        .unknown(Destination, "gateway.not-relayed", &["no response", "is frozen"]),
         Fault::new("the exporter's resolver redirects to a missing service", |system| {
             // The chain of a TCP export may not have other targets.
             system.use_http(&["api", "gone"]);

@@ -24,6 +24,10 @@ pub enum Outcome {
     Connected,
     /// The server proved the expected identity, and kept the connection open.
     Verified,
+    /// The peer's mesh gateway proved its identity, and passed a request on.
+    Relayed,
+    /// The peer's mesh gateway proved its identity, and a request had this result.
+    NotRelayed(String),
     /// The TCP connection failed, for this reason.
     Unreachable(String),
     TimedOut,
@@ -40,8 +44,12 @@ pub enum Outcome {
 }
 
 impl Outcome {
+    const fn is_after_handshake(&self) -> bool {
+        matches!(self, Self::Closed | Self::NotRelayed(_))
+    }
+
     const fn is_success(&self) -> bool {
-        matches!(self, Self::Connected | Self::Verified)
+        matches!(self, Self::Connected | Self::Verified | Self::Relayed)
     }
 }
 
@@ -67,8 +75,7 @@ impl Dials<'_> {
 
     pub fn verdicts(&self) -> Vec<Verdict> {
         let failures = self.outcomes.iter().filter(|(_, outcome)| !outcome.is_success());
-        // A closed connection is the latest failure on the path.
-        let first = failures.clone().min_by_key(|(_, outcome)| *outcome == Outcome::Closed);
+        let first = failures.clone().min_by_key(|(_, outcome)| outcome.is_after_handshake());
         let Some((address, outcome)) = first else {
             return self.successes().into_iter().map(Verdict::Final).collect();
         };
@@ -85,7 +92,7 @@ impl Dials<'_> {
         } else if is_loopback(&address.address)
             && !self.vantage.is_loopback()
             && self.target.is_local()
-            && *outcome != Outcome::Closed
+            && !outcome.is_after_handshake()
         {
             context.push("A loopback address works only for callers on the same machine.".into());
         }
@@ -95,8 +102,7 @@ impl Dials<'_> {
     fn may_differ_for_caller(&self, address: &HostPort, outcome: &Outcome) -> bool {
         let depends_on_machine = match outcome {
             Outcome::Unreachable(_) | Outcome::TimedOut => true,
-            Outcome::Closed | Outcome::Connected | Outcome::Verified => false,
-            _ => is_loopback(&address.address),
+            _ => !outcome.is_after_handshake() && is_loopback(&address.address),
         };
         self.is_caller_elsewhere && depends_on_machine && !self.is_misexported(address)
     }
@@ -117,6 +123,11 @@ impl Dials<'_> {
         }
         if self.outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Verified) {
             findings.push(Finding::ok("certificate", format!("{target} proved its identity")));
+        }
+        if self.outcomes.iter().all(|(_, outcome)| *outcome == Outcome::Relayed) {
+            let summary =
+                format!("the mesh gateway of {target} proved its identity, and relayed a request");
+            findings.push(Finding::ok("certificate", summary));
         }
         if self.skipped > 0 {
             let summary = format!("{} more endpoints of {target} were not dialed", self.skipped);
@@ -174,7 +185,8 @@ impl Dials<'_> {
                     .detail("The destination may lack this cluster's CA roots, or a TLS version.");
                 return Verdict::Symptom { finding: finding.actor(peer), may_be_denial: true };
             }
-            Outcome::Closed | Outcome::Connected | Outcome::Verified => {
+            Outcome::NotRelayed(result) => return Verdict::symptom(self.not_relayed(result)),
+            Outcome::Closed | Outcome::Connected | Outcome::Verified | Outcome::Relayed => {
                 return Verdict::Symptom { finding: self.closed(address), may_be_denial: true };
             }
         };
@@ -184,6 +196,18 @@ impl Dials<'_> {
             true => Verdict::symptom(finding),
             false => Verdict::Final(finding),
         }
+    }
+
+    /// The application may treat the probe's request differently, so this is no proof of a fault.
+    fn not_relayed(&self, result: &str) -> Finding {
+        let summary =
+            format!("`OPTIONS /` through the mesh gateway of {} got {result}", self.target);
+        Finding::unknown("gateway.not-relayed", summary)
+            .detail(
+                "The gateway cannot reach the sidecar, or the sidecar or the application is frozen \
+                 or fails. Open the sidecar's port to the gateway, and see the logs of all three.",
+            )
+            .actor(&*self.target.peer)
     }
 
     fn untrusted(&self, address: &HostPort, reason: &str) -> Finding {

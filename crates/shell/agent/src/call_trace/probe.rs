@@ -1,11 +1,13 @@
 //! Bounded connections that test an endpoint as the source's sidecar would call it.
 //!
-//! A probe sends no application data, and discards any that it receives.
+//! A probe sends no application data, and discards any that it receives. The exception is a mesh
+//! gateway that terminates TLS: it contacts a sidecar only for a request, so it gets one.
 
 use std::{io, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mesh::HostPort;
+use model::connect::SpiffeId;
 use rustls::{
     ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName,
 };
@@ -23,6 +25,10 @@ use troubleshoot::call::{
 /// Time for which a connection must stay open. In TLS 1.3 a server rejects the client's certificate
 /// only after the client has finished its handshake, and a sidecar dials its application later yet.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
+
+/// A request that by the definition of its method changes nothing.
+const REQUEST: &[u8] = b"OPTIONS / HTTP/1.1\r\nHost: localhost\r\n\
+    User-Agent: consul-troubleshoot\r\nConnection: close\r\n\r\n";
 
 pub(super) struct Handshake {
     pub(super) config: Arc<ClientConfig>,
@@ -59,15 +65,41 @@ async fn shake_hands(socket: impl AsyncRead + AsyncWrite + Unpin, tls: &Handshak
             Ok(Err(error)) => return classify(&error).unwrap_or(Outcome::NoHandshake),
             Err(_) => return Outcome::NoHandshake,
         };
-    let mut byte = [0];
-    let outcome = match timeout(SETTLE_TIME, stream.read(&mut byte)).await {
-        Ok(Ok(0)) => Outcome::Closed,
-        Ok(Err(error)) => classify(&error).unwrap_or(Outcome::Closed),
-        Ok(Ok(_)) | Err(_) => Outcome::Verified,
+    let uri = stream.get_ref().1.peer_certificates().and_then(pki::leaf_uri);
+    let outcome = match uri.as_deref().and_then(SpiffeId::parse) {
+        Some(SpiffeId::MeshGateway(_)) => request(&mut stream).await,
+        _ => match timeout(SETTLE_TIME, stream.read(&mut [0])).await {
+            Ok(Ok(0)) => Outcome::Closed,
+            Ok(Err(error)) => classify(&error).unwrap_or(Outcome::Closed),
+            Ok(Ok(_)) | Err(_) => Outcome::Verified,
+        },
     };
     // An orderly close keeps the probe out of the sidecar's error log.
     drop(timeout(SETTLE_TIME, stream.shutdown()).await);
     outcome
+}
+
+/// Sends [`REQUEST`] through a mesh gateway, and reads the status alone.
+async fn request(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Outcome {
+    let exchange = async {
+        let mut head = [0; "HTTP/1.1 200".len()];
+        stream.write_all(REQUEST).await?;
+        stream.flush().await?;
+        stream.read_exact(&mut head).await.map(|_| head)
+    };
+    let result = match timeout(TIMEOUT, exchange).await {
+        Ok(Ok([b'H', b'T', b'T', b'P', .., b' ', b'5', b'0', last @ b'2'..=b'4'])) => {
+            format!("status 50{}", char::from(last))
+        }
+        Ok(Ok([b'H', b'T', b'T', b'P', ..])) => return Outcome::Relayed,
+        Ok(Ok(_)) => "an invalid response".to_owned(),
+        Ok(Err(error)) => match classify(&error) {
+            Some(outcome) => return outcome,
+            None => "a closed connection".to_owned(),
+        },
+        Err(_) => format!("no response within {TIMEOUT:?}"),
+    };
+    Outcome::NotRelayed(result)
 }
 
 /// Tests whether the process behind a sidecar's public listener runs. The handshake is abandoned at
@@ -158,6 +190,21 @@ mod tests {
         assert_eq!(Box::pin(say_hello(client)).await, Liveness::Responds);
         let (client, _) = duplex(1 << 16);
         assert!(matches!(Box::pin(say_hello(client)).await, Liveness::Unproven(_)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn any_status_but_a_gateway_error_shows_that_a_request_was_relayed() {
+        for (response, expected) in [
+            ("HTTP/1.1 403 Forbidden", Outcome::Relayed),
+            ("HTTP/1.1 501 Not Implemented", Outcome::Relayed),
+            ("HTTP/1.1 503 Service Unavailable", Outcome::NotRelayed("status 503".into())),
+            ("SSH-2.0-OpenSSH", Outcome::NotRelayed("an invalid response".into())),
+            ("", Outcome::NotRelayed("no response within 3s".into())),
+        ] {
+            let (mut client, mut server) = duplex(1 << 16);
+            server.write_all(response.as_bytes()).await.unwrap();
+            assert_eq!(request(&mut client).await, expected);
+        }
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::output::terminal::escape_line;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-const NO_REQUEST: &str = "No request was sent, so the application's responses are not checked.";
+const CAVEAT: &str = "The application's responses are not checked.";
 
 #[derive(Default)]
 pub(crate) struct Call {
@@ -37,8 +37,8 @@ impl Subcommand for Call {
             "A name has the form [[PARTITION/]NAMESPACE/]SERVICE, or peer:PEER/[NAMESPACE/]SERVICE \
              for a service in a peer:",
             "$ consul troubleshoot call web peer:east/api",
-            "The agent connects to the destination with the source's certificate, and sends no \
-             data. Use the agent on the source's node: from any other, the network is unknown. \
+            "The agent connects to the destination with the source's certificate. Use the agent \
+             on the source's node: from any other, the network is unknown. \
              With ACLs, the token needs service:write on the source; a hop that it may not read is \
              unknown.",
             "The exit code is 0 if every hop works, 1 if a hop is broken, 2 if the command could \
@@ -104,8 +104,8 @@ impl Call {
 fn format_trace(trace: &CallReport) -> String {
     let CallReport { source, destination, status, findings } = trace;
     let verdict = match status {
-        Status::Ok => format!("{source} can call {destination}. {NO_REQUEST}"),
-        Status::Warning => format!("{source} can call {destination}, with warnings. {NO_REQUEST}"),
+        Status::Ok => format!("{source} can call {destination}. {CAVEAT}"),
+        Status::Warning => format!("{source} can call {destination}, with warnings. {CAVEAT}"),
         Status::Broken => format!("Calls from {source} to {destination} fail."),
         Status::Unknown => {
             format!(
@@ -130,7 +130,9 @@ mod tests {
             let status = finding.status;
             format_trace(&CallReport { source, destination, status, findings: vec![finding] })
         };
-        assert!(text(Finding::ok("a", "fine")).starts_with("OK       fine\n\nweb can call db. No"));
+        assert!(
+            text(Finding::ok("a", "fine")).starts_with("OK       fine\n\nweb can call db. The")
+        );
         assert!(text(Finding::broken("a.b", "")).ends_with("Calls from web to db fail."));
         assert!(text(Finding::unknown("a.b", "")).ends_with("not all could be checked."));
     }
