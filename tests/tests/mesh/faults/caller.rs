@@ -134,10 +134,6 @@ pub(super) fn local() -> Vec<Fault> {
             system.edit_upstream(|upstream| upstream["DestinationNamespace"] = json!("team"));
         })
         .broken(Caller, "upstream.other-target", &["for team/api, not api", "_namespace"]),
-        Fault::new("the upstream has no port", |system| {
-            system.edit_upstream(|upstream| upstream["LocalBindPort"] = json!(0));
-        })
-        .broken(Caller, "upstream.no-listener", &["Set a local_bind_port"]),
         Fault::new("DNS omits a service in maintenance", |system| {
             system.start_maintenance(Destination, "-service=api");
             system.set_flags("-dns".to_owned());

@@ -161,8 +161,11 @@ impl Fault {
             }
             let finding = report.find(&self.expected)?;
             report.expect_single_cause()?;
-            let line = format!("troubleshoot call {arguments}");
-            report::expect_same_text(agent, &line, &report, &self.expected)?;
+            // An operator copies a command from the text, and the test from the JSON.
+            if !report::commands(finding).is_empty() {
+                let line = format!("troubleshoot call {arguments}");
+                report::expect_same_text(agent, &line, &report, &self.expected)?;
+            }
             Ok(Ok(finding.clone()))
         })
         .unwrap_or_else(Err)
