@@ -98,7 +98,10 @@ test("a crowded graph with long and hostile names stays legible at every width",
   const paths = ["topology", "services/inventory/topology", "services/inventory/routing", `services/${callers[0]}/instances/${Node}/${callers[0]}`, "proxies"];
   for (const path of paths) {
     await page.goto(first.page(path));
-    assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), path);
+    for (const width of [360, 1024]) {
+      await page.setViewportSize({ width, height: 800 });
+      assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `${path} at ${width} px`);
+    }
   }
   assertNoPageErrors();
 });

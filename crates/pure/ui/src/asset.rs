@@ -32,6 +32,7 @@ pub(crate) static STYLE: LazyLock<String> = LazyLock::new(|| {
         include_str!("../assets/shell.css"),
         include_str!("../assets/pages.css"),
         include_str!("../assets/editor.css"),
+        include_str!("../assets/graph.css"),
         include_str!("../assets/mesh.css"),
     );
     let uncommented: String = sheet

@@ -80,11 +80,14 @@ fn instance_page_has_upstreams_metadata_and_notes() {
 #[test]
 fn proxy_without_a_report_is_unknown_although_its_checks_pass() {
     let html = shop_with_faulty_proxies().html("fra1/proxies");
-    assert!(row(&html, "admin-sidecar-proxy").starts_with("admin-sidecar-proxy Unknown"));
+    assert!(row(&html, "admin-sidecar-proxy").contains("sidecar of admin Unknown"));
     let api = row(&html, "api-sidecar-proxy");
-    assert!(api.contains(" OK sidecar of api n1 envoy 1.40.0 current"), "{api}");
+    assert!(api.contains(" sidecar of api OK n1 envoy 1.40.0 current"), "{api}");
     let web = &rows(&html)[0];
-    assert!(web.starts_with("web-sidecar-proxy Broken") && web.contains("cannot bind"), "{web}");
+    assert!(
+        web.starts_with("web-sidecar-proxy sidecar of web Broken") && web.contains("cannot bind"),
+        "{web}"
+    );
 }
 
 #[test]

@@ -3,7 +3,7 @@
 //! Cards and labels are HTML, so the browser fits their text, and the style sheet stacks the
 //! columns on a narrow screen. Only the edges are SVG. Each has a slot of its own beside its outer
 //! card, so labels never overlap. The Content Security Policy forbids inline positions, so this
-//! module repeats the vertical layout of `mesh.css` to aim the edges. Lengths are in CSS pixels.
+//! module repeats the vertical layout of `graph.css` to aim the edges. Lengths are in CSS pixels.
 
 use std::collections::BTreeMap;
 
@@ -38,7 +38,7 @@ const GROUP_GAP: usize = 12;
 /// Rounds of reordering.
 const SWEEPS: usize = 3;
 /// Characters that fit on the two lines of a card's name.
-const NAME_CHARS: usize = 37;
+const NAME_CHARS: usize = 35;
 
 const LEGEND: [Badge; 5] = [AVAILABLE, UNKNOWN, BLOCKED, DEGRADED, BROKEN];
 
