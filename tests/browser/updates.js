@@ -48,8 +48,10 @@ test("a page reports an unreachable server and resumes when it is back", async (
   await page.goto(first.page("services"));
   const banner = page.getByText("Cannot reach the server.");
   await expect(banner).isVisible();
+  await page.route(updates, (route) => route.fulfill({ status: 500 }), { times: 1 });
+  await expect(page.getByText("The server cannot send updates (HTTP status 500).")).isVisible();
   await first.register("later", 9009);
   await page.unroute(updates);
-  await expect(banner).isHidden();
+  await expect(page.locator("#away")).isHidden();
   await expect(page.getByRole("rowheader", { name: "later" })).isVisible();
 });

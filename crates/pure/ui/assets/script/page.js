@@ -41,6 +41,7 @@ export const resume = () => streamController.signal.aborted && listen();
 /** @param {AbortSignal} signal */
 async function consumeUpdates(signal) {
   let retryDelay = 3000;
+  let cause = "Cannot reach the server.";
   try {
     for await (const { name, data } of events(streamUrl, signal)) {
       if (signal.aborted) return;
@@ -64,8 +65,10 @@ async function consumeUpdates(signal) {
     if (signal.aborted) return;
     // The token lost a permission or is invalid; the reloaded page shows which.
     if (reason === 403) return refresh().catch(() => setStatus("As of"));
+    if (typeof reason === "number") cause = `The server cannot send updates (HTTP status ${reason}).`;
   }
   if (signal.aborted) return;
+  setText(/** @type {HTMLElement} */ (find("#away b")), cause);
   setStatus("As of");
   setTimeout(() => signal.aborted || listen(), retryDelay);
 }
