@@ -109,9 +109,10 @@ test("large lists are paginated and load within the size budget", async () => {
   for (const path of MEASURED_PAGES) {
     const bytes = await loadWithinBudget(page, first.page(path));
     const rows = await page.locator("#list tbody tr").count();
-    assert(rows <= 100, `${path}: ${rows} rows`);
+    assert(rows <= 50, `${path}: ${rows} rows`);
+    await page.goto(first.page("settings"));
     const task = await longestTask(page, async () => {
-      await page.reload();
+      await page.goto(first.page(path));
       await page.waitForFunction(() => document.querySelector("#fresh[data-tone=ok]") && !document.querySelector("[aria-busy]"));
     });
     console.log(`${path}: ${bytes} bytes, ${task}`);
@@ -129,7 +130,7 @@ test("page links and the export button stay in view at 360 px", async () => {
   await page.goto(first.page("services?filter=svc-"));
   await assertInView(page.getByRole("link", { name: "Next" }));
   await page.getByRole("link", { name: "Next" }).click();
-  await expect(page.getByText(`101–200 of ${SERVICES}`)).isVisible();
+  await expect(page.getByText(`51–100 of ${SERVICES}`)).isVisible();
 
   await page.goto(first.page("peers/cluster-02/export"));
   const save = page.getByRole("button", { name: "Export services" });
@@ -138,13 +139,13 @@ test("page links and the export button stay in view at 360 px", async () => {
   const choice = (/** @type {string} */ name) => page.locator(`input[value*='"${name}"']`);
   const task = await longestTask(page, async () => {
     await page.locator("[data-step='1']").click();
-    await choice("svc-0150").check();
+    await choice("svc-0070").check();
     await page.locator("[data-filter]").fill("svc-1999");
     await choice("svc-1999").check();
   });
   console.log(`paging, searching and choosing in the export form: ${task}`);
   await save.click();
-  for (const name of ["svc-0150", "svc-1999"]) await expect(page.getByRole("rowheader", { name })).isVisible();
+  for (const name of ["svc-0070", "svc-1999"]) await expect(page.getByRole("rowheader", { name })).isVisible();
   assertNoPageErrors();
 });
 

@@ -27,7 +27,9 @@ export async function loadWithinBudget(page, address) {
     const request = requests.get(id);
     if (request) Object.assign(request, { bytes: count(request.bytes), isDone: request.isDone || isDone });
   };
-  session.on("Network.dataReceived", ({ requestId, encodedDataLength }) => record(requestId, (bytes) => bytes + encodedDataLength, false));
+  /** @param {{ requestId: string, encodedDataLength: number }} chunk */
+  const countChunk = ({ requestId, encodedDataLength }) => record(requestId, (bytes) => bytes + encodedDataLength, false);
+  session.on("Network.dataReceived", countChunk);
   session.on("Network.loadingFinished", ({ requestId, encodedDataLength }) => record(requestId, () => encodedDataLength));
   session.on("Network.loadingFailed", ({ requestId }) => record(requestId, (bytes) => bytes));
   await session.send("Network.enable");
@@ -35,6 +37,9 @@ export async function loadWithinBudget(page, address) {
   await page.goto(address);
   await page.waitForFunction(() => !sessionStorage.length || document.body.dataset.visitor === "holder");
   await page.locator("#fresh[data-tone=ok]").waitFor();
+  // Later events of the stream are updates, not part of the load.
+  await page.evaluate(() => new Promise(requestAnimationFrame));
+  session.off("Network.dataReceived", countChunk);
   await waitForReports(page);
   while ([...requests.values()].some(({ isDone }) => !isDone)) await page.evaluate(() => new Promise(requestAnimationFrame));
   await session.detach();

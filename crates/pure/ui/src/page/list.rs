@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::url;
 
-/// Number of rows on one page of a list. Patching more than this exceeds a browser task's budget.
-pub(crate) const PAGE_SIZE: usize = 100;
+/// Number of rows on one page of a list. Laying out more rows exceeds a browser task's budget.
+pub(crate) const PAGE_SIZE: usize = 50;
 
 /// The search, filters and sort order of a list. Empty filters match every row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -138,13 +138,13 @@ mod tests {
     #[test]
     fn page_is_clamped_to_the_list() {
         assert_eq!(read("").visible_rows(0), 0..0);
-        assert_eq!(read("page=2").visible_rows(250), 100..200);
-        assert_eq!(read("page=9").visible_rows(250), 200..250);
-        assert_eq!(read("page=9").visible_rows(200), 100..200);
+        assert_eq!(read("page=2").visible_rows(250), 50..100);
+        assert_eq!(read("page=9").visible_rows(230), 200..230);
+        assert_eq!(read("page=9").visible_rows(200), 150..200);
         assert_eq!(read(&format!("page={}", usize::MAX)).visible_rows(1), 0..1);
         assert_eq!(read("all=1&page=2").visible_rows(250), 0..250);
         for query in ["page=0", "page=-1", "page=x"] {
-            assert_eq!(read(query).visible_rows(250), 0..100, "{query}");
+            assert_eq!(read(query).visible_rows(250), 0..50, "{query}");
         }
     }
 

@@ -80,17 +80,17 @@ fn pages_cover_a_list_once_and_keep_its_filter() {
         sample.register("", "n1", &format!("web{number:03}"), "passing");
     }
     let html = |page: usize| sample.html(&format!("fra1/services?filter=web&page={page}"));
-    let listed: Vec<String> = (1..=3).flat_map(|page| rows(&html(page))).collect();
+    let listed: Vec<String> = (1..=5).flat_map(|page| rows(&html(page))).collect();
     assert_eq!(listed.len(), 230);
     for (number, row) in listed.iter().enumerate() {
         assert!(row.starts_with(&format!("web{number:03} ")), "{row}");
     }
     let second = html(2);
-    assert!(second.contains("101–200 of 230"), "{second}");
+    assert!(second.contains("51–100 of 230"), "{second}");
     assert!(second.contains(r#"href="/ui/fra1/services?filter=web">Previous"#), "{second}");
     assert!(second.contains(r#"page=3">Next"#), "{second}");
     assert_eq!(second.matches("page=2\"").count(), 0, "changing a filter starts at page 1");
-    assert!(html(3).contains("disabled>Next"));
+    assert!(html(5).contains("disabled>Next"));
     let all = sample.html("fra1/services?all=1");
     assert!(rows(&all).len() == 230 && !all.contains(">Next"));
 }

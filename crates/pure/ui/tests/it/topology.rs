@@ -246,7 +246,7 @@ fn graph_is_bounded_and_keeps_the_broken_call_in_view() {
     let (graph, _) = html.split_once("<table").unwrap();
     assert_eq!(graph.matches("class=\"edge\"").count(), 12);
     assert!(graph.contains("app-299") && graph.contains("<b>288</b>"), "{graph}");
-    assert_eq!(rows(&html).len(), 100);
+    assert_eq!(rows(&html).len(), 50);
     let html = sample.html("fra1/services/db/topology?filter=app-150");
     assert_eq!((html.matches("class=\"edge\"").count(), rows(&html).len()), (1, 1));
 }
