@@ -73,7 +73,7 @@ function findLayoutDefects() {
 }
 
 test("a crowded graph with long and hostile names stays legible at every width", async (t) => {
-  const hostile = '</svg><img src=x onerror="alert(1)">';
+  const hostile = '"></svg><img src=x onerror=f()>';
   const callers = Array.from({ length: 13 }, (_, index) => `settlement-reconciliation-worker-eu-west-${index}`);
   const Node = "mesh-02";
   t.after(() => first.request("PUT", "/v1/catalog/deregister", { Node }));
