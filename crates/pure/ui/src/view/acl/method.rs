@@ -2,6 +2,7 @@
 
 use askama::Template;
 use model::acl::{AuthMethod, BindingRule};
+use serde_json::Value;
 use syntax::shell::quoted;
 
 use super::list_url;
@@ -18,7 +19,8 @@ pub(super) struct View<'a> {
     back_url: String,
     /// Maximum token TTL; empty if tokens do not expire.
     max_ttl: String,
-    config: String,
+    /// The name and text of each setting.
+    config: Vec<(String, String)>,
     rules: Vec<(String, &'a BindingRule)>,
     commands: Commands,
 }
@@ -37,7 +39,12 @@ impl<'a> View<'a> {
             method,
             back_url: list_url(context, AclKind::AuthMethods),
             max_ttl: if ttl.0 == 0 { String::new() } else { ttl.to_string() },
-            config: serde_json::to_string_pretty(&method.config).unwrap_or_default(),
+            config: method
+                .config
+                .0
+                .iter()
+                .map(|(name, value)| (name.clone(), lines(value)))
+                .collect(),
             rules: rules.iter().map(|rule| (element_id("b", &[&rule.id]), &**rule)).collect(),
             commands: Commands::new(format!(
                 "consul acl auth-method read -name {}{}",
@@ -54,5 +61,14 @@ impl<'a> View<'a> {
                 &context.api_path(&format!("/v1/acl/auth-method/{}", url::encode_segment(name))),
             ),
         }
+    }
+}
+
+/// Formats a setting without JSON's escapes, with one line for each element of a list.
+fn lines(value: &Value) -> String {
+    match value {
+        Value::String(text) => text.trim_end().to_owned(),
+        Value::Array(items) => items.iter().map(lines).collect::<Vec<_>>().join("\n"),
+        other => format!("{other:#}"),
     }
 }
