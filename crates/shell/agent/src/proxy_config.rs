@@ -19,7 +19,10 @@ mod progress;
 mod status;
 mod watch;
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 
 use config::AgentConfig;
 use mesh::{
@@ -27,7 +30,12 @@ use mesh::{
     plan::Acknowledgement,
     planner::{PlanQuery, ProxyRef},
 };
-use model::{Str, acl, agent::ScopedId, intention::Service, mesh::proxy_status::ProxyStatus};
+use model::{
+    Str, acl,
+    agent::ScopedId,
+    intention::Service,
+    mesh::proxy_status::{ConfigState, ProxyStatus},
+};
 use server::ClusterClient;
 use tokio::{sync::watch::Receiver, time::Instant};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -51,6 +59,8 @@ struct Shared {
     cluster: ClusterClient,
     feeds: Arc<Feeds>,
     statuses: Arc<StatusBoard>,
+    /// Set while reports do not reach the leader. Feeds do not show that: their reads may be stale.
+    is_cut_off: AtomicBool,
     local: Local,
     config: Receiver<Arc<AgentConfig>>,
     datacenter: Str,
@@ -77,6 +87,7 @@ impl ProxyConfigs {
             cluster,
             feeds,
             statuses: Arc::new(StatusBoard::new(local.clone())),
+            is_cut_off: AtomicBool::new(false),
             local,
             config,
             datacenter: startup.node.datacenter.as_str().into(),
@@ -114,7 +125,20 @@ impl ProxyConfigs {
 
     /// Returns the status of a local proxy. It is empty until the proxy connects.
     pub fn status(&self, id: &ScopedId) -> ProxyStatus {
+        let mut status = self.status_for_leader(id);
+        if status.state == ConfigState::Current && self.shared.is_cut_off.load(Relaxed) {
+            status.state = ConfigState::Pending;
+        }
+        status
+    }
+
+    /// Like [`Self::status`], but for a report, whose arrival proves that the agent is not cut off.
+    pub(crate) fn status_for_leader(&self, id: &ScopedId) -> ProxyStatus {
         self.shared.statuses.get(id)
+    }
+
+    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+        self.shared.is_cut_off.store(is_cut_off, Relaxed);
     }
 
     /// Returns the upstreams that a local proxy was sent; `None` unless it is connected.

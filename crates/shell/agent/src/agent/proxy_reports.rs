@@ -59,13 +59,14 @@ pub(super) async fn run(agent: &Agent) {
         }
         let deadline = configs.status_deadline();
         let ids = agent.local().proxy_ids().into_iter();
-        let all = ids.map(|id| (id.clone(), configs.status(&id).truncated())).collect();
+        let all = ids.map(|id| (id.clone(), configs.status_for_leader(&id).truncated())).collect();
         let result = send(agent, sent.replace(all), VALID_INTERVALS * interval).await;
         let cause = result.as_ref().err().and_then(lasting_cause);
         if let Some(cause) = cause.as_ref().filter(|_| !has_warned) {
             tracing::warn!("the status of this node's proxies is unknown to other agents: {cause}");
         }
         has_warned = cause.is_some() || has_warned && result.is_err();
+        configs.set_cut_off(result.is_err() && cause.is_none());
         if let Err(error) = result {
             tracing::debug!(%error, "failed to report the status of proxies; will retry");
             sent = Sent::default();

@@ -248,3 +248,25 @@ impl Drop for Subscriber {
         self.retain(|_| false);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failing_feed_affects_its_subscribers_until_it_recovers_or_they_leave() {
+        let feeds = Feeds::new(CancellationToken::new(), drop);
+        let topic = || Topic::Leaf(Identity::MeshGateway { partition: "default".into() });
+        let (mut early, mut late) =
+            (feeds.subscriber(Caller::Agent), feeds.subscriber(Caller::Agent));
+        let id = early.subscribe(topic());
+        early.feed(id).unwrap().set_failing(true);
+        assert!(early.has_failing_feed() && !late.has_failing_feed());
+        late.subscribe(topic());
+        assert!(late.has_failing_feed());
+        late.retain(|_| false);
+        assert!(!late.has_failing_feed());
+        early.feed(id).unwrap().set_failing(false);
+        assert!(!early.has_failing_feed());
+    }
+}
