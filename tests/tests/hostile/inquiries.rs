@@ -51,7 +51,7 @@ async fn next_inquiry(mallory: &mut PeerStreamSession) -> Inquiry {
 }
 
 async fn send_inquiry(mallory: &PeerStreamSession, number: u64, destination: &str) {
-    let name = |name| json!({"Namespace": "default", "Name": name});
+    let name = |name| json!({"namespace": "default", "name": name});
     let body = json!({"Source": name("web"), "Destination": name(destination)});
     mallory.send(Payload::Inquiry(Inquiry { number, body: body.to_string().into_bytes() })).await;
 }
