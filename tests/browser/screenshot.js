@@ -49,7 +49,7 @@ if (folder) {
     }
   }
 } else {
-  const page = await open({ width: 1280, height: 800 });
+  const page = await open({ width: 1400, height: 790 });
   await page.goto(first.page("peers/cluster-02"));
   await page.getByText("The clusters are connected").waitFor();
   await waitForReports(page);

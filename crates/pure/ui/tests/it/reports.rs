@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::peering::Diagnosis;
+use model::peering::{self, Diagnosis};
 use serde_json::json;
 use troubleshoot::report::Finding;
 use ui::{
@@ -137,6 +137,17 @@ fn peer_list_names_an_impaired_peer_and_its_page_has_the_remedy() {
     assert!(list.contains("1 of 2 peerings") && list.contains("<b>ams1:</b> no sidecar"), "{list}");
     let own = ReportContent::Diagnoses(vec![impaired()]);
     assert!(render("fra1/peers/ams1", ReportKind::Peerings, own).contains("no sidecar</pre>"));
+}
+
+#[test]
+fn peering_with_an_inconclusive_finding_is_not_ok() {
+    let html = |finding| {
+        let checked = Diagnosis { findings: vec![finding], ..diagnosis("ams1", "OK", "a doubt") };
+        render("fra1/peers", ReportKind::Peerings, ReportContent::Diagnoses(vec![checked]))
+    };
+    let unchecked = html(peering::Finding::EndpointsUnchecked { count: 1, reason: String::new() });
+    assert!(unchecked.contains("a doubt") && !unchecked.contains("No problems"), "{unchecked}");
+    assert!(html(peering::Finding::NoMeshGateway).contains("No problems found"));
 }
 
 #[test]
