@@ -75,6 +75,7 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     findings.extend(facts.probes.iter().flat_map(|probe| own_findings(probe, &facts.agent)));
     findings.extend(clock::findings(&facts.probes, leader.as_deref()));
     findings.extend(versions::finding(&facts.probes));
+    findings.extend(versions::acl_finding(&facts.probes));
     let is_listed = |probe: &&Probe| servers.iter().any(|server| server.name == probe.name);
     let listed: Vec<&Probe> = facts.probes.iter().filter(is_listed).collect();
     findings.extend(pool::findings(&facts.pool, &listed));

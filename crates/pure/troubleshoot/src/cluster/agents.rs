@@ -15,6 +15,8 @@ pub struct AgentReport {
     pub release: String,
     /// The system clock, in milliseconds since the Unix epoch.
     pub clock_ms: i64,
+    /// The ACL settings that all agents must share; `None` if the caller lacks `agent:read`.
+    pub acl_settings: Option<String>,
     /// `None` on a client agent.
     pub raft: Option<RaftView>,
     /// The problems that the agent found in itself, as far as the caller may see them.

@@ -88,6 +88,10 @@ pub(super) fn never_formed() -> Finding {
 
 pub(super) fn no_servers(agent: &str) -> Finding {
     Finding::broken("quorum.no-servers", format!("{agent} reaches no working server"))
+        .detail(
+            "Its log gives the cause of a rejected join or auto_encrypt request, such as a \
+                 node name that is in use or an agent token without node:write.",
+        )
         .detail("Start the servers, or check that this agent can reach their ports 8300 and 8301.")
         .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
 }

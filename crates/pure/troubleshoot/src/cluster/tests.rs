@@ -35,6 +35,7 @@ fn cluster(count: usize) -> ClusterFacts {
             node_id: server.node_id.clone(),
             release: "0.1.0".into(),
             clock_ms: NOW_MS,
+            acl_settings: Some("deny".into()),
             raft: Some(raft),
             findings: Vec::new(),
         };
@@ -273,6 +274,16 @@ fn version_skew_lists_the_agents_of_each_version() {
     assert_eq!(details[..2], ["apply version 5: s2", "apply version 6: s1, s3"]);
     report(&mut facts, 2).release = "0.2.0".into();
     assert_eq!(diagnose(&facts).findings[0].details[..2], ["0.1.0: s1, s2", "0.2.0: s3"]);
+}
+
+#[test]
+fn different_acl_settings_are_reported_if_the_caller_may_read_them() {
+    let mut facts = cluster(3);
+    report(&mut facts, 2).acl_settings = None;
+    assert_eq!(diagnose(&facts).findings, []);
+    report(&mut facts, 2).acl_settings = Some("allow".into());
+    assert_eq!(outline(&facts), ["WARNING acl.mismatch"]);
+    assert_eq!(diagnose(&facts).findings[0].details[..2], ["allow: s3", "deny: s1, s2"]);
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Compares the releases of the agents that responded.
+//! Compares the releases and the ACL settings of the agents that responded.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,6 +34,22 @@ pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
     let finding = Finding::warning("version.skew", "the servers support different apply versions");
     let remedy = "New features stay off until raft_max_apply_version is removed on all servers.";
     Some(with_groups(finding, &limits).detail(remedy))
+}
+
+/// Each agent applies its own default policy, so one that allows bypasses the others.
+pub(super) fn acl_finding(probes: &[Probe]) -> Option<Finding> {
+    let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for probe in probes {
+        if let Some(settings) = probe.report().and_then(|report| report.acl_settings.clone()) {
+            groups.entry(settings).or_default().push(&probe.name);
+        }
+    }
+    (groups.len() > 1).then(|| {
+        let finding = Finding::warning("acl.mismatch", "the agents have different ACL settings");
+        with_groups(finding, &groups)
+            .detail("One agent can allow a request that another denies.")
+            .detail("Set the same acl.enabled and acl.default_policy on all, and restart them.")
+    })
 }
 
 fn with_groups(mut finding: Finding, groups: &BTreeMap<String, Vec<&str>>) -> Finding {

@@ -75,6 +75,9 @@ pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
         node_id: agent.node_id().to_owned(),
         release: release(),
         clock_ms: clock_ms(),
+        acl_settings: require_read(agent, caller, Resource::Agent)
+            .ok()
+            .map(|()| acl_settings(agent)),
         raft: agent.server().zip(status).map(|(server, status)| raft_view(server, &status)),
         findings,
     }
@@ -108,6 +111,16 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
         findings.extend(token_findings(server, caller, now));
     }
     Inspection { disk: facts.disk.and_then(Result::ok), status, findings }
+}
+
+fn acl_settings(agent: &Agent) -> String {
+    let acl = &agent.startup_config().acl;
+    let settings = match (acl.enabled, acl.default_policy == DefaultPolicy::Deny) {
+        (false, _) => "ACLs disabled",
+        (true, true) => "default policy deny",
+        (true, false) => "default policy allow",
+    };
+    settings.to_owned()
 }
 
 fn is_leader(status: &LocalStatus) -> bool {
