@@ -35,8 +35,12 @@ export const PAGES = {
   sessions: "sessions",
   config: "config",
   "config-entry": "config/exported-services/default",
+  "config-kinds": "config/create",
   "config-new": "config/create?kind=service-router",
   "dialog-delete-folder": "kv/app/?delete=1",
+  "dialog-delete-entry": "config/exported-services/default?delete=default",
+  "acls-disabled": "acls/tokens",
+  "service-absent": "services/no-such-service",
   nowhere: "no-such-page",
   "dialog-generate": "peers?add=generate",
   "dialog-establish": "peers?add=establish",
@@ -79,6 +83,30 @@ export async function seedAcls() {
     "auth-method": "acls/auth-methods/pipelines",
     "dialog-clone-token": `acls/tokens/${token.AccessorID}?clone=1`,
     "dialog-delete-token": `acls/tokens?delete=${token.AccessorID}`,
+  };
+}
+
+/** Adds tags, a gateway, L7 permissions and a lock to the first cluster, and returns the paths of their pages. */
+export async function seedDetails() {
+  const put = (/** @type {string} */ path, /** @type {unknown} */ body) => first.request("PUT", `/v1/${path}`, body);
+  const Meta = { version: "2.4.1", "external-source": "kubernetes" };
+  await put("agent/service/register", { Name: "orders", Port: 9007, Tags: ["primary", "v2"], Meta, Check: { TTL: "1h", Status: "critical" } });
+  await put("catalog/register", { Node: "mesh-01", Address: "127.0.0.1", NodeMeta: { zone: "eu-west-1a" }, Service: { Service: "egress", Kind: "terminating-gateway", Port: 8443 } });
+  await put("config", { Kind: "terminating-gateway", Name: "egress", Services: [{ Name: "billing" }] });
+  const Permissions = [{ Action: "deny", HTTP: { PathPrefix: "/admin" } }, { Action: "allow", HTTP: { PathPrefix: "/", Methods: ["GET", "POST"] } }];
+  await put("config", { Kind: "service-defaults", Name: "orders", Protocol: "http" });
+  await put("config", { Kind: "service-intentions", Name: "orders", Sources: [{ Name: "billing", Permissions }, { Name: "*", Action: "deny" }] });
+  const { ID } = await put("session/create", { Name: "scheduler", TTL: "1h" });
+  await put(`kv/app/leader?acquire=${ID}`, { node: "server-01" });
+  return {
+    "service-tags": "services/orders",
+    "service-gateway": "services/egress/services",
+    "instance-plain": "services/orders/instances/server-01/orders",
+    "instance-proxy": "services/storefront-sidecar-proxy/instances/mesh-01/storefront-sidecar-proxy",
+    "node-external": "nodes/mesh-01",
+    "intention-l7": "intentions?source=billing&destination=orders",
+    "key-locked": "kv/app/leader/edit",
+    "dialog-end-session": `sessions?end-session=${ID}`,
   };
 }
 

@@ -5,7 +5,7 @@ import { mkdir } from "node:fs/promises";
 
 import { close, open } from "./browser.js";
 import { first, aclCluster } from "./cluster.js";
-import { seedClusters, seedAcls, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
+import { seedClusters, seedAcls, seedDetails, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
 import { logIn, waitForReports } from "./steps.js";
 
 const README = "docs/guides/ui.png";
@@ -24,7 +24,7 @@ const [folder] = process.argv.slice(2);
 if (folder) {
   await mkdir(folder, { recursive: true });
   const access = await seedAcls();
-  const addresses = Object.entries(PAGES).map(([name, path]) => [name, first.page(path)]);
+  const addresses = Object.entries({ ...PAGES, ...(await seedDetails()) }).map(([name, path]) => [name, first.page(path)]);
   const anonymousPages = Object.entries(WITHOUT_TOKEN).map(([name, path]) => [name, aclCluster.page(path)]);
   for (const dark of [false, true]) {
     for (const width of [360, 1440]) {

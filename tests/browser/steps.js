@@ -92,7 +92,8 @@ export async function logIn(page, cluster, { token = cluster.token, persist = fa
   await page.getByLabel("Token", { exact: true }).fill(token);
   if (persist) await page.getByLabel("Stay logged in").check();
   await page.getByRole("button", { name: "Log in", exact: true }).click();
-  await expect(page.getByRole("button", { name: "Log out" })).isVisible();
+  // In a narrow window, the button is in the closed menu.
+  await page.getByRole("button", { name: "Log out", includeHidden: true }).waitFor({ state: "attached" });
 }
 
 /** Waits until every diagnostic report on the page has its result. @param {Page} page */
