@@ -35,7 +35,6 @@ export const PAGES = {
   sessions: "sessions",
   config: "config",
   "config-entry": "config/exported-services/default",
-  "config-kinds": "config/create",
   "config-new": "config/create?kind=service-router",
   "dialog-delete-folder": "kv/app/?delete=1",
   "dialog-delete-entry": "config/exported-services/default?delete=default",

@@ -57,6 +57,7 @@ pub use service_mesh::{
     ProxyFault, ProxyRow, Route, Routing, ServiceRef, ServiceTopology, Split, Target, UpstreamRow,
     Verdict,
 };
+pub(crate) use service_row::external_source;
 pub use service_row::{Health, ServiceRow};
 pub use sessions::SessionRow;
 pub(crate) use sidecars::Sidecars;

@@ -39,6 +39,7 @@ mod search;
 mod servers;
 mod service;
 mod service_header;
+mod service_labels;
 mod service_mesh;
 mod services;
 mod sessions;

@@ -2,9 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{CheckServiceNode, Scope, Str, Tenancy};
+use model::{
+    CheckServiceNode, Scope, Str, Tenancy,
+    catalog::{ServiceName, TERMINATING_GATEWAY},
+};
 use serde::{Deserialize, Serialize};
-use state::{Reader, query};
+use state::{Reader, ServiceQuery, query};
 
 use super::{Health, ServiceRow};
 use crate::{
@@ -65,6 +68,7 @@ fn instances(reader: &Reader<'_>, scope: Scope, namespace: &Str) -> Vec<CheckSer
 /// Lists the page's services, local ones first.
 pub(super) fn services(reader: &Reader<'_>, page: &Page) -> Vec<ServiceRow> {
     let exported = export_consumers(reader, &page.location.tenancy);
+    let linked = behind_gateways(reader, &page.location.tenancy);
     let mut all_rows = Vec::new();
     for scope in selected_scopes(reader, page) {
         let is_local = scope.is_local();
@@ -72,6 +76,7 @@ pub(super) fn services(reader: &Reader<'_>, page: &Page) -> Vec<ServiceRow> {
         let mut rows = ServiceRow::summarize(&instances);
         for row in rows.iter_mut().filter(|_| is_local) {
             row.exported_to = exported.get(&row.name).cloned().unwrap_or_default();
+            row.is_behind_gateway = linked.contains(&(row.namespace.clone(), row.name.clone()));
         }
         let mut matched = matching_instances(&page.list, &instances);
         for row in &mut rows {
@@ -80,6 +85,26 @@ pub(super) fn services(reader: &Reader<'_>, page: &Page) -> Vec<ServiceRow> {
         all_rows.append(&mut rows);
     }
     all_rows
+}
+
+/// Returns the namespace and name of each service that is linked to a terminating gateway with at
+/// least one instance.
+fn behind_gateways(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeSet<(Str, Str)> {
+    let mut links =
+        reader.query(&query::AllGatewayServices { partition: tenancy.partition.clone() });
+    links.retain(|link| &*link.gateway_kind == TERMINATING_GATEWAY);
+    let is_registered = |gateway: &ServiceName| {
+        let (namespace, name) = (gateway.namespace.clone(), gateway.name.clone());
+        let scope = Scope::local(&tenancy.partition);
+        let query = ServiceQuery { scope, namespace, name, connect: false, tags: Vec::new() };
+        !reader.query(&query).is_empty()
+    };
+    links
+        .chunk_by(|a, b| a.gateway == b.gateway)
+        .filter(|links| links.first().is_some_and(|link| is_registered(&link.gateway)))
+        .flatten()
+        .map(|link| (link.service.namespace.clone(), link.service.name.clone()))
+        .collect()
 }
 
 /// Maps the namespace and name of each service to the first node name, address or instance ID

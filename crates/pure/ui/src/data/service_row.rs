@@ -28,6 +28,12 @@ pub struct ServiceRow {
     pub passing: usize,
     /// `true` if the service has a sidecar or a mesh-native instance.
     pub is_in_mesh: bool,
+    /// `true` if a registered terminating gateway accepts mesh connections for the service.
+    #[serde(default)]
+    pub is_behind_gateway: bool,
+    /// The systems that registered the instances, such as `kubernetes`.
+    #[serde(default)]
+    pub external_sources: BTreeSet<Str>,
     /// The tags of all instances.
     pub tags: BTreeSet<Str>,
     /// Check name and node name of the worst failing check, if any check is failing.
@@ -83,6 +89,11 @@ impl Health {
     }
 }
 
+/// Returns the system that registered the instance, if its metadata names one.
+pub(crate) fn external_source(instance: &CheckServiceNode) -> Option<&Str> {
+    instance.service.meta.get("external-source").filter(|source| !source.is_empty())
+}
+
 impl ServiceRow {
     /// Groups one cluster's instances into one row per service, sorted by name. Sidecar proxies get
     /// no row of their own; their checks count toward their destination service.
@@ -136,6 +147,8 @@ impl ServiceRow {
             instances: 0,
             passing: 0,
             is_in_mesh: false,
+            is_behind_gateway: false,
+            external_sources: BTreeSet::new(),
             tags: BTreeSet::new(),
             trouble: None,
             exported_to: BTreeSet::new(),
@@ -149,6 +162,7 @@ impl ServiceRow {
         self.instances += 1;
         self.passing += usize::from(!Health::worst(checks).is_failing());
         self.is_in_mesh |= instance.service.connect.native;
+        self.external_sources.extend(external_source(instance).cloned());
         self.tags.extend(instance.service.tags.iter().cloned());
         self.add_checks(instance);
     }

@@ -65,7 +65,9 @@ impl FilterBar {
             href: href(&|list| list.status = "".into()),
             is_current: list.status.is_empty(),
         };
-        let mut facets = vec![all];
+        // A count of zero would be false if ACLs hide every row.
+        let is_hidden = statuses.is_empty() && context.lacks_read_access();
+        let mut facets = if is_hidden { Vec::new() } else { vec![all] };
         let mut words = statuses.to_vec();
         words.sort_by_key(|(word, tone)| (tone.sort_key(), *word));
         words.dedup();
@@ -89,6 +91,15 @@ impl FilterBar {
             by_severity: href(&|list| list.sort = Sort::Severity),
             sort: list.sort,
         }
+    }
+
+    /// Builds the bar of a list whose rows have no status.
+    pub(super) fn search_only(
+        context: &RenderContext<'_>,
+        path: &str,
+        label: &'static str,
+    ) -> Self {
+        Self { facets: Vec::new(), ..Self::new(context, path, label, &[]) }
     }
 
     /// Adds a selector that filters rows by cluster.

@@ -56,6 +56,16 @@ impl<'a> CheckTable<'a> {
     }
 }
 
+impl Row<'_> {
+    fn has_own_name(&self) -> bool {
+        self.name != &*self.check.check_id
+    }
+
+    fn is_failing(&self) -> bool {
+        Health::from_status(&self.check.status).is_failing()
+    }
+}
+
 fn preview(output: &str) -> Option<String> {
     let output = output.trim();
     let start: String = output.lines().next()?.chars().take(PREVIEW_CHARS).collect();

@@ -15,7 +15,7 @@ use crate::{
     command::Commands,
     context::RenderContext,
     data::{FolderContents, KeyRow, KeySelection, Keys, UiAction, parent_folder},
-    page::{Dialog, ListOptions},
+    page::{Dialog, ListOptions, PageKind},
     url,
 };
 
@@ -117,7 +117,8 @@ impl<'a> View<'a> {
                 "Add key",
                 folder_url(folder) + "create",
                 context.missing_permission(UiAction::WriteKeys),
-            ),
+            )
+            .main(matches!(context.data.page.topic, PageKind::Keys { .. })),
             search: format!("{}{page_path}{}", context.shell.base, list_without_search.query()),
             footer,
             rows,

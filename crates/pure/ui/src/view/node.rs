@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use model::{NodeService, catalog::CONNECT_PROXY};
+use model::{NodeService, Str, catalog::CONNECT_PROXY};
 use syntax::shell::quoted;
 
 use super::{
@@ -13,6 +13,7 @@ use super::{
     footer::ListFooter,
     freshness::FreshnessLabel,
     joined,
+    service::address,
     sessions::{SessionTable, end_dialog},
 };
 use crate::{
@@ -40,6 +41,8 @@ pub(super) struct View<'a> {
     freshness: Option<FreshnessLabel>,
     checks: CheckTable<'a>,
     sessions: SessionTable,
+    /// Titles and rows of the tables of names and values. None is empty.
+    tables: Vec<(&'static str, Vec<(&'a Str, &'a Str)>)>,
     commands: Commands,
     dialog: String,
 }
@@ -95,6 +98,11 @@ impl<'a> View<'a> {
             peer => format!("?peer={}", url::encode_segment(peer)),
         };
         let path = format!("/v1/catalog/node/{}{peer_query}", url::encode_segment(name));
+        let mut tables: Vec<(_, Vec<_>)> = vec![
+            ("Metadata", node.node.meta.iter().collect()),
+            ("Tagged addresses", node.node.tagged_addresses.iter().collect()),
+        ];
+        tables.retain(|(_, rows)| !rows.is_empty());
         Self {
             context,
             icons: ICONS,
@@ -106,6 +114,7 @@ impl<'a> View<'a> {
             freshness: peer.map(|peer| FreshnessLabel::new(context, peer)),
             checks: CheckTable::new(node.checks.iter().map(|check| &**check), is_stale),
             sessions: SessionTable::of_node(context, &node.sessions),
+            tables,
             dialog: end_dialog(context, &node.sessions, None),
             commands: commands.add_curl_get(context, &context.api_path(&path)),
         }
@@ -113,6 +122,10 @@ impl<'a> View<'a> {
 
     fn row_id(&self, service: &NodeService) -> String {
         url::element_id("i", &[&service.namespace, &service.id])
+    }
+
+    fn address(&self, service: &NodeService) -> String {
+        address(&self.node.node, service)
     }
 
     fn tags(&self, service: &NodeService) -> String {

@@ -24,6 +24,9 @@ impl<'a> View<'a> {
         let (exit_label, tenancy) = match kind {
             "partition" => ("Go to the default partition", Tenancy::default()),
             "namespace" => ("Go to the default namespace", Tenancy::of_partition(partition)),
+            "page" if context.section() == "services" => {
+                ("Go to the services", context.data.page.location.tenancy.clone())
+            }
             _ => ("Back to the list", context.data.page.location.tenancy.clone()),
         };
         let exit_url = context.href_in(tenancy, context.section());

@@ -9,6 +9,7 @@ use syntax::shell::quoted;
 use super::{
     ICONS,
     allowed_callers::AllowedCallers,
+    bar::FilterBar,
     button::Button,
     footer::ListFooter,
     freshness::FreshnessLabel,
@@ -47,6 +48,7 @@ pub(super) struct View<'a> {
     diagnosis: ReportPanel,
     imported: Vec<&'a ServiceRow>,
     exported: Vec<&'a ExportRow>,
+    bar: Option<FilterBar>,
     footer: ListFooter,
     freshness: FreshnessLabel,
     tab: Tab,
@@ -93,6 +95,7 @@ impl<'a> View<'a> {
         let mut imported: Vec<&ServiceRow> = peer.imported.iter().collect();
         let mut exported: Vec<&ExportRow> = peer.exported.iter().collect();
         imported.sort_by_key(|service| !service.status.is_failing());
+        let bar = filter(context, row, tab, &mut imported, &mut exported);
         let footer = match tab {
             Tab::Imported => ListFooter::paginate(context, &mut imported),
             Tab::Exported => ListFooter::paginate(context, &mut exported),
@@ -114,6 +117,7 @@ impl<'a> View<'a> {
             diagnosis: ReportPanel::new(context, ReportKind::Peerings),
             imported,
             exported,
+            bar,
             footer,
             freshness: FreshnessLabel::new(context, row),
             tab,
@@ -158,6 +162,35 @@ impl<'a> View<'a> {
 
     fn callers(&self, export: &ExportRow) -> String {
         AllowedCallers::new(self.context, export).to_string()
+    }
+}
+
+/// Applies the page's filters to the services of the open tab, if it has many.
+fn filter(
+    context: &RenderContext<'_>,
+    peer: &PeerRow,
+    tab: Tab,
+    imported: &mut Vec<&ServiceRow>,
+    exported: &mut Vec<&ExportRow>,
+) -> Option<FilterBar> {
+    let list = &context.data.page.list;
+    let path = format!("peers/{}/{}", url::encode_segment(&peer.name), tab.path());
+    match tab {
+        Tab::Imported if imported.len() > MAX_PREVIEW_ROWS => {
+            let mark = |row: &ServiceRow| Badge::health((!peer.is_stale()).then_some(row.status));
+            imported.retain(|row| {
+                list.matches(&peer.name, row.tags.iter().chain([&row.name]).map(|text| &**text))
+            });
+            let marks = imported.iter().map(|row| mark(row));
+            let statuses: Vec<_> = marks.map(|mark| (mark.word, mark.tone)).collect();
+            imported.retain(|row| list.matches_status(mark(row).word));
+            Some(FilterBar::new(context, &path, "Search name or tag", &statuses))
+        }
+        Tab::Exported if exported.len() > MAX_PREVIEW_ROWS => {
+            exported.retain(|row| list.matches(&peer.name, [&*row.name]));
+            Some(FilterBar::search_only(context, &path, "Search name"))
+        }
+        _ => None,
     }
 }
 

@@ -3,18 +3,18 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use model::CheckServiceNode;
+use model::{CheckServiceNode, Node, NodeService};
 use syntax::shell::quoted;
 
 use super::{
     ICONS, bar::FilterBar, button::Button, callers::CallerTable, checks::CheckTable,
     cluster::ClusterLabel, footer::ListFooter, freshness::FreshnessLabel, joined,
-    service_header::ServiceHeader,
+    service_header::ServiceHeader, service_labels::external_sources,
 };
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::{Health, Service, Sidecars, UiAction},
+    data::{Health, Service, Sidecars, UiAction, external_source},
     page::{CallDraft, IntentionDraft, ListOptions, MeshPage, Page},
     url,
 };
@@ -38,6 +38,7 @@ pub(super) struct View<'a> {
     /// Age of the imported data; `None` for a local service.
     freshness: Option<FreshnessLabel>,
     consumers: Vec<ClusterLabel>,
+    registered_by: String,
     tags: String,
     dns: String,
     bar: Option<FilterBar>,
@@ -83,6 +84,7 @@ impl<'a> View<'a> {
         let is_typical = |item: &CheckServiceNode| item.service.kind.is_empty();
         let tags: BTreeSet<_> =
             service.instances.iter().flat_map(|instance| &instance.service.tags).cloned().collect();
+        let sources: BTreeSet<_> = service.instances.iter().filter_map(external_source).collect();
         let draft =
             IntentionDraft { destination: service.name.clone(), ..IntentionDraft::default() };
         let (destination, call_peer) = (service.name.clone(), location.peer.clone());
@@ -110,6 +112,7 @@ impl<'a> View<'a> {
             header: ServiceHeader::new(
                 context,
                 &service.name,
+                service.instances.first().map_or("", |instance| &instance.service.kind),
                 Badge::health(worst.filter(|_| !is_stale)),
             ),
             proxies_url: proxies_url(context, service),
@@ -125,6 +128,7 @@ impl<'a> View<'a> {
                 .iter()
                 .map(|peer| ClusterLabel::new(context, peer))
                 .collect(),
+            registered_by: external_sources(sources),
             tags: joined(&tags),
             dns: if escaped == *service.name { dns } else { String::new() },
             bar: filter(context, &escaped, &mut rows),
@@ -184,7 +188,7 @@ fn proxies_url(context: &RenderContext<'_>, service: &Service) -> String {
 }
 
 /// Returns the instance's socket path, or its host and port.
-pub(super) fn address(CheckServiceNode { node, service, .. }: &CheckServiceNode) -> String {
+pub(super) fn address(node: &Node, service: &NodeService) -> String {
     let host = if service.address.is_empty() { &node.address } else { &service.address };
     match (&*service.socket_path, service.port) {
         ("", 0) => host.to_string(),
@@ -219,7 +223,7 @@ fn row<'a>(
             .then(|| Badge::health((!is_stale).then_some(sidecar_health))),
         mark: Badge::health((!is_stale).then_some(status)),
         status,
-        address: address(instance),
+        address: address(node, service),
         tags: joined(&service.tags),
         checks: match checks.len() - passing {
             0 => passing.to_string(),

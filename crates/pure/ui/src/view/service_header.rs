@@ -3,6 +3,7 @@
 use askama::{Template, filters::HtmlSafe};
 use model::Str;
 
+use super::service_labels::gateway_kind;
 use crate::{
     context::{Badge, RenderContext},
     page::{MeshPage, PageKind},
@@ -13,6 +14,8 @@ use crate::{
 #[template(path = "service_header.html")]
 pub(super) struct ServiceHeader {
     name: Str,
+    /// The kind of gateway; empty for any other service.
+    kind: &'static str,
     mark: Badge,
     list_url: String,
     dashboard_url: Option<String>,
@@ -29,7 +32,7 @@ struct TabLink {
 }
 
 impl ServiceHeader {
-    pub(super) fn new(context: &RenderContext<'_>, name: &Str, mark: Badge) -> Self {
+    pub(super) fn new(context: &RenderContext<'_>, name: &Str, kind: &str, mark: Badge) -> Self {
         let (peer, topic) = (&context.data.page.location.peer, &context.data.page.topic);
         let tab = |word, page: MeshPage, is_current| TabLink {
             word,
@@ -54,7 +57,7 @@ impl ServiceHeader {
             tabs.push(tab("Routing", MeshPage::Routing { name: name.clone() }, is_current));
         }
         let (list_url, dashboard_url) = (context.href("services"), dashboard_url(context, name));
-        Self { name: name.clone(), mark, list_url, dashboard_url, tabs }
+        Self { name: name.clone(), kind: gateway_kind(kind), mark, list_url, dashboard_url, tabs }
     }
 }
 

@@ -9,6 +9,7 @@ use super::{
     footer::ListFooter,
     joined,
     note::Note,
+    service_labels::{external_sources, gateway_kind},
     sources::ImportSources,
 };
 use crate::{
@@ -25,6 +26,7 @@ pub(super) struct View<'a> {
     icons: &'static str,
     bar: FilterBar,
     rows: Vec<Row<'a>>,
+    has_external_sources: bool,
     footer: ListFooter,
     sources: ImportSources,
     commands: Commands,
@@ -37,6 +39,7 @@ struct Row<'a> {
     note: Note,
     mesh_role: &'static str,
     exported_to: String,
+    registered_by: String,
     tags: String,
 }
 
@@ -44,7 +47,11 @@ impl<'a> View<'a> {
     pub(super) fn new(context: &'a RenderContext<'a>, services: &'a [ServiceRow]) -> Self {
         let list = &context.data.page.list;
         let matches_search = |service: &&ServiceRow| {
-            let others = service.tags.iter().chain(&service.matched_instance);
+            let others = service
+                .tags
+                .iter()
+                .chain(&service.external_sources)
+                .chain(&service.matched_instance);
             let texts = others.map(|text| &**text).chain([&*service.name, &*service.kind]);
             list.matches(&service.peer, texts)
         };
@@ -68,6 +75,7 @@ impl<'a> View<'a> {
             .with_clusters(context, "services"),
             footer: ListFooter::paginate(context, &mut rows),
             rows,
+            has_external_sources: services.iter().any(|row| !row.external_sources.is_empty()),
             sources: ImportSources::new(context),
             commands: Commands::new(format!("consul catalog services{}", context.flags()))
                 .add_curl_get(context, &context.api_path("/v1/catalog/services")),
@@ -86,13 +94,11 @@ fn row<'a>(context: &RenderContext<'_>, service: &'a ServiceRow) -> Row<'a> {
         count => format!("{count} peers"),
     };
     let (cluster, tags) = (ClusterLabel::new(context, &service.peer), joined(&service.tags));
-    let mesh_role = match &*service.kind {
-        "mesh-gateway" => "Mesh gateway",
-        "ingress-gateway" => "Ingress gateway",
-        "terminating-gateway" => "Terminating gateway",
-        "api-gateway" => "API gateway",
-        _ if service.is_in_mesh => "Yes",
-        _ => "",
+    let mesh_role = match gateway_kind(&service.kind) {
+        "" if service.is_in_mesh => "Yes",
+        "" if service.is_behind_gateway => "Through a gateway",
+        kind => kind,
     };
-    Row { service, cluster, mark, note, mesh_role, exported_to, tags }
+    let registered_by = external_sources(&service.external_sources);
+    Row { service, cluster, mark, note, mesh_role, exported_to, registered_by, tags }
 }

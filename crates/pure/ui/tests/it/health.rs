@@ -29,7 +29,7 @@ fn critical_sidecar_makes_service_critical() {
         "{page}"
     );
     assert!(row(&page, "web-1").starts_with("web-1 Critical Critical n2"), "{page}");
-    assert!(row(&page, "listener").starts_with("listener Critical"), "{page}");
+    assert!(row(&page, "listener").starts_with("listener web-sidecar-proxy Critical"), "{page}");
 }
 
 #[test]

@@ -107,7 +107,7 @@ pub(super) fn delete_dialog(
     };
     let api_path = context.api_path(&format!("/v1/acl/{kind}/{}", url::encode_segment(id)));
     DeleteDialog {
-        name: format!("{kind} {name}"),
+        name: format!("{kind} “{name}”"),
         warning,
         consequences: Vec::new(),
         back_url,

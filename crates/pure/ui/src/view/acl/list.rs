@@ -65,7 +65,7 @@ impl<'a> View<'a> {
                 (AclKind::Roles, columns, all.iter().map(|item| role_row(context, item)).collect())
             }
             AclData::AuthMethods(all) => {
-                let columns = &["Type", "Description"];
+                let columns = &["Type", "Maximum token TTL", "Description"];
                 (
                     AclKind::AuthMethods,
                     columns,
@@ -215,7 +215,9 @@ fn role_row(context: &RenderContext<'_>, role: &Role) -> Row {
 }
 
 fn auth_method_row(context: &RenderContext<'_>, method: &AuthMethod) -> Row {
-    let cells = vec![method.kind.to_string(), method.description.to_string()];
+    let ttl = method.max_token_ttl;
+    let ttl = if ttl.0 == 0 { "None".to_owned() } else { ttl.to_string() };
+    let cells = vec![method.kind.to_string(), ttl, method.description.to_string()];
     row(context, AclKind::AuthMethods, &method.name, &method.name, cells).0
 }
 

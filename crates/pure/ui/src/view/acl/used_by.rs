@@ -26,7 +26,10 @@ impl UsedByList {
         };
         let tokens = used_by.tokens.iter().take(MAX_LISTED_TOKENS);
         let tokens = tokens.map(|token| {
-            (token.name().to_owned(), object_url(context, AclKind::Tokens, &token.accessor))
+            (
+                format!("token “{}”", token.name()),
+                object_url(context, AclKind::Tokens, &token.accessor),
+            )
         });
         Self {
             links: used_by.roles.iter().map(role).chain(tokens).collect(),

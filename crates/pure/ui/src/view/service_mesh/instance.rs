@@ -78,7 +78,7 @@ fn facts(data: &Instance) -> Vec<(&'static str, String)> {
     let service = &data.instance.service;
     let (weights, proxy) = (&service.weights, &service.proxy);
     let mut facts = vec![
-        ("Address", address(&data.instance)),
+        ("Address", address(&data.instance.node, service)),
         ("Kind", service.kind.replace('-', " ")),
         ("Sidecar of", proxy.destination_service_name.to_string()),
         ("Mesh", if service.connect.native { "Native" } else { "" }.to_owned()),

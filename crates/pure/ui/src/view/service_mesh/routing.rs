@@ -63,7 +63,12 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             data,
-            header: ServiceHeader::new(context, name, PartyLabel::new(context, &data.party).mark),
+            header: ServiceHeader::new(
+                context,
+                name,
+                &data.party.kind,
+                PartyLabel::new(context, &data.party).mark,
+            ),
             entries: data.entries.iter().map(|kind| (&**kind, entry_url(kind))).collect(),
             routes: data.routes.iter().map(route).collect(),
             commands: Commands::default().add_curl_get(context, &api_path),

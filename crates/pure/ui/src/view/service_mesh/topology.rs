@@ -61,7 +61,7 @@ impl<'a> View<'a> {
             context,
             icons: ICONS,
             data,
-            header: ServiceHeader::new(context, &service.name, label.mark),
+            header: ServiceHeader::new(context, &service.name, &data.party.kind, label.mark),
             bar,
             has_matches: !rows.is_empty(),
             inbound_rate: match has_application {
