@@ -78,7 +78,8 @@ fn names_each_fault_of_a_call_through_gateways() {
     let scratch = Scratch::new("faults-gateways").unwrap();
     let mut system = System::peered(&scratch, Proxy::BuiltIn);
     system.add_gateways();
-    plant_each(&mut system, &[gateways::own, gateways::behind]);
+    let tables = [gateways::own, gateways::registrations, gateways::behind, gateways::http];
+    plant_each(&mut system, &tables);
     system.switch_to(Proxy::Envoy);
-    plant_each(&mut system, &[gateways::own, gateways::behind, peering::silent_peer]);
+    plant_each(&mut system, &[gateways::own, gateways::http, peering::silent_peer]);
 }

@@ -146,7 +146,7 @@ impl Fault {
         Ok(())
     }
 
-    /// Waits for the expected finding, and fails if a single trace succeeds between two failed calls.
+    /// Waits for the expected finding. Fails if one trace succeeds between two failed calls.
     fn wait_for_finding(&self, system: &System) -> Result<Value, String> {
         let (agent, arguments) = (system.cluster(Side::Caller).agent(), system.arguments());
         poll::until(STEP_TIMEOUT, || {

@@ -15,17 +15,23 @@ pub(super) fn own() -> Vec<Fault> {
         Fault::new("the local gateway is stopped", |system| system.stop(Hop::Gateway(Caller)))
             .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "-gateway=mesh"])
             .also(Caller, "troubleshoot proxies", &["mesh-gateway", "is disconnected"]),
-        Fault::new("the local gateway is in maintenance", |system| {
-            system.start_maintenance(Caller, "-service=mesh-gateway");
-        })
-        .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "kernel-upgrade"])
-        .fixed_by("consul maint -disable -service mesh-gateway"),
         Fault::new("the peer's gateway is stopped", |system| system.stop(REMOTE))
             .broken(Destination, "gateway.down", &["mesh gateway", "is down", "consul connect"])
             .peering_doctor(Destination, &["mesh gateway"]),
         Fault::new("the token of the peer's gateway is deleted", |it| it.delete_token(REMOTE))
             .broken(Destination, "gateway.config", &["token was rejected", "restart it"])
             .also(Destination, "troubleshoot proxies", &["mesh-gateway", "rejected token"]),
+    ]
+}
+
+/// Faults of the gateways' registrations, which are the same for either proxy.
+pub(super) fn registrations() -> Vec<Fault> {
+    vec![
+        Fault::new("the local gateway is in maintenance", |system| {
+            system.start_maintenance(Caller, "-service=mesh-gateway");
+        })
+        .broken(Caller, "local-gateway.unhealthy", &["no local mesh gateway", "kernel-upgrade"])
+        .fixed_by("consul maint -disable -service mesh-gateway"),
         Fault::new("the peer's gateway is in maintenance", |system| {
             system.start_maintenance(Destination, "-service=mesh-gateway");
         })
@@ -70,6 +76,12 @@ pub(super) fn behind() -> Vec<Fault> {
         ),
         Fault::new("the gateway cannot reach the sidecar", |it| it.misdirect(ports::free_port()))
             .broken(Destination, "reach.no-handshake", &["cannot reach the next hop"]),
+    ]
+}
+
+/// Faults behind a gateway that terminates TLS.
+pub(super) fn http() -> Vec<Fault> {
+    vec![
         Fault::new("the export uses HTTP", export_http).harmless(),
         Fault::new("the gateway cannot forward requests to the sidecar", |system| {
             export_http(system);
@@ -84,7 +96,7 @@ pub(super) fn behind() -> Vec<Fault> {
             export_http(system);
             system.freeze(Hop::Sidecar(Destination));
         })
-        .unknown(Destination, "gateway.not-relayed", &["no response", "is frozen"]),
+        .unknown(Destination, "gateway.not-relayed", &["OPTIONS /", "is frozen"]),
         Fault::new("the exporter's resolver redirects to a missing service", |system| {
             // The chain of a TCP export may not have other targets.
             system.use_http(&["api", "gone"]);
