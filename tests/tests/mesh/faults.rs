@@ -38,10 +38,15 @@ fn names_each_fault_of_a_local_call() {
         destination::sidecar,
         destination::application,
         network::ports,
-        intentions::l4,
-        intentions::l7,
     ];
     plant_each(&mut system, &tables);
+}
+
+#[test]
+fn names_each_fault_of_a_local_intention() {
+    let scratch = Scratch::new("faults-intentions").unwrap();
+    let mut system = System::local(&scratch, Proxy::Envoy);
+    plant_each(&mut system, &[intentions::l4, intentions::l7]);
 }
 
 #[test]

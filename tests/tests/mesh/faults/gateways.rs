@@ -109,6 +109,7 @@ pub(super) fn http() -> Vec<Fault> {
         Fault::new("no intention allows a request that the gateway forwards", |system| {
             system.use_http(&["api"]);
             system.cluster(Destination).delete_config("service-intentions", "api");
+            system.end_pooled_connections();
         })
         .broken(Destination, "intention.missing", &["no intention allows web to call api"])
         .fixed_by("consul intention create"),

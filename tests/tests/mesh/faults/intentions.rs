@@ -15,6 +15,7 @@ fn set_action(system: &System, source: &str, action: &str) {
 fn set_permission(system: &mut System, permission: &Value) {
     system.use_http(&["api"]);
     system.set_intentions(&json!([system.source("web", &json!({"Permissions": [permission]}))]));
+    system.end_pooled_connections();
     // The protocol cannot change back while an intention has permissions.
     system.on_restore(|system| system.allow_web());
 }

@@ -321,6 +321,14 @@ impl System {
         self.proxies.insert(Hop::Sidecar(side), proxy);
     }
 
+    /// Ends the pooled connections to `api`. Envoy keeps the filter chain that accepted one, with
+    /// its intentions, until the connection has drained.
+    pub(super) fn end_pooled_connections(&mut self) {
+        if self.kind == Proxy::Envoy {
+            self.start_proxy(Hop::Sidecar(Side::Destination));
+        }
+    }
+
     pub(super) fn start_proxy(&mut self, hop: Hop) {
         // The running proxy must release its ports first.
         self.proxies.remove(&hop);
