@@ -321,8 +321,8 @@ impl System {
         self.proxies.insert(Hop::Sidecar(side), proxy);
     }
 
-    /// Ends the pooled connections to `api`. Envoy keeps the filter chain that accepted one, with
-    /// its intentions, until the connection has drained.
+    /// Ends the pooled connections to `api`. After a change from TCP to HTTP, Envoy serves them
+    /// with the TCP filter chain until they have drained.
     pub(super) fn end_pooled_connections(&mut self) {
         if self.kind == Proxy::Envoy {
             self.start_proxy(Hop::Sidecar(Side::Destination));
