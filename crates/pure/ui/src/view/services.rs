@@ -26,7 +26,6 @@ pub(super) struct View<'a> {
     icons: &'static str,
     bar: FilterBar,
     rows: Vec<Row<'a>>,
-    has_external_sources: bool,
     footer: ListFooter,
     sources: ImportSources,
     commands: Commands,
@@ -75,7 +74,6 @@ impl<'a> View<'a> {
             .with_clusters(context, "services"),
             footer: ListFooter::paginate(context, &mut rows),
             rows,
-            has_external_sources: services.iter().any(|row| !row.external_sources.is_empty()),
             sources: ImportSources::new(context),
             commands: Commands::new(format!("consul catalog services{}", context.flags()))
                 .add_curl_get(context, &context.api_path("/v1/catalog/services")),

@@ -12,10 +12,13 @@ use super::{
 fn service_names_the_system_that_registered_it() {
     let mut sample = SampleCluster::empty();
     register(&mut sample, json!({"ID": "db", "Service": "db"}), "passing");
-    assert!(!sample.html("fra1/services").contains("Registered by"));
+    assert!(!sample.html("fra1/services/db").contains("Registered by"));
     let meta = json!({"external-source": "kubernetes"});
     register(&mut sample, json!({"ID": "web", "Service": "web", "Meta": meta}), "passing");
-    assert_eq!(rows(&sample.html("fra1/services?filter=kube")), ["web fra1 Passing 1 Kubernetes"]);
+    assert_eq!(
+        rows(&sample.html("fra1/services?filter=kube")),
+        ["web fra1 Passing 1 via Kubernetes"]
+    );
     assert!(sample.html("fra1/services/web").contains("Registered by</dt><dd>Kubernetes<"));
 }
 
