@@ -5,6 +5,7 @@
 //! all servers directly, so that no leader is needed, and [`diagnose`] compares them. Only problems
 //! are findings: a healthy cluster has none.
 
+pub mod admission;
 pub mod agents;
 mod clock;
 pub mod node;

@@ -25,6 +25,7 @@ use model::{
     Str,
     member::{Member, MemberStatus, Members},
 };
+use parking_lot::Mutex;
 use serf::{Cidr, PoolState, Serf, SerfOptions, Timing};
 use tokio::{
     net::{TcpListener, UdpSocket},
@@ -60,6 +61,7 @@ struct Shared {
     is_isolated: bool,
     join: JoinConfig,
     role: Role,
+    join_error: Mutex<Option<String>>,
     retries_exhausted: CancellationToken,
     /// Cancelled when the agent leaves or stops.
     stop_joining: CancellationToken,
@@ -103,6 +105,7 @@ impl LanPool {
             is_isolated,
             join: config.join.clone(),
             role,
+            join_error: Mutex::default(),
             retries_exhausted: CancellationToken::new(),
             stop_joining: stop.child_token(),
             stop,
@@ -166,6 +169,7 @@ impl LanPool {
         }
         tracing::info!(lan_addresses = target, "(LAN) joining");
         let joined = self.join_all(&[target.to_owned()], Vec::new()).await;
+        *self.0.join_error.lock() = joined.as_ref().err().map(|error| error.0.join("; "));
         match &joined {
             Ok(number_of_nodes) => tracing::info!(number_of_nodes, "(LAN) joined"),
             Err(error) => tracing::warn!(error = error.0.join("; "), "(LAN) couldn't join"),
@@ -176,10 +180,19 @@ impl LanPool {
     /// Makes one attempt to join the values of `retry_join`.
     async fn join_targets(&self) -> Result<usize, String> {
         let (targets, errors) = addresses::discover(&self.0.join.targets).await;
-        if targets.is_empty() && errors.is_empty() {
-            return Err("No servers to join".to_owned());
-        }
-        self.join_all(&targets, errors).await.map_err(|failure| failure.0.join("; "))
+        let joined = if targets.is_empty() && errors.is_empty() {
+            Err("No servers to join".to_owned())
+        } else {
+            self.join_all(&targets, errors).await.map_err(|failure| failure.0.join("; "))
+        };
+        *self.0.join_error.lock() = joined.as_ref().err().cloned();
+        joined
+    }
+
+    /// Returns the error of the last join, unless this agent has found other members since.
+    pub(crate) fn join_error(&self) -> Option<String> {
+        let error = self.0.join_error.lock().clone();
+        error.filter(|_| self.is_alone())
     }
 
     /// Returns the number of agents reached. `errors` holds the failures to find more targets.

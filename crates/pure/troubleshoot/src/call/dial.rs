@@ -172,9 +172,9 @@ impl Dials<'_> {
                 let summary =
                     format!("{at} accepts connections from node {from}, but no handshake");
                 let finding = Finding::broken("reach.no-handshake", summary).actor(owner).detail(
-                    "A proxy does this if it is frozen, and a gateway also if it cannot reach the \
-                     next hop. See the proxy's log and `consul troubleshoot proxies`, and check \
-                     that no other program has the port.",
+                    "A proxy does this if it is frozen or out of file descriptors, and a gateway \
+                     also if it cannot reach the next hop. See the proxy's log and `consul \
+                     troubleshoot proxies`, and check that no other program has the port.",
                 );
                 return Verdict::symptom(finding);
             }
@@ -207,6 +207,7 @@ impl Dials<'_> {
                 "The gateway cannot reach the sidecar, or the sidecar or the application is frozen \
                  or fails. Open the sidecar's port to the gateway, and see the logs of all three.",
             )
+            .detail("Check also that the application speaks the protocol in its service-defaults.")
             .actor(&*self.target.peer)
     }
 

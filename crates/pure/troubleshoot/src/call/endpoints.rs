@@ -18,12 +18,14 @@ use super::{
     trail::Verdict,
     upstream::peer_omitted,
 };
-use crate::report::Finding;
+use crate::report::{Finding, Status};
 
 /// Maximum number of failing checks that a finding lists.
 const MAX_CHECKS: usize = 5;
 /// Maximum length of a check's output in a finding, in characters.
 const MAX_OUTPUT_CHARS: usize = 200;
+/// An upstream's limit below this number is a warning, because a few slow calls exhaust it.
+const LOW_LIMIT: i64 = 10;
 
 /// The circumstances of a cluster without a healthy endpoint.
 #[derive(Clone, Debug, Default)]
@@ -31,6 +33,8 @@ pub struct Circumstances {
     pub nearby: Nearby,
     /// Set if the service has endpoints outside the cluster's subset.
     pub has_other_subsets: bool,
+    /// The instances of a subset with `OnlyPassing`, and of the rest of its service.
+    pub instances: Vec<CheckServiceNode>,
     /// The local mesh gateways.
     pub gateways: Vec<CheckServiceNode>,
     /// The destination's resolver, splitter and router, if it has healthy endpoints of its own.
@@ -45,6 +49,35 @@ pub fn healthy(endpoints: &Endpoints) -> Vec<Endpoint> {
 
 pub const fn uses_local_gateway(member: &Member) -> bool {
     matches!(member.cluster.discovery, Discovery::Query(EndpointsQuery::LocalGateways { .. }))
+}
+
+pub const fn is_only_passing(member: &Member) -> bool {
+    matches!(
+        member.cluster.discovery,
+        Discovery::Query(EndpointsQuery::Connect { only_passing: true, .. })
+    )
+}
+
+/// Reports the cluster's circuit breakers. Only the proxy knows how much of them is in use.
+pub fn limits(member: &Member) -> Option<Finding> {
+    let limits = member.cluster.limits.as_ref()?;
+    let all = [
+        ("max_connections", limits.max_connections),
+        ("max_pending_requests", limits.max_pending_requests),
+        ("max_concurrent_requests", limits.max_concurrent_requests),
+    ];
+    let set = all.iter().filter_map(|(name, limit)| Some((name, limit.filter(|it| *it > 0)?)));
+    let (status, code) = match set.clone().map(|(_, limit)| limit).min()? {
+        ..LOW_LIMIT => (Status::Warning, "upstream.low-limit"),
+        _ => (Status::Ok, "upstream"),
+    };
+    let set: Vec<String> = set.map(|(name, limit)| format!("{name} = {limit}")).collect();
+    let summary =
+        format!("calls to {} are limited: {}", member.cluster.description, set.join(", "));
+    Some(Finding::new(status, code, summary).detail(
+        "Calls beyond a limit fail, which is not checked. Envoy counts them in its statistics \
+         that end in _overflow.",
+    ))
 }
 
 /// Reports a cluster that has a healthy endpoint.
@@ -94,7 +127,12 @@ pub fn unusable(
         }
         UpstreamError::Unhealthy => {
             let summary = format!("{description} has no healthy instance");
-            return Verdict::symptom(Finding::broken("endpoints.unhealthy", summary).actor(peer));
+            let mut finding = Finding::broken("endpoints.unhealthy", summary).actor(peer);
+            if is_only_passing(member) {
+                finding = finding.detail("The subset sets OnlyPassing, so a warning counts too.");
+                finding.details.extend(failing_checks(&facts.instances, CheckStatus::Warning));
+            }
+            return Verdict::symptom(finding);
         }
         UpstreamError::NoLocalGateway => without_gateway(description, &facts.gateways),
         UpstreamError::InvalidChain => match &facts.chain_error {
@@ -169,7 +207,7 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
 /// Adds the checks that keep `instances` from getting calls, and the command that ends the first
 /// maintenance among the local ones.
 pub(super) fn with_failing_checks(mut finding: Finding, instances: &[CheckServiceNode]) -> Finding {
-    finding.details.extend(failing_checks(instances));
+    finding.details.extend(failing_checks(instances, CheckStatus::Critical));
     let mut local = instances.iter().filter(|instance| instance.service.peer_name.is_empty());
     match local.find_map(|it| Some((&it.node.node, maintenance_command(it)?))) {
         Some((node, command)) => finding
@@ -194,13 +232,10 @@ fn maintenance_command(instance: &CheckServiceNode) -> Option<String> {
     })
 }
 
-fn failing_checks(instances: &[CheckServiceNode]) -> Vec<String> {
-    let is_failing = |check: &HealthCheck| {
-        !matches!(
-            CheckStatus::parse(&check.status),
-            Some(CheckStatus::Passing | CheckStatus::Warning)
-        )
-    };
+/// Describes the checks whose status is `failing` or worse.
+fn failing_checks(instances: &[CheckServiceNode], failing: CheckStatus) -> Vec<String> {
+    let is_failing =
+        |check: &HealthCheck| CheckStatus::parse(&check.status).is_none_or(|it| it >= failing);
     let checks = instances.iter().flat_map(|it| it.checks.iter().map(move |check| (it, check)));
     let checks = checks.filter(|(_, check)| is_failing(check)).take(MAX_CHECKS);
     checks

@@ -1,6 +1,6 @@
 //! The hop from the source's sidecar to the upstream that leads to the destination.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use mesh::{
     Sidecar, UpstreamSpec,
@@ -22,10 +22,12 @@ use super::{
     target::{Nearby, Target},
     trail::{CallRequest, Verdict},
 };
-use crate::report::Finding;
+use crate::report::{Finding, Status};
 
 /// Maximum number of upstreams that a finding lists.
 const MAX_LISTED: usize = 10;
+/// A request timeout below this is a warning, because a new connection may take as long.
+const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Clone, Copy, Debug)]
 pub struct UpstreamFacts<'f> {
@@ -166,6 +168,13 @@ impl<'f> UpstreamFacts<'f> {
         finding
             .details
             .extend(timeout.map(|it| format!("Its shortest request timeout is {it:?}.")));
+        if finding.status == Status::Ok && timeout.is_some_and(|it| it < SHORT_TIMEOUT) {
+            (finding.status, finding.code) = (Status::Warning, "upstream.short-timeout".into());
+            finding = finding.detail(
+                "Slower requests get status 504. Raise RequestTimeout in the service-resolver or \
+                 service-router.",
+            );
+        }
         Found { finding, branches, listener, protocol: http.protocol }
     }
 

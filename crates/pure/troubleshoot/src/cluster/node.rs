@@ -16,6 +16,9 @@ const CERTIFICATE_INVALID: &str = "certificate.invalid";
 const TOKEN_EXPIRING: &str = "agent-token.expiring";
 const TOKEN_REJECTED: &str = "agent-token.rejected";
 const DNS_TOKEN: &str = "agent-token.dns";
+const TOKEN_DENIED: &str = "agent-token.denied";
+const OPEN_FILES: &str = "limits.open-files";
+const RATE_LIMITED: &str = "limits.request-rate";
 const UNDECRYPTABLE: &str = "gossip.undecryptable";
 const API_EXPOSED: &str = "settings.api-exposed";
 const XDS_EXPOSED: &str = "settings.xds-exposed";
@@ -24,7 +27,7 @@ const GOSSIP_UNENCRYPTED: &str = "settings.gossip-unencrypted";
 const REMOTE_SCRIPTS: &str = "settings.remote-scripts";
 
 /// The codes for which every agent reports a gauge.
-pub const GAUGE_CODES: [&str; 15] = [
+pub const GAUGE_CODES: [&str; 18] = [
     CANNOT_WRITE,
     DISK_LOW,
     DISK_NOT_CHECKED,
@@ -34,6 +37,9 @@ pub const GAUGE_CODES: [&str; 15] = [
     TOKEN_EXPIRING,
     TOKEN_REJECTED,
     DNS_TOKEN,
+    TOKEN_DENIED,
+    OPEN_FILES,
+    RATE_LIMITED,
     UNDECRYPTABLE,
     API_EXPOSED,
     XDS_EXPOSED,
@@ -45,6 +51,8 @@ pub const GAUGE_CODES: [&str; 15] = [
 const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 const DAY_SECONDS: u64 = 86_400;
+/// Time for which a rejection by the rate limit is reported.
+const RATE_LIMIT_SECONDS: u64 = 60;
 
 /// An agent's observations of itself.
 #[derive(Clone, Debug, Default)]
@@ -57,6 +65,10 @@ pub struct NodeFacts {
     pub write_failure: Option<String>,
     /// `None` without a data directory.
     pub disk: Option<Result<Disk, String>>,
+    /// `None` if the process has no limit, or the OS does not list its descriptors.
+    pub open_files: Option<OpenFiles>,
+    /// Seconds since `limits.request_limits` last rejected a request.
+    pub rate_limited_ago: Option<u64>,
     /// Addresses whose gossip could not be decrypted recently.
     pub undecryptable: Vec<String>,
     /// Validity of the active root of the mesh CA; reported only by the leader.
@@ -73,6 +85,13 @@ pub struct Disk {
     pub available_inodes: u64,
     /// Zero if the file system has no fixed number of inodes.
     pub total_inodes: u64,
+}
+
+/// The file descriptors of the agent's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OpenFiles {
+    pub used: u64,
+    pub limit: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -92,6 +111,8 @@ pub struct Configuration {
     pub tokens: Vec<(&'static str, TokenState)>,
     /// `true` if DNS is in use although its token can read no service or no node.
     pub is_dns_denied: bool,
+    /// `true` on a client agent whose token lacks `node:write` on its own node.
+    pub is_node_denied: bool,
     pub exposure: Exposure,
 }
 
@@ -140,6 +161,14 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
         }
         None => None,
     });
+    findings.extend(facts.open_files.and_then(|files| open_files_finding(name, files)));
+    if let Some(ago) = facts.rate_limited_ago.filter(|ago| *ago < RATE_LIMIT_SECONDS) {
+        let summary = format!("{name} rejects requests over its rate limit, last {ago} s ago");
+        findings.push(Finding::warning(RATE_LIMITED, summary).detail(
+            "Raise read_rate or write_rate in limits.request_limits, and run consul reload. The \
+             metric rpc.rate_limit.exceeded names the operations.",
+        ));
+    }
     if !facts.undecryptable.is_empty() {
         let senders = list_names(&facts.undecryptable);
         let summary = format!("{name} could not decrypt recent gossip from {senders}");
@@ -184,6 +213,20 @@ fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
             .detail("Free space on the file system of its data_dir, or enlarge it.")
             .detail("Do not delete files in the raft directory."),
     )
+}
+
+fn open_files_finding(name: &str, OpenFiles { used, limit }: OpenFiles) -> Option<Finding> {
+    let finding = if used >= limit {
+        Finding::broken(OPEN_FILES, format!("{name} is out of file descriptors (limit {limit})"))
+    } else if used >= limit - limit / 10 {
+        Finding::warning(OPEN_FILES, format!("{name} uses {used} of {limit} file descriptors"))
+    } else {
+        return None;
+    };
+    Some(finding.detail(
+        "At the limit, it accepts no connection and opens no file. Raise the limit (LimitNOFILE \
+         under systemd) and restart it, or stop the client that holds the connections.",
+    ))
 }
 
 fn format_size(bytes: u64) -> String {
@@ -231,6 +274,17 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
         findings.extend(finding.map(|finding| finding.detail(remedy)));
     }
     findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
+    if facts.is_node_denied {
+        let summary = format!("the agent token of {name} lacks node:write on {name}");
+        findings.push(
+            Finding::broken(TOKEN_DENIED, summary)
+                .detail("Changes to its node, and the status of its proxies, reach no server.")
+                .detail(format!(
+                    "Set acl.tokens.agent to a token with the node identity {name}:{}.",
+                    node.datacenter
+                )),
+        );
+    }
     if facts.is_dns_denied {
         let summary = format!("DNS on {name} finds no services: its token cannot read them");
         let finding = Finding::warning(DNS_TOKEN, summary).detail(format!(
@@ -398,6 +452,17 @@ mod tests {
         for findings in [disk, token, denied] {
             assert_eq!(Status::of(&findings), Status::Unknown);
         }
+    }
+
+    #[test]
+    fn reports_exhausted_limits_and_a_denied_agent_token() {
+        for (used, expected) in [(89, Status::Ok), (90, Status::Warning), (100, Status::Broken)] {
+            let files = Some(OpenFiles { used, limit: 100 });
+            assert_eq!(Status::of(&judge(|facts, _| facts.open_files = files)), expected);
+        }
+        assert_eq!(codes(|facts, _| facts.rate_limited_ago = Some(59)), [RATE_LIMITED]);
+        assert_eq!(judge(|facts, _| facts.rate_limited_ago = Some(60)), []);
+        assert_eq!(codes(|_, it| it.is_node_denied = true), [TOKEN_DENIED]);
     }
 
     #[test]

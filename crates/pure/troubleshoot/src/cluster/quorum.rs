@@ -10,6 +10,7 @@ use super::{
 use crate::report::{Finding, Status};
 
 pub const NO_TOLERANCE: &str = "quorum.no-tolerance";
+pub(super) const NO_SERVERS: &str = "quorum.no-servers";
 
 /// Minimum duration of a reported lag. Autopilot's threshold of 200 ms is also crossed by a pause
 /// on a healthy server.
@@ -87,11 +88,7 @@ pub(super) fn never_formed() -> Finding {
 }
 
 pub(super) fn no_servers(agent: &str) -> Finding {
-    Finding::broken("quorum.no-servers", format!("{agent} reaches no working server"))
-        .detail(
-            "Its log gives the cause of a rejected join or auto_encrypt request, such as a \
-                 node name that is in use or an agent token without node:write.",
-        )
+    Finding::broken(NO_SERVERS, format!("{agent} reaches no working server"))
         .detail("Start the servers, or check that this agent can reach their ports 8300 and 8301.")
         .detail("Its retry_join must name a server, and its encrypt and tls settings must match.")
 }
@@ -155,7 +152,9 @@ fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>)
     let tolerance = failure_tolerance(voters, voters.saturating_sub(failing.len()));
     quorum.failure_tolerance = leader.map(|_| tolerance);
     // A single server tolerates no failure by design.
-    if leader.is_none() {
+    if leader.is_none() && probes.iter().any(fails_handshake) {
+        quorum.findings.insert(0, no_visible_leader(agent));
+    } else if leader.is_none() {
         quorum.findings.insert(0, no_leader(voters, &failing));
     } else if tolerance == 0 && voters > 1 {
         quorum.findings.push(no_tolerance(voters, &failing));
@@ -218,6 +217,18 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
                 .detail(format!("Cause: {cause}"))
                 .detail(format!("Allow connections from {agent} to {address}."))
         }
+        Outcome::Unreachable(cause) if fails_handshake(probe) => {
+            let summary = format!("the TLS handshake of {agent} with server {name} fails");
+            // The side that cannot verify the other's certificate sends the alert.
+            let is_rejected = cause.contains("received fatal alert");
+            let (owner, verifier) = if is_rejected { (agent, &**name) } else { (&**name, agent) };
+            Finding::broken("server.unreachable", summary).detail(format!("Cause: {cause}")).detail(
+                format!(
+                    "Check that the certificate of {owner} is valid, and is signed by a CA in the \
+                     ca_file of {verifier}."
+                ),
+            )
+        }
         Outcome::Unreachable(cause) => {
             Finding::broken("server.unreachable", format!("server {name} is unreachable"))
                 .detail(format!("Cause: {cause}"))
@@ -254,6 +265,19 @@ fn outsider_finding(probe: &Probe, leader: &str) -> Finding {
     Finding::warning("server.not-in-raft", summary)
         .detail(format!("A new server is added within seconds. If not, {leader} logs the reason."))
         .detail(format!("If it has the data of another cluster, stop it, {reset}"))
+}
+
+/// Returns `true` for a server that runs, but disagrees with the asking agent about TLS.
+fn fails_handshake(probe: &Probe) -> bool {
+    let signs = ["received fatal alert", "invalid peer certificate"];
+    matches!(&probe.outcome, Outcome::Unreachable(cause) if signs.iter().any(|it| cause.contains(it)))
+}
+
+/// Never suggests recovery, which would split a cluster that has a leader out of this agent's view.
+fn no_visible_leader(agent: &str) -> Finding {
+    Finding::broken("quorum.no-leader", format!("{agent} reaches no leader, and has TLS errors"))
+        .detail("The other servers may have a leader: run consul doctor on one of them.")
+        .detail("Correct the certificates as described below.")
 }
 
 fn no_leader(voters: usize, failing: &[&str]) -> Finding {

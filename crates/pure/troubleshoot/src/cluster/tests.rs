@@ -356,3 +356,16 @@ proptest! {
         prop_assert_eq!(is_skewed, clock_ms.abs_diff(NOW_MS) >= 10_000);
     }
 }
+
+#[test]
+fn server_with_a_rejected_certificate_does_not_blame_the_others() {
+    let mut facts = cluster(3);
+    depose_leader(&mut facts);
+    for probe in &mut facts.probes[1..] {
+        let cause = "TLS handshake failed: received fatal alert: UnknownCA";
+        probe.outcome = Outcome::Unreachable(cause.into());
+    }
+    let text = format!("{:?}", diagnose(&facts).findings);
+    assert!(text.contains("the certificate of s1 is valid"), "{text}");
+    assert!(!text.contains("recover") && !text.contains("Restart"), "{text}");
+}

@@ -115,6 +115,8 @@ pub(super) enum Fault {
     WrongPort,
     /// The proxy passes its checks, but is disconnected from its agent.
     Disconnected,
+    /// The proxy listens on loopback, but is registered with another address.
+    BoundToLoopback,
     /// The proxy gets calls, but serves only a part of its configuration.
     ConfigWarning,
     /// The application has no health check, and was not dialed.
@@ -179,6 +181,7 @@ impl Fault {
         matches!(
             self,
             Self::Disconnected
+                | Self::BoundToLoopback
                 | Self::ConfigWarning
                 | Self::NoCheck
                 | Self::OtherAddress

@@ -232,7 +232,8 @@ impl View<'_> {
                     "intention.l7-denied",
                     format!("an L7 intention allows no request from {source} to {label}"),
                 ),
-                "Add a permission that allows the requests to the service-intentions entry.",
+                "Add a permission that allows the requests to the service-intentions entry, before \
+                 those that deny them.",
             ),
             Verdict::PerRequest => (
                 Finding::unknown(

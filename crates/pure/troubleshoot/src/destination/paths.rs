@@ -57,6 +57,7 @@ impl<'r> Rows<'r> {
             true => self.loopback().or_else(|| self.application_fault()).or_else(|| self.status()),
             false => Some(self.exclusion()),
         };
+        let found = found.or_else(|| self.bound_to_loopback());
         let found = found.or_else(|| self.config_warning()).or_else(|| self.doubt());
         let at_fault = found.as_ref().map_or(self.proxy, |(_, row, _)| *row);
         Path {
@@ -139,6 +140,16 @@ impl<'r> Rows<'r> {
         self.servers?.is_stray_loopback(self.proxy).then(|| {
             let evidence = format!("It is registered at {address}:{port}, on a node at {node}.");
             (Fault::Loopback, self.proxy, evidence)
+        })
+    }
+
+    /// A port mapping may lead to such a listener, so this is no proof of a fault.
+    fn bound_to_loopback(self) -> Option<Found<'r>> {
+        let bound = self.proxy.service.proxy.config.get("bind_address")?.as_str()?;
+        let (address, port) = self.proxy.dial_address(false);
+        (is_loopback(bound) && !is_loopback(address)).then(|| {
+            let evidence = format!("bind_address is {bound}, and callers dial {address}:{port}.");
+            (Fault::BoundToLoopback, self.proxy, evidence)
         })
     }
 

@@ -383,6 +383,36 @@ fn sidecar_that_passes_its_checks_is_judged_by_its_status() {
 }
 
 #[test]
+fn sidecar_that_listens_only_on_loopback_is_in_doubt() {
+    let mut east = East::healthy();
+    let proxy = json!({
+        "DestinationServiceName": "api", "LocalServicePort": 8080,
+        "Config": {"bind_address": "127.0.0.1"},
+    });
+    let sidecar = json!({
+        "Kind": "connect-proxy", "ID": "envoy-7", "Service": "api-sidecar-proxy", "Port": 21000,
+        "Proxy": proxy,
+    });
+    east.register(&sidecar, &[]);
+    let findings = east.peer_view();
+    assert!(findings.iter().any(|it| it.code == "sidecar.bind-address"), "{findings:?}");
+}
+
+#[test]
+fn denial_of_every_path_hides_later_permissions() {
+    let mut east = East::healthy();
+    east.write(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"}));
+    let deny = json!({"Action": "deny", "HTTP": {"PathPrefix": "/"}});
+    let allow = json!({"Action": "allow", "HTTP": {"PathPrefix": "/v1"}});
+    for (order, code) in
+        [([&deny, &allow], "intention.l7-denied"), ([&allow, &deny], "intention.l7")]
+    {
+        east.intentions(&json!([{"Name": "web", "Peer": "west", "Permissions": order}]));
+        assert_eq!(last(&east.peer_view()).code, code);
+    }
+}
+
+#[test]
 fn withdrawn_sidecar_is_not_missing() {
     let mut east = East::default();
     east.application(&[]);

@@ -123,6 +123,11 @@ fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
             "It runs without updates, or it has stopped. Restart it, and check that no other \
              program has its port.",
         ),
+        Fault::BoundToLoopback => (
+            format!("{hop}.bind-address"),
+            format!("{proxy}{on_node} listens on loopback, but is registered elsewhere"),
+            "Remove bind_address from the proxy's config, and register the service again.",
+        ),
         Fault::Loopback => (
             format!("{hop}.loopback"),
             format!("{proxy}{on_node} is exported with a loopback address"),

@@ -97,6 +97,7 @@ pub(super) fn spawn_auto_encrypt(agent: &Agent) {
                 cluster,
                 rpc_tls,
                 listener_certificate: node.certificate.clone(),
+                last_error: node.doctor.auto_encrypt_error.clone(),
             };
             agent.stopping().run_until_cancelled(Box::pin(requester.run())).await;
         }

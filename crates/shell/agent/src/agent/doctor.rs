@@ -18,10 +18,12 @@ use model::{
     Caller, Tenancy,
     acl::{Access, Permission, Resource},
 };
+use parking_lot::Mutex;
 use server::RpcError;
 use tokio::{sync::Semaphore, time::Instant};
 use troubleshoot::cluster::{
     self, ClusterFacts, ClusterReport, Outage,
+    admission::AdmissionErrors,
     agents::{Outcome, Probe},
 };
 
@@ -42,6 +44,7 @@ pub(super) struct DoctorState {
     disk_permit: Arc<Semaphore>,
     keys: pool::KeyCache,
     created: Instant,
+    pub(super) auto_encrypt_error: Arc<Mutex<Option<String>>>,
 }
 
 impl DoctorState {
@@ -51,6 +54,7 @@ impl DoctorState {
             disk_permit: Arc::new(Semaphore::new(1)),
             keys: pool::KeyCache::default(),
             created: Instant::now(),
+            auto_encrypt_error: Arc::default(),
         })
     }
 
@@ -87,10 +91,12 @@ async fn diagnose(
     let election_deadline = Instant::now() + hold.min(MAX_ELECTION_WAIT);
     let startup_deadline = agent.shared.node.doctor.created + STARTUP_WAIT;
     loop {
-        let (report, is_electing) = attempt(agent, caller, allow_cached).await?;
+        let (mut report, is_electing) = attempt(agent, caller, allow_cached).await?;
         let now = Instant::now();
         let is_starting = report.leader.is_none() && now < startup_deadline;
         if !(is_starting || is_electing && now < election_deadline) {
+            let may_read = require_read(agent, caller, Resource::Agent).is_ok();
+            admission_errors(agent).explain(&mut report, may_read);
             return Ok(report);
         }
         allow_cached = true;
@@ -112,8 +118,12 @@ async fn attempt(
         }
         identity => identity?,
     };
+    // The recovery token has agent:read, with which the log shows the same errors.
+    let may_see_errors = agent.server().is_none()
+        && !admission_errors(agent).is_empty()
+        && require_read(agent, caller, Resource::Agent).is_ok();
     match require_read(agent, caller, Resource::Operator) {
-        Err(_) if identity.is_unresolved() => {
+        Err(_) if identity.is_unresolved() || may_see_errors && !has_leader(agent).await => {
             return Ok((cluster::unverified(&name, Outage::NoServers), false));
         }
         authorized => authorized?,
@@ -135,6 +145,11 @@ async fn attempt(
     probes.sort_by(|a, b| a.name.cmp(&b.name));
     let is_electing = cluster::is_electing(&probes);
     Ok((cluster::diagnose(&ClusterFacts { agent: name, probes, pool }), is_electing))
+}
+
+fn admission_errors(agent: &Agent) -> AdmissionErrors {
+    let auto_encrypt = agent.shared.node.doctor.auto_encrypt_error.lock().clone();
+    AdmissionErrors { join: agent.pool().join_error(), auto_encrypt }
 }
 
 /// Requires read access to `operator`, to `keyring`, or to `agent` on this node.

@@ -11,6 +11,7 @@ use model::{
     Secret,
     member::{MemberStatus, Members},
 };
+use parking_lot::Mutex;
 use pki::{AgentId, OperatorChain, PeeringCertificate};
 use rand::seq::IteratorRandom;
 use rpc::{AUTO_ENCRYPT_METHOD, Hello, Lane, TcpDial};
@@ -47,6 +48,8 @@ pub(crate) struct Requester {
     pub(crate) rpc_tls: RpcTls,
     /// The certificate of the HTTPS and gRPC listeners that have no `cert_file`.
     pub(crate) listener_certificate: Arc<PeeringCertificate>,
+    /// The error of the last request, for `consul doctor`.
+    pub(crate) last_error: Arc<Mutex<Option<String>>>,
 }
 
 impl Requester {
@@ -54,7 +57,9 @@ impl Requester {
     pub(crate) async fn run(mut self) {
         let mut delay = MIN_RETRY_DELAY;
         while let Some(server) = self.choose_server().await {
-            match self.obtain(server).await {
+            let obtained = self.obtain(server).await;
+            *self.last_error.lock() = obtained.as_ref().err().cloned();
+            match obtained {
                 Ok(leaf) => {
                     tracing::info!(
                         serial = leaf.serial_hex,

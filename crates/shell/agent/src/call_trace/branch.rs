@@ -2,7 +2,7 @@
 
 use mesh::{
     HostPort, builtin,
-    plan::{Discovery, Endpoints, EndpointsQuery, Plan, UpstreamError, UpstreamTls},
+    plan::{Discovery, Endpoints, EndpointsQuery, Plan, Protocol, UpstreamError, UpstreamTls},
 };
 use std::sync::Arc;
 
@@ -83,6 +83,7 @@ pub(super) async fn trace(
         tracer.conclude(target, verdict.with_context(&context)).await?;
     } else {
         tracer.trail.push(endpoints::usable(member, found))?;
+        tracer.trail.extend(endpoints::limits(member))?;
         for verdict in Box::pin(dial(tracer, origin, member, target, found)).await? {
             tracer.conclude(target, verdict.with_context(&context)).await?;
         }
@@ -113,6 +114,9 @@ async fn circumstances(
     if error == UpstreamError::NoLocalGateway {
         let scope = Scope::local(&target.service.tenancy.partition);
         facts.gateways = tracer.read(&InstancesOfKind { scope, kind: MESH_GATEWAY.into() }).await?;
+    }
+    if error == UpstreamError::Unhealthy && endpoints::is_only_passing(member) {
+        facts.instances = tracer.instances(target, false).await?;
     }
     if error == UpstreamError::NoInstance && target.is_local() {
         facts.nearby = tracer.nearby(target).await?;
@@ -189,9 +193,11 @@ async fn handshake(tracer: &Tracer<'_>, plan: &Plan, member: &Member) -> Result<
     let leaf = Box::pin(tracer.agent.leaf_certs().get(tracer.caller, identity)).await;
     let leaf = leaf.map_err(|error| format!("no leaf certificate for {identity}: {error}"))?;
     let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());
-    let options = TlsOptions { parameters, ..TlsOptions::default() };
+    let is_http2 = matches!(member.cluster.protocol, Protocol::Http2 | Protocol::Grpc);
+    let alpn: &[&[u8]] = if is_http2 { &[b"h2"] } else { &[] };
+    let options = TlsOptions { parameters, alpn, ..TlsOptions::default() };
     let config = ServiceIdentity::new(&leaf.chain_pem, &leaf.private_key)
         .and_then(|own| own.client_config_with(bundle, spiffe_ids, &options))
         .map_err(|error| error.to_string())?;
-    Ok(Handshake { config, server_name: pki::sni(sni) })
+    Ok(Handshake { config, server_name: pki::sni(sni), is_http2 })
 }

@@ -33,6 +33,8 @@ const REQUEST: &[u8] = b"OPTIONS / HTTP/1.1\r\nHost: localhost\r\n\
 pub(super) struct Handshake {
     pub(super) config: Arc<ClientConfig>,
     pub(super) server_name: ServerName<'static>,
+    /// A built-in proxy passes on the caller's HTTP version, which the application may not speak.
+    pub(super) is_http2: bool,
 }
 
 pub(super) async fn dial_all(
@@ -67,6 +69,9 @@ async fn shake_hands(socket: impl AsyncRead + AsyncWrite + Unpin, tls: &Handshak
         };
     let uri = stream.get_ref().1.peer_certificates().and_then(pki::leaf_uri);
     let outcome = match uri.as_deref().and_then(SpiffeId::parse) {
+        Some(SpiffeId::MeshGateway(_)) if tls.is_http2 => {
+            Box::pin(request_http2(&mut stream)).await
+        }
         Some(SpiffeId::MeshGateway(_)) => request(&mut stream).await,
         _ => match timeout(SETTLE_TIME, stream.read(&mut [0])).await {
             Ok(Ok(0)) => Outcome::Closed,
@@ -100,6 +105,36 @@ async fn request(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Outcome 
         Err(_) => format!("no response within {TIMEOUT:?}"),
     };
     Outcome::NotRelayed(result)
+}
+
+/// Like [`request`], for a service whose protocol is `http2` or `grpc`.
+async fn request_http2(stream: impl AsyncRead + AsyncWrite + Unpin) -> Outcome {
+    let exchange = async {
+        let request = http::Request::options("http://localhost/")
+            .header(http::header::USER_AGENT, "consul-troubleshoot");
+        let (sender, connection) = h2::client::handshake(stream).await.ok()?;
+        let response = async {
+            let mut sender = sender.ready().await.ok()?;
+            let (response, _) = sender.send_request(request.body(()).ok()?, true).ok()?;
+            response.await.ok().map(|response| response.status().as_u16())
+        };
+        // The end of the connection also resolves the response, which may have arrived with it.
+        let drive = async {
+            drop(connection.await);
+            std::future::pending().await
+        };
+        tokio::select! {
+            status = response => status,
+            status = drive => status,
+        }
+    };
+    let result = match timeout(TIMEOUT, exchange).await {
+        Ok(Some(status @ 502..=504)) => format!("status {status}"),
+        Ok(Some(_)) => return Outcome::Relayed,
+        Ok(None) => "a closed connection".to_owned(),
+        Err(_) => format!("no response within {TIMEOUT:?}"),
+    };
+    Outcome::NotRelayed(format!("{result} over HTTP/2"))
 }
 
 /// Tests whether the process behind a sidecar's public listener runs. The handshake is abandoned at
@@ -162,7 +197,11 @@ mod tests {
     use super::*;
 
     fn handshake() -> Handshake {
-        Handshake { config: anonymous_config().unwrap(), server_name: pki::sni("api.test") }
+        Handshake {
+            config: anonymous_config().unwrap(),
+            server_name: pki::sni("api.test"),
+            is_http2: false,
+        }
     }
 
     async fn outcome_of(response: &[u8]) -> Outcome {
@@ -204,6 +243,22 @@ mod tests {
             let (mut client, mut server) = duplex(1 << 16);
             server.write_all(response.as_bytes()).await.unwrap();
             assert_eq!(request(&mut client).await, expected);
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn judges_the_status_of_an_http2_request() {
+        let failure = Outcome::NotRelayed("status 503 over HTTP/2".into());
+        for (status, expected) in [(415, Outcome::Relayed), (503, failure)] {
+            let (client, server) = duplex(1 << 16);
+            let serve = async {
+                let mut connection = h2::server::handshake(server).await.unwrap();
+                while let Some(Ok((_, mut respond))) = connection.accept().await {
+                    let response = http::Response::builder().status(status).body(()).unwrap();
+                    respond.send_response(response, true).unwrap();
+                }
+            };
+            assert_eq!(tokio::join!(Box::pin(request_http2(client)), Box::pin(serve)).0, expected);
         }
     }
 

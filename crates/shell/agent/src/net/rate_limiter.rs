@@ -59,6 +59,7 @@ struct State {
     /// Token bucket for reads; `None` if reads are unlimited.
     reads: Option<Bucket>,
     writes: Option<Bucket>,
+    rejected_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -90,6 +91,7 @@ impl RateLimiter {
             is_enforced: limits.mode == RequestLimitMode::Enforcing,
             reads: next(state.reads, limits.read_rate),
             writes: next(state.writes, limits.write_rate),
+            rejected_at: state.rejected_at,
         };
         self.shared.is_enabled.store(limits.mode != RequestLimitMode::Disabled, Relaxed);
     }
@@ -117,6 +119,9 @@ impl RateLimiter {
         if bucket.as_mut().is_none_or(|bucket| bucket.try_take(Instant::now())) {
             return Ok(());
         }
+        if is_enforced {
+            state.rejected_at = Some(Instant::now());
+        }
         drop(state);
         let limit = match (error, is_enforced) {
             (RateLimited::Read, true) => "global/read enforcing",
@@ -132,6 +137,11 @@ impl RateLimiter {
         );
         self.shared.metrics.count(Series::rate_limit(limit, name));
         if is_enforced { Err(error) } else { Ok(()) }
+    }
+
+    /// Returns the whole seconds since a request was last rejected.
+    pub(crate) fn seconds_since_rejection(&self) -> Option<u64> {
+        self.state().rejected_at.map(|at| at.elapsed().as_secs())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

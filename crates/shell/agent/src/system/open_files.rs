@@ -1,8 +1,11 @@
 //! The process's file descriptor limit.
 
-use std::sync::OnceLock;
+use std::{fs, sync::OnceLock};
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::{
+    io::Errno,
+    process::{Resource, Rlimit, getrlimit, setrlimit},
+};
 
 /// The soft open-file limit that the process had before it was raised.
 static ORIGINAL_LIMIT: OnceLock<u64> = OnceLock::new();
@@ -17,6 +20,21 @@ pub fn raise_open_file_limit() {
         && let Some(original_limit) = current
     {
         let _ = ORIGINAL_LIMIT.set(original_limit);
+    }
+}
+
+/// Returns the soft limit, or `None` if there is none.
+pub(crate) fn limit() -> Option<u64> {
+    getrlimit(Resource::Nofile).current
+}
+
+/// Returns the number of open descriptors, or `None` if the OS does not list them.
+pub(crate) fn count() -> Option<u64> {
+    match fs::read_dir("/proc/self/fd") {
+        // Subtract the descriptor that is opened to list the directory.
+        Ok(all) => Some(all.count().saturating_sub(1) as u64),
+        Err(error) if Errno::from_io_error(&error) == Some(Errno::MFILE) => limit(),
+        Err(_) => None,
     }
 }
 

@@ -3,10 +3,9 @@
 
 use std::{fs, time::Duration};
 
-use rustix::{
-    process::{Resource, getrlimit},
-    time::{ClockId, clock_gettime},
-};
+use rustix::time::{ClockId, clock_gettime};
+
+use crate::system::open_files;
 
 /// Clock ticks per second in `/proc` (`USER_HZ`), on every architecture that Linux supports today.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -25,13 +24,11 @@ pub struct ProcessMetric {
 /// Reads the metrics of this process.
 pub fn process_metrics() -> Vec<ProcessMetric> {
     let cpu = Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).ok();
-    // Subtract the descriptor that is opened to list the directory.
-    let open = fs::read_dir("/proc/self/fd").ok().map(|all| all.count().saturating_sub(1) as u64);
     let gauge = |name, value: Option<u64>| (name, "gauge", value.map(|value| value as f64));
     let all = [
         ("process_cpu_seconds_total", "counter", cpu.map(|cpu| cpu.as_secs_f64())),
-        gauge("process_max_fds", getrlimit(Resource::Nofile).current),
-        gauge("process_open_fds", open),
+        gauge("process_max_fds", open_files::limit()),
+        gauge("process_open_fds", open_files::count()),
         gauge("process_resident_memory_bytes", memory_bytes("VmRSS:")),
         ("process_start_time_seconds", "gauge", start_time()),
         gauge("process_virtual_memory_bytes", memory_bytes("VmSize:")),

@@ -143,7 +143,8 @@ fn shows_the_request_timeout_and_doubts_an_overridden_protocol() {
     cluster.write(&json!({"Kind": "service-resolver", "Name": "api", "RequestTimeout": "5ms"}));
     let api = [target("", "api")];
     let found = found(&cluster, &api);
-    assert_eq!(found.finding.details, ["Its shortest request timeout is 5ms."]);
+    assert_eq!(found.finding.details[0], "Its shortest request timeout is 5ms.");
+    assert_eq!(found.finding.status, Status::Warning);
     let conflict = found.protocol_conflict(&api[0], Protocol::Http).unwrap();
     assert_eq!(conflict.summary, "the upstream uses grpc, but the protocol of api is http");
     assert_eq!(found.protocol_conflict(&api[0], Protocol::Grpc), None);
@@ -212,4 +213,36 @@ fn rejection_counts_only_for_the_upstreams_own_port() {
     };
     assert!(rejection("127.0.0.1:9191").unwrap().is_broken());
     assert_eq!(rejection("127.0.0.1:91910"), None);
+}
+
+#[test]
+fn shows_limits_and_warns_of_low_ones() {
+    let limits = |limits| {
+        let config = json!({"limits": limits});
+        let upstream = json!({"DestinationName": "api", "LocalBindPort": 9191, "Config": config});
+        let found = found(&Cluster::with_upstreams(&json!([upstream])), &[target("", "api")]);
+        endpoints::limits(&found.branches[0].members[0])
+    };
+    let low = limits(json!({"max_connections": 1})).unwrap();
+    assert_eq!(low.summary, "calls to api are limited: max_connections = 1");
+    assert_eq!(low.status, Status::Warning);
+    assert_eq!(limits(json!({"max_connections": 10})).unwrap().status, Status::Ok);
+    assert_eq!(limits(json!({})), None);
+}
+
+#[test]
+fn names_the_warning_that_empties_a_subset_with_only_passing() {
+    let mut cluster = calling_api();
+    cluster.register_sidecar("api", &json!([]), "warning");
+    cluster.write(&json!({
+        "Kind": "service-resolver", "Name": "api", "DefaultSubset": "live",
+        "Subsets": {"live": {"OnlyPassing": true}},
+    }));
+    let instances = cluster.instances("api", true);
+    let verdict = unusable(&cluster, &Circumstances { instances, ..Circumstances::default() });
+    let details = verdict.finding().details.concat();
+    assert!(
+        details.contains("OnlyPassing") && details.contains("\"alive\" is warning"),
+        "{details}"
+    );
 }

@@ -14,14 +14,19 @@ use state::query::{CaRootsGet, NamespaceList, PartitionList};
 use troubleshoot::{
     cluster::{
         agents::{AgentReport, RaftProblem, RaftServer, RaftView},
-        node::{self, Configuration, Disk, Exposure, NodeFacts, TokenState, Validity},
+        node::{self, Configuration, Disk, Exposure, NodeFacts, OpenFiles, TokenState, Validity},
         tokens,
     },
     report::Finding,
 };
 
 use super::require_read;
-use crate::{Agent, ads::exposure, net::dns::metric::has_served_dns, system::wall_clock};
+use crate::{
+    Agent,
+    ads::exposure,
+    net::dns::metric::has_served_dns,
+    system::{open_files, wall_clock},
+};
 
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum wait of a client agent for the verification of its tokens, in a report.
@@ -95,6 +100,7 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     let may_read = require_read(agent, caller, Resource::Agent).is_ok();
     let senders = agent.pool().serf().undecryptable_senders();
     let node = agent.local().node();
+    let files = open_files::count().zip(open_files::limit());
     let facts = NodeFacts {
         name: node.node.to_string(),
         datacenter: node.datacenter.to_string(),
@@ -102,6 +108,8 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
         now,
         write_failure: agent.server().and_then(Server::write_failure),
         disk,
+        open_files: files.map(|(used, limit)| OpenFiles { used, limit }),
+        rate_limited_ago: agent.rate_limiter().seconds_since_rejection(),
         undecryptable: senders.iter().map(ToString::to_string).collect(),
         mesh_root: leader.and_then(mesh_root),
         configuration: may_read.then(|| configuration(agent, now, is_current, checks_dns)),
@@ -221,6 +229,8 @@ async fn resolve_tokens(agent: &Agent, checks_dns: bool, lookup: TokenLookup) {
     let tokens = agent.agent_tokens();
     let mut callers: Vec<Caller> =
         CHECKED_TOKENS.into_iter().filter_map(|kind| tokens.caller_of(kind)).collect();
+    // Without an agent token or a default token, the agent acts as the anonymous one.
+    callers.extend(Some(tokens.agent_caller()).filter(|it| it.token().is_none()));
     callers.extend(checks_dns.then(|| tokens.dns_caller()));
     let wait = match lookup {
         TokenLookup::Current => REPORT_TOKEN_WAIT,
@@ -260,8 +270,18 @@ fn configuration(
         reloads_automatically: agent.startup_config().auto_reload,
         tokens: CHECKED_TOKENS.into_iter().filter(|_| has_acls).filter_map(token).collect(),
         is_dns_denied: checks_dns && is_current && is_dns_denied(agent),
+        is_node_denied: has_acls && agent.server().is_none() && is_node_denied(agent),
         exposure: read_exposure(agent),
     }
+}
+
+fn is_node_denied(agent: &Agent) -> bool {
+    let node = agent.local().node();
+    let tenancy = Tenancy::of_partition(&node.partition);
+    let required = Permission::named(Resource::Node, Access::Write, &tenancy, &node.node);
+    let (cluster, caller) = (agent.cluster(), agent.agent_tokens().agent_caller());
+    cluster.identify(&caller).is_ok_and(|identity| !identity.is_unresolved())
+        && matches!(cluster.require(&caller, &required), Err(RpcError::PermissionDenied(_)))
 }
 
 fn is_dns_denied(agent: &Agent) -> bool {

@@ -15,6 +15,7 @@ use crate::output::go_json::Layout;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, Subcommand};
 
+const CAVEAT: &str = "A proxy that has just frozen stays OK for 30 s, and Envoy for about 50 s.";
 const CONTEXT: &str = "Error reading the status of proxies";
 const PERMISSIONS: &str = "service:read on the proxies and node:read on their nodes";
 
@@ -82,8 +83,9 @@ impl Proxies {
             Report::text("No sidecars or gateways are registered.")
         } else {
             let table = (!proxies.is_empty()).then(|| format_table(&proxies));
-            let problems = (!problems.is_empty()).then(|| format_findings(&problems));
-            Report::text(table.into_iter().chain(problems).collect::<Vec<_>>().join("\n\n"))
+            let verdict =
+                if problems.is_empty() { CAVEAT.to_owned() } else { format_findings(&problems) };
+            Report::text(table.into_iter().chain([verdict]).collect::<Vec<_>>().join("\n\n"))
         };
         Ok(report.exit(Status::of(&problems).exit_code()))
     }
