@@ -102,7 +102,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."
       - alert: ConsulAgentTokenUnusable
-        expr: consul_doctor_findings{code=~"agent-token[.](rejected|dns)"} > 0
+        expr: consul_doctor_findings{code=~"agent-token[.](rejected|denied|dns)"} > 0
         for: 5m
         labels: { severity: critical }
         annotations:

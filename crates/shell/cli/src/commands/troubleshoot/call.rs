@@ -12,7 +12,7 @@ use crate::output::terminal::escape_line;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
-const CAVEAT: &str = "The application's responses are not checked.";
+const CAVEAT: &str = "The application's protocol and responses are not checked, nor the load.";
 
 #[derive(Default)]
 pub(crate) struct Call {
