@@ -107,6 +107,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."
+      - alert: ConsulLimitReached
+        expr: consul_doctor_findings{code=~"limits[.].+"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."
       - alert: ConsulGossipUndecryptable
         expr: consul_doctor_findings{code="gossip.undecryptable"} > 0
         for: 5m

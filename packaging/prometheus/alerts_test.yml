@@ -233,6 +233,18 @@ tests:
               summary: "s1 reports agent-token.rejected. Run consul doctor."
   - interval: 1m
     input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="limits.open-files"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="limits.request-rate"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulLimitReached, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulLimitReached
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: limits.open-files }
+            exp_annotations:
+              summary: "s1 reports limits.open-files. Run consul doctor."
+  - interval: 1m
+    input_series:
       - { series: 'consul_doctor_findings{job="a", instance="s1", code="gossip.undecryptable"}', values: 1+0x90 }
       - { series: 'consul_doctor_findings{job="a", instance="s2", code="gossip.undecryptable"}', values: 0+0x90 }
       - { series: 'consul_doctor_findings{job="a", instance="s2", code="disk.low"}', values: 1+0x90 }

@@ -368,6 +368,8 @@ fn doctor_names_each_fault_of_a_cluster() {
     diagnose(&cluster, &warning("gossip.undecryptable", &texts)).unwrap();
     let series = r#"doctor_findings{code="gossip.undecryptable"}"#;
     assert!(cluster.datacenter.servers().any(|server| read_gauge(server, series) == Some(1)));
+    let failed_join = broken("quorum.no-servers", &["Its last join failed: Failed to join"]);
+    report::wait_for(cluster.datacenter.agent("dc-c2"), "doctor", &failed_join).unwrap();
 }
 
 #[test]

@@ -194,4 +194,15 @@ mod tests {
         assert_eq!(count_admitted(0.0, [0, 60]), [0, 0]);
         assert_eq!(count_admitted(f64::MAX, [0, 60]), [200, 200]);
     }
+
+    #[tokio::test(start_paused = true)]
+    async fn remembers_only_enforced_rejections() {
+        let limits = |mode| RequestLimits { mode, read_rate: None, write_rate: Some(0.0) };
+        let limiter = RateLimiter::new(Arc::default(), limits(RequestLimitMode::Permissive));
+        assert_eq!(limiter.admit(Rpc::Write("KVS.Apply")), Ok(()));
+        assert_eq!(limiter.seconds_since_rejection(), None);
+        limiter.reload(limits(RequestLimitMode::Enforcing));
+        assert_eq!(limiter.admit(Rpc::Write("KVS.Apply")), Err(RateLimited::Write));
+        assert_eq!(limiter.seconds_since_rejection(), Some(0));
+    }
 }
