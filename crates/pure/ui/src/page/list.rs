@@ -9,6 +9,9 @@ use crate::url;
 
 /// Number of rows on one page of a list. Laying out more rows exceeds a browser task's budget.
 pub(crate) const PAGE_SIZE: usize = 50;
+/// Maximum length of a search text, in characters. A search costs this length for every row, also
+/// for the rows that the caller may not read.
+const MAX_SEARCH_CHARS: usize = 256;
 
 /// The search, filters and sort order of a list. Empty filters match every row.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
@@ -46,7 +49,9 @@ impl ListOptions {
         let mut list = Self::default();
         for (name, value) in pairs {
             match name.as_str() {
-                "filter" => list.text = value.as_str().into(),
+                "filter" => {
+                    list.text = String::from_iter(value.chars().take(MAX_SEARCH_CHARS)).into()
+                }
                 "status" | "state" => list.status = value.to_ascii_lowercase().into(),
                 "peer" => list.peer = value.as_str().into(),
                 "sort" if value.to_ascii_lowercase().starts_with("name") => list.sort = Sort::Name,
@@ -133,6 +138,12 @@ mod tests {
         assert_eq!(read(&query[1..]).query(), query);
         assert_eq!(read("sort=Name%3Aasc&filter=").query(), "?sort=name");
         assert_eq!(ListOptions::default().query(), "");
+    }
+
+    #[test]
+    fn long_search_text_is_cut() {
+        let list = read(&format!("filter={}", "%C3%A9".repeat(10_000)));
+        assert_eq!(*list.text, *"é".repeat(MAX_SEARCH_CHARS));
     }
 
     #[test]
