@@ -96,8 +96,8 @@ impl FindingList {
     pub(super) fn call(context: &RenderContext<'_>, hops: &[Finding]) -> Self {
         let status = if hops.is_empty() { Status::Unknown } else { Status::of(hops) };
         let headline = match status {
-            Status::Ok => "Yes. Every hop of the call was checked.",
-            Status::Warning => "Yes, but review the warnings.",
+            Status::Ok => "Yes. Every hop works. The application's responses are not checked.",
+            Status::Warning => "Yes, with warnings. The application's responses are not checked.",
             Status::Broken => "No. The call fails at the broken hop below.",
             Status::Unknown => "Nothing is known to be broken, but not every hop was checked.",
         };

@@ -51,7 +51,8 @@ fn diagnosis(name: &str, verdict: &str, text: &str) -> Diagnosis {
 fn call_is_confirmed_only_if_every_hop_was_checked() {
     let html = |hops| render(CALL, ReportKind::Call, ReportContent::Findings(hops));
     let upstream = || Finding::ok("upstream", "checkout has the upstream");
-    assert!(html(vec![upstream()]).contains("<b>Yes."));
+    let passed = html(vec![upstream()]);
+    assert!(passed.contains("<b>Yes.") && passed.contains("responses are not checked"));
     assert!(!html(Vec::new()).contains("<b>Yes"));
     let unknown = html(vec![upstream(), Finding::needs("intention", "The decision", "x:read")]);
     assert!(!unknown.contains("<b>Yes") && unknown.contains("needs x:read"), "{unknown}");
