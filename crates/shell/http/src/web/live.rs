@@ -172,6 +172,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn reloaded_dashboard_url_gets_a_new_view() {
+        let (old, page) = (Shell::new("dc1", "1"), Page::parse("dc1/services/web", "").unwrap());
+        let new = Shell { service_dashboard: Some("https://example.com".into()), ..old.clone() };
+        assert_ne!(view_key(&old, &page), view_key(&new, &page));
+    }
+
+    #[test]
     fn tokens_share_view_except_on_acl_pages() {
         let name = |accessor: &str, path: &str| {
             let visitor =

@@ -125,7 +125,8 @@ async fn query_exact_page(
 /// HTML other than the page's data.
 pub(super) fn cache_key(shell: &Shell) -> String {
     let features = [&shell.peering, &shell.metrics].map(|state| *state == ui::FeatureState::On);
-    format!("html {} {features:?} {:?}", shell.address, shell.visitor)
+    let Shell { address, service_dashboard, visitor, .. } = shell;
+    format!("html {address} {features:?} {service_dashboard:?} {visitor:?}")
 }
 
 fn html_reply(body: impl Into<Bytes>) -> Reply {
