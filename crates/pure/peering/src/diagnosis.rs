@@ -25,7 +25,7 @@ pub use addresses::{
 };
 pub use proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};
 pub use rejection::classify_rejection;
-pub use report::{NO_GATEWAY_WARNING, peering_command};
+pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
 
 use report::Report;
 

@@ -12,7 +12,7 @@ use model::{
 
 use super::{Findings, ReportContext, is_informational};
 
-pub use commands::peering_command;
+pub use commands::{DNS_TOKEN_FLAGS, agent_token_command, peering_command};
 pub use connection::NO_GATEWAY_WARNING;
 
 /// Maximum number of services that a report lists by name. Further services are only counted.

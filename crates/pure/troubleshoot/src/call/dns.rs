@@ -2,16 +2,14 @@
 
 use mesh::HostPort;
 use model::{CheckServiceNode, CheckStatus};
+use peering::diagnosis::{DNS_TOKEN_FLAGS, agent_token_command};
 
 use super::{
     endpoints::with_failing_checks,
     target::{Nearby, Target},
     trail::Verdict,
 };
-use crate::{
-    cluster::tokens::{DNS_FLAGS, replacement_command},
-    report::{Finding, Status},
-};
+use crate::report::{Finding, Status};
 
 /// The access of an agent's DNS token to the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,7 +46,7 @@ pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) 
         .detail("DNS uses acl.tokens.dns, or else the default or the anonymous token.")
         .detail("Run the command on that node. It lets DNS clients look up every service and node.")
         .detail("Set acl.tokens.dns or acl.enable_token_persistence to keep it across restarts.")
-        .command(replacement_command("dns", DNS_FLAGS))
+        .command(agent_token_command("dns", DNS_TOKEN_FLAGS))
 }
 
 /// Returns the addresses that DNS answers with, for the instances that have a port.

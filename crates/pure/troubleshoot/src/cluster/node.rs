@@ -3,6 +3,7 @@
 //! The findings also feed the `doctor.findings` gauge, so that alerts and `consul doctor` agree.
 
 use model::Timestamp;
+use peering::diagnosis::{DNS_TOKEN_FLAGS, agent_token_command};
 use syntax::shell::quoted;
 
 use super::{format_span, list_names, partition_flag, seconds_between, tokens};
@@ -300,7 +301,7 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
 /// Adds the command that sets a new agent token, for the kinds that have standard permissions.
 fn offer_token(finding: Finding, node: &NodeFacts, kind: &str) -> Finding {
     let flags = match kind {
-        "dns" => tokens::DNS_FLAGS.to_owned(),
+        "dns" => DNS_TOKEN_FLAGS.to_owned(),
         "agent" => {
             let identity = quoted(&format!("{}:{}", node.name, node.datacenter));
             format!("-description=Agent -node-identity={identity}")
@@ -310,7 +311,7 @@ fn offer_token(finding: Finding, node: &NodeFacts, kind: &str) -> Finding {
     let flags = flags + &partition_flag(&node.partition);
     let caveat = "Without acl.enable_token_persistence, a reload or a restart drops a token that \
                   consul acl set-agent-token has set.";
-    finding.detail(caveat).command(tokens::replacement_command(kind, &flags))
+    finding.detail(caveat).command(agent_token_command(kind, &flags))
 }
 
 fn token_finding(node: &NodeFacts, kind: &str, state: TokenState) -> Option<Finding> {
@@ -519,8 +520,8 @@ mod tests {
             findings.remove(0).commands.concat()
         };
         let command = commands("agent", TokenState::Rejected);
-        assert!(command.contains(" -node-identity='a b:dc1' -partition=finance | "), "{command}");
-        assert!(command.ends_with("| consul acl set-agent-token agent -"), "{command}");
+        assert!(command.contains(" -node-identity='a b:dc1' -partition=finance) && "), "{command}");
+        assert!(command.ends_with("| consul acl set-agent-token agent -)"), "{command}");
         assert_eq!(commands("agent", TokenState::Expiring(60)), "");
         assert_eq!(commands("default", TokenState::Rejected), "");
     }

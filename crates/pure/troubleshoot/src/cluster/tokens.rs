@@ -7,9 +7,6 @@ use crate::report::Finding;
 
 pub const EXPIRING: &str = "token.expiring";
 
-/// Flags of `consul acl token create` for a DNS token.
-pub(crate) const DNS_FLAGS: &str = "-description=DNS -templated-policy=builtin/dns";
-
 /// Remaining lifetime below which a token is reported.
 const WARNING_SECONDS: u64 = 7 * 86_400;
 
@@ -24,15 +21,6 @@ pub fn expires_soon(token: &Token, now: Timestamp) -> Option<u64> {
     let expiration = token.expiration_time?;
     let is_due = token.auth_method.is_empty() && is_near(expiration, now);
     (is_due && !token.is_expired(now)).then(|| seconds_between(now, expiration))
-}
-
-/// Returns a command that creates a token with `flags`, and sets it as the agent token `kind`. The
-/// secret passes through a pipe, so that it appears in no command line.
-pub(crate) fn replacement_command(kind: &str, flags: &str) -> String {
-    format!(
-        "consul acl token create {flags} | awk '$1 == \"SecretID:\" {{ print $2 }}' \
-         | consul acl set-agent-token {kind} -"
-    )
 }
 
 /// Reports the stored tokens that expire soon, the earliest first.

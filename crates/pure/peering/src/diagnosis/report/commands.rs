@@ -9,6 +9,20 @@ use syntax::shell::quoted;
 
 use super::ReportContext;
 
+/// Flags of `consul acl token create` for a DNS token.
+pub const DNS_TOKEN_FLAGS: &str = "-description=DNS -templated-policy=builtin/dns";
+
+/// Returns a command that creates a token with `flags`, and sets it as the agent token `kind`.
+///
+/// The secret appears in no program's command line. The command stops if the creation fails,
+/// because empty input would clear the agent's token.
+pub fn agent_token_command(kind: &str, flags: &str) -> String {
+    format!(
+        "(token=$(consul acl token create {flags}) && printf '%s\\n' \"$token\" \
+         | awk '$1 == \"SecretID:\" {{ print $2 }}' | consul acl set-agent-token {kind} -)"
+    )
+}
+
 /// Returns a `consul peering` command for one of this cluster's peerings.
 pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -> String {
     format!("consul peering {verb}{} -name {}", partition_flag(store, partition), quoted(name))

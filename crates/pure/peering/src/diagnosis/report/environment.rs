@@ -3,13 +3,12 @@
 use model::{Str, peering::Finding};
 use syntax::shell::quoted;
 
-use super::{Report, ReportContext, connection::split_host_port, join_names, pluralize};
-
-/// Creates and sets a DNS token. The secret passes through a pipe, so that it appears in no command
-/// line.
-const SET_DNS_TOKEN_COMMAND: &str = "consul acl token create -description=DNS \
-    -templated-policy=builtin/dns | awk '$1 == \"SecretID:\" { print $2 }' \
-    | consul acl set-agent-token dns -";
+use super::{
+    Report, ReportContext,
+    commands::{DNS_TOKEN_FLAGS, agent_token_command},
+    connection::split_host_port,
+    join_names, pluralize,
+};
 
 const LOOPBACK_ADVICE: &str = "A caller on another machine dials itself. Register an address that \
     it can reach, or none to use the node's.";
@@ -74,7 +73,11 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         .with_detail(
             "DNS answers NXDOMAIN for them. The token needs read access to all services and nodes.",
         )
-        .with_step("To let DNS look up every service:", SET_DNS_TOKEN_COMMAND, ""),
+        .with_step(
+            "To let DNS look up every service:",
+            agent_token_command("dns", DNS_TOKEN_FLAGS),
+            "",
+        ),
         _ => Report::default(),
     }
 }

@@ -75,7 +75,9 @@ fn dns_token_is_broken_only_if_the_call_needs_dns() {
     let judge = |access, is_required| dns::token(&target("", "api"), "n", access, is_required);
     let denied = judge(DnsAccess::Unset, true);
     assert!(denied.is_broken() && denied.summary.contains("NXDOMAIN"), "{denied:?}");
-    assert!(denied.commands[0].ends_with("| consul acl set-agent-token dns -"));
+    assert!(denied.commands[0].ends_with("| consul acl set-agent-token dns -)"));
+    // Without this condition, a failure to create the token would clear the agent's.
+    assert!(denied.commands[0].contains("builtin/dns) && printf"), "{:?}", denied.commands);
     let restricted = judge(DnsAccess::Denied, true);
     assert!(restricted.is_broken() && restricted.commands.is_empty(), "{restricted:?}");
     assert_eq!(judge(DnsAccess::UnknownToken, false).status, Status::Warning);
