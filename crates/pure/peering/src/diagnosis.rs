@@ -20,7 +20,7 @@ use state::{Reader, Store, query::LeaderView};
 use syntax::spelling::closest;
 
 pub use addresses::{
-    DialOutcome, ImportedEndpoint, ServerMachines, imported_endpoints, is_loopback,
+    DialOutcome, ImportedEndpoint, ServerMachines, imported_endpoints, is_link_local, is_loopback,
     shares_node_address,
 };
 pub use proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};

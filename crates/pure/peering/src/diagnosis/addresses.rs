@@ -41,14 +41,8 @@ pub enum DialOutcome {
 }
 
 impl ImportedEndpoint {
-    /// Returns `false` for a link-local address. The peer chooses the address, and on a cloud
-    /// machine that range holds the metadata service.
     pub fn is_dialable(&self) -> bool {
-        match parse_ip(&self.host) {
-            Some(IpAddr::V4(ip)) => !ip.is_link_local(),
-            Some(IpAddr::V6(ip)) => !ip.is_unicast_link_local(),
-            None => true,
-        }
+        !is_link_local(&self.host)
     }
 
     fn address(&self) -> String {
@@ -59,6 +53,16 @@ impl ImportedEndpoint {
 
 fn parse_ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
+}
+
+/// Returns `true` for a link-local address, which no diagnosis dials. A peer or a service's token
+/// chooses the address, and on a cloud machine that range holds the metadata service.
+pub fn is_link_local(host: &str) -> bool {
+    match parse_ip(host) {
+        Some(IpAddr::V4(ip)) => ip.is_link_local(),
+        Some(IpAddr::V6(ip)) => ip.is_unicast_link_local(),
+        None => false,
+    }
 }
 
 /// Returns `true` for a host that means the machine of the client that dials it.

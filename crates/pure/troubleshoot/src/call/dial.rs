@@ -3,19 +3,28 @@
 use std::time::Duration;
 
 use mesh::HostPort;
+use peering::diagnosis::{is_link_local, is_loopback};
 use syntax::shell::quoted;
 
 use super::{
     target::Target,
     trail::{CLOSED, UNTRUSTED, Verdict},
-    vantage::{Vantage, is_loopback},
+    vantage::Vantage,
 };
 use crate::report::{Finding, Status};
 
 /// Maximum number of one cluster's endpoints that are dialed, all at once.
-pub const MAX_DIALS: usize = 32;
+const MAX_DIALS: usize = 32;
 /// Maximum time for the TCP connection, and again for the TLS handshake.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Reduces `addresses` to those that a trace dials, and returns the number of the others.
+pub fn select(addresses: &mut Vec<HostPort>) -> usize {
+    let total = addresses.len();
+    addresses.retain(|it| !is_link_local(&it.address));
+    addresses.truncate(MAX_DIALS);
+    total - addresses.len()
+}
 
 /// The result of one connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,7 +71,7 @@ pub struct Dials<'d> {
     /// Set if the caller runs on another machine than the agent, and so may see another network.
     pub is_caller_elsewhere: bool,
     pub outcomes: Vec<(HostPort, Outcome)>,
-    /// Number of healthy endpoints beyond [`MAX_DIALS`].
+    /// Number of healthy endpoints that [`select`] left out.
     pub skipped: usize,
 }
 

@@ -8,13 +8,10 @@ use model::{
     CheckServiceNode,
     mesh::proxy_status::{ConfigState, ProxyStatus},
 };
+use peering::diagnosis::{is_link_local, is_loopback};
 use syntax::shell::quoted;
 
-use super::{
-    dial::TIMEOUT,
-    target::Target,
-    vantage::{Vantage, is_loopback},
-};
+use super::{dial::TIMEOUT, target::Target, vantage::Vantage};
 use crate::report::{Finding, Status};
 
 /// The response of a sidecar's public listener to a ClientHello.
@@ -31,7 +28,8 @@ pub enum Liveness {
 pub fn public_address(sidecar: &CheckServiceNode, vantage: Vantage<'_>) -> Option<HostPort> {
     let (address, port) = sidecar.dial_address(false);
     let is_meaningful = vantage.shares_machine(&sidecar.node) || !is_loopback(address);
-    (port != 0 && is_meaningful).then(|| HostPort { address: address.clone(), port })
+    (port != 0 && is_meaningful && !is_link_local(address))
+        .then(|| HostPort { address: address.clone(), port })
 }
 
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,7 @@
 //! The agent that makes a trace's connections, and the nodes for which they cannot speak.
 
-use std::net::IpAddr;
-
 use model::Node;
+use peering::diagnosis::is_loopback;
 use syntax::shell::quoted;
 
 use super::trail::CallRequest;
@@ -61,9 +60,4 @@ impl Vantage<'_> {
         ));
         Some(finding.command(request.command(&flag)))
     }
-}
-
-pub(super) fn is_loopback(host: &str) -> bool {
-    let is_own = |ip: IpAddr| ip.to_canonical().is_loopback() || ip.is_unspecified();
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(is_own)
 }

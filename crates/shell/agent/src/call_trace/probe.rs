@@ -141,7 +141,7 @@ async fn request_http2(stream: impl AsyncRead + AsyncWrite + Unpin) -> Outcome {
 /// the first byte of the response, so it needs no certificate and reaches no application.
 pub(super) async fn liveness(address: Option<HostPort>) -> Liveness {
     let Some(address) = address else {
-        return Liveness::Unproven("it has no public listener".to_owned());
+        return Liveness::Unproven("it has no public listener that can be dialed".to_owned());
     };
     match timeout(TIMEOUT, TcpStream::connect((&*address.address, address.port))).await {
         Ok(Ok(socket)) => say_hello(socket).await,

@@ -205,7 +205,7 @@ impl<'t> Tracer<'t> {
         }
     }
 
-    /// Dials the first [`dial::MAX_DIALS`] addresses.
+    /// Dials the addresses that [`dial::select`] admits.
     pub(super) async fn dial<'d>(
         &self,
         target: &'d Target,
@@ -215,8 +215,7 @@ impl<'t> Tracer<'t> {
     where
         't: 'd,
     {
-        let skipped = addresses.len().saturating_sub(dial::MAX_DIALS);
-        addresses.truncate(dial::MAX_DIALS);
+        let skipped = dial::select(&mut addresses);
         Dials {
             target,
             is_local_gateway: false,

@@ -5,7 +5,7 @@ use mesh::HostPort;
 use super::cluster::{HERE, target};
 use crate::call::{
     Target, Vantage,
-    dial::{Dials, Outcome},
+    dial::{Dials, Outcome, select},
 };
 use crate::report::{Finding, Status};
 
@@ -95,4 +95,12 @@ fn local_gateway_is_this_clusters_to_fix() {
     assert_eq!((&*finding.code, &*finding.actor), ("reach.timeout", ""));
     assert!(through(Outcome::NoHandshake).stuck_gateway().is_some());
     assert!(through(Outcome::TimedOut).stuck_gateway().is_none());
+}
+
+#[test]
+fn link_local_addresses_are_not_selected() {
+    let at = |address: &str| HostPort { address: address.into(), port: 21000 };
+    let mut addresses = ["169.254.0.7", "10.0.0.2", "fe80::7", "::ffff:169.254.0.7"].map(at).into();
+    assert_eq!(select(&mut addresses), 3);
+    assert_eq!(addresses, [at("10.0.0.2")]);
 }
