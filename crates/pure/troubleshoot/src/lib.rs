@@ -7,5 +7,6 @@
 pub mod call;
 pub mod cluster;
 pub mod destination;
+mod maintenance;
 pub mod proxies;
 pub mod report;

@@ -6,9 +6,7 @@ use mesh::plan::{Discovery, Endpoint, Endpoints, EndpointsQuery, Health, Upstrea
 use model::{
     CheckServiceNode, CheckStatus, ConfigEntry, HealthCheck,
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
-    tenancy::DEFAULT,
 };
-use syntax::shell::quoted;
 
 use super::{
     dead_end::DeadEnd,
@@ -18,7 +16,10 @@ use super::{
     trail::Verdict,
     upstream::peer_omitted,
 };
-use crate::report::{Finding, Status};
+use crate::{
+    maintenance,
+    report::{Finding, Status},
+};
 
 /// Maximum number of failing checks that a finding lists.
 const MAX_CHECKS: usize = 5;
@@ -220,16 +221,10 @@ pub(super) fn with_failing_checks(mut finding: Finding, instances: &[CheckServic
 fn maintenance_command(instance: &CheckServiceNode) -> Option<String> {
     let has_check = |prefix: &str| instance.checks.iter().any(|it| it.check_id.starts_with(prefix));
     if has_check(NODE_MAINTENANCE) {
-        return Some("consul maint -disable".to_owned());
+        return Some(maintenance::END_FOR_NODE.to_owned());
     }
-    // `consul maint` has no flag for the namespace.
-    let environment = match &*instance.service.namespace {
-        "" | DEFAULT => String::new(),
-        namespace => format!("CONSUL_NAMESPACE={} ", quoted(namespace)),
-    };
-    has_check(SERVICE_MAINTENANCE_PREFIX).then(|| {
-        format!("{environment}consul maint -disable -service {}", quoted(&instance.service.id))
-    })
+    has_check(SERVICE_MAINTENANCE_PREFIX)
+        .then(|| maintenance::end_for_service(&instance.service.namespace, &instance.service.id))
 }
 
 /// Describes the checks whose status is `failing` or worse.

@@ -8,7 +8,7 @@ use model::{
 use syntax::shell::quoted;
 
 use super::facts::{Fault, Path, PathKind};
-use crate::report::Finding;
+use crate::{maintenance, report::Finding};
 
 /// The call that is diagnosed, as the cluster that reports the findings names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,17 +176,12 @@ fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
 
 fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<String> {
     let id = match fault {
-        Fault::NodeMaintenance => return Some("consul maint -disable".to_owned()),
+        Fault::NodeMaintenance => return Some(maintenance::END_FOR_NODE.to_owned()),
         Fault::Maintenance => &path.instance,
         Fault::ProxyMaintenance => &path.internal.as_ref()?.proxy_id,
         _ => return None,
     };
-    // `consul maint` has no flag for the namespace.
-    let environment = match namespace {
-        DEFAULT => String::new(),
-        namespace => format!("CONSUL_NAMESPACE={} ", quoted(namespace)),
-    };
-    (!id.is_empty()).then(|| format!("{environment}consul maint -disable -service {}", quoted(id)))
+    (!id.is_empty()).then(|| maintenance::end_for_service(namespace, id))
 }
 
 /// Formats `[namespace/]name`.
