@@ -131,6 +131,15 @@ fn a_status_does_not_pass_to_a_successor_that_another_agent_configures() {
 }
 
 #[test]
+fn a_proxy_whose_acknowledgements_are_blocked_is_not_unresponsive() {
+    let scratch = Scratch::new("proxy-status-blocked").unwrap();
+    let blocked = r#"http_config { block_endpoints = ["/v1/agent/connect/proxy-ack"] }"#;
+    let cluster = ClusterSpec::new("east").with_hcl(blocked).start(&scratch);
+    let web = start_client(&cluster, "web", Proxy::BuiltIn);
+    assert_eq!(wait_for_code(cluster.agent(), &web.id, "proxy.unconfirmed")["Status"], "unknown");
+}
+
+#[test]
 fn a_listener_whose_port_is_in_use_is_reported_until_it_opens() {
     let scratch = Scratch::new("proxy-status-rejected").unwrap();
     let cluster = ClusterSpec::new("east").start(&scratch);

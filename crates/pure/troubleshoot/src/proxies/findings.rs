@@ -146,6 +146,7 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
         ConfigState::Unconfirmed => {
             new(Status::Unknown, "proxy.unconfirmed", "does not confirm its configuration")
                 .detail("Restart it with the same release as its agent.")
+                .detail("The agent's http_config must admit its writes to proxy-ack.")
         }
         ConfigState::Current => new(
             Status::Ok,

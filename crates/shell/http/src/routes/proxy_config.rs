@@ -124,6 +124,14 @@ fn proxy_id(call: &Call) -> Result<ScopedId, HttpError> {
     Ok(ScopedId::new(&call.scope().single_local_namespace()?, &id))
 }
 
+/// Returns `false` if `http_config` rejects the proxy's acknowledgements. Waiting for them would
+/// report a working proxy as unresponsive.
+fn can_acknowledge(call: &Call) -> bool {
+    let access = &call.api.agent().startup_config().http_access;
+    let path = format!("/v1/agent/connect/proxy-ack/{}", call.path_suffix);
+    access.allows_write_from(call.address) && !access.blocks(path.as_bytes())
+}
+
 async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpError> {
     require_connect(call)?;
     let agent = call.api.agent();
@@ -132,7 +140,7 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
     let software = format!("{} {version}", ProxyStatus::BUILT_IN).trim_end().to_owned();
     let mut watch =
         agent.proxy_configs().watch(call.caller.clone(), source, Implementation::BuiltIn, software);
-    if let Some(key) = call.number_param("stream")? {
+    if let Some(key) = call.number_param("stream")?.filter(|_| can_acknowledge(call)) {
         watch.expect_acknowledgements(key);
     }
     let stopping = agent.stopping().clone();
