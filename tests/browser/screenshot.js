@@ -8,7 +8,7 @@ import { first, aclCluster } from "./cluster.js";
 import { seedClusters, seedAcls, seedDetails, IMPORTED, PAGES, WITHOUT_TOKEN } from "./pages.js";
 import { logIn, waitForReports } from "./steps.js";
 
-const README = "docs/guides/ui.png";
+const GUIDE_PICTURE = "docs/guides/ui.png";
 const UNKNOWN_PARTITION = `${first.address}/ui/_nosuch/dc1/services`;
 
 await seedClusters();
@@ -53,7 +53,7 @@ if (folder) {
   await page.goto(first.page("peers/cluster-02"));
   await page.getByText("The clusters are connected").waitFor();
   await waitForReports(page);
-  await page.screenshot({ path: README });
-  console.log(`Written: ${README}`);
+  await page.screenshot({ path: GUIDE_PICTURE });
+  console.log(`Written: ${GUIDE_PICTURE}`);
 }
 await close();
