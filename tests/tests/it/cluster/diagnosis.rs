@@ -66,6 +66,8 @@ fn cluster_that_never_formed_is_diagnosed_although_it_knows_no_token() {
     dc.wait("the doctor names the cause", || {
         let output = dc.agent("dc1-s1").cli(&["doctor"])?;
         let is_named = String::from_utf8_lossy(&output.stdout).contains("bootstrap_expect");
-        (is_named && output.status.code() == Some(1)).then_some(()).ok_or(format!("{output:?}"))
+        (is_named && output.status.code() == Some(1))
+            .then_some(())
+            .ok_or_else(|| format!("{output:?}"))
     });
 }

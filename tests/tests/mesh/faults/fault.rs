@@ -1,7 +1,5 @@
 //! A fault of a call, and the procedure that every one of them goes through.
 
-use std::time::Instant;
-
 use product_tests::poll;
 use serde_json::Value;
 
@@ -202,7 +200,6 @@ pub(super) fn plant_each(system: &mut System, tables: &[fn() -> Vec<Fault>]) {
     let mut failures = Vec::new();
     for fault in tables.iter().flat_map(|table| table()) {
         let name = format!("{} ({:?})", fault.name, system.kind());
-        let start = Instant::now();
         (fault.plant)(system);
         failures.extend(fault.check(system).err().map(|error| format!("{name}: {error}")));
         system.restore();
@@ -210,7 +207,6 @@ pub(super) fn plant_each(system: &mut System, tables: &[fn() -> Vec<Fault>]) {
             failures.push(format!("after the reversal of {name}: {error}"));
             break;
         }
-        println!("{name}: {:.1?}", start.elapsed());
     }
     assert!(failures.is_empty(), "{}", failures.join("\n\n"));
     wait_for_no_findings(system).unwrap_or_else(|error| panic!("after all faults: {error}"));

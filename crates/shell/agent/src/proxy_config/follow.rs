@@ -185,7 +185,8 @@ impl Cursor {
             Err(error) => {
                 log_failure(&error, self.failures);
                 self.failures = self.failures.saturating_add(1);
-                if self.failing_since.get_or_insert_with(Instant::now).elapsed() >= FAILURE_GRACE {
+                let now = Instant::now();
+                if now.duration_since(*self.failing_since.get_or_insert(now)) >= FAILURE_GRACE {
                     feed.set_failing(true);
                 }
                 self.options.min_index = 0;

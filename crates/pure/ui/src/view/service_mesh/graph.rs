@@ -307,7 +307,7 @@ fn order_hubs<'a>(sides: &mut [Side<'a>; 2], focus: Option<&'a PartyLabel>) -> V
         let is_outbound = side.is_outbound;
         for edge in side.edges() {
             let entry = neighbors.entry(edge.near.key());
-            let (_, [inbound, outbound]) = entry.or_insert((edge.near, Default::default()));
+            let (_, [inbound, outbound]) = entry.or_insert_with(|| (edge.near, Default::default()));
             if is_outbound { outbound } else { inbound }.push(edge.y);
         }
     }
