@@ -19,6 +19,10 @@
 //! Blocking queries can wait for minutes in large numbers, so handler futures are kept small, and
 //! readers of the same result share its serialized body.
 
+// Proving that the future of a proxy's configuration stream is `Send` takes about the default of
+// 128 steps.
+#![recursion_limit = "256"]
+
 mod api;
 mod call;
 mod dispatch;
