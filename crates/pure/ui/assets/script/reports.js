@@ -1,7 +1,7 @@
 // @ts-check
 // Fills the panels of diagnostic reports, and repeats their checks while the page is visible.
 
-import { all, find, parseHtml } from "./elements.js";
+import { all, find, parseHtml, setText } from "./elements.js";
 import { replace } from "./merge.js";
 import { showError, updatesArePaused } from "./page.js";
 import { authFetch } from "./session.js";
@@ -19,6 +19,12 @@ const REPORT_TIMEOUT = 60_000;
  */
 const reportRuns = new WeakMap();
 
+/** Marks the leader in the node list, for as long as the report that names it is shown. */
+function markLeader() {
+  const leader = find("[data-result]:not([hidden]) [data-leader]")?.dataset.leader;
+  for (const mark of all("[data-server]")) setText(mark, mark.dataset.server === leader ? "(leader)" : "");
+}
+
 /** Runs a panel's checks, unless they are running already. @param {HTMLElement} panel */
 export async function runReport(panel) {
   const result = find("[data-result]", panel);
@@ -30,6 +36,7 @@ export async function runReport(panel) {
   // An old result must not pass for the current state.
   const withdraw = (/** @type {string} */ reason) => {
     result.hidden = true;
+    markLeader();
     showError(panel, `Unknown. ${reason}`);
   };
   const overdue = setTimeout(withdraw, REPORT_OVERDUE_AFTER, "The checks have not finished yet.");
@@ -40,6 +47,7 @@ export async function runReport(panel) {
     if (!panel.isConnected) return;
     showError(panel, "");
     replace(fresh);
+    markLeader();
     // On a narrow screen the form fills the window.
     if (isAwaited && scrollY === 0 && result.getBoundingClientRect().top > innerHeight - 100) panel.scrollIntoView();
   } catch (error) {
@@ -54,6 +62,8 @@ export async function runReport(panel) {
 
 /** Runs the reports that are new, outdated or due. */
 export function runDueReports() {
+  // An update of a row removes its mark.
+  markLeader();
   for (const panel of all("[data-report]")) {
     const last = reportRuns.get(panel);
     const interval = last?.version === panel.dataset.version ? Number(panel.dataset.interval) * 1000 : MIN_REPORT_INTERVAL;

@@ -45,6 +45,9 @@ pub struct KeyRow {
     /// Size of the value in bytes; `None` for a folder.
     pub size: Option<usize>,
     pub is_locked: bool,
+    /// `true` if the caller may write the key, or every key that the folder could contain.
+    #[serde(default)]
+    pub may_delete: bool,
 }
 
 /// The content of the editor pane next to the folder listing.
@@ -81,6 +84,13 @@ impl Keys {
         };
         let mut rows = rows(reader.query(&query));
         rows.retain(|row| page.list.matches("", row.key.get(folder.len()..)));
+        for row in &mut rows {
+            let write = match row.size {
+                Some(_) => Permission::named(Resource::Key, Access::Write, tenancy, &row.key),
+                None => Permission::prefixed(Resource::Key, Access::Write, tenancy, &row.key),
+            };
+            row.may_delete = reader.missing_permission(&write).is_none();
+        }
         let delete = Permission::prefixed(Resource::Key, Access::Write, tenancy, &folder);
         let missing_to_delete = reader.missing_permission(&delete).map(describe_missing);
         let is_confirming = matches!(page.dialog, Some(Dialog::Delete(_)))
@@ -118,6 +128,7 @@ fn rows(listed: Vec<KvListItem>) -> Vec<KeyRow> {
         key: name,
         size: entry.as_ref().map(|key| key.value.len()),
         is_locked: entry.is_some_and(|key| !key.session.is_empty()),
+        may_delete: false,
     };
     let (folders, keys): (Vec<_>, Vec<_>) =
         listed.into_iter().map(row).partition(|row| row.size.is_none());

@@ -19,6 +19,8 @@ pub(super) struct FilterBar {
     /// The list's URL without the search text.
     search: String,
     facets: Vec<StatusFilter>,
+    /// The property that the facets filter by.
+    facet_name: &'static str,
     clusters: Vec<ClusterFilter>,
     pub(super) by_name: String,
     pub(super) by_severity: String,
@@ -86,6 +88,7 @@ impl FilterBar {
             text: list.text.to_string(),
             search: href(&|list| list.text = "".into()),
             facets,
+            facet_name: "status",
             clusters: Vec::new(),
             by_name: href(&|list| list.sort = Sort::Name),
             by_severity: href(&|list| list.sort = Sort::Severity),
@@ -100,6 +103,10 @@ impl FilterBar {
         label: &'static str,
     ) -> Self {
         Self { facets: Vec::new(), ..Self::new(context, path, label, &[]) }
+    }
+
+    pub(super) fn with_facet_name(self, facet_name: &'static str) -> Self {
+        Self { facet_name, ..self }
     }
 
     /// Adds a selector that filters rows by cluster.

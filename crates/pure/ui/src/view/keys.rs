@@ -9,6 +9,7 @@ use super::{
     confirm::{ConfirmDialog, key_count},
     footer::ListFooter,
     key::{KeyEditor, NewKeyForm, delete_dialog, format_size, kv_commands},
+    menu::Menu,
     sessions::end_dialog,
 };
 use crate::{
@@ -49,6 +50,8 @@ struct Row<'a> {
     is_locked: bool,
     /// Formatted size of the value; empty for a folder.
     size: String,
+    /// Action menu; `None` if the user cannot delete the row.
+    menu: Option<Menu>,
 }
 
 impl<'a> View<'a> {
@@ -180,8 +183,14 @@ fn row<'a>(context: &RenderContext<'_>, folder: &str, open: &str, row: &'a KeyRo
         Some(_) => format!("kv/{escaped}/edit"),
     };
     let name = key.get(folder.len()..).unwrap_or_default();
+    let id = url::element_id(if row.size.is_some() { "k" } else { "f" }, &[key]);
+    let menu = (row.may_delete && url::is_normalized(key)).then(|| {
+        let href = context.href(&path) + &Dialog::Delete(row.key.clone()).query();
+        Menu::new(format!("{id}.name")).with_delete(href)
+    });
     Row {
-        id: url::element_id(if row.size.is_some() { "k" } else { "f" }, &[key]),
+        id,
+        menu,
         name: if name.is_empty() { "(this folder)" } else { name },
         href: if url::is_normalized(key) { context.href(&path) } else { String::new() },
         is_open: key == open,

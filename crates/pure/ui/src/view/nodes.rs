@@ -8,6 +8,7 @@ use super::{
     cluster::{ClusterLabel, health_with_note},
     footer::ListFooter,
     note::Note,
+    panel::ReportPanel,
     sources::ImportSources,
 };
 use crate::{
@@ -15,6 +16,7 @@ use crate::{
     context::{Badge, RenderContext},
     data::NodeRow,
     page::Sort,
+    report::ReportKind,
 };
 
 #[derive(Template)]
@@ -26,6 +28,8 @@ pub(super) struct View<'a> {
     rows: Vec<Row<'a>>,
     footer: ListFooter,
     sources: ImportSources,
+    /// The leader is not in the store, so it is polled if the list has a local server.
+    leader: Option<ReportPanel>,
     commands: Commands,
 }
 
@@ -49,6 +53,7 @@ impl<'a> View<'a> {
             let urgency = if list.sort == Sort::Name { 0 } else { row.mark.tone.sort_key() };
             (urgency, &row.node.name, &row.node.peer)
         });
+        let has_server = rows.iter().any(|row| row.node.is_server && row.node.peer.is_empty());
         Self {
             context,
             icons: ICONS,
@@ -57,6 +62,7 @@ impl<'a> View<'a> {
             footer: ListFooter::paginate(context, &mut rows),
             rows,
             sources: ImportSources::new(context),
+            leader: has_server.then(|| ReportPanel::new(context, ReportKind::Servers)),
             commands: Commands::new(format!("consul catalog nodes{}", context.partition_flag()))
                 .add_curl_get(context, &context.partition_api_path("/v1/catalog/nodes")),
         }

@@ -3,7 +3,10 @@
 use askama::{Template, filters::HtmlSafe};
 use sha2::{Digest, Sha256};
 
-use super::{findings::FindingList, servers::ServerTable};
+use super::{
+    findings::FindingList,
+    servers::{LeaderLine, ServerTable},
+};
 use crate::{
     context::{Age, RenderContext},
     page::PageKind,
@@ -31,6 +34,7 @@ impl ReportPanel {
     pub(super) fn new(context: &RenderContext<'_>, kind: ReportKind) -> Self {
         // Reading the leader's view of the servers is cheap. The other checks contact agents.
         let (title, interval) = match kind {
+            ReportKind::Servers if is_node_list(context) => ("Leader", 3),
             ReportKind::Servers => ("Servers", 3),
             ReportKind::Doctor => ("Cluster diagnosis", 30),
             ReportKind::Peerings => ("Peering diagnosis", 30),
@@ -60,8 +64,15 @@ impl ReportPanel {
     }
 }
 
+const fn is_node_list(context: &RenderContext<'_>) -> bool {
+    matches!(context.data.page.topic, PageKind::Nodes)
+}
+
 fn render(context: &RenderContext<'_>, report: &Report) -> String {
     match &report.content {
+        ReportContent::Servers { servers, .. } if is_node_list(context) => {
+            LeaderLine::new(servers).to_string()
+        }
         ReportContent::Servers { servers, failure_tolerance } => {
             ServerTable::new(context, servers, *failure_tolerance).to_string()
         }

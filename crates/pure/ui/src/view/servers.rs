@@ -19,6 +19,19 @@ pub(super) struct ServerTable<'a> {
     rows: Vec<Row<'a>>,
 }
 
+/// The name of the leader. `assets/script/reports.js` marks its row in the node list.
+#[derive(Clone, Debug, Template)]
+#[template(path = "leader.html")]
+pub(super) struct LeaderLine<'a> {
+    name: Option<&'a str>,
+}
+
+impl<'a> LeaderLine<'a> {
+    pub(super) fn new(servers: &'a [ServerRow]) -> Self {
+        Self { name: servers.iter().find(|server| server.is_leader).map(|server| &*server.name) }
+    }
+}
+
 #[derive(Clone, Debug)]
 struct Row<'a> {
     id: String,

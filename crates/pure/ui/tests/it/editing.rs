@@ -198,7 +198,7 @@ fn no_command_deletes_another_folder() {
 fn search_finds_readable_keys_in_subfolders() {
     let sample = SampleCluster::new();
     let path = "fra1/kv/?filter=ITEMS";
-    assert_eq!(rows(&sample.html(path)), ["shop/checkout/limits/items 3 B"]);
+    assert_eq!(rows(&sample.html(path)), ["shop/checkout/limits/items 3 B Delete"]);
     let rules = r#"key_prefix "" { policy = "read" } key_prefix "shop/" { policy = "deny" }"#;
     assert_eq!(rows(&sample.data_with_rules(path, rules).html(&shell())), Vec::<String>::new());
 }

@@ -6,6 +6,7 @@ mod decisions;
 mod editing;
 mod escaping;
 mod health;
+mod lists;
 mod mesh_pages;
 mod navigation;
 mod rendered;

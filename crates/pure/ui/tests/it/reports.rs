@@ -13,6 +13,7 @@ use ui::{
 use super::{
     escaping::{XSS_PAYLOAD, find_injections},
     sample::{SampleCluster, shell},
+    sample_mesh::register,
     text::rows,
 };
 
@@ -45,6 +46,29 @@ fn diagnosis(name: &str, verdict: &str, text: &str) -> Diagnosis {
         "Findings": [], "Addresses": [], "Imported": [], "Exported": [],
     }))
     .unwrap()
+}
+
+#[test]
+fn node_list_takes_the_leader_only_from_a_report() {
+    let mut sample = SampleCluster::new();
+    assert!(!sample.html("fra1/nodes").contains("report=servers"));
+    register(&mut sample, json!({"ID": "consul", "Service": "consul"}), "passing");
+    let data = sample.data("fra1/nodes");
+    assert_eq!(
+        ReportKind::requested(&data.page.topic, "report=servers"),
+        Some(ReportKind::Servers)
+    );
+    let html = data.html(&shell());
+    assert!(html.contains(r#"data-report="/ui/fra1/nodes?report=servers""#), "{html}");
+    assert!(html.contains(r#"<b data-server="n1"></b>"#) && !html.contains("data-leader"));
+    let panel = |servers| {
+        let content = ReportContent::Servers { servers, failure_tolerance: 0 };
+        let report = Report { kind: ReportKind::Servers, checked_at: data.now, content };
+        data.report_html(&shell(), &report)
+    };
+    let follower = || server("n0", Some("failed"));
+    assert!(panel(vec![follower(), server("n1", None)]).contains(r#"data-leader="n1""#));
+    assert!(!panel(vec![follower()]).contains("data-leader"));
 }
 
 #[test]

@@ -6,11 +6,11 @@ use model::acl::{AuthMethod, Policy, Role};
 use super::{dialogs, grants::labels, list_url, object_url};
 use crate::{
     command::Commands,
-    context::RenderContext,
+    context::{RenderContext, Tone},
     data::{AclData, TokenRow, UiAction},
-    page::{AclKind, Dialog, ListOptions},
+    page::{AclKind, Dialog, Sort},
     url::element_id,
-    view::{ICONS, button::Button, footer::ListFooter, joined, menu::Menu},
+    view::{ICONS, bar::FilterBar, button::Button, footer::ListFooter, joined, menu::Menu},
 };
 
 #[derive(Template)]
@@ -21,7 +21,10 @@ pub(super) struct View<'a> {
     title: &'static str,
     tabs: Vec<Tab>,
     add: Option<Button>,
-    search: String,
+    bar: FilterBar,
+    /// URL of the list without search and filter.
+    all_url: String,
+    is_sortable: bool,
     columns: &'static [&'static str],
     rows: Vec<Row>,
     footer: ListFooter,
@@ -47,6 +50,8 @@ struct Row {
     grants: Option<Vec<String>>,
     /// `true` for the token that the user is logged in with.
     is_own: bool,
+    /// The scope of a token; empty for other objects.
+    scope: &'static str,
 }
 
 impl<'a> View<'a> {
@@ -74,11 +79,7 @@ impl<'a> View<'a> {
             }
             AclData::Tokens(all) => {
                 let columns = &["Accessor ID", "Scope", "Expires", "Roles and policies"];
-                (
-                    AclKind::Tokens,
-                    columns,
-                    all.iter().map(|item| token_row(context, item)).collect(),
-                )
+                (AclKind::Tokens, columns, token_rows(context, all))
             }
             _ => (AclKind::Tokens, &[], Vec::new()),
         };
@@ -87,6 +88,13 @@ impl<'a> View<'a> {
             let texts = row.cells.iter().chain(row.grants.iter().flatten()).chain([&row.name]);
             list.matches("", texts.map(|text| &**text))
         });
+        let bar = if kind == AclKind::Tokens {
+            let scopes: Vec<_> = rows.iter().map(|row| (row.scope, Tone::Ok)).collect();
+            rows.retain(|row| list.matches_status(row.scope));
+            FilterBar::new(context, &path, search_label(kind), &scopes).with_facet_name("scope")
+        } else {
+            FilterBar::search_only(context, &path, search_label(kind))
+        };
         let add = Button::link(
             create_label(kind),
             list_url(context, kind) + "/create",
@@ -110,7 +118,9 @@ impl<'a> View<'a> {
                 })
                 .into(),
             add: (kind != AclKind::AuthMethods).then(|| add.main(true)),
-            search: context.list_url(&path, &ListOptions { text: "".into(), ..list.clone() }),
+            bar,
+            all_url: list_url(context, kind),
+            is_sortable: kind == AclKind::Tokens,
             columns,
             footer: ListFooter::paginate(context, &mut rows),
             rows,
@@ -127,6 +137,15 @@ const fn kind_label(kind: AclKind) -> &'static str {
         AclKind::Policies => "Policies",
         AclKind::Roles => "Roles",
         AclKind::AuthMethods => "Auth methods",
+    }
+}
+
+const fn search_label(kind: AclKind) -> &'static str {
+    match kind {
+        AclKind::Tokens => "Search tokens",
+        AclKind::Policies => "Search policies",
+        AclKind::Roles => "Search roles",
+        AclKind::AuthMethods => "Search auth methods",
     }
 }
 
@@ -163,6 +182,7 @@ fn row(
             cells,
             grants: None,
             is_own: false,
+            scope: "",
         },
         menu,
     )
@@ -170,6 +190,16 @@ fn row(
 
 fn delete_url(context: &RenderContext<'_>, kind: AclKind, id: &str) -> String {
     list_url(context, kind) + &Dialog::Delete(id.into()).query()
+}
+
+/// Builds the rows in the selected order. By default, the token that expires first is at the top.
+fn token_rows(context: &RenderContext<'_>, tokens: &[TokenRow]) -> Vec<Row> {
+    let mut tokens: Vec<&TokenRow> = tokens.iter().collect();
+    tokens.sort_by_cached_key(|token| token.name().to_lowercase());
+    if context.data.page.list.sort == Sort::Severity {
+        tokens.sort_by_key(|token| (token.expires_at.is_none(), token.expires_at));
+    }
+    tokens.into_iter().map(|token| token_row(context, token)).collect()
 }
 
 fn token_row(context: &RenderContext<'_>, token: &TokenRow) -> Row {
@@ -180,6 +210,7 @@ fn token_row(context: &RenderContext<'_>, token: &TokenRow) -> Row {
     let scope = if token.local { "Local" } else { "Global" };
     let cells = vec![id.to_owned(), scope.to_owned(), expires];
     let (row, menu) = row(context, AclKind::Tokens, id, token.name(), cells);
+    let menu = menu.with_edit_link("Show or copy secret", row.href.clone());
     let clone_url = list_url(context, AclKind::Tokens) + &Dialog::Clone(id.into()).query();
     // Tokens created by a login cannot be cloned.
     let menu =
@@ -190,7 +221,13 @@ fn token_row(context: &RenderContext<'_>, token: &TokenRow) -> Row {
         true => menu,
         false => menu.with_delete(delete_url(context, AclKind::Tokens, id)),
     };
-    Row { menu: Some(menu), grants: Some(labels(&token.grants, &token.roles)), is_own, ..row }
+    Row {
+        menu: Some(menu),
+        grants: Some(labels(&token.grants, &token.roles)),
+        is_own,
+        scope,
+        ..row
+    }
 }
 
 /// Returns `true` if the user is logged in with `token`.
