@@ -141,7 +141,7 @@ impl RateLimiter {
 
     /// Returns the whole seconds since a request was last rejected.
     pub(crate) fn seconds_since_rejection(&self) -> Option<u64> {
-        self.state().rejected_at.map(|at| at.elapsed().as_secs())
+        self.state().rejected_at.map(|at| Instant::now().duration_since(at).as_secs())
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
