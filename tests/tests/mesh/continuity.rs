@@ -176,6 +176,57 @@ fn no_call_fails_across_rotations_an_election_and_restarts() {
     }
 }
 
+#[test]
+fn envoy_ends_open_connections_after_a_denial_but_not_after_a_grant_or_a_restart() {
+    let scratch = Scratch::new("drain").unwrap();
+    let spec = ClusterSpec::new("dc").with_acls().with_client_agent();
+    let mut cluster = spec.with_hcl(SLOW_SUSPICION).start(&scratch);
+    let backend = TcpBackend::start("db");
+    let db = cluster.register(ServiceSpec::new("db", backend.port));
+    let flags = ["--", "--drain-time-s", "1", "--disable-hot-restart"];
+    let mut envoy = cluster.start_sidecar_with(&db, Proxy::Envoy, &flags);
+    let web = cluster.register(ServiceSpec::client("web").upstream("db"));
+    let _caller = cluster.start_sidecar(&web, Proxy::Envoy);
+    let port = web.upstream("db");
+    let connect = |cluster: &MeshCluster| {
+        cluster.allow("db", &["web"]);
+        mesh::wait("a connection works", || {
+            let mut connection = TcpConnection::open(port)?;
+            connection.call().map(|_| connection)
+        })
+    };
+    let wait_until_closed = |mut connection: TcpConnection| {
+        mesh::wait_eq("the connection is closed", true, || Ok(connection.call().is_err()));
+    };
+
+    let open = connect(&cluster);
+    cluster.allow("db", &["other"]);
+    wait_until_closed(open);
+
+    let mut open = connect(&cluster);
+    let updates = listener_updates(&[&envoy]);
+    restart_agent(&mut cluster, "KILL", [&envoy].into_iter());
+    cluster.allow("db", &["web", "unrelated"]);
+    envoy.wait("it has the new intention", |envoy| {
+        envoy.admin("/config_dump")?.contains("unrelated").then_some(()).ok_or_else(String::new)
+    });
+    cluster.wait_for(&status_path(&envoy.id), |status| status["State"] == "current");
+    assert_eq!((listener_updates(&[&envoy]), open.call()), (updates, Ok("db".to_owned())));
+
+    // The agent's next stream never sees the intention that allowed this connection.
+    let agent = std::mem::replace(&mut cluster.node, "dc-s1".to_owned());
+    cluster.datacenter.kill(&agent);
+    cluster.allow("db", &["other"]);
+    cluster.datacenter.launch(&agent);
+    cluster.node = agent;
+    wait_until_closed(open);
+
+    let open = connect(&cluster);
+    cluster.delete_token(envoy.token.as_ref().unwrap());
+    wait_until_closed(open);
+    envoy.assert_no_rejections();
+}
+
 /// Registers a sidecar's address again without checks, so that callers keep dialing it when it is
 /// unhealthy. A denial then comes from the sidecar itself.
 fn pin_instance(cluster: &MeshCluster, service: &Service) {

@@ -11,6 +11,8 @@
 //! | Routes | Route (RDS) |
 //! | Endpoints with IP addresses | Endpoints (EDS) |
 //!
+//! The exception is a change that takes access from a caller: see `revocations`.
+//!
 //! Envoy keeps the previous version of a resource that it rejects. So user input that Envoy would
 //! reject is never passed on: it is replaced by a configuration that fails closed, with a warning.
 
@@ -26,6 +28,7 @@ mod listener;
 mod matcher;
 mod output;
 mod rbac;
+mod revocations;
 mod route;
 mod secrets;
 mod tls;
@@ -39,9 +42,13 @@ use model::Str;
 pub(crate) use access_log::DEFAULT_ACCESS_LOG_FORMAT;
 use inputs::Inputs;
 use output::Output;
+use revocations::Revocations;
 use secrets::Secrets;
 
-use crate::resource::{Changes, ResourceType, Resources};
+use crate::{
+    proto::DeltaDiscoveryRequest,
+    resource::{Changes, ResourceType, Resources, Version},
+};
 
 /// The current resources of one proxy.
 ///
@@ -54,10 +61,29 @@ pub struct Renderer {
     /// Names of the clusters that use each query.
     clusters_by_query: BTreeMap<EndpointsQuery, Vec<Str>>,
     resources: Resources,
+    revocations: Revocations,
     warnings: Vec<String>,
 }
 
 impl Renderer {
+    /// `stream_id` must differ from that of the proxy's earlier streams.
+    pub fn new(stream_id: u64) -> Self {
+        Self { revocations: Revocations::new(stream_id), ..Self::default() }
+    }
+
+    /// Drains the filter chains whose intentions changed while Envoy was disconnected. Its request
+    /// has only their hashes, so each change counts as a revocation.
+    pub fn resume(&mut self, request: &DeltaDiscoveryRequest) -> Changes {
+        let (kind, mut has_revoked) = (ResourceType::Extension, false);
+        if request.type_url == kind.type_url() {
+            for (name, version) in &request.initial_resource_versions {
+                let current = self.resources.get(kind, name).map(|resource| resource.version);
+                has_revoked |= current != Version::parse(version) && self.revocations.revoke(name);
+            }
+        }
+        if has_revoked { self.render_all() } else { Changes::new() }
+    }
+
     /// Renders an update. One without a plan costs only the resources that use its parts, unless a
     /// leaf certificate appears or disappears.
     pub fn apply(&mut self, update: &Update) -> Changes {
@@ -123,7 +149,9 @@ impl Renderer {
         for (name, cluster) in &plan.clusters {
             cluster::render(name, cluster, &plan, &self.inputs, &self.secrets, &mut output);
         }
-        listener::render_all(&plan, &self.secrets, self.inputs.denies_all, &mut output);
+        let (denies_all, revocations) = (self.inputs.denies_all, &mut self.revocations);
+        listener::render_all(&plan, &self.secrets, denies_all, revocations, &mut output);
+        revocations.retain(&output.resources);
 
         let mut changes = Changes::new();
         for kind in ResourceType::ALL {

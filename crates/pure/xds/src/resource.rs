@@ -86,6 +86,9 @@ impl fmt::Display for Version {
 pub struct Resource {
     pub name: Str,
     pub version: Version,
+    /// The version that Envoy is told, and reports when it reconnects. It ignores a listener's
+    /// revocations, which the next stream does not know and must not undo.
+    pub advertised_version: Version,
     pub encoded: Bytes,
     /// The endpoints of a cluster, or the routes of a listener. Envoy waits for them again after
     /// each change of this resource, without requesting them.
@@ -98,7 +101,8 @@ pub struct Resource {
 impl Resource {
     pub fn new(name: Str, message: &impl Message, children: Vec<Str>) -> Self {
         let encoded = Bytes::from(message.encode_to_vec());
-        Self { name, version: Version::of(&encoded), encoded, children, is_aggregate: false }
+        let version = Version::of(&encoded);
+        Self { name, version, advertised_version: version, encoded, children, is_aggregate: false }
     }
 
     /// Returns the resource as an element of a response, which shares the encoded bytes.
@@ -106,7 +110,7 @@ impl Resource {
         let any = proto::Any { type_url: kind.type_url().into(), value: self.encoded.clone() };
         proto::Resource {
             name: self.name.to_string(),
-            version: self.version.to_string(),
+            version: self.advertised_version.to_string(),
             resource: Some(any),
         }
     }

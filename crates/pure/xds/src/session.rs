@@ -215,6 +215,11 @@ impl Session {
         if is_synced { Progress::Synced } else { Progress::Pending }
     }
 
+    /// Returns `true` once Envoy has sent a request for this type.
+    pub fn is_subscribed(&self, kind: ResourceType) -> bool {
+        self.get(kind).is_some()
+    }
+
     /// Returns `true` if Envoy has answered every addition and change of this type.
     pub fn is_settled(&self, kind: ResourceType) -> bool {
         self.get(kind).is_none_or(Subscription::is_settled)

@@ -21,13 +21,16 @@ use super::{
     client_cert, cluster, http,
     output::Output,
     rbac::{self, Layer},
+    revocations::Revocations,
     route,
     secrets::{self, Secrets},
     tls,
 };
 use crate::{
-    proto::{self, Address, Any, Empty, Filter, TrafficDirection, TransportSocket},
-    resource::{Resource, ResourceType},
+    proto::{
+        self, Address, Any, Empty, Filter, Message, Metadata, TrafficDirection, TransportSocket,
+    },
+    resource::{Resource, ResourceType, Version},
 };
 
 /// Maximum length of the path of a Unix socket on Linux, in bytes.
@@ -37,6 +40,7 @@ struct ListenerRenderer<'a> {
     plan: &'a Plan,
     secrets: &'a Secrets,
     denies_all: bool,
+    revocations: &'a mut Revocations,
     logs: AccessLogs,
     /// Validators by the peers that they accept. A gateway's exports have few different sets.
     validators: BTreeMap<&'a BTreeSet<Str>, Option<Any>>,
@@ -44,10 +48,17 @@ struct ListenerRenderer<'a> {
 }
 
 /// Renders the listeners, with the routes, intentions and secrets that only they refer to.
-pub(super) fn render_all(plan: &Plan, secrets: &Secrets, denies_all: bool, output: &mut Output) {
+pub(super) fn render_all(
+    plan: &Plan,
+    secrets: &Secrets,
+    denies_all: bool,
+    revocations: &mut Revocations,
+    output: &mut Output,
+) {
     let logs = AccessLogs::new(&plan.access_logs, output);
     let validators = BTreeMap::new();
-    let mut renderer = ListenerRenderer { plan, secrets, denies_all, logs, validators, output };
+    let mut renderer =
+        ListenerRenderer { plan, secrets, denies_all, revocations, logs, validators, output };
     for listener in &plan.listeners {
         renderer.listener(listener);
     }
@@ -108,7 +119,9 @@ impl<'a> ListenerRenderer<'a> {
             connection_balance_config: listener.balances_connections.then_some(exact_balance),
             access_log: self.logs.of_listener(),
         };
-        let resource = Resource::new(listener.name.clone(), &message, routes.into_iter().collect());
+        let mut resource =
+            Resource::new(listener.name.clone(), &message, routes.into_iter().collect());
+        resource.advertised_version = version_without_metadata(message).unwrap_or(resource.version);
         self.output.resources.insert(ResourceType::Listener, resource);
     }
 
@@ -126,11 +139,12 @@ impl<'a> ListenerRenderer<'a> {
                 if http.client_cert_header == ClientCertHeader::SanitizeSet)));
         }
         filters.extend(chain.max_connections.filter(|max| *max > 0).map(connection_limit));
-        let transport_socket = match &chain.forwarding {
+        let (transport_socket, metadata) = match &chain.forwarding {
             Forwarding::Closed { reason } => return Err(reason.clone()),
             Forwarding::Tcp { cluster, idle_timeout } => {
                 let socket = self.transport_socket(chain, Protocol::Tcp)?;
-                filters.extend(self.authorization(chain, Layer::Network));
+                let (rbac, metadata) = self.authorization(chain, Layer::Network);
+                filters.extend(rbac);
                 let config = proto::TcpProxy {
                     stat_prefix,
                     cluster: Some(cluster.to_string()),
@@ -140,20 +154,21 @@ impl<'a> ListenerRenderer<'a> {
                 let config =
                     Any::pack("envoy.extensions.filters.network.tcp_proxy.v3.TcpProxy", &config);
                 filters.push(Filter::inline("envoy.filters.network.tcp_proxy", config));
-                socket
+                (socket, metadata)
             }
             Forwarding::Http(settings) => {
                 let socket = self.transport_socket(chain, settings.protocol)?;
-                let rbac = self.authorization(chain, Layer::Http);
+                let (rbac, metadata) = self.authorization(chain, Layer::Http);
                 route::render(settings, self.output);
                 filters.push(http::filter(settings, stat_prefix, rbac, &self.logs, self.output));
-                socket
+                (socket, metadata)
             }
         };
         let timeout = transport_socket.as_ref().map(|_| handshake_timeout);
         Ok(proto::FilterChain {
             filter_chain_match: None,
             filters,
+            metadata,
             transport_socket_connect_timeout: timeout.map(proto::duration),
             transport_socket,
         })
@@ -196,17 +211,30 @@ impl<'a> ListenerRenderer<'a> {
         }))
     }
 
-    fn authorization(&mut self, chain: &FilterChain, layer: Layer) -> Vec<Filter> {
-        let Some(authorization) = &chain.authorization else { return Vec::new() };
-        let rules = match &chain.tls {
+    /// Returns the filters that enforce the chain's intentions, and the chain's metadata.
+    fn authorization(
+        &mut self,
+        chain: &FilterChain,
+        layer: Layer,
+    ) -> (Vec<Filter>, Option<Metadata>) {
+        let Some(authorization) = &chain.authorization else { return (Vec::new(), None) };
+        let (rules, grants) = match &chain.tls {
             Some(DownstreamTls::Mutual { peers, .. }) if !self.denies_all => {
                 rbac::rules(authorization, &self.plan.trust_for(peers), layer, self.output)
             }
-            _ => proto::Rbac::default(),
+            _ => Default::default(),
         };
         let destination = secrets::service_path(&authorization.destination);
-        rbac::filters(&destination, rules, layer, self.output)
+        let (name, filters) = rbac::filters(&destination, rules, layer, self.output);
+        (filters, self.revocations.record(&name, grants))
     }
+}
+
+/// Returns `None` if no filter chain has metadata.
+fn version_without_metadata(mut listener: proto::Listener) -> Option<Version> {
+    let chains = listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain);
+    let removed = chains.filter_map(|chain| chain.metadata.take()).count();
+    (removed > 0).then(|| Version::of(&listener.encode_to_vec()))
 }
 
 fn connection_limit(max_connections: u32) -> Filter {

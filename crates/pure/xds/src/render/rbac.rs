@@ -7,21 +7,26 @@
 
 mod caller;
 mod enforcement;
+mod grants;
 mod permission;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mesh::{DefaultPolicy, Rule, Trust, plan::Authorization};
-use model::config_entry::IntentionPermission;
+use model::{Str, config_entry::IntentionPermission};
 
-use self::caller::{Callers, Pattern};
+pub(super) use self::grants::Grants;
+use self::{
+    caller::{Callers, Pattern},
+    grants::Grant,
+};
 use super::output::Output;
 use crate::{
     proto::{
-        Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, NetworkRbac, Permission,
-        Policy, Principal, Rbac, TypedExtensionConfig,
+        Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, Message, NetworkRbac,
+        Permission, Policy, Principal, Rbac, TypedExtensionConfig,
     },
-    resource::ResourceType,
+    resource::{ResourceType, Version},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,13 +71,14 @@ impl Layer {
     }
 }
 
-/// Adds the rules as an extension, and returns the filters that enforce its current version.
+/// Adds the rules as an extension. Returns its name, and the filters that enforce its current
+/// version.
 pub(super) fn filters(
     destination: &str,
     rules: Rbac,
     layer: Layer,
     output: &mut Output,
-) -> Vec<Filter> {
+) -> (Str, Vec<Filter>) {
     let (base, config) = (format!("{}{destination}", layer.prefix()), layer.pack(rules));
     let name = output.add_shared(ResourceType::Extension, &base, |name| TypedExtensionConfig {
         name: name.into(),
@@ -86,7 +92,8 @@ pub(super) fn filters(
     };
     let discovered =
         Filter { name: name.to_string(), typed_config: None, config_discovery: Some(source) };
-    [discovered].into_iter().chain((layer == Layer::Http).then(enforcement::filter)).collect()
+    let enforcing = (layer == Layer::Http).then(enforcement::filter);
+    (name, [discovered].into_iter().chain(enforcing).collect())
 }
 
 /// Adds an extension that denies everything, if [`filters`] could have given `name`.
@@ -105,7 +112,7 @@ pub(super) fn rules(
     trust: &Trust,
     layer: Layer,
     output: &mut Output,
-) -> Rbac {
+) -> (Rbac, Grants) {
     let gateway_partition = &*authorization.destination.tenancy.partition;
     let callers = Callers::new(trust, (layer == Layer::Http).then_some(gateway_partition));
     let default_allows = |pattern: &Pattern| match authorization.default {
@@ -122,7 +129,7 @@ pub(super) fn rules(
 
     let mut policies = BTreeMap::new();
     let (mut allowed, mut allowed_with_exceptions) = (Vec::new(), Vec::new());
-    let mut seen = BTreeSet::new();
+    let (mut seen, mut grants) = (BTreeSet::new(), Grants::default());
     // The earlier patterns whose callers are not allowed outright.
     let mut restricted: Vec<&Pattern> = Vec::new();
     for (pattern, verdict) in &intentions {
@@ -135,15 +142,22 @@ pub(super) fn rules(
             true => Vec::new(),
             false => restricted.iter().copied().filter(|other| other.overlaps(pattern)).collect(),
         };
+        let mut grant = Grant::Nothing;
         match verdict {
-            Verdict::Allow => match &exceptions()[..] {
-                [] => allowed.push(pattern),
-                others => allowed_with_exceptions.push(callers.principal_except(pattern, others)),
-            },
+            Verdict::Allow => {
+                grant = Grant::Everything;
+                match &exceptions()[..] {
+                    [] => allowed.push(pattern),
+                    others => {
+                        allowed_with_exceptions.push(callers.principal_except(pattern, others))
+                    }
+                }
+            }
             Verdict::Deny => restricted.push(pattern),
             Verdict::ByRequest(permissions) => {
                 if let Some(permission) = permission::allowed(permissions, default_allows(pattern))
                 {
+                    grant = Grant::Requests(Version::of(&permission.encode_to_vec()));
                     let principals = vec![callers.principal_except(pattern, &exceptions())];
                     let name = format!("consul-intentions-layer7-{}", policies.len());
                     policies.insert(name, policy(permission, principals));
@@ -151,13 +165,14 @@ pub(super) fn rules(
                 restricted.push(pattern);
             }
         }
+        grants.insert(pattern.clone(), grant);
     }
     let mut principals = callers.principals(&allowed);
     principals.append(&mut allowed_with_exceptions);
     if !principals.is_empty() {
         policies.insert("consul-intentions-layer4".into(), policy(permission::any(), principals));
     }
-    Rbac { policies }
+    (Rbac { policies }, grants)
 }
 
 fn policy(permission: Permission, principals: Vec<Principal>) -> Policy {

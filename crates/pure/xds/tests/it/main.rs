@@ -5,4 +5,5 @@ mod fixture;
 mod invalid_input;
 mod names;
 mod rbac;
+mod revocations;
 mod updates;

@@ -135,7 +135,7 @@ fn closed_chain_keeps_its_condition_and_drops_its_intentions() {
 fn denial_of_all_callers_lasts_until_the_next_plan() {
     let plan = plan();
     let mut renderer = render(&plan);
-    assert_eq!(describe(&renderer.deny_all()), [INTENTIONS]);
+    assert_eq!(describe(&renderer.deny_all()), [&format!("Listener {LISTENER}"), INTENTIONS]);
     renderer.apply(&Update { leaves: vec![(identity(), None), leaf("new")], ..Update::default() });
     assert!(rbac(&renderer).policies.is_empty());
     assert_eq!(describe(&renderer.apply(&with_plan(&plan))), [INTENTIONS]);

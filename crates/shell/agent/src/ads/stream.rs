@@ -72,7 +72,7 @@ impl AdsStream {
             responses,
             metrics,
             opened_at,
-            renderer: Renderer::default(),
+            renderer: Renderer::new(rand::random()),
             session: Session::new(ack_timeout),
             plan_warnings: Vec::new(),
             has_synced: false,
@@ -174,7 +174,9 @@ impl AdsStream {
                 }
                 let now = Instant::now();
                 let is_blocked = self.flush(now);
-                if has_filters && self.session.is_settled(ResourceType::Extension) {
+                // The listeners change too, so that the open connections are drained.
+                let kinds = [ResourceType::Extension, ResourceType::Listener];
+                if has_filters && kinds.into_iter().all(|kind| self.session.is_settled(kind)) {
                     return Some(());
                 }
                 let deadline = self.deadline(now);
@@ -211,6 +213,10 @@ impl AdsStream {
     /// Takes the request by value, because the first one of each type can be large.
     fn receive(&mut self, request: DeltaDiscoveryRequest) -> Result<(), Status> {
         let now = Instant::now() - self.opened_at;
+        if !self.session.is_subscribed(ResourceType::Extension) {
+            let changes = self.renderer.resume(&request);
+            self.session.invalidate(&changes, self.renderer.resources());
+        }
         match self.session.receive(&request, self.renderer.resources(), now) {
             Ok(None) => {}
             Ok(Some(Receipt::Accepted(_))) => self.watch.record_acknowledgement(),

@@ -72,6 +72,11 @@ impl Pattern {
         )
     }
 
+    /// Returns the pattern of all services in every partition of this one's cluster.
+    pub(super) fn in_any_partition(&self) -> Self {
+        Self { peer_domain: self.peer_domain.clone(), partition: None, namespace: None, name: None }
+    }
+
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let overlap = |a: &Option<Str>, b: &Option<Str>| a.is_none() || b.is_none() || a == b;
         self.peer_domain == other.peer_domain

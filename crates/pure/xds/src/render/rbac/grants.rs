@@ -1,0 +1,40 @@
+//! The access that one filter chain's intentions give, in a form that two versions can be compared.
+
+use std::collections::BTreeMap;
+
+use super::caller::Pattern;
+use crate::resource::Version;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Grant {
+    Nothing,
+    /// The requests that match the RBAC permission with this hash.
+    Requests(Version),
+    Everything,
+}
+
+/// The grant of each pattern that no earlier intention covers, so the narrowest pattern decides.
+#[derive(Debug, Default)]
+pub(in crate::render) struct Grants(BTreeMap<Pattern, Grant>);
+
+impl Grants {
+    pub(super) fn insert(&mut self, pattern: Pattern, grant: Grant) {
+        self.0.insert(pattern, grant);
+    }
+
+    /// Returns `true` if no caller has lost access since `earlier`. Any change to a caller's HTTP
+    /// permissions counts as a loss.
+    pub(in crate::render) fn includes(&self, earlier: &Self) -> bool {
+        // Patterns are nested or disjoint, so each caller is treated like one of them.
+        self.0.keys().chain(earlier.0.keys()).all(|pattern| {
+            let (before, now) = (earlier.get(pattern), self.get(pattern));
+            before == Grant::Nothing || now == Grant::Everything || before == now
+        })
+    }
+
+    /// Returns the grant of the callers in `pattern` that no narrower pattern names.
+    fn get(&self, pattern: &Pattern) -> Grant {
+        let mut wider = pattern.covering().chain([pattern.in_any_partition()]);
+        wider.find_map(|it| self.0.get(&it).copied()).unwrap_or(Grant::Nothing)
+    }
+}
