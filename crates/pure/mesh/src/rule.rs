@@ -62,6 +62,25 @@ impl Rule {
     pub fn allows(&self) -> bool {
         self.source.action == Some(Action::Allow)
     }
+
+    /// Returns the index of the first L7 permission that matches every request. The first match
+    /// applies, so neither later permissions nor the default policy are consulted.
+    pub fn catch_all_permission(&self) -> Option<usize> {
+        let mut conditions = self.source.permissions.iter().map(|it| it.http.as_ref());
+        conditions.position(|http| {
+            http.is_some_and(|it| {
+                &*it.path_prefix == "/" && it.methods.is_empty() && it.header.is_empty()
+            })
+        })
+    }
+
+    /// Returns `false` if the L7 permissions deny every request.
+    pub fn may_allow_request(&self, allows_by_default: bool) -> bool {
+        let last = self.catch_all_permission();
+        let mut consulted =
+            self.source.permissions.iter().take(last.map_or(usize::MAX, |at| at + 1));
+        consulted.any(|it| it.action == Some(Action::Allow)) || allows_by_default && last.is_none()
+    }
 }
 
 impl fmt::Display for Rule {

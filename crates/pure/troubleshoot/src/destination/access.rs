@@ -50,14 +50,10 @@ fn evaluate(
         };
     };
     let permissions = &rule.source.permissions;
-    // The first match applies, so nothing after a permission for every request is consulted.
-    let last = permissions.iter().position(matches_every_request);
-    let mut consulted = permissions.iter().take(last.map_or(usize::MAX, |index| index + 1));
-    let allows_some = consulted.any(|it| it.action == Some(Action::Allow));
     let verdict = match permissions.is_empty() {
         true if rule.allows() => Verdict::Allowed,
         true => Verdict::Denied,
-        false if allows_some || allows_by_default && last.is_none() => Verdict::PerRequest,
+        false if rule.may_allow_request(allows_by_default) => Verdict::PerRequest,
         false => Verdict::NoRequestAllowed,
     };
     let mut evidence = vec![format!("Intention: {rule}")];
@@ -65,7 +61,7 @@ fn evaluate(
     if permissions.len() > MAX_LINES {
         evidence.push(format!("and {} more permissions", permissions.len() - MAX_LINES));
     }
-    if let Some(index) = last {
+    if let Some(index) = rule.catch_all_permission() {
         evidence.push(format!("Permissions[{index}] matches every request that reaches it."));
     } else if !permissions.is_empty() {
         let effect = if allows_by_default { "allowed" } else { "denied" };
@@ -75,12 +71,6 @@ fn evaluate(
         evidence.extend(near_misses(reader, source, destination));
     }
     Access { verdict, evidence }
-}
-
-fn matches_every_request(permission: &IntentionPermission) -> bool {
-    permission.http.as_ref().is_some_and(|http| {
-        &*http.path_prefix == "/" && http.methods.is_empty() && http.header.is_empty()
-    })
 }
 
 fn near_misses(reader: &Reader<'_>, source: &Caller, destination: &Service) -> Vec<String> {

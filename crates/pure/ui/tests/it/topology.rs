@@ -170,6 +170,14 @@ fn l7_permissions_that_allow_nothing_deny_the_call() {
             sample.data("fra1/services/db/topology").html(&Shell { intention_policy, ..shell() });
         assert_call(&html, "web → calls db", state, "L7 permissions");
     }
+    let permission = |action, path| json!({"Action": action, "HTTP": {"PathPrefix": path}});
+    let shadowed = [permission("deny", "/"), permission("allow", "/v1")];
+    sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "db",
+        "Sources": [{"Name": "web", "Permissions": shadowed}]}));
+    let intention_policy = IntentionPolicy { allows_local: true, allows_peers: false };
+    let html =
+        sample.data("fra1/services/db/topology").html(&Shell { intention_policy, ..shell() });
+    assert_call(&html, "web → calls db", "Broken Deny", "denies every request");
 }
 
 #[test]

@@ -6,7 +6,6 @@ use model::{
     Scope, Str, Tenancy,
     acl::{Access, Permission, Resource},
     catalog::MESH_GATEWAY,
-    config_entry::Action,
     intention::{Caller, Service},
 };
 use serde::{Deserialize, Serialize};
@@ -47,6 +46,8 @@ pub enum Verdict {
     DefaultPolicy,
     /// No L7 permission allows a request, and the default policy decides those that match none.
     NoPermissionAllows,
+    /// An L7 permission denies every request, and none before it allows one.
+    EveryRequestDenied,
     NotExported,
     /// The destination accepts no mesh connections.
     NotInMesh,
@@ -182,15 +183,13 @@ impl<'l> Calls<'l> {
         };
         let service = Service { name: from.name.clone(), tenancy };
         let caller = Caller { peer: from.peer.clone(), service };
-        let allows_some = |rule: &mesh::Rule| {
-            rule.source.permissions.iter().any(|it| it.action == Some(Action::Allow))
-        };
         match rules.iter().find(|rule| rule.matches_caller(&caller)) {
             None => Verdict::DefaultPolicy,
             Some(rule) if rule.allows() => Verdict::Intention(Effect::Allow),
             Some(rule) if rule.source.permissions.is_empty() => Verdict::Intention(Effect::Deny),
-            Some(rule) if allows_some(rule) => Verdict::Intention(Effect::L7),
-            Some(_) => Verdict::NoPermissionAllows,
+            Some(rule) if rule.may_allow_request(false) => Verdict::Intention(Effect::L7),
+            Some(rule) if rule.may_allow_request(true) => Verdict::NoPermissionAllows,
+            Some(_) => Verdict::EveryRequestDenied,
         }
     }
 

@@ -116,6 +116,7 @@ fn authorization(context: &RenderContext<'_>, call: &Call) -> (Badge, Option<Rea
     match call.verdict {
         Verdict::Intention(Effect::Allow) => (effect_badge(Effect::Allow), None),
         Verdict::Intention(Effect::Deny) => deny("Denied", "An intention denies the call."),
+        Verdict::EveryRequestDenied => deny("Denied", "An L7 permission denies every request."),
         Verdict::NoPermissionAllows if !allows => {
             deny("Denied", "The L7 permissions allow no request.")
         }
