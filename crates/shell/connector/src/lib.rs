@@ -15,4 +15,4 @@ mod tcp;
 pub mod proxy;
 
 pub use once::once;
-pub use tcp::connect;
+pub use tcp::{connect, connect_routable};

@@ -1,7 +1,12 @@
 //! Happy Eyeballs (RFC 8305): connects to a name with several addresses, some of which may be
 //! unreachable.
 
-use std::{future::Future, io, net::SocketAddr, time::Duration};
+use std::{
+    future::Future,
+    io,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::{
@@ -19,6 +24,27 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 pub async fn connect(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
     let addresses = interleave_families(lookup_host(target).await?.collect());
     race_connections(addresses, TcpStream::connect).await
+}
+
+/// Like [`connect`], but never to a link-local address, whatever name resolves to it. Diagnostic
+/// probes use it: another party chooses their target, and on a cloud machine that range holds the
+/// metadata service.
+///
+/// # Errors
+/// Also fails if `target` has only link-local addresses.
+pub async fn connect_routable(target: impl ToSocketAddrs) -> io::Result<TcpStream> {
+    let addresses = without_link_local(lookup_host(target).await?.collect())?;
+    race_connections(interleave_families(addresses), TcpStream::connect).await
+}
+
+fn without_link_local(mut addresses: Vec<SocketAddr>) -> io::Result<Vec<SocketAddr>> {
+    addresses.retain(|address| match address.ip().to_canonical() {
+        IpAddr::V4(ip) => !ip.is_link_local(),
+        IpAddr::V6(ip) => !ip.is_unicast_link_local(),
+    });
+    let error =
+        || io::Error::new(io::ErrorKind::Unsupported, "link-local addresses are not dialed");
+    if addresses.is_empty() { Err(error()) } else { Ok(addresses) }
 }
 
 async fn race_connections<S, F>(
@@ -101,6 +127,15 @@ mod tests {
         let (refused, _) = race_mock_connections(&["10.0.0.1:2", "10.0.0.2:2"]).await;
         assert_eq!(refused.unwrap_err().kind(), io::ErrorKind::ConnectionRefused);
         assert_eq!(race_mock_connections(&[]).await.0.unwrap_err().to_string(), "no such host");
+    }
+
+    #[test]
+    fn removes_link_local_addresses() {
+        let link_local = ["169.254.0.9:1", "[::ffff:169.254.0.9]:1", "[fe80::9]:1"];
+        let error = without_link_local(addresses(&link_local)).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+        let mixed = addresses(&[link_local[0], "10.0.0.9:1", "[::1]:1"]);
+        assert_eq!(without_link_local(mixed.clone()).unwrap(), mixed[1..]);
     }
 
     #[test]

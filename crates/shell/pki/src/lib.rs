@@ -43,6 +43,7 @@ mod tls;
 
 // Service mesh certificates and mutual TLS.
 mod agent_leaf;
+mod client_hello;
 mod gateway_leaf;
 mod leaf_csr;
 mod service_leaf;
@@ -67,6 +68,7 @@ pub use agent_tls::{
 pub use cert_info::{CertificateError, CertificateInfo, describe_certificate};
 pub use check::{CaError, canonical_roots, check_ca_pems};
 pub use client_chain::{ClientChain, describe_client_chain};
+pub use client_hello::client_hello;
 pub use cross_sign::attach_cross_signed;
 pub use gateway_leaf::{IngressCsr, MeshGatewayCsr};
 pub use https_client::https_client_config;

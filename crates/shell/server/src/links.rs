@@ -110,6 +110,14 @@ impl PeerDial {
         tcp.set_nodelay(true)?;
         Ok(Box::new(tcp))
     }
+
+    /// Like [`Self::connect`], but never to a link-local address.
+    pub(crate) async fn probe(&self, host: &str, port: u16) -> io::Result<Box<dyn rpc::Io>> {
+        if self.0.is_some() {
+            return self.connect(host, port).await;
+        }
+        Ok(Box::new(connector::connect_routable((host, port)).await?))
+    }
 }
 
 impl fmt::Debug for PeerDial {

@@ -4,7 +4,7 @@ use product_tests::ports;
 use serde_json::{Value, json};
 
 use super::fault::Fault;
-use super::system::Side::Destination;
+use super::system::Side::{Caller, Destination};
 use super::system::{Hop, System};
 
 const SIDECAR: Hop = Hop::Sidecar(Destination);
@@ -17,11 +17,9 @@ pub(super) fn sidecar() -> Vec<Fault> {
             .broken(Destination, "sidecar.down", &["sidecar of api", "is down", "consul connect"])
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "is disconnected"])
             .peering_doctor(Destination, &["api-sidecar-proxy"]),
-        Fault::new("the destination's sidecar is frozen", |system| system.freeze(SIDECAR)).broken(
-            Destination,
-            "reach.no-handshake",
-            &["no handshake", "frozen"],
-        ),
+        Fault::new("the destination's sidecar is frozen", |system| system.freeze(SIDECAR))
+            .broken(Destination, "reach.no-handshake", &["no handshake", "frozen"])
+            .peering_doctor(Caller, &["no TLS handshake", "frozen"]),
         Fault::new("the destination's token is deleted", |system| system.delete_token(SIDECAR))
             .broken(Destination, "sidecar.config", &["token was rejected", "restart it"])
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "rejected token"]),

@@ -18,6 +18,9 @@ pub(super) fn own() -> Vec<Fault> {
         Fault::new("the peer's gateway is stopped", |system| system.stop(REMOTE))
             .broken(Destination, "gateway.down", &["mesh gateway", "is down", "consul connect"])
             .peering_doctor(Destination, &["mesh gateway"]),
+        Fault::new("the peer's gateway is frozen", |system| system.freeze(REMOTE))
+            .broken(Destination, "reach.no-handshake", &["no handshake", "frozen"])
+            .peering_doctor(Caller, &["no TLS handshake", "frozen"]),
         Fault::new("the token of the peer's gateway is deleted", |it| it.delete_token(REMOTE))
             .broken(Destination, "gateway.config", &["token was rejected", "restart it"])
             .also(Destination, "troubleshoot proxies", &["mesh-gateway", "rejected token"]),
@@ -75,7 +78,8 @@ pub(super) fn behind() -> Vec<Fault> {
             &["sidecar of api", "is down", "consul connect"],
         ),
         Fault::new("the gateway cannot reach the sidecar", |it| it.misdirect(ports::free_port()))
-            .broken(Destination, "reach.no-handshake", &["cannot reach the next hop"]),
+            .broken(Destination, "reach.no-handshake", &["cannot reach the next hop"])
+            .peering_doctor(Caller, &["api: no TLS handshake", "cannot reach the sidecar"]),
     ]
 }
 

@@ -22,11 +22,8 @@ pub(super) fn ports() -> Vec<Fault> {
         Fault::new("the sidecar is registered with the application's port", |system| {
             system.misdirect(system.application_port());
         })
-        .broken(
-            Destination,
-            "certificate.not-tls",
-            &["does not speak", "register another port"],
-        ),
+        .broken(Destination, "certificate.not-tls", &["does not speak", "register another port"])
+        .peering_doctor(Caller, &["no TLS handshake", "another program"]),
     ]
 }
 

@@ -28,6 +28,8 @@ pub struct ImportedEndpoint {
     pub host: Str,
     pub port: u16,
     pub services: Vec<Str>,
+    /// The SNI of the first service. A mesh gateway routes by it.
+    pub server_name: Str,
     /// `true` if a proxy on the leader's machine calls it, so that the leader must reach it too.
     pub has_caller_on_leader: bool,
 }
@@ -35,8 +37,18 @@ pub struct ImportedEndpoint {
 /// The result of a test connection from the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DialOutcome {
-    Connected,
-    Failed { reason: String },
+    /// The endpoint answered the start of a TLS handshake.
+    Responded,
+    /// No TCP connection was made.
+    Failed {
+        reason: String,
+    },
+    /// The endpoint closed the connection without a response, as a filtering load balancer does too.
+    Closed,
+    /// The endpoint accepted the connection, and then was silent or did not speak TLS.
+    NoHandshake {
+        reason: String,
+    },
     Skipped,
 }
 
@@ -149,10 +161,12 @@ pub fn imported_endpoints(
             continue;
         }
         let ((host, port), name) = (proxy.dial_address(true), imported_name(&proxy));
+        let sni = proxy.service.connect.peer_meta.as_ref().and_then(|meta| meta.sni.first());
         let endpoint = endpoints.entry((host.clone(), port)).or_insert_with(|| ImportedEndpoint {
             host: host.clone(),
             port,
             services: Vec::new(),
+            server_name: sni.cloned().unwrap_or_default(),
             has_caller_on_leader: has_gateway_on_leader,
         });
         endpoint.has_caller_on_leader |= called.contains(&&name.name);
@@ -221,8 +235,18 @@ fn find_loopback_imports(
 fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
     let (mut inconclusive, mut skipped) = (Vec::new(), 0);
     for (endpoint, outcome) in dials {
+        let no_handshake = |reason: &str| Finding::EndpointUnresponsive {
+            address: endpoint.address().into(),
+            service: endpoint.services.first().cloned().unwrap_or_default(),
+            reason: reason.to_owned(),
+        };
         match outcome {
-            DialOutcome::Connected => {}
+            DialOutcome::Responded => {}
+            DialOutcome::NoHandshake { reason } => found.firm.push(no_handshake(reason)),
+            DialOutcome::Closed if endpoint.has_caller_on_leader => {
+                found.firm.push(no_handshake("it closes the connection"));
+            }
+            DialOutcome::Closed => inconclusive.push(format!("{} (closed)", endpoint.address())),
             DialOutcome::Failed { reason } if endpoint.has_caller_on_leader => {
                 found.firm.push(Finding::EndpointUnreachable {
                     address: endpoint.address().into(),

@@ -125,6 +125,7 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         Finding::CannotWrite { .. }
         | Finding::PeerCannotWrite
         | Finding::EndpointUnreachable { .. }
+        | Finding::EndpointUnresponsive { .. }
         | Finding::EndpointsUnchecked { .. }
         | Finding::LoopbackExported { .. }
         | Finding::LoopbackImported { .. }

@@ -40,6 +40,8 @@ pub enum Outcome {
     /// The TCP connection failed, for this reason.
     Unreachable(String),
     TimedOut,
+    /// The host name has only link-local addresses, which are not dialed.
+    LinkLocal,
     /// The server closed the connection or stayed silent, without presenting a certificate.
     NoHandshake,
     /// The server does not speak TLS, or no common version of it.
@@ -84,7 +86,9 @@ impl Dials<'_> {
 
     pub fn verdicts(&self) -> Vec<Verdict> {
         let failures = self.outcomes.iter().filter(|(_, outcome)| !outcome.is_success());
-        let first = failures.clone().min_by_key(|(_, outcome)| outcome.is_after_handshake());
+        let first = failures
+            .clone()
+            .min_by_key(|(_, it)| (*it == Outcome::LinkLocal, it.is_after_handshake()));
         let Some((address, outcome)) = first else {
             return self.successes().into_iter().map(Verdict::Final).collect();
         };
@@ -166,6 +170,9 @@ impl Dials<'_> {
                         "A firewall or a missing route drops the packets. Allow TCP to {address}."
                     ),
                 )
+            }
+            Outcome::LinkLocal => {
+                Finding::unknown("reach.skipped", format!("{at} is link-local, and was not dialed"))
             }
             Outcome::Untrusted(reason) if self.is_imported_loopback(address) => {
                 self.loopback(address).detail(format!("Another proxy answers there: {reason}."))

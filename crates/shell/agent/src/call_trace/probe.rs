@@ -5,15 +5,13 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use connector::connect_routable;
 use futures_util::future::join_all;
 use mesh::HostPort;
 use model::connect::SpiffeId;
-use rustls::{
-    ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs, pki_types::ServerName,
-};
+use rustls::{ClientConfig, pki_types::ServerName};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
@@ -50,9 +48,10 @@ pub(super) async fn dial_all(
 }
 
 async fn dial(address: &HostPort, handshake: Option<&Handshake>) -> Outcome {
-    let connected = timeout(TIMEOUT, TcpStream::connect((&*address.address, address.port))).await;
+    let connected = timeout(TIMEOUT, connect_routable((&*address.address, address.port))).await;
     match (connected, handshake) {
         (Err(_), _) => Outcome::TimedOut,
+        (Ok(Err(error)), _) if error.kind() == io::ErrorKind::Unsupported => Outcome::LinkLocal,
         (Ok(Err(error)), _) => Outcome::Unreachable(error.to_string()),
         (Ok(Ok(_)), None) => Outcome::Connected,
         (Ok(Ok(socket)), Some(handshake)) => shake_hands(socket, handshake).await,
@@ -143,7 +142,7 @@ pub(super) async fn liveness(address: Option<HostPort>) -> Liveness {
     let Some(address) = address else {
         return Liveness::Unproven("it has no public listener that can be dialed".to_owned());
     };
-    match timeout(TIMEOUT, TcpStream::connect((&*address.address, address.port))).await {
+    match timeout(TIMEOUT, connect_routable((&*address.address, address.port))).await {
         Ok(Ok(socket)) => say_hello(socket).await,
         Ok(Err(error)) => Liveness::Unproven(format!("cannot connect to {address}: {error}")),
         Err(_) => Liveness::Unproven(format!("no connection to {address} within {TIMEOUT:?}")),
@@ -152,7 +151,7 @@ pub(super) async fn liveness(address: Option<HostPort>) -> Liveness {
 
 async fn say_hello(mut socket: impl AsyncRead + AsyncWrite + Unpin) -> Liveness {
     let exchange = async {
-        socket.write_all(&client_hello()?).await?;
+        socket.write_all(&pki::client_hello("")?).await?;
         socket.read_u8().await
     };
     match timeout(TIMEOUT, exchange).await {
@@ -160,22 +159,6 @@ async fn say_hello(mut socket: impl AsyncRead + AsyncWrite + Unpin) -> Liveness 
         Ok(Err(error)) => Liveness::Unproven(format!("its public listener closes: {error}")),
         Err(_) => Liveness::Silent,
     }
-}
-
-fn client_hello() -> io::Result<Vec<u8>> {
-    let config = anonymous_config().map_err(io::Error::other)?;
-    let mut connection = ClientConnection::new(config, pki::sni("")).map_err(io::Error::other)?;
-    let mut hello = Vec::new();
-    connection.write_tls(&mut hello)?;
-    Ok(hello)
-}
-
-/// Returns a configuration that has no certificate and trusts no server.
-fn anonymous_config() -> Result<Arc<ClientConfig>, rustls::Error> {
-    let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(RootCertStore::empty());
-    Ok(Arc::new(config.with_no_client_auth()))
 }
 
 /// Returns `None` for an error of the connection rather than of TLS.
@@ -191,14 +174,18 @@ fn classify(error: &io::Error) -> Option<Outcome> {
 
 #[cfg(test)]
 mod tests {
-    use rustls::{AlertDescription, CertificateError};
+    use rustls::{AlertDescription, CertificateError, RootCertStore, crypto::aws_lc_rs};
     use tokio::{io::duplex, net::TcpListener};
 
     use super::*;
 
     fn handshake() -> Handshake {
+        let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(RootCertStore::empty());
         Handshake {
-            config: anonymous_config().unwrap(),
+            config: Arc::new(config.with_no_client_auth()),
             server_name: pki::sni("api.test"),
             is_http2: false,
         }

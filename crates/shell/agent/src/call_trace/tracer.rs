@@ -27,6 +27,9 @@ use troubleshoot::{
 use super::probe::{self, Handshake};
 use crate::{Agent, destination};
 
+/// Replaces the name of this agent's node for a token that may not read it.
+const HIDDEN_NODE: &str = "(hidden by ACLs)";
+
 pub(super) struct Tracer<'t> {
     pub(super) agent: &'t Agent,
     pub(super) caller: &'t Caller,
@@ -60,7 +63,8 @@ impl<'t> Tracer<'t> {
 
     pub(super) fn vantage(&self) -> Vantage<'t> {
         let own = self.agent.local().node();
-        Vantage { node: &own.node, address: &own.address }
+        let is_readable = self.identity.can_read_node(&Scope::local(&own.partition), &own.node);
+        Vantage { node: if is_readable { &own.node } else { HIDDEN_NODE }, address: &own.address }
     }
 
     /// Runs a query. Calls outlast the loss of the leader, so the trace then reads stale data.

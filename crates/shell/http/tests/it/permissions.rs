@@ -10,6 +10,7 @@ mod proxy_reports;
 mod queries;
 mod reserved_ids;
 mod table;
+mod traces;
 
 use std::{collections::BTreeMap, time::SystemTime};
 

@@ -6,6 +6,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use model::peering::StoredPeering;
 use peering::diagnosis::{DialOutcome, ImportedEndpoint, imported_endpoints};
 use raft::rt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::{links::PeerDial, replica::Replica};
 
@@ -14,8 +15,11 @@ const MAX_ENDPOINTS: usize = 64;
 const MAX_CONCURRENT_DIALS: usize = 16;
 /// Allows for one SYN retransmission. No dial starts after this time either.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The content types of the TLS records that answer a ClientHello: an alert and a handshake.
+const TLS_RECORD_TYPES: [u8; 2] = [21, 22];
 
-/// Opens and closes a TCP connection to each healthy endpoint.
+/// Starts a TLS handshake with each healthy endpoint, and abandons it at the first response.
 pub(super) async fn dial_imports(
     replica: &Replica,
     row: &StoredPeering,
@@ -41,11 +45,28 @@ pub(super) async fn dial_imports(
 }
 
 async fn connect(dial: &PeerDial, endpoint: &ImportedEndpoint) -> DialOutcome {
-    let connecting = dial.connect(&endpoint.host, endpoint.port);
+    let connecting = dial.probe(&endpoint.host, endpoint.port);
     let kind = match rt::timeout_at(rt::now() + CONNECT_TIMEOUT, connecting).await {
-        Ok(Ok(_)) => return DialOutcome::Connected,
+        Ok(Ok(socket)) => return say_hello(socket, &endpoint.server_name).await,
+        Ok(Err(error)) if error.kind() == ErrorKind::Unsupported => return DialOutcome::Skipped,
         Ok(Err(error)) => error.kind(),
         Err(_) => ErrorKind::TimedOut,
     };
     DialOutcome::Failed { reason: kind.to_string() }
+}
+
+async fn say_hello(mut socket: Box<dyn rpc::Io>, server_name: &str) -> DialOutcome {
+    let Ok(hello) = pki::client_hello(server_name) else { return DialOutcome::Skipped };
+    let exchange = async {
+        socket.write_all(&hello).await?;
+        socket.read_u8().await
+    };
+    match rt::timeout_at(rt::now() + HANDSHAKE_TIMEOUT, exchange).await {
+        Ok(Ok(byte)) if TLS_RECORD_TYPES.contains(&byte) => DialOutcome::Responded,
+        Ok(Ok(_)) => DialOutcome::NoHandshake { reason: "the response is not TLS".into() },
+        Ok(Err(_)) => DialOutcome::Closed,
+        Err(_) => {
+            DialOutcome::NoHandshake { reason: format!("no response within {HANDSHAKE_TIMEOUT:?}") }
+        }
+    }
 }

@@ -39,6 +39,14 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 ))
                 .with_step("From a caller's machine:", command, "tests TCP connectivity")
         }
+        Finding::EndpointUnresponsive { address, service, reason } => Report::new(
+            "an imported sidecar or mesh gateway does not respond".into(),
+        )
+        .with_detail(format!("{service}: no TLS handshake with {address} ({reason})."))
+        .with_detail(format!(
+            "A proxy in {peer} is frozen, another program has its port, or a gateway cannot \
+                     reach the sidecar. Read the proxies' logs there, and restart the one at fault."
+        )),
         Finding::EndpointsUnchecked { count, reason } => {
             let endpoints = pluralize(*count, "imported endpoint");
             Report::new(format!("reachability of {endpoints} unknown"))

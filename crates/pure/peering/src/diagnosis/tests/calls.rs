@@ -108,11 +108,14 @@ impl Fixture {
 
     /// Lets every dial from a leader at 10.9.0.`leader` fail.
     fn fail_dials(&mut self, leader: u8) {
+        self.dial(leader, &DialOutcome::Failed { reason: "timed out".into() });
+    }
+
+    fn dial(&mut self, leader: u8, outcome: &DialOutcome) {
         let row = self.store.peering_by_id("a").unwrap();
         let address = Ipv4Addr::new(10, 9, 0, leader).into();
-        let failed = |endpoint| (endpoint, DialOutcome::Failed { reason: "timed out".into() });
         let endpoints = imported_endpoints(&self.store, &row, address);
-        self.observed.dials = endpoints.into_iter().map(failed).collect();
+        self.observed.dials = endpoints.into_iter().map(|it| (it, outcome.clone())).collect();
     }
 }
 
@@ -169,6 +172,24 @@ fn failed_dial_impairs_only_if_a_caller_shares_the_leaders_machine() {
 }
 
 #[test]
+fn silent_endpoint_impairs_wherever_its_callers_run() {
+    let mut fixture = Fixture::new();
+    fixture.import_sidecar("10.8.0.1", "");
+    let gateway = json!({"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443});
+    fixture.register_on(&json!({"Node": "edge", "Address": "10.9.0.3"}), &gateway, &[]);
+    let silent = DialOutcome::NoHandshake { reason: "no response".into() };
+    for (leader, outcome, verdict, text) in [
+        (1, &silent, Verdict::Impaired, "web: no TLS handshake with 10.8.0.1:21000 (no response)"),
+        (1, &DialOutcome::Closed, Verdict::Ok, "10.8.0.1:21000 (closed)"),
+        (3, &DialOutcome::Closed, Verdict::Impaired, "it closes the connection"),
+    ] {
+        fixture.dial(leader, outcome);
+        let (_, details) = fixture.expect("cluster-a", verdict);
+        assert!(details.contains(text), "{details}");
+    }
+}
+
+#[test]
 fn link_local_endpoint_is_not_dialable() {
     for (host, expected) in [
         ("169.254.0.9", false),
@@ -176,8 +197,9 @@ fn link_local_endpoint_is_not_dialable() {
         ("fe80::9", false),
         ("10.0.0.9", true),
     ] {
-        let (host, services) = (host.into(), Vec::new());
-        let endpoint = ImportedEndpoint { host, port: 1, services, has_caller_on_leader: true };
+        let (host, services, server_name) = (host.into(), Vec::new(), "".into());
+        let endpoint =
+            ImportedEndpoint { host, port: 1, services, server_name, has_caller_on_leader: true };
         assert_eq!(endpoint.is_dialable(), expected, "{endpoint:?}");
     }
 }
