@@ -66,22 +66,27 @@ pub struct Renderer {
 }
 
 impl Renderer {
-    /// `stream_id` must differ from that of the proxy's earlier streams.
-    pub fn new(stream_id: u64) -> Self {
-        Self { revocations: Revocations::new(stream_id), ..Self::default() }
+    /// `seed` must be random, so that the IDs of revocations differ from those of earlier streams.
+    pub fn new(seed: u64) -> Self {
+        Self { revocations: Revocations::new(seed), ..Self::default() }
     }
 
-    /// Drains the filter chains whose intentions changed while Envoy was disconnected. Its request
-    /// has only their hashes, so each change counts as a revocation.
+    /// Adopts the revocations of an earlier stream from Envoy's first request for extensions, and
+    /// drains the filter chains whose intentions changed while Envoy was disconnected.
     pub fn resume(&mut self, request: &DeltaDiscoveryRequest) -> Changes {
-        let (kind, mut has_revoked) = (ResourceType::Extension, false);
-        if request.type_url == kind.type_url() {
-            for (name, version) in &request.initial_resource_versions {
-                let current = self.resources.get(kind, name).map(|resource| resource.version);
-                has_revoked |= current != Version::parse(version) && self.revocations.revoke(name);
+        let (kind, mut has_difference) = (ResourceType::Extension, false);
+        if request.type_url != kind.type_url() || self.plan.is_none() {
+            return Changes::new();
+        }
+        for (name, version) in &request.initial_resource_versions {
+            let reported = Version::parse(version);
+            let current = self.resources.get(kind, name);
+            if let Some(current) = current.filter(|it| Some(it.version) != reported) {
+                self.revocations.resume(current, reported);
+                has_difference = true;
             }
         }
-        if has_revoked { self.render_all() } else { Changes::new() }
+        if has_difference { self.render_all() } else { Changes::new() }
     }
 
     /// Renders an update. One without a plan costs only the resources that use its parts, unless a
@@ -110,7 +115,10 @@ impl Renderer {
         let (mut output, mut changes) = (Output::default(), Changes::new());
         for name in extension_names {
             rbac::add_denial(name, &mut output);
+            // The next stream with a valid token then drains the listener.
+            self.revocations.revoke(&name.as_str().into());
         }
+        self.revocations.apply_to_versions(&mut output.resources);
         self.store(&output, &mut changes);
         changes
     }
@@ -151,7 +159,7 @@ impl Renderer {
         }
         let (denies_all, revocations) = (self.inputs.denies_all, &mut self.revocations);
         listener::render_all(&plan, &self.secrets, denies_all, revocations, &mut output);
-        revocations.retain(&output.resources);
+        revocations.apply_to_versions(&mut output.resources);
 
         let mut changes = Changes::new();
         for kind in ResourceType::ALL {

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    num::NonZeroU64,
 };
 
 use model::Str;
@@ -57,27 +58,37 @@ impl ResourceType {
     }
 }
 
-/// The first 128 bits of the SHA-256 hash of a resource, so every agent assigns the same version.
+/// The version of a resource, which Envoy reports when it reconnects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Version([u8; 16]);
+pub struct Version {
+    /// The first 128 bits of the SHA-256 hash of the resource, which is the same on every agent.
+    pub(crate) hash: [u8; 16],
+    /// For intentions, the ID of the last change that took access from a caller.
+    pub(crate) revocation: Option<NonZeroU64>,
+}
 
 impl Version {
     pub fn of(encoded: &[u8]) -> Self {
-        let mut prefix = [0; 16];
-        prefix.iter_mut().zip(Sha256::digest(encoded)).for_each(|(to, from)| *to = from);
-        Self(prefix)
+        let mut hash = [0; 16];
+        hash.iter_mut().zip(Sha256::digest(encoded)).for_each(|(to, from)| *to = from);
+        Self { hash, revocation: None }
     }
 
     /// Parses the output of `Display`. Returns `None` for a version from another control plane.
     pub fn parse(text: &str) -> Option<Self> {
-        let number = u128::from_str_radix(text, 16).ok().filter(|_| text.len() == 32)?;
-        Some(Self(number.to_be_bytes()))
+        let (hash, revocation) = match text.split_once('-') {
+            Some((hash, id)) => (hash, Some(NonZeroU64::new(u64::from_str_radix(id, 16).ok()?)?)),
+            None => (text, None),
+        };
+        let number = u128::from_str_radix(hash, 16).ok().filter(|_| hash.len() == 32)?;
+        Some(Self { hash: number.to_be_bytes(), revocation })
     }
 }
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", u128::from_be_bytes(self.0))
+        write!(f, "{:032x}", u128::from_be_bytes(self.hash))?;
+        self.revocation.map_or(Ok(()), |id| write!(f, "-{id:x}"))
     }
 }
 
@@ -86,9 +97,6 @@ impl fmt::Display for Version {
 pub struct Resource {
     pub name: Str,
     pub version: Version,
-    /// The version that Envoy is told, and reports when it reconnects. It ignores a listener's
-    /// revocations, which the next stream does not know and must not undo.
-    pub advertised_version: Version,
     pub encoded: Bytes,
     /// The endpoints of a cluster, or the routes of a listener. Envoy waits for them again after
     /// each change of this resource, without requesting them.
@@ -101,8 +109,7 @@ pub struct Resource {
 impl Resource {
     pub fn new(name: Str, message: &impl Message, children: Vec<Str>) -> Self {
         let encoded = Bytes::from(message.encode_to_vec());
-        let version = Version::of(&encoded);
-        Self { name, version, advertised_version: version, encoded, children, is_aggregate: false }
+        Self { name, version: Version::of(&encoded), encoded, children, is_aggregate: false }
     }
 
     /// Returns the resource as an element of a response, which shares the encoded bytes.
@@ -110,7 +117,7 @@ impl Resource {
         let any = proto::Any { type_url: kind.type_url().into(), value: self.encoded.clone() };
         proto::Resource {
             name: self.name.to_string(),
-            version: self.advertised_version.to_string(),
+            version: self.version.to_string(),
             resource: Some(any),
         }
     }
@@ -163,6 +170,9 @@ mod tests {
         let version = Version::of(b"abc");
         assert_eq!(version.to_string(), "ba7816bf8f01cfea414140de5dae2223");
         assert_eq!(Version::parse(&version.to_string()), Some(version));
+        let revoked = Version { revocation: NonZeroU64::new(u64::MAX), ..version };
+        assert_eq!(Version::parse(&revoked.to_string()), Some(revoked));
+        assert_eq!(Version::parse(&format!("{version}-")), None);
         assert_eq!(Version::parse("1"), None);
         assert_eq!(Version::parse(&"a".repeat(64)), None);
     }

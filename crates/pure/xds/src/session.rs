@@ -10,7 +10,8 @@
 //! 1. Secrets, extensions, endpoints and most new or changed clusters are never held back.
 //! 2. An aggregate cluster replaces a cluster once Envoy has acknowledged the other clusters, which
 //!    it does when they have their endpoints.
-//! 3. Listeners and routes wait until Envoy has acknowledged the clusters.
+//! 3. Listeners and routes wait until Envoy has acknowledged the clusters. After a reconnection
+//!    they also wait for its request for extensions, whose versions are an input of the listeners.
 //! 4. Clusters and extensions are removed once Envoy has acknowledged everything that could replace
 //!    their users.
 //!
@@ -50,6 +51,8 @@ pub struct Session {
     /// Indexed by type; `None` until Envoy has sent a request for it.
     subscriptions: [Option<Box<Subscription>>; ResourceType::ALL.len()],
     last_nonce: u64,
+    /// `true` if Envoy has listeners from an earlier stream.
+    has_earlier_listeners: bool,
     /// End of the current wait of aggregate clusters.
     aggregates_held_until: Option<Duration>,
     /// End of the current wait of listeners and routes.
@@ -106,6 +109,7 @@ impl Session {
             ack_timeout,
             subscriptions: Default::default(),
             last_nonce: 0,
+            has_earlier_listeners: false,
             aggregates_held_until: None,
             users_held_until: None,
             removals_held_until: None,
@@ -130,6 +134,8 @@ impl Session {
     ) -> Result<Option<Receipt>, TooManySubscriptions> {
         let Some(kind) = ResourceType::from_type_url(&request.type_url) else { return Ok(None) };
         let Some(subscription) = self.get_mut(kind) else {
+            self.has_earlier_listeners |=
+                kind == ResourceType::Listener && !request.initial_resource_versions.is_empty();
             let opened = Subscription::open(kind, request, resources)?;
             self.subscriptions[kind as usize] = Some(Box::new(opened));
             return Ok(None);
@@ -154,7 +160,7 @@ impl Session {
 
     /// Returns the next response that is due. The caller must send it.
     pub fn poll(&mut self, resources: &Resources, now: Duration) -> Option<DeltaDiscoveryResponse> {
-        let (may_send_users, may_remove) = self.open_gates(now);
+        let (may_send_users, may_remove) = self.open_gates(resources, now);
         let is_held =
             self.get(ResourceType::Cluster).is_some_and(|it| it.awaits_members(resources));
         let with_aggregates =
@@ -226,11 +232,14 @@ impl Session {
     }
 
     /// Returns whether listeners and routes may be sent, and whether deferred removals may.
-    fn open_gates(&mut self, now: Duration) -> (bool, bool) {
+    fn open_gates(&mut self, resources: &Resources, now: Duration) -> (bool, bool) {
         let has_users = [ResourceType::Listener, ResourceType::Route]
             .into_iter()
             .any(|kind| self.get(kind).is_some_and(Subscription::has_unsent));
-        let is_held = has_users && !self.is_settled(ResourceType::Cluster);
+        let awaits_extensions = self.has_earlier_listeners
+            && !self.is_subscribed(ResourceType::Extension)
+            && !resources.of(ResourceType::Extension).is_empty();
+        let is_held = has_users && (awaits_extensions || !self.is_settled(ResourceType::Cluster));
         let may_send_users = pass_gate(&mut self.users_held_until, is_held, USERS_TIMEOUT, now);
 
         let has_removals =

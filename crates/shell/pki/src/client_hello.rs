@@ -7,7 +7,7 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, crypto::aws_lc_rs};
 use crate::service_tls::sni;
 
 /// Returns a ClientHello for `server_name`, or without SNI if that is no DNS name. The handshake
-/// cannot be continued, so it needs no certificate and reaches no application.
+/// cannot be continued, so it needs no certificate and sends no data to an application.
 ///
 /// # Errors
 /// Fails if no random bytes are available.

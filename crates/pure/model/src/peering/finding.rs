@@ -130,8 +130,8 @@ pub enum Finding {
     ExportsOutsideMesh { services: Vec<Str> },
     /// The leader cannot connect to an imported sidecar or mesh gateway whose checks pass.
     EndpointUnreachable { address: Str, services: Vec<Str>, reason: String },
-    /// An imported sidecar or mesh gateway accepts a connection, but no TLS handshake for `service`.
-    EndpointUnresponsive { address: Str, service: Str, reason: String },
+    /// An imported sidecar or mesh gateway accepts a connection, but answers no TLS handshake.
+    EndpointUnresponsive { address: Str, services: Vec<Str>, reason: String },
     /// Some imported sidecars or mesh gateways were not shown to be reachable or unreachable.
     EndpointsUnchecked { count: usize, reason: String },
     /// Services are exported with a loopback address to a peer on another machine.

@@ -22,20 +22,20 @@ use crate::store_route::Export;
 /// Maximum number of addresses that one finding names.
 const MAX_ADDRESSES: usize = 5;
 
-/// A healthy imported sidecar or mesh gateway.
+/// A healthy imported sidecar, or one service behind a mesh gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ImportedEndpoint {
     pub host: Str,
     pub port: u16,
-    pub services: Vec<Str>,
-    /// The SNI of the first service. A mesh gateway routes by it.
+    pub service: Str,
+    /// The SNI of the service, by which a mesh gateway routes.
     pub server_name: Str,
     /// `true` if a proxy on the leader's machine calls it, so that the leader must reach it too.
     pub has_caller_on_leader: bool,
 }
 
 /// The result of a test connection from the leader.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DialOutcome {
     /// The endpoint answered the start of a TLS handshake.
     Responded,
@@ -154,7 +154,7 @@ pub fn imported_endpoints(
         .collect();
 
     let machines = ServerMachines::read(store);
-    let mut endpoints = BTreeMap::new();
+    let mut by_address = BTreeMap::<_, BTreeMap<Str, ImportedEndpoint>>::new();
     for proxy in imported_rows(&reader, row) {
         let is_healthy_proxy = !proxy.service.kind.is_empty() && !is_critical(&proxy);
         if !is_healthy_proxy || machines.is_misdirected(&proxy, row) {
@@ -162,20 +162,21 @@ pub fn imported_endpoints(
         }
         let ((host, port), name) = (proxy.dial_address(true), imported_name(&proxy));
         let sni = proxy.service.connect.peer_meta.as_ref().and_then(|meta| meta.sni.first());
-        let endpoint = endpoints.entry((host.clone(), port)).or_insert_with(|| ImportedEndpoint {
+        let endpoint = ImportedEndpoint {
             host: host.clone(),
             port,
-            services: Vec::new(),
+            service: display_name(&name),
             server_name: sni.cloned().unwrap_or_default(),
-            has_caller_on_leader: has_gateway_on_leader,
-        });
-        endpoint.has_caller_on_leader |= called.contains(&&name.name);
-        endpoint.services.push(display_name(&name));
-        endpoint.services.dedup();
+            has_caller_on_leader: has_gateway_on_leader || called.contains(&&name.name),
+        };
+        let services = by_address.entry((host.clone(), port)).or_default();
+        services.insert(endpoint.service.clone(), endpoint);
     }
-    let mut endpoints: Vec<_> = endpoints.into_values().collect();
-    endpoints.sort_by_key(|endpoint| !endpoint.has_caller_on_leader);
-    endpoints
+    // Every address comes before any second service, in case not all are dialed.
+    let ranked = by_address.into_values().flat_map(|services| services.into_values().enumerate());
+    let mut ranked: Vec<_> = ranked.collect();
+    ranked.sort_by_key(|(rank, endpoint)| (!endpoint.has_caller_on_leader, *rank));
+    ranked.into_iter().map(|(_, endpoint)| endpoint).collect()
 }
 
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
@@ -233,31 +234,35 @@ fn find_loopback_imports(
 }
 
 fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
-    let (mut inconclusive, mut skipped) = (Vec::new(), 0);
+    let mut results = BTreeMap::<_, (Vec<Str>, bool)>::new();
     for (endpoint, outcome) in dials {
-        let no_handshake = |reason: &str| Finding::EndpointUnresponsive {
-            address: endpoint.address().into(),
-            service: endpoint.services.first().cloned().unwrap_or_default(),
-            reason: reason.to_owned(),
-        };
-        match outcome {
-            DialOutcome::Responded => {}
-            DialOutcome::NoHandshake { reason } => found.firm.push(no_handshake(reason)),
-            DialOutcome::Closed if endpoint.has_caller_on_leader => {
-                found.firm.push(no_handshake("it closes the connection"));
+        let (services, has_caller) = results.entry((endpoint.address(), outcome)).or_default();
+        services.push(endpoint.service.clone());
+        *has_caller |= endpoint.has_caller_on_leader;
+    }
+    let (mut inconclusive, mut skipped) = (Vec::new(), 0);
+    for ((address, outcome), (services, has_caller_on_leader)) in results {
+        let (address, closed) = (Str::from(address), "it closes the connection".to_owned());
+        match (outcome.clone(), has_caller_on_leader) {
+            (DialOutcome::Responded, _) => {}
+            (DialOutcome::Skipped, _) => skipped += services.len(),
+            (DialOutcome::Failed { reason }, true) => {
+                found.firm.push(Finding::EndpointUnreachable { address, services, reason });
             }
-            DialOutcome::Closed => inconclusive.push(format!("{} (closed)", endpoint.address())),
-            DialOutcome::Failed { reason } if endpoint.has_caller_on_leader => {
-                found.firm.push(Finding::EndpointUnreachable {
-                    address: endpoint.address().into(),
-                    services: endpoint.services.clone(),
-                    reason: reason.clone(),
+            (DialOutcome::NoHandshake { reason }, _) => {
+                found.firm.push(Finding::EndpointUnresponsive { address, services, reason });
+            }
+            (DialOutcome::Closed, true) => {
+                found.firm.push(Finding::EndpointUnresponsive {
+                    address,
+                    services,
+                    reason: closed,
                 });
             }
-            DialOutcome::Failed { reason } => {
-                inconclusive.push(format!("{} ({reason})", endpoint.address()));
+            (DialOutcome::Failed { reason }, false) => {
+                inconclusive.push(format!("{address} ({reason})"))
             }
-            DialOutcome::Skipped => skipped += 1,
+            (DialOutcome::Closed, false) => inconclusive.push(format!("{address} ({closed})")),
         }
     }
     let count = inconclusive.len() + skipped;
@@ -266,7 +271,7 @@ fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
         let more = if inconclusive.len() > MAX_ADDRESSES { " and others" } else { "" };
         inconclusive.truncate(MAX_ADDRESSES);
         reasons.push(format!(
-            "the leader cannot connect to {}{more}, but a firewall may admit only the callers",
+            "the leader gets no response from {}{more}, but a firewall may admit only the callers",
             inconclusive.join(", ")
         ));
     }

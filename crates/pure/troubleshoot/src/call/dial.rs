@@ -18,12 +18,10 @@ const MAX_DIALS: usize = 32;
 /// Maximum time for the TCP connection, and again for the TLS handshake.
 pub const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Reduces `addresses` to those that a trace dials, and returns the number of the others.
-pub fn select(addresses: &mut Vec<HostPort>) -> usize {
-    let total = addresses.len();
+/// Reduces `addresses` to those that a trace dials.
+pub fn select(addresses: &mut Vec<HostPort>) {
     addresses.retain(|it| !is_link_local(&it.address));
     addresses.truncate(MAX_DIALS);
-    total - addresses.len()
 }
 
 /// The result of one connection.
@@ -40,8 +38,6 @@ pub enum Outcome {
     /// The TCP connection failed, for this reason.
     Unreachable(String),
     TimedOut,
-    /// The host name has only link-local addresses, which are not dialed.
-    LinkLocal,
     /// The server closed the connection or stayed silent, without presenting a certificate.
     NoHandshake,
     /// The server does not speak TLS, or no common version of it.
@@ -73,7 +69,7 @@ pub struct Dials<'d> {
     /// Set if the caller runs on another machine than the agent, and so may see another network.
     pub is_caller_elsewhere: bool,
     pub outcomes: Vec<(HostPort, Outcome)>,
-    /// Number of healthy endpoints that [`select`] left out.
+    /// Number of healthy endpoints that [`select`] left out, or whose names are link-local.
     pub skipped: usize,
 }
 
@@ -86,9 +82,7 @@ impl Dials<'_> {
 
     pub fn verdicts(&self) -> Vec<Verdict> {
         let failures = self.outcomes.iter().filter(|(_, outcome)| !outcome.is_success());
-        let first = failures
-            .clone()
-            .min_by_key(|(_, it)| (*it == Outcome::LinkLocal, it.is_after_handshake()));
+        let first = failures.clone().min_by_key(|(_, outcome)| outcome.is_after_handshake());
         let Some((address, outcome)) = first else {
             return self.successes().into_iter().map(Verdict::Final).collect();
         };
@@ -170,9 +164,6 @@ impl Dials<'_> {
                         "A firewall or a missing route drops the packets. Allow TCP to {address}."
                     ),
                 )
-            }
-            Outcome::LinkLocal => {
-                Finding::unknown("reach.skipped", format!("{at} is link-local, and was not dialed"))
             }
             Outcome::Untrusted(reason) if self.is_imported_loopback(address) => {
                 self.loopback(address).detail(format!("Another proxy answers there: {reason}."))

@@ -27,10 +27,8 @@ use super::{
     tls,
 };
 use crate::{
-    proto::{
-        self, Address, Any, Empty, Filter, Message, Metadata, TrafficDirection, TransportSocket,
-    },
-    resource::{Resource, ResourceType, Version},
+    proto::{self, Address, Any, Empty, Filter, Metadata, TrafficDirection, TransportSocket},
+    resource::{Resource, ResourceType},
 };
 
 /// Maximum length of the path of a Unix socket on Linux, in bytes.
@@ -119,9 +117,7 @@ impl<'a> ListenerRenderer<'a> {
             connection_balance_config: listener.balances_connections.then_some(exact_balance),
             access_log: self.logs.of_listener(),
         };
-        let mut resource =
-            Resource::new(listener.name.clone(), &message, routes.into_iter().collect());
-        resource.advertised_version = version_without_metadata(message).unwrap_or(resource.version);
+        let resource = Resource::new(listener.name.clone(), &message, routes.into_iter().collect());
         self.output.resources.insert(ResourceType::Listener, resource);
     }
 
@@ -228,13 +224,6 @@ impl<'a> ListenerRenderer<'a> {
         let (name, filters) = rbac::filters(&destination, rules, layer, self.output);
         (filters, self.revocations.record(&name, grants))
     }
-}
-
-/// Returns `None` if no filter chain has metadata.
-fn version_without_metadata(mut listener: proto::Listener) -> Option<Version> {
-    let chains = listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain);
-    let removed = chains.filter_map(|chain| chain.metadata.take()).count();
-    (removed > 0).then(|| Version::of(&listener.encode_to_vec()))
 }
 
 fn connection_limit(max_connections: u32) -> Filter {

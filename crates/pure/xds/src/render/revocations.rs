@@ -1,10 +1,13 @@
 //! Makes Envoy drain a filter chain after a caller has lost access to it.
 //!
 //! Envoy authorizes a TCP connection, a WebSocket or a stream only when it starts, and cannot close
-//! the connections of one caller. A revocation therefore changes the chain's metadata, so that all
-//! of its connections end within the drain time. Changes that only add access leave them open.
+//! the connections of one caller. Each revocation therefore gets an ID, which changes the chain's
+//! metadata, so that all of its connections end within the drain time.
+//!
+//! The ID is also part of the version of the extension that holds the chain's intentions. Envoy
+//! reports that version when it reconnects, so the next stream renders the same metadata.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, num::NonZeroU64};
 
 use model::Str;
 use serde_json::Map;
@@ -12,51 +15,70 @@ use serde_json::Map;
 use super::rbac::Grants;
 use crate::{
     proto::{Metadata, json_struct},
-    resource::{ResourceType, Resources},
+    resource::{Resource, ResourceType, Resources, Version},
 };
 
-/// The revocations of one stream, by the name of the extension that holds a chain's intentions.
 #[derive(Debug, Default)]
 pub(super) struct Revocations {
-    /// Keeps this stream's metadata different from any that Envoy has from an earlier one.
-    stream_id: u64,
-    count: u64,
+    last_id: u64,
     extensions: BTreeMap<Str, Extension>,
 }
 
 #[derive(Debug, Default)]
 struct Extension {
     grants: Grants,
-    last_revocation: Option<u64>,
+    last_revocation: Option<NonZeroU64>,
+}
+
+fn next_id(last_id: &mut u64) -> Option<NonZeroU64> {
+    *last_id = last_id.wrapping_add(1).max(1);
+    NonZeroU64::new(*last_id)
 }
 
 impl Revocations {
-    pub(super) fn new(stream_id: u64) -> Self {
-        Self { stream_id, ..Self::default() }
+    pub(super) fn new(seed: u64) -> Self {
+        Self { last_id: seed, ..Self::default() }
     }
 
     /// Records the current grants of an extension, and returns the metadata of its filter chains.
     pub(super) fn record(&mut self, name: &Str, grants: Grants) -> Option<Metadata> {
         let extension = self.extensions.entry(name.clone()).or_default();
         if !grants.includes(&extension.grants) {
-            self.count += 1;
-            extension.last_revocation = Some(self.count);
+            extension.last_revocation = next_id(&mut self.last_id);
         }
         extension.grants = grants;
-        let id = format!("{:x}-{}", self.stream_id, extension.last_revocation?);
+        let id = format!("{:x}", extension.last_revocation?);
         let fields = json_struct(&Map::from_iter([("revocation".to_owned(), id.into())]));
         Some(Metadata { filter_metadata: [("consul".to_owned(), fields)].into() })
     }
 
-    /// Records a revocation without comparing grants. Returns `false` for an unknown extension.
-    pub(super) fn revoke(&mut self, name: &str) -> bool {
-        let Some(extension) = self.extensions.get_mut(name) else { return false };
-        self.count += 1;
-        extension.last_revocation = Some(self.count);
-        true
+    /// Records a revocation without comparing grants.
+    pub(super) fn revoke(&mut self, name: &Str) {
+        self.extensions.entry(name.clone()).or_default().last_revocation =
+            next_id(&mut self.last_id);
     }
 
-    pub(super) fn retain(&mut self, resources: &Resources) {
-        self.extensions.retain(|name, _| resources.get(ResourceType::Extension, name).is_some());
+    /// Continues from the version of an extension that Envoy has from an earlier stream. Only the
+    /// hash of its intentions is known, so any change counts as a revocation.
+    pub(super) fn resume(&mut self, current: &Resource, reported: Option<Version>) {
+        let unchanged = reported.filter(|version| version.hash == current.version.hash);
+        match (self.extensions.get_mut(&current.name), unchanged) {
+            (Some(extension), Some(version)) => {
+                extension.last_revocation = extension.last_revocation.or(version.revocation);
+            }
+            _ => self.revoke(&current.name),
+        }
+    }
+
+    /// Adds each extension's last revocation to its version, and forgets the other extensions.
+    pub(super) fn apply_to_versions(&mut self, resources: &mut Resources) {
+        self.extensions.retain(|name, extension| {
+            let Some(mut resource) = resources.get(ResourceType::Extension, name).cloned() else {
+                return false;
+            };
+            resource.version.revocation = extension.last_revocation;
+            resources.insert(ResourceType::Extension, resource);
+            true
+        });
     }
 }

@@ -1,11 +1,13 @@
 //! A filter chain changes, and so drains, exactly when a caller may have lost access.
 
-use mesh::{DefaultPolicy, plan::Plan};
-use serde_json::{Value, json};
-use xds::{
-    Renderer, ResourceType,
-    proto::{self, DeltaDiscoveryRequest},
+use std::time::Duration;
+
+use mesh::{
+    DefaultPolicy,
+    plan::{Plan, Update},
 };
+use serde_json::{Value, json};
+use xds::{Renderer, ResourceType, Session, proto::DeltaDiscoveryRequest};
 
 use crate::fixture::*;
 
@@ -31,11 +33,6 @@ fn with_rules(mut plan: Plan, sources: &[Value], allows_by_default: bool) -> Pla
 fn drains(before: &Plan, after: &Plan) -> bool {
     let changes = render(before).apply(&with_plan(after));
     changes.contains(&(ResourceType::Listener, LISTENER.into()))
-}
-
-fn metadata(renderer: &Renderer) -> Option<proto::Metadata> {
-    let mut listener: proto::Listener = decode(renderer, ResourceType::Listener, LISTENER);
-    listener.filter_chains.remove(0).metadata
 }
 
 #[test]
@@ -93,34 +90,58 @@ fn removal_of_a_peer_drains_only_if_it_had_access() {
     }
 }
 
+fn stream(seed: u64, plan: &Plan) -> Renderer {
+    let mut renderer = Renderer::new(seed);
+    renderer.apply(&Update { leaves: vec![leaf("key")], ..with_plan(plan) });
+    renderer
+}
+
+/// Returns the first request of an Envoy that has the renderer's resources of one type.
+fn resumption(renderer: &Renderer, kind: ResourceType) -> DeltaDiscoveryRequest {
+    let sent = renderer.resources().of(kind).values().map(|it| it.to_proto(kind));
+    let versions: std::collections::BTreeMap<_, _> = sent.map(|it| (it.name, it.version)).collect();
+    let names = versions.keys().filter(|_| kind == ResourceType::Extension).cloned().collect();
+    DeltaDiscoveryRequest {
+        type_url: kind.type_url().into(),
+        resource_names_subscribe: names,
+        initial_resource_versions: versions,
+        ..DeltaDiscoveryRequest::default()
+    }
+}
+
+/// Returns `true` if a new stream sends a listener to an Envoy that reconnects with `requests`.
+fn resends_listener(plan: &Plan, requests: [&DeltaDiscoveryRequest; 2]) -> bool {
+    let (mut renderer, mut session) = (stream(1 << 32, plan), Session::default());
+    let mut has_sent = false;
+    for request in requests {
+        let changes = renderer.resume(request);
+        session.invalidate(&changes, renderer.resources());
+        session.receive(request, renderer.resources(), Duration::ZERO).unwrap();
+        while let Some(response) = session.poll(renderer.resources(), Duration::ZERO) {
+            has_sent |= response.resources.iter().any(|it| it.name == LISTENER);
+        }
+    }
+    has_sent
+}
+
 #[test]
-fn reconnection_drains_only_if_the_intentions_changed_meanwhile() {
+fn reconnection_drains_only_if_envoy_missed_a_change_or_a_part_of_one() {
     let base = plan();
     let [wide, narrow] = [&[allow("web"), allow("db")][..], &[allow("web")]]
         .map(|sources| with_rules(base.clone(), sources, false));
-    let stream = |id, plan: &Plan| {
-        let mut renderer = Renderer::new(id);
-        renderer.apply(&mesh::plan::Update { leaves: vec![leaf("key")], ..with_plan(plan) });
-        renderer
-    };
-    let resumption = |renderer: &Renderer, kind: ResourceType| {
-        let sent = renderer.resources().of(kind).values().map(|it| it.to_proto(kind));
-        DeltaDiscoveryRequest {
-            type_url: kind.type_url().into(),
-            initial_resource_versions: sent.map(|it| (it.name, it.version)).collect(),
-            ..DeltaDiscoveryRequest::default()
-        }
-    };
-    let mut first = stream(1, &wide);
-    let outdated = resumption(&first, ResourceType::Extension);
+    let kinds = [ResourceType::Listener, ResourceType::Extension];
+    let mut first = stream(0, &wide);
+    let [old_listener, old_extension] = kinds.map(|kind| resumption(&first, kind));
     first.apply(&with_plan(&narrow));
+    let [listener, extension] = kinds.map(|kind| resumption(&first, kind));
 
-    let mut second = stream(2, &narrow);
-    assert_eq!(describe(&second.resume(&resumption(&first, ResourceType::Extension))), [""; 0]);
-    let listeners = |renderer| resumption(renderer, ResourceType::Listener);
-    assert_eq!(listeners(&first), listeners(&second), "the listener is not sent again");
+    assert!(!resends_listener(&wide, [&old_listener, &old_extension]));
+    assert!(!resends_listener(&narrow, [&listener, &extension]));
+    assert!(resends_listener(&narrow, [&old_listener, &old_extension]));
+    assert!(resends_listener(&narrow, [&old_listener, &extension]));
 
-    assert_eq!(describe(&second.resume(&outdated)), [format!("Listener {LISTENER}")]);
-    assert!(metadata(&first).is_some() && metadata(&second).is_some());
-    assert_ne!(metadata(&first), metadata(&second));
+    // A later change to the listener therefore keeps the chain as Envoy has it.
+    let mut second = stream(1 << 32, &narrow);
+    second.resume(&extension);
+    assert_eq!(second.resources(), first.resources());
 }

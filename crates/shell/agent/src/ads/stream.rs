@@ -192,7 +192,12 @@ impl AdsStream {
         };
         let is_confirmed =
             timeout_at(Instant::now() + DENIAL_TIMEOUT, deliver).await == Ok(Some(()));
-        if !is_confirmed && !is_unauthorized {
+        if is_confirmed || is_unauthorized {
+            return;
+        }
+        if self.session.is_settled(ResourceType::Extension) {
+            tracing::warn!(proxy = %self.proxy, "Envoy denies new callers, but may keep its open connections; restart it");
+        } else {
             tracing::error!(proxy = %self.proxy, "Envoy did not confirm that it denies all callers; stop it");
         }
     }

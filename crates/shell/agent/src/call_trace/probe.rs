@@ -35,6 +35,7 @@ pub(super) struct Handshake {
     pub(super) is_http2: bool,
 }
 
+/// Omits the host names that have only link-local addresses.
 pub(super) async fn dial_all(
     addresses: Vec<HostPort>,
     handshake: Option<&Handshake>,
@@ -44,18 +45,18 @@ pub(super) async fn dial_all(
         dials.push(Box::pin(dial(address, handshake)));
     }
     let outcomes = join_all(dials).await;
-    addresses.into_iter().zip(outcomes).collect()
+    addresses.into_iter().zip(outcomes).filter_map(|(to, outcome)| Some((to, outcome?))).collect()
 }
 
-async fn dial(address: &HostPort, handshake: Option<&Handshake>) -> Outcome {
+async fn dial(address: &HostPort, handshake: Option<&Handshake>) -> Option<Outcome> {
     let connected = timeout(TIMEOUT, connect_routable((&*address.address, address.port))).await;
-    match (connected, handshake) {
+    Some(match (connected, handshake) {
         (Err(_), _) => Outcome::TimedOut,
-        (Ok(Err(error)), _) if error.kind() == io::ErrorKind::Unsupported => Outcome::LinkLocal,
+        (Ok(Err(error)), _) if error.kind() == io::ErrorKind::Unsupported => return None,
         (Ok(Err(error)), _) => Outcome::Unreachable(error.to_string()),
         (Ok(Ok(_)), None) => Outcome::Connected,
         (Ok(Ok(socket)), Some(handshake)) => shake_hands(socket, handshake).await,
-    }
+    })
 }
 
 async fn shake_hands(socket: impl AsyncRead + AsyncWrite + Unpin, tls: &Handshake) -> Outcome {

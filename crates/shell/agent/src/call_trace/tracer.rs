@@ -219,14 +219,16 @@ impl<'t> Tracer<'t> {
     where
         't: 'd,
     {
-        let skipped = dial::select(&mut addresses);
+        let total = addresses.len();
+        dial::select(&mut addresses);
+        let outcomes = probe::dial_all(addresses, handshake).await;
         Dials {
             target,
             is_local_gateway: false,
             vantage: self.vantage(),
             is_caller_elsewhere: false,
-            outcomes: probe::dial_all(addresses, handshake).await,
-            skipped,
+            skipped: total - outcomes.len(),
+            outcomes,
         }
     }
 }

@@ -7,6 +7,7 @@ use model::peering::StoredPeering;
 use peering::diagnosis::{DialOutcome, ImportedEndpoint, imported_endpoints};
 use raft::rt;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::{links::PeerDial, replica::Replica};
 
@@ -40,7 +41,7 @@ pub(super) async fn dial_imports(
     }
     let mut results: Vec<_> =
         stream::iter(dials).buffer_unordered(MAX_CONCURRENT_DIALS).collect().await;
-    results.sort_by(|(a, _), (b, _)| (&a.host, a.port).cmp(&(&b.host, b.port)));
+    results.sort_by(|(a, _), (b, _)| a.service.cmp(&b.service));
     results
 }
 
@@ -64,6 +65,10 @@ async fn say_hello(mut socket: Box<dyn rpc::Io>, server_name: &str) -> DialOutco
     match rt::timeout_at(rt::now() + HANDSHAKE_TIMEOUT, exchange).await {
         Ok(Ok(byte)) if TLS_RECORD_TYPES.contains(&byte) => DialOutcome::Responded,
         Ok(Ok(_)) => DialOutcome::NoHandshake { reason: "the response is not TLS".into() },
+        // A gateway closes a connection without SNI, but Envoy may be able to send this name.
+        Ok(Err(_)) if !matches!(pki::sni(server_name), ServerName::DnsName(_)) => {
+            DialOutcome::Skipped
+        }
         Ok(Err(_)) => DialOutcome::Closed,
         Err(_) => {
             DialOutcome::NoHandshake { reason: format!("no response within {HANDSHAKE_TIMEOUT:?}") }

@@ -39,14 +39,18 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 ))
                 .with_step("From a caller's machine:", command, "tests TCP connectivity")
         }
-        Finding::EndpointUnresponsive { address, service, reason } => Report::new(
-            "an imported sidecar or mesh gateway does not respond".into(),
-        )
-        .with_detail(format!("{service}: no TLS handshake with {address} ({reason})."))
-        .with_detail(format!(
-            "A proxy in {peer} is frozen, another program has its port, or a gateway cannot \
-                     reach the sidecar. Read the proxies' logs there, and restart the one at fault."
-        )),
+        Finding::EndpointUnresponsive { address, services, reason } => {
+            let services = names(services);
+            Report::new("an imported sidecar or mesh gateway does not respond".into())
+                .with_detail(format!("{services}: no TLS handshake with {address} ({reason})."))
+                .with_detail(format!(
+                    "A proxy in {peer} is frozen, another program has its port, or a gateway cannot \
+                     reach the sidecar or has none to route to. See the proxies' logs there."
+                ))
+                .with_detail(
+                    "If a firewall admits only the callers, run `consul troubleshoot call` on one.",
+                )
+        }
         Finding::EndpointsUnchecked { count, reason } => {
             let endpoints = pluralize(*count, "imported endpoint");
             Report::new(format!("reachability of {endpoints} unknown"))

@@ -180,7 +180,7 @@ fn silent_endpoint_impairs_wherever_its_callers_run() {
     let silent = DialOutcome::NoHandshake { reason: "no response".into() };
     for (leader, outcome, verdict, text) in [
         (1, &silent, Verdict::Impaired, "web: no TLS handshake with 10.8.0.1:21000 (no response)"),
-        (1, &DialOutcome::Closed, Verdict::Ok, "10.8.0.1:21000 (closed)"),
+        (1, &DialOutcome::Closed, Verdict::Ok, "10.8.0.1:21000 (it closes the connection)"),
         (3, &DialOutcome::Closed, Verdict::Impaired, "it closes the connection"),
     ] {
         fixture.dial(leader, outcome);
@@ -197,9 +197,9 @@ fn link_local_endpoint_is_not_dialable() {
         ("fe80::9", false),
         ("10.0.0.9", true),
     ] {
-        let (host, services, server_name) = (host.into(), Vec::new(), "".into());
+        let (host, service, server_name) = (host.into(), "web".into(), "".into());
         let endpoint =
-            ImportedEndpoint { host, port: 1, services, server_name, has_caller_on_leader: true };
+            ImportedEndpoint { host, port: 1, service, server_name, has_caller_on_leader: true };
         assert_eq!(endpoint.is_dialable(), expected, "{endpoint:?}");
     }
 }

@@ -101,6 +101,6 @@ fn local_gateway_is_this_clusters_to_fix() {
 fn link_local_addresses_are_not_selected() {
     let at = |address: &str| HostPort { address: address.into(), port: 21000 };
     let mut addresses = ["169.254.0.7", "10.0.0.2", "fe80::7", "::ffff:169.254.0.7"].map(at).into();
-    assert_eq!(select(&mut addresses), 3);
+    select(&mut addresses);
     assert_eq!(addresses, [at("10.0.0.2")]);
 }

@@ -1,4 +1,4 @@
-//! The access that one filter chain's intentions give, in a form that two versions can be compared.
+//! The access that one filter chain's intentions give, for comparison with an earlier version.
 
 use std::collections::BTreeMap;
 
