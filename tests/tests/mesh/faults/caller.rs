@@ -220,6 +220,6 @@ pub(super) fn tokens() -> Vec<Fault> {
         })
         .broken(Caller, "dns.token", &["may not read api", "NXDOMAIN"])
         .peering_doctor(Caller, &["DNS token"])
-        .fixed_by("consul acl token create"),
+        .fixed_by("(token=$(consul acl token create"),
     ]
 }
