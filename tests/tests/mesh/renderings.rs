@@ -191,7 +191,9 @@ fn open_connections_survive_changes_and_requests_follow_denials() {
     };
     let old_leaf: Result<_, String> = served_leaf(&web);
     mesh.home = home;
-    let allow_all = json!([{"Name": "*", "Peer": "east", "Action": "allow"}]);
+    let allow_all = json!([
+        {"Name": "admin", "Action": "allow"}, {"Name": "*", "Peer": "east", "Action": "allow"},
+    ]);
     set_intentions(&mut mesh, allow_all.clone());
     let new = east.client(&[&service_uri(EAST, "new")]);
     wait_eq("the new root is trusted", (true, 200, 200), || Ok(mesh.outcomes(&new, "")));

@@ -4,6 +4,7 @@ use product_tests::{mesh, ports};
 use serde_json::{Value, json};
 
 use super::fault::Fault;
+use super::report;
 use super::system::Side::{Caller, Destination};
 use super::system::{Hop, System};
 
@@ -63,6 +64,10 @@ fn export_http(system: &mut System) {
     system.use_http(&["api"]);
     let is_http = |rows: &Value| rows[0]["Service"]["Connect"]["PeerMeta"]["Protocol"] == "http";
     system.cluster(Caller).wait_for("/v1/health/connect/api?peer=east", is_http);
+    // The caller may switch before the gateway, and then pools a connection that bypasses HTTP.
+    let agent = system.cluster(Destination).agent();
+    report::wait_until_healthy(agent, "troubleshoot proxies").unwrap();
+    system.end_pooled_connections();
     mesh::wait("the call succeeds", || system.call());
 }
 

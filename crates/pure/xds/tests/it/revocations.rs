@@ -49,7 +49,8 @@ fn every_change_of_l4_intentions_drains_if_and_only_if_a_caller_is_newly_denied(
             };
             let sources: Vec<_> =
                 [("web", web), ("db", db), ("*", any)].into_iter().filter_map(source).collect();
-            let allowed = [web, db, None].map(|own| own.or(any).unwrap_or(default));
+            // The wildcard covers one namespace, so the default applies to the others.
+            let allowed = [web.or(any), db.or(any), any, None].map(|it| it.unwrap_or(default));
             states.push((with_rules(base.clone(), &sources, default), allowed, sources));
         }
     }
