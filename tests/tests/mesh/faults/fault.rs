@@ -6,6 +6,8 @@ use serde_json::Value;
 use super::report::{self, Expected, STEP_TIMEOUT};
 use super::system::{Side, System};
 
+const STEADY_TRACES: usize = 10;
+
 /// A further command that must notice the fault.
 #[derive(Clone, Copy)]
 enum Witness {
@@ -197,6 +199,9 @@ fn wait_for_no_findings(system: &System) -> Result<(), String> {
 /// Plants each fault in a healthy system, and panics with all that were misdiagnosed.
 pub(super) fn plant_each(system: &mut System, tables: &[fn() -> Vec<Fault>]) {
     wait_for_no_findings(system).unwrap_or_else(|error| panic!("before any fault: {error}"));
+    // Polling for a single healthy trace would hide a false alarm that comes and goes.
+    let is_steady = || (0..STEADY_TRACES).try_for_each(|_| system.diagnose()?.expect_healthy());
+    poll::until(STEP_TIMEOUT, is_steady).unwrap_or_else(|error| panic!("unsteady: {error}"));
     let mut failures = Vec::new();
     for fault in tables.iter().flat_map(|table| table()) {
         let name = format!("{} ({:?})", fault.name, system.kind());

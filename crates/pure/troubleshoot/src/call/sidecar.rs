@@ -17,6 +17,7 @@ use crate::report::{Finding, Status};
 /// The response of a sidecar's public listener to a ClientHello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Liveness {
+    /// The process answered, or closed the connection.
     Responds,
     /// The kernel accepted the connection, and the process did not answer.
     Silent,

@@ -151,13 +151,18 @@ pub(super) async fn liveness(address: Option<HostPort>) -> Liveness {
 }
 
 async fn say_hello(mut socket: impl AsyncRead + AsyncWrite + Unpin) -> Liveness {
+    let hello = match pki::client_hello("") {
+        Ok(hello) => hello,
+        Err(error) => return Liveness::Unproven(format!("cannot start a handshake: {error}")),
+    };
     let exchange = async {
-        socket.write_all(&pki::client_hello("")?).await?;
+        socket.write_all(&hello).await?;
         socket.read_u8().await
     };
+    // A frozen process closes nothing. Envoy closes at once if its application refuses connections,
+    // which is normal for a service that only makes calls.
     match timeout(TIMEOUT, exchange).await {
-        Ok(Ok(_)) => Liveness::Responds,
-        Ok(Err(error)) => Liveness::Unproven(format!("its public listener closes: {error}")),
+        Ok(_) => Liveness::Responds,
         Err(_) => Liveness::Silent,
     }
 }
@@ -209,14 +214,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_response_to_the_hello_shows_life() {
+    async fn response_or_close_shows_that_a_sidecar_runs() {
         let (client, _server) = duplex(1 << 16);
         assert_eq!(Box::pin(say_hello(client)).await, Liveness::Silent);
         let (client, mut server) = duplex(1 << 16);
         server.write_all(&[22]).await.unwrap();
         assert_eq!(Box::pin(say_hello(client)).await, Liveness::Responds);
         let (client, _) = duplex(1 << 16);
-        assert!(matches!(Box::pin(say_hello(client)).await, Liveness::Unproven(_)));
+        assert_eq!(Box::pin(say_hello(client)).await, Liveness::Responds);
     }
 
     #[tokio::test(start_paused = true)]

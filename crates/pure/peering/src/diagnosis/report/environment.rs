@@ -44,8 +44,8 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             Report::new("an imported sidecar or mesh gateway does not respond".into())
                 .with_detail(format!("{services}: no TLS handshake with {address} ({reason})."))
                 .with_detail(format!(
-                    "A proxy in {peer} is frozen, another program has its port, or a gateway cannot \
-                     reach the sidecar or has none to route to. See the proxies' logs there."
+                    "A proxy in {peer} is frozen, another program has its port, a gateway cannot \
+                     reach the sidecar, or the application is down. See the proxies' logs there."
                 ))
                 .with_detail(
                     "If a firewall admits only the callers, run `consul troubleshoot call` on one.",
