@@ -117,6 +117,9 @@ test("routing, instance and proxy pages show what needs attention", async () => 
   await expect(page.getByText("Owned by the shop team")).isVisible();
   await page.getByText("HTTP 200 …").click();
   await expect(page.getByText("all shards are up")).isVisible();
+  await page.locator(".checks").getByRole("button", { name: "Copy" }).click();
+  await expect(page.getByRole("button", { name: "Copied" })).isVisible();
+  assert.match(await page.evaluate(() => navigator.clipboard.readText()), /^HTTP 200\s+all shards are up/);
   await page.goto(first.page("proxies?filter=storefront"));
   await expect(callTo(page, "storefront-sidecar-proxy").getByText("Unknown", { exact: true })).isVisible();
   assertNoPageErrors();

@@ -43,7 +43,7 @@ pub enum DialOutcome {
     Failed {
         reason: String,
     },
-    /// The endpoint closed the connection without a response, as a filtering load balancer does too.
+    /// The endpoint closed the connection without a response, which a firewall may also do.
     Closed,
     /// The endpoint accepted the connection, and then was silent or did not speak TLS.
     NoHandshake {
