@@ -12,7 +12,7 @@ use server::{Establish, GenerateToken, ReadOptions, Server};
 use state::{Command, query};
 use tokio::time::Instant;
 
-use crate::peering::start;
+use crate::peering::{EXTERNAL_NODE, external_node, start};
 
 const PEER_NAME: &str = "remote";
 
@@ -38,7 +38,7 @@ async fn establish(server: &Server, partition: &str, peer: &str, token: Secret<S
 
 /// Registers an instance of `web` and exports it.
 async fn register_and_export(server: &Server, tenancy: &Tenancy, id: &str, peer: &str) {
-    let mut check = HealthCheck::new(server.options().node_name.clone(), "c".into());
+    let mut check = HealthCheck::new(EXTERNAL_NODE.into(), "c".into());
     check.service_id = id.into();
     check.namespace = tenancy.namespace.clone();
     check.status = CheckStatus::Passing.as_str().into();
@@ -48,8 +48,8 @@ async fn register_and_export(server: &Server, tenancy: &Tenancy, id: &str, peer:
     };
     let registration = Registration {
         scope: Scope::local(&tenancy.partition),
-        node: server.local_node(),
-        skip_node_update: true,
+        node: external_node(server),
+        skip_node_update: false,
         service: Some(service),
         checks: vec![check],
     };

@@ -3,7 +3,7 @@
 
 use agent::Agent;
 use model::{
-    Caller, CheckStatus, ConfigEntry, HealthCheck, NodeService, PeeringState, Scope, Secret,
+    Caller, CheckStatus, ConfigEntry, HealthCheck, Node, NodeService, PeeringState, Scope, Secret,
     Tenancy, catalog::Registration,
 };
 use product_tests::{poll::WAIT_TIMEOUT, ports};
@@ -12,6 +12,8 @@ use server::{Establish, GenerateToken, ReadOptions, RpcError, Server};
 use state::{Command, ServiceQuery, query};
 use tokio::time::Instant;
 use wire::peerstream::ExchangeSecretRequest;
+
+pub(super) const EXTERNAL_NODE: &str = "external";
 
 pub(super) fn free_port() -> String {
     ports::free_port().to_string()
@@ -58,14 +60,20 @@ pub(super) async fn start_with(datacenter: &str, flags: &[&str]) -> Agent {
     agent
 }
 
+/// Returns a node without an agent, for rows that a test writes directly to the catalog. On the
+/// agent's own node, anti-entropy would delete them at the next full sync.
+pub(super) fn external_node(server: &Server) -> Node {
+    Node { id: "".into(), node: EXTERNAL_NODE.into(), ..server.local_node() }
+}
+
 pub(super) async fn register(server: &Server, id: &str, status: CheckStatus) {
-    let mut check = HealthCheck::new(server.options().node_name.clone(), format!("c-{id}").into());
+    let mut check = HealthCheck::new(EXTERNAL_NODE.into(), format!("c-{id}").into());
     check.service_id = id.into();
     check.status = status.as_str().into();
     let registration = Registration {
         scope: Scope::default(),
-        node: server.local_node(),
-        skip_node_update: true,
+        node: external_node(server),
+        skip_node_update: false,
         service: Some(NodeService { port: 80, ..NodeService::new(id.into(), "web".into()) }),
         checks: vec![check],
     };

@@ -9,7 +9,7 @@ use server::{ReadOptions, Server};
 use state::{Command, ServiceQuery};
 use tokio::task::JoinSet;
 
-use crate::peering::start;
+use crate::peering::{external_node, start};
 
 fn query() -> ServiceQuery {
     ServiceQuery {
@@ -24,8 +24,8 @@ fn query() -> ServiceQuery {
 async fn register(server: &Server, id: &str, port: u16) {
     let registration = Registration {
         scope: Scope::default(),
-        node: server.local_node(),
-        skip_node_update: true,
+        node: external_node(server),
+        skip_node_update: false,
         service: Some(NodeService { port, ..NodeService::new(id.into(), "web".into()) }),
         checks: Vec::new(),
     };
