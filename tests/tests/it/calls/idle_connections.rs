@@ -9,8 +9,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use super::{MeshFixture, call_upstream};
 
 const IDLE_CONNECTIONS: usize = 10_000;
-/// Maximum resident memory of the proxy with all idle connections open, in kB.
-const MAX_RESIDENT_KB: u64 = 100_000;
+/// Maximum anonymous memory of the proxy with all idle connections open, in kB. Total resident
+/// memory would mostly measure the debug executable's pages, which vary with the page cache.
+const MAX_ANONYMOUS_KB: u64 = 50_000;
 
 /// Opens `IDLE_CONNECTIONS` connections, or as many as the open file limit allows.
 fn open_idle_connections(port: u16) -> Vec<TcpStream> {
@@ -23,9 +24,9 @@ fn open_idle_connections(port: u16) -> Vec<TcpStream> {
         .collect()
 }
 
-fn resident_kb(pid: u32) -> u64 {
+fn anonymous_kb(pid: u32) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
+    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:")).unwrap();
     line.trim().trim_end_matches(" kB").parse().unwrap()
 }
 
@@ -39,6 +40,6 @@ fn idle_connections_do_not_lock_out_callers() {
     poll::until(WAIT_TIMEOUT, || call_upstream(mesh.upstream_port))
         .unwrap_or_else(|error| panic!("{error}"));
     super::check_echo(&mut established, b"still there?").unwrap();
-    let memory = resident_kb(mesh.proxies[0].id());
-    assert!(memory < MAX_RESIDENT_KB, "{memory} kB for {} connections", idle.len());
+    let memory = anonymous_kb(mesh.proxies[0].id());
+    assert!(memory < MAX_ANONYMOUS_KB, "{memory} kB for {} connections", idle.len());
 }
