@@ -188,8 +188,9 @@ fn envoy_ends_open_connections_after_a_denial_but_not_after_a_grant_or_a_restart
     let web = cluster.register(ServiceSpec::client("web").upstream("db"));
     let _caller = cluster.start_sidecar(&web, Proxy::Envoy);
     let port = web.upstream("db");
+    // `other` stays allowed throughout: its denial would drain the new connection too.
     let connect = |cluster: &MeshCluster| {
-        cluster.allow("db", &["web"]);
+        cluster.allow("db", &["web", "other"]);
         mesh::wait("a connection works", || {
             let mut connection = TcpConnection::open(port)?;
             connection.call().map(|_| connection)
@@ -203,10 +204,10 @@ fn envoy_ends_open_connections_after_a_denial_but_not_after_a_grant_or_a_restart
     cluster.allow("db", &["other"]);
     wait_until_closed(open);
 
-    let mut open = connect(&cluster);
     let updates = listener_updates(&[&envoy]);
+    let mut open = connect(&cluster);
     restart_agent(&mut cluster, "KILL", [&envoy].into_iter());
-    cluster.allow("db", &["web", "unrelated"]);
+    cluster.allow("db", &["web", "other", "unrelated"]);
     envoy.wait("it has the new intention", |envoy| {
         envoy.admin("/config_dump")?.contains("unrelated").then_some(()).ok_or_else(String::new)
     });
