@@ -6,6 +6,7 @@ use std::net::TcpListener;
 
 use product_tests::agent::{Agent, AgentSpec, Role};
 use product_tests::cluster::{Datacenter, FAST_TIMERS, WAIT_TIMEOUT};
+use product_tests::poll;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
 
@@ -244,9 +245,25 @@ fn events_exec_and_coordinates_cross_nodes_under_acls() {
     client.wait_for_json("/v1/coordinate/nodes", WAIT_TIMEOUT, "coordinates", is_measured).unwrap();
     assert!(run(client, &["rtt", "s"], 0).starts_with("Estimated s <-> c rtt: "));
     for near in ["c", "s"] {
-        let nodes = client.request_json("GET", &format!("/v1/catalog/nodes?near={near}"), "");
-        assert_eq!(nodes.unwrap()[0]["Node"], near);
+        // With measured coordinates, a node's distance to itself can exceed that to its neighbour.
+        // Each attempt sets them again, because the agents keep sending their own.
+        let sorted = poll::until(WAIT_TIMEOUT, || {
+            set_coordinate(client, "c", 0.0);
+            set_coordinate(client, "s", 1.0);
+            let nodes =
+                client.request_json("GET", &format!("/v1/catalog/nodes?near={near}"), "")?;
+            if nodes[0]["Node"] == near { Ok(()) } else { Err(nodes.to_string()) }
+        });
+        assert_eq!(sorted, Ok(()), "near {near}");
     }
+}
+
+/// Places `node` at `position` seconds from the origin.
+fn set_coordinate(agent: &Agent, node: &str, position: f64) {
+    let vec = [position, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0, 0.0];
+    let coordinate = json!({"Vec": vec, "Error": 1.5, "Adjustment": 0, "Height": 0});
+    let body = json!({"Node": node, "Coord": coordinate}).to_string();
+    assert_eq!(agent.request("PUT", "/v1/coordinate/update", &body).unwrap().status, 200);
 }
 
 /// Covers cluster/C-5.
@@ -277,7 +294,7 @@ fn wan_pool_lists_servers_without_federating() {
     let wait_for_statuses = |expected: Value| {
         let listed = || json!(statuses(&a, "?wan=1").unwrap());
         let check = || (listed() == expected).then_some(()).ok_or_else(|| listed().to_string());
-        product_tests::poll::until(WAIT_TIMEOUT, check).unwrap();
+        poll::until(WAIT_TIMEOUT, check).unwrap();
     };
 
     // A server whose WAN port is taken still starts, and the two kinds of pool do not merge.
