@@ -82,18 +82,6 @@ fn wait_for_gauges(
     })
 }
 
-/// Waits until the doctor has no finding, apart from one about the disk of this machine.
-fn wait_until_healthy(agent: &Agent) -> Result<(), String> {
-    poll::until(STEP_TIMEOUT, || {
-        let (exit_code, text) = report::run(agent, "doctor -format=json")?;
-        let report: Value = serde_json::from_str(&text).unwrap_or_default();
-        let is_healthy = report["Findings"]
-            .as_array()
-            .is_some_and(|findings| findings.iter().all(|finding| finding["Code"] == "disk.low"));
-        if is_healthy && exit_code == Some(0) { Ok(()) } else { Err(text) }
-    })
-}
-
 fn restart(cluster: &mut MeshCluster, node: &str, change: impl FnOnce(&mut AgentSpec)) {
     cluster.datacenter.kill(node);
     change(cluster.datacenter.specs.get_mut(node).unwrap());
@@ -340,7 +328,7 @@ fn doctor_names_each_fault_of_a_cluster() {
     let mut cluster = spec.with_hcl(&hcl).start(&scratch);
     "dc-s1".clone_into(&mut cluster.node);
     for agent in cluster.datacenter.agents() {
-        wait_until_healthy(agent).unwrap();
+        report::wait_until_healthy(agent, "doctor").unwrap();
     }
     let mut failures = Vec::new();
     let faults = [server_faults(), certificate_faults(), token_faults(), gossip_faults()];
@@ -352,7 +340,7 @@ fn doctor_names_each_fault_of_a_cluster() {
         failures.extend(errors.map(|error| format!("{}: {error}", fault.name)));
         (fault.repair)(&mut cluster);
         mesh::wait("a write succeeds", || write(&cluster));
-        let healthy = wait_until_healthy(cluster.agent());
+        let healthy = report::wait_until_healthy(cluster.agent(), "doctor");
         if let Err(error) = healthy.and_then(|()| wait_for_gauges(&cluster, &fault, false)) {
             failures.push(format!("after the repair of {}: {error}", fault.name));
             break;
@@ -382,5 +370,5 @@ fn doctor_warns_of_script_checks_without_acls() {
     report::wait_for(&server, "doctor", &warning("settings.remote-scripts", &texts)).unwrap();
 
     "enable_local_script_checks = true".clone_into(&mut server.spec.extra_hcl);
-    wait_until_healthy(&server.kill_and_relaunch().unwrap()).unwrap();
+    report::wait_until_healthy(&server.kill_and_relaunch().unwrap(), "doctor").unwrap();
 }

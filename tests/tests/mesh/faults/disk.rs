@@ -4,11 +4,12 @@ use product_tests::agent::{Agent, AgentSpec};
 use product_tests::binary::{self, Build};
 use product_tests::mesh::MeshCluster;
 use product_tests::namespace::{self, shell};
+use product_tests::poll;
 use product_tests::scratch::Scratch;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 use super::cluster::{PROMETHEUS, read_gauge};
-use super::report::{self, Expected};
+use super::report::{self, Expected, Report, STEP_TIMEOUT};
 
 /// Restarts a server so that it ignores SIGXFSZ, which a real full disk would not send.
 pub(super) fn prepare(cluster: &mut MeshCluster, node: &str) {
@@ -36,6 +37,11 @@ fn limit_file_size(server: &Agent, bytes: Option<u64>) {
     prlimit(Some(process), Resource::Fsize, limit).unwrap();
 }
 
+/// Unlike [`report::wait_until_healthy`], this does not ignore `disk.low`.
+fn wait_for_no_finding(server: &Agent) {
+    poll::until(STEP_TIMEOUT, || Report::run(server, "doctor", "")?.expect_healthy()).unwrap();
+}
+
 #[test]
 fn doctor_warns_of_a_disk_that_is_99_percent_full() {
     namespace::isolate_unprivileged(|| {
@@ -46,7 +52,7 @@ fn doctor_warns_of_a_disk_that_is_99_percent_full() {
         let mut spec = AgentSpec::new(&binary::path(Build::Plain).unwrap(), "server", "dc1");
         PROMETHEUS.clone_into(&mut spec.extra_hcl);
         let server = Agent::start(&scratch, spec).unwrap();
-        report::wait_until_healthy(&server, "doctor").unwrap();
+        wait_for_no_finding(&server);
 
         let space = rustix::fs::statvfs(&data_dir).unwrap();
         let filler = (space.f_bavail - space.f_blocks / 100) * space.f_frsize;
@@ -56,7 +62,7 @@ fn doctor_warns_of_a_disk_that_is_99_percent_full() {
         assert_eq!(read_gauge(&server, r#"doctor_findings{code="disk.low"}"#), Some(1));
 
         shell(&format!("rm {quoted}/filler"));
-        report::wait_until_healthy(&server, "doctor").unwrap();
+        wait_for_no_finding(&server);
         drop(server);
         shell(&format!("umount --lazy {quoted}"));
     });

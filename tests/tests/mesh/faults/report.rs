@@ -140,8 +140,14 @@ pub(super) fn wait_for(agent: &Agent, command: &str, expected: &Expected) -> Res
     })
 }
 
+/// Waits until a command has no finding. `disk.low` is ignored, because the data directories are
+/// on the file system of the machine that runs the tests.
 pub(super) fn wait_until_healthy(agent: &Agent, command: &str) -> Result<(), String> {
-    poll::until(STEP_TIMEOUT, || Report::run(agent, command, "")?.expect_healthy())
+    poll::until(STEP_TIMEOUT, || {
+        let mut report = Report::run(agent, command, "")?;
+        report.findings.retain(|finding| finding["Code"] != "disk.low");
+        report.expect_healthy()
+    })
 }
 
 /// Pastes the commands of `finding` into a shell whose `consul` talks to `agent`, and returns
