@@ -11,6 +11,7 @@ mod proxies;
 mod rejection;
 mod report;
 mod services;
+mod upstreams;
 
 use model::{
     PeeringState, Str, Timestamp,
@@ -120,6 +121,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         found.firm.extend(services::service_findings(&reader, input));
         found.firm.extend(mesh::mesh_findings(&reader, input));
         proxies::add_findings(&reader, input, &mut found);
+        upstreams::add_findings(&reader, input, &mut found);
         addresses::add_findings(&reader, input, &mut found);
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.firm.extend(breaks_dns.then_some(Finding::DnsTokenDenied));

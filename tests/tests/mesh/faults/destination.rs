@@ -12,7 +12,8 @@ const SIDECAR: Hop = Hop::Sidecar(Destination);
 pub(super) fn sidecar() -> Vec<Fault> {
     vec![
         Fault::new("the destination has no sidecar", |system| system.remove_sidecar(Destination))
-            .broken(Destination, "sidecar.missing", &["api has no sidecar", "sidecar_service"]),
+            .broken(Destination, "sidecar.missing", &["api has no sidecar", "sidecar_service"])
+            .peering_doctor(Caller, &["api: imported without a sidecar"]),
         Fault::new("the destination's sidecar is stopped", |system| system.stop(SIDECAR))
             .broken(Destination, "sidecar.down", &["sidecar of api", "is down", "consul connect"])
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "is disconnected"])

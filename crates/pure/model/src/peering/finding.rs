@@ -120,6 +120,10 @@ pub enum Finding {
     ChainsBypassed { services: Vec<Str> },
     /// Imported services are healthy, but their mesh endpoints are not.
     ImportsUncallable { services: Vec<Str> },
+    /// Local sidecars have upstreams for imported services that have no mesh endpoint.
+    ImportsOutsideMesh { services: Vec<Str> },
+    /// Local sidecars have upstreams for services that are not imported from the peer.
+    UpstreamsNotImported { services: Vec<Str> },
     /// The local leader cannot write its Raft log, so exports and imports are frozen.
     CannotWrite { reason: String },
     /// The peer's leader cannot write its Raft log, so its exports may be outdated.

@@ -119,6 +119,8 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::ImportsCritical { .. }
         | Finding::ExportsUncallable { .. }
         | Finding::ImportsUncallable { .. }
+        | Finding::ImportsOutsideMesh { .. }
+        | Finding::UpstreamsNotImported { .. }
         | Finding::ChainsBypassed { .. }
         | Finding::ProxiesCritical { .. }
         | Finding::NoAllowingIntention { .. } => services::render_finding(finding, context),

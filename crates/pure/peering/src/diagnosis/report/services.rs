@@ -108,6 +108,22 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
                 .with_detail(format!("{names}: the mesh gateways or sidecars are critical."))
                 .with_step(&purpose, context.remote_health_command(), "")
         }
+        Finding::ImportsOutsideMesh { services } => {
+            let names = join_names(services.iter().map(|name| &**name));
+            let count = pluralize(services.len(), "upstream");
+            Report::new(format!("{peer} has no sidecar for {count}")).with_detail(format!(
+                "{names}: imported without a sidecar, so calls through the upstream fail. \
+                 Register a sidecar in {peer}, or remove the upstream here."
+            ))
+        }
+        Finding::UpstreamsNotImported { services } => {
+            let names = join_names(services.iter().map(|name| &**name));
+            let count = pluralize(services.len(), "upstream");
+            Report::new(format!("nothing is imported for {count}")).with_detail(format!(
+                "{names}: not imported, so calls through the upstream fail. Register and export \
+                 it in {peer}, or correct the upstream here."
+            ))
+        }
         Finding::ChainsBypassed { services } => Report::default().with_detail(format!(
             "Without a mesh gateway, calls from {peer} bypass the routers, splitters and resolvers of: {}.",
             join_names(services.iter().map(|name| &**name))

@@ -257,6 +257,47 @@ fn intention_without_sidecar_is_mentioned_but_does_not_impair() {
 }
 
 #[test]
+fn names_upstreams_without_a_mesh_endpoint_at_the_peer() {
+    let mut fixture = Fixture::new();
+    let call = |fixture: &mut Fixture, field: &str, value: &str| {
+        let mut upstream =
+            json!({"DestinationName": "web", "DestinationPeer": "cluster-a", "LocalBindPort": 81});
+        upstream[field] = json!(value);
+        let mut caller = sidecar("caller", "");
+        caller["Proxy"] = json!({"DestinationServiceName": "shop", "Upstreams": [upstream]});
+        fixture.register_on(&node(), &caller, &[]);
+    };
+    call(&mut fixture, "DestinationPeer", "cluster-a");
+    let (summary, details) = fixture.expect("cluster-a", Verdict::Ok);
+    assert!(summary.ends_with("nothing is imported for 1 upstream"), "{summary}");
+    assert!(details.contains("web: not imported"), "{details}");
+
+    fixture.import("web", "passing");
+    for (field, value) in [("DestinationPeer", "Cluster-A"), ("DestinationPartition", "default")] {
+        call(&mut fixture, field, value);
+        let (summary, details) = fixture.expect("cluster-a", Verdict::Impaired);
+        assert_eq!(summary, "cluster-a has no sidecar for 1 upstream");
+        assert!(details.contains("web: imported without a sidecar"), "{details}");
+    }
+    call(&mut fixture, "DestinationNamespace", "team");
+    assert!(fixture.expect("cluster-a", Verdict::Ok).1.contains("team/web: not imported"));
+    for (field, value) in [
+        ("DestinationPeer", ""),
+        ("DestinationPeer", "cluster-b"),
+        ("DestinationPartition", "other"),
+        ("DestinationType", "prepared_query"),
+    ] {
+        call(&mut fixture, field, value);
+        let (summary, _) = fixture.expect("cluster-a", Verdict::Ok);
+        assert!(!summary.contains("upstream"), "{field}: {summary}");
+    }
+
+    call(&mut fixture, "DestinationPeer", "cluster-a");
+    fixture.import_sidecar("10.8.0.1", "");
+    assert!(!fixture.expect("cluster-a", Verdict::Ok).0.contains("upstream"));
+}
+
+#[test]
 fn names_dead_end_of_a_chain_unless_it_gets_no_calls() {
     let mut fixture = Fixture::exporting_web();
     fixture.register_sidecar("envoy", "", "passing");
