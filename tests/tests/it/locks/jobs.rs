@@ -36,10 +36,20 @@ fn wait_for_exit(pid: Pid, context: &str) {
     poll::until(WAIT_TIMEOUT, || if is_running(pid) { Err(context) } else { Ok(()) }).unwrap();
 }
 
+/// Returns `true` under `nohup`. `consul lock` then inherits the setting, and must keep running.
+fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
+    u128::from_str_radix(mask.trim(), 16).unwrap() & (1 << (Signal::HUP.as_raw() - 1)) != 0
+}
+
 #[test]
 fn all_job_processes_end_however_lock_exits() {
     let (scratch, agent) = setup_with_worker_script("lock-job");
     for cause in ["lost", "TERM", "INT", "HUP", "KILL", "group", "supervisor"] {
+        if cause == "HUP" && is_hangup_ignored() {
+            continue;
+        }
         let job = format!(
             "echo $PPID > {cause}.0; (setsid sh worker {cause}.1 &); cd . && sh worker {cause}.2 | cat"
         );
