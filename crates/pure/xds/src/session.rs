@@ -15,6 +15,9 @@
 //! 4. Clusters and extensions are removed once Envoy has acknowledged everything that could replace
 //!    their users.
 //!
+//! A listener also never overtakes a change of an extension. Its new filter chain would accept
+//! connections with the old intentions, and nothing would drain those.
+//!
 //! Each wait is limited, so an Envoy that never acknowledges still receives every change.
 //! All times are durations since the start of the stream.
 
@@ -104,6 +107,9 @@ impl Default for Session {
 }
 
 impl Session {
+    /// Maximum time for which a listener waits for unacknowledged clusters.
+    pub const MAX_LISTENER_DELAY: Duration = USERS_TIMEOUT;
+
     pub fn new(ack_timeout: Duration) -> Self {
         Self {
             ack_timeout,
@@ -165,10 +171,16 @@ impl Session {
             self.get(ResourceType::Cluster).is_some_and(|it| it.awaits_members(resources));
         let with_aggregates =
             pass_gate(&mut self.aggregates_held_until, is_held, USERS_TIMEOUT, now);
+        let awaits_extension =
+            self.get(ResourceType::Extension).is_some_and(Subscription::has_upserts);
         let nonce = self.last_nonce + 1;
         let (kind, batch) = SEND_ORDER.into_iter().find_map(|kind| {
-            let is_user = matches!(kind, ResourceType::Listener | ResourceType::Route);
-            let subscription = self.get_mut(kind).filter(|_| may_send_users || !is_user)?;
+            let may_send = match kind {
+                ResourceType::Listener => may_send_users && !awaits_extension,
+                ResourceType::Route => may_send_users,
+                _ => true,
+            };
+            let subscription = self.get_mut(kind).filter(|_| may_send)?;
             let with_removals = may_remove || !defers_removals(kind);
             Some((
                 kind,
@@ -229,6 +241,11 @@ impl Session {
     /// Returns `true` if Envoy has answered every addition and change of this type.
     pub fn is_settled(&self, kind: ResourceType) -> bool {
         self.get(kind).is_none_or(Subscription::is_settled)
+    }
+
+    /// Returns `true` if Envoy has accepted every addition and change of this type.
+    pub fn is_accepted(&self, kind: ResourceType) -> bool {
+        self.get(kind).is_none_or(|it| it.is_settled() && it.rejection().is_none())
     }
 
     /// Returns whether listeners and routes may be sent, and whether deferred removals may.

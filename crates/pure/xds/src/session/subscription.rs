@@ -353,7 +353,11 @@ impl Subscription {
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        self.owes_response || !self.upserts.is_empty() || self.has_removals()
+        self.owes_response || self.has_upserts() || self.has_removals()
+    }
+
+    pub(super) fn has_upserts(&self) -> bool {
+        !self.upserts.is_empty()
     }
 
     pub(super) fn has_removals(&self) -> bool {

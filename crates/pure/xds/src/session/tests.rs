@@ -269,6 +269,34 @@ fn a_denial_does_not_wait_for_other_types() {
 }
 
 #[test]
+fn a_listener_does_not_overtake_a_coalescing_extension() {
+    for is_answered in [true, false] {
+        let mut pair = Pair::synced();
+        pair.set(Extension, "a", Some(2));
+        pair.take_log();
+        pair.set(Extension, "a", Some(3));
+        pair.set(Listener, "a", Some(2));
+        assert_eq!(pair.take_log(), [""; 0]);
+        match is_answered {
+            true => _ = pair.answer_one(),
+            false => pair.advance(Duration::from_secs(1)),
+        }
+        assert_eq!(pair.take_log(), ["Extension +a", "Listener +a", "Route +a"]);
+    }
+}
+
+#[test]
+fn a_rejected_listener_is_settled_but_not_accepted() {
+    let mut pair = Pair::synced();
+    for (content, is_accepted) in [(BAD, false), (2, true)] {
+        pair.set(Listener, "a", Some(content));
+        pair.answer_all();
+        assert!(pair.session.is_settled(Listener));
+        assert_eq!(pair.session.is_accepted(Listener), is_accepted);
+    }
+}
+
+#[test]
 fn a_reconnection_updates_no_listener_or_cluster_that_is_current() {
     let mut pair = Pair::synced();
     pair.envoy.insert((Cluster, "foreign".into()), "a version of Consul".into());

@@ -23,7 +23,7 @@ use crate::{
     proxy_config::{ConfigWatch, Delivery},
 };
 
-/// Maximum time for which a denied stream stays open to deliver the denial.
+/// Maximum time for which a denied stream waits for Envoy to acknowledge the denial.
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Minimum time between two reports of rejections of the same type. Envoy rejects many responses
 /// while the session isolates the resource at fault.
@@ -190,15 +190,16 @@ impl AdsStream {
                 }
             }
         };
-        let is_confirmed =
-            timeout_at(Instant::now() + DENIAL_TIMEOUT, deliver).await == Ok(Some(()));
-        if is_confirmed || is_unauthorized {
+        // A stream that was never authorized gets no listeners.
+        let delay = if is_unauthorized { Duration::ZERO } else { Session::MAX_LISTENER_DELAY };
+        _ = timeout_at(Instant::now() + delay + DENIAL_TIMEOUT, deliver).await;
+        if is_unauthorized {
             return;
         }
-        if self.session.is_settled(ResourceType::Extension) {
-            tracing::warn!(proxy = %self.proxy, "Envoy denies new callers, but may keep its open connections; restart it");
-        } else {
+        if !self.session.is_accepted(ResourceType::Extension) {
             tracing::error!(proxy = %self.proxy, "Envoy did not confirm that it denies all callers; stop it");
+        } else if !self.session.is_accepted(ResourceType::Listener) {
+            tracing::warn!(proxy = %self.proxy, "Envoy denies new callers, but may keep its open connections; restart it");
         }
     }
 
