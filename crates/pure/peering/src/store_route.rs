@@ -219,7 +219,7 @@ fn primary_target(chain: &Chain) -> Option<&discovery_chain::ChainTarget> {
     }
 }
 
-fn target_name(target: &discovery_chain::ChainTarget) -> QualifiedName {
+pub(crate) fn target_name(target: &discovery_chain::ChainTarget) -> QualifiedName {
     QualifiedName { namespace: target.namespace.clone(), name: target.service.clone() }
 }
 

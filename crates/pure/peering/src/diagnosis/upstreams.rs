@@ -1,17 +1,23 @@
-//! Findings about upstreams of local sidecars that name the peer, but have no endpoint there.
+//! Findings about upstreams of local sidecars that lead to the peer, but have no endpoint there.
 
 use std::collections::BTreeSet;
 
-use model::{QualifiedName, Scope, Str, catalog::CONNECT_PROXY, peering::Finding};
-use state::{Reader, ServiceQuery, query};
+use model::{
+    QualifiedName, Scope, Str, Tenancy,
+    catalog::CONNECT_PROXY,
+    config_entry::{EntryKind, ServiceResolver},
+    peering::{Finding, Peering},
+};
+use state::{Reader, ServiceQuery, exports::export_chain, query};
 
 use super::{DiagnosisInput, Findings, services::display_name};
+use crate::store_route::{target_name, used_resolvers};
 
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
     let scope = Scope::peer(&peering.partition, &peering.name);
     let (mut outside_mesh, mut not_imported) = (Vec::new(), Vec::new());
-    for destination in destinations(reader, &peering.partition, &peering.name) {
+    for destination in destinations(reader, input) {
         let shown = display_name(&destination);
         let QualifiedName { namespace, name } = destination;
         if !reader.mesh_registrations(&scope, &namespace, &name).is_empty() {
@@ -33,26 +39,56 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     }
 }
 
-/// Returns the services at `peer` for which a sidecar in `partition` has an explicit upstream.
-fn destinations(reader: &Reader<'_>, partition: &Str, peer: &str) -> BTreeSet<QualifiedName> {
-    let query =
-        query::InstancesOfKind { scope: Scope::local(partition), kind: CONNECT_PROXY.into() };
-    let mut destinations = BTreeSet::new();
-    for sidecar in reader.query(&query) {
+/// Returns the services at the peer to which the explicit upstreams of local sidecars lead.
+fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<QualifiedName> {
+    let Peering { partition, name: peer, .. } = &input.row.peering;
+    let (scope, kind) = (Scope::local(partition), CONNECT_PROXY.into());
+    let (mut at_peer, mut local) = (BTreeSet::new(), BTreeSet::new());
+    for sidecar in reader.query(&query::InstancesOfKind { scope, kind }) {
+        // A peering belongs to one partition, and a prepared query selects its own targets.
         let upstreams = sidecar.service.proxy.upstreams.iter().filter(|upstream| {
-            // A peering belongs to one partition, and a prepared query selects its own targets.
             let target = &upstream.destination_partition;
-            upstream.destination_peer.eq_ignore_ascii_case(peer)
-                && (target.is_empty() || target.eq_ignore_ascii_case(partition))
+            (target.is_empty() || target.eq_ignore_ascii_case(partition))
                 && &*upstream.destination_type != "prepared_query"
         });
-        destinations.extend(upstreams.map(|upstream| QualifiedName {
-            namespace: match upstream.destination_namespace.is_empty() {
+        for upstream in upstreams {
+            let namespace = match upstream.destination_namespace.is_empty() {
                 true => sidecar.service.namespace.clone(),
                 false => upstream.destination_namespace.clone(),
-            },
-            name: upstream.destination_name.clone(),
-        }));
+            };
+            let service = QualifiedName { namespace, name: upstream.destination_name.clone() };
+            if upstream.destination_peer.is_empty() {
+                local.insert(service);
+            } else if upstream.destination_peer.eq_ignore_ascii_case(peer) {
+                at_peer.insert(service);
+            }
+        }
     }
-    destinations
+    // Most peers have no redirect, and need not compile a chain for every upstream.
+    if has_redirect(reader, partition, peer) {
+        at_peer.extend(local.iter().flat_map(|service| redirect_targets(reader, input, service)));
+    }
+    at_peer
+}
+
+fn has_redirect(reader: &Reader<'_>, partition: &Str, peer: &str) -> bool {
+    let (tenancy, kind) = (Tenancy::all_namespaces(partition), ServiceResolver::KIND.into());
+    let entries = reader.query(&query::ConfigEntryList { tenancy, kind });
+    let mut redirects = entries.iter().filter_map(|it| ServiceResolver::of(it)?.redirect.as_ref());
+    redirects.any(|redirect| redirect.peer.eq_ignore_ascii_case(peer))
+}
+
+/// Returns the services at the peer that get calls to a local service, and have no failover.
+fn redirect_targets(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+    service: &QualifiedName,
+) -> Vec<QualifiedName> {
+    let Peering { partition, name: peer, .. } = &input.row.peering;
+    let Some(chain) = export_chain(reader, partition, service, &input.local_name.into()) else {
+        return Vec::new();
+    };
+    let resolvers = used_resolvers(&chain).into_iter().filter(|it| it.failover.is_none());
+    let targets = resolvers.filter_map(|resolver| chain.targets.get(&resolver.target));
+    targets.filter(|target| target.peer.eq_ignore_ascii_case(peer)).map(target_name).collect()
 }

@@ -169,7 +169,8 @@ fn without_instance(destination: &Target, member: &Member, facts: &Circumstances
     if !target.is_local() {
         let summary = format!("no sidecar of {description} is imported");
         let finding = Finding::broken("import.missing", summary)
-            .detail("The peer must export the service to this cluster, and run a sidecar for it.");
+            .detail("The peer must export the service to this cluster, and run a sidecar for it.")
+            .detail("A peer that runs Consul also needs a mesh gateway.");
         return Verdict::symptom(finding.actor(&*target.peer));
     }
     if let Discovery::Query(EndpointsQuery::Connect { filter, .. }) = &member.cluster.discovery

@@ -111,9 +111,11 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         Finding::ImportsOutsideMesh { services } => {
             let names = join_names(services.iter().map(|name| &**name));
             let count = pluralize(services.len(), "upstream");
-            Report::new(format!("{peer} has no sidecar for {count}")).with_detail(format!(
+            // Consul exports mesh endpoints only through a mesh gateway.
+            let gateway = if context.is_peer_consul { " and a mesh gateway" } else { "" };
+            Report::new(format!("{peer} exports no sidecar for {count}")).with_detail(format!(
                 "{names}: imported without a sidecar, so calls through the upstream fail. \
-                 Register a sidecar in {peer}, or remove the upstream here."
+                 Run a sidecar{gateway} in {peer}, or remove the upstream here."
             ))
         }
         Finding::UpstreamsNotImported { services } => {

@@ -276,9 +276,11 @@ fn names_upstreams_without_a_mesh_endpoint_at_the_peer() {
     for (field, value) in [("DestinationPeer", "Cluster-A"), ("DestinationPartition", "default")] {
         call(&mut fixture, field, value);
         let (summary, details) = fixture.expect("cluster-a", Verdict::Impaired);
-        assert_eq!(summary, "cluster-a has no sidecar for 1 upstream");
+        assert_eq!(summary, "cluster-a exports no sidecar for 1 upstream");
         assert!(details.contains("web: imported without a sidecar"), "{details}");
     }
+    fixture.leader.is_peer_consul = true;
+    assert!(fixture.expect("cluster-a", Verdict::Impaired).1.contains("and a mesh gateway"));
     call(&mut fixture, "DestinationNamespace", "team");
     assert!(fixture.expect("cluster-a", Verdict::Ok).1.contains("team/web: not imported"));
     for (field, value) in [
@@ -292,7 +294,12 @@ fn names_upstreams_without_a_mesh_endpoint_at_the_peer() {
         assert!(!summary.contains("upstream"), "{field}: {summary}");
     }
 
-    call(&mut fixture, "DestinationPeer", "cluster-a");
+    let redirect = json!({"Service": "web", "Peer": "cluster-a"});
+    fixture.write(&json!({"Kind": "service-resolver", "Name": "web", "Redirect": redirect}));
+    fixture.expect("cluster-a", Verdict::Ok);
+    call(&mut fixture, "DestinationPeer", "");
+    fixture.expect("cluster-a", Verdict::Impaired);
+
     fixture.import_sidecar("10.8.0.1", "");
     assert!(!fixture.expect("cluster-a", Verdict::Ok).0.contains("upstream"));
 }
