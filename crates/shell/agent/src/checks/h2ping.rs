@@ -88,7 +88,7 @@ mod tests {
         let (outcome, ()) = tokio::join!(run(address.clone()), other);
         assert_eq!(outcome.status, CheckStatus::Critical);
         assert!(outcome.output.starts_with("HTTP2 ping failed: "), "{outcome:?}");
-        drop(listener);
+        let address = format!("127.0.0.1:{}", product_tests::ports::free_port());
         let refused = run(address.clone()).await.output;
         assert!(refused.starts_with(&format!("Failed to dial to {address}: ")), "{refused}");
     }

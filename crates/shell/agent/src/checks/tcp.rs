@@ -54,11 +54,12 @@ mod tests {
 
     #[tokio::test]
     async fn an_open_port_passes_and_a_closed_one_fails() {
-        let address = format!("127.0.0.1:{}", ports::free_port());
-        let listener = TcpListener::bind(&address).await.unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
         let expected = Outcome::passing(format!("TCP connect {address}: Success"));
         assert_eq!(run(&address, None).await, expected);
-        drop(listener);
+        // A dropped listener stays open in a child that another test has forked, until its exec.
+        let address = format!("127.0.0.1:{}", ports::free_port());
         let expected =
             Outcome::critical(format!("dial tcp {address}: connect: connection refused"));
         assert_eq!(run(&address, None).await, expected);

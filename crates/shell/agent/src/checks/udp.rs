@@ -83,7 +83,7 @@ mod tests {
         };
         assert_eq!(tokio::join!(run(&address), responder).0, success);
         assert_eq!(run(&address).await, success);
-        drop(socket);
+        let address = format!("127.0.0.1:{}", product_tests::ports::free_port());
         let refused = Outcome::critical(format!("udp {address}: connection refused"));
         assert_eq!(run(&address).await, refused);
     }
