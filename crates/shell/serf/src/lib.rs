@@ -9,6 +9,7 @@ mod cipher;
 mod driver;
 mod error;
 mod handle;
+mod incoming;
 mod keyring;
 mod log;
 mod options;

@@ -15,11 +15,14 @@ use tokio::{
 };
 use tracing::debug;
 
-use crate::{error::JoinError, shared::Shared};
+use crate::{
+    error::JoinError,
+    incoming::{Eviction, Incoming},
+    shared::Shared,
+};
 
 /// Time limit of an exchange.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_INCOMING: usize = 128;
 /// Maximum number of concurrent exchanges that the pool's timers start.
 const MAX_OUTGOING: usize = 16;
 const READ_CHUNK_LEN: usize = 16 << 10;
@@ -37,6 +40,12 @@ enum StreamError {
     Decode(#[from] DecodeError),
 }
 
+/// The bytes of a message, with their share of the buffer budget.
+struct Frame {
+    bytes: Vec<u8>,
+    budget: Option<OwnedSemaphorePermit>,
+}
+
 /// A received message, which counts against the buffer budget until it is dropped.
 struct Received {
     message: StreamMessage,
@@ -44,8 +53,8 @@ struct Received {
 }
 
 pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
-    let permits = Arc::new(Semaphore::new(MAX_INCOMING));
-    while let Ok(permit) = permits.clone().acquire_owned().await {
+    let mut incoming = Incoming::new();
+    loop {
         let (socket, source) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
@@ -60,9 +69,11 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
             continue;
         }
         shared.options.metrics.count("memberlist.tcp.accept");
+        let (permit, eviction) = incoming.admit(source.ip().to_canonical()).await;
         let task_shared = shared.clone();
         shared.spawn(async move {
-            let served = timeout(STREAM_TIMEOUT, serve(&task_shared, socket, source)).await;
+            let served =
+                timeout(STREAM_TIMEOUT, serve(&task_shared, socket, source, eviction)).await;
             if let Err(error) = served.map_err(io::Error::from).flatten() {
                 debug!("memberlist: the exchange with {source} failed: {error}");
             }
@@ -71,11 +82,22 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: TcpListener) {
     }
 }
 
-async fn serve(shared: &Shared, mut socket: TcpStream, source: SocketAddr) -> io::Result<()> {
+async fn serve(
+    shared: &Shared,
+    mut socket: TcpStream,
+    source: SocketAddr,
+    eviction: Eviction,
+) -> io::Result<()> {
     let warn = |error: &dyn std::fmt::Display| {
         shared.warnings.warn(format_args!("rejected a request from {source}: {error}"));
     };
-    let request = match receive(shared, &mut socket, true).await {
+    let frame = tokio::select! {
+        biased;
+        frame = read_frame(shared, &mut socket) => frame,
+        _ = eviction => return Err(io::Error::other("it was idle at the connection limit")),
+    };
+    let request = async { decode(shared, frame?, true).await };
+    let request = match request.await {
         Ok(request) => request,
         Err(StreamError::Io(error)) => return Err(error),
         Err(StreamError::Decode(error)) => {
@@ -223,7 +245,7 @@ async fn exchange(
         operation = "write";
         send(shared, &mut socket, request(), true).await?;
         operation = "read";
-        receive(shared, &mut socket, false).await
+        decode(shared, read_frame(shared, &mut socket).await?, false).await
     };
     match timeout(limit, steps).await.unwrap_or_else(|late| Err(StreamError::Io(late.into()))) {
         Ok(response) => Ok(response),
@@ -262,11 +284,7 @@ async fn send(
     Ok(())
 }
 
-async fn receive(
-    shared: &Shared,
-    socket: &mut TcpStream,
-    is_request: bool,
-) -> Result<Received, StreamError> {
+async fn read_frame(shared: &Shared, socket: &mut TcpStream) -> Result<Frame, StreamError> {
     let (mut bytes, mut framer) = (Vec::new(), Framer::default());
     let mut budget: Option<OwnedSemaphorePermit> = None;
     while !framer.is_complete(&bytes)? {
@@ -284,6 +302,11 @@ async fn receive(
             }
         }
     }
+    Ok(Frame { bytes, budget })
+}
+
+async fn decode(shared: &Shared, frame: Frame, is_request: bool) -> Result<Received, StreamError> {
+    let Frame { bytes, budget } = frame;
     let (envelope, is_large) = (shared.envelope(), bytes.len() > 2_048);
     let message = run_codec(shared, is_large, move || envelope.open_stream(&bytes, is_request));
     Ok(Received { message: message.await??, _budget: budget })
