@@ -4,7 +4,8 @@
 //! first asks the leader for a read index and waits until it has applied that index. The leader
 //! gives one within its lease (`default`) or after a majority has confirmed it (`consistent`). A
 //! `stale` read passes at once, unless the server has not caught up with any leader since it
-//! started: its store could then be empty.
+//! started: its store could then be empty. A restarted server that finds no leader within the hold
+//! time serves what it has stored.
 
 mod batch;
 
@@ -45,12 +46,13 @@ pub(crate) struct ReadBarrier {
     /// Set once the store has reached a leader's read index. Raft may learn only from a later
     /// heartbeat that it has caught up, and stale reads must not wait for an election until then.
     has_confirmed: AtomicBool,
+    started_at: rt::Instant,
 }
 
 impl ReadBarrier {
     pub(crate) fn new(replica: Replica, forwarder: Forwarder) -> Self {
         let (lease_reads, quorum_reads, has_confirmed) = Default::default();
-        Self { replica, forwarder, lease_reads, quorum_reads, has_confirmed }
+        Self { replica, forwarder, lease_reads, quorum_reads, has_confirmed, started_at: rt::now() }
     }
 
     /// Waits until the local store may serve a read.
@@ -62,7 +64,12 @@ impl ReadBarrier {
         match self.check(consistency) {
             Some(passed) => Ok(passed),
             // Boxed so that this future's memory is freed before a blocking query's long wait.
-            None => Box::pin(self.confirm(consistency == Consistency::Consistent)).await,
+            None => match Box::pin(self.confirm(consistency == Consistency::Consistent)).await {
+                Err(error) if consistency == Consistency::Stale => {
+                    self.check(consistency).ok_or(error)
+                }
+                confirmed => confirmed,
+            },
         }
     }
 
@@ -72,13 +79,35 @@ impl ReadBarrier {
         match consistency {
             Consistency::Stale => {
                 let has_confirmed = self.has_confirmed.load(Ordering::Acquire);
-                (has_confirmed || replica.consensus().is_caught_up()).then_some(Passed::Stale)
+                let is_caught_up = has_confirmed || replica.consensus().is_caught_up();
+                (is_caught_up || self.has_only_stored_state()).then_some(Passed::Stale)
             }
             Consistency::Default => replica.consensus().has_lease().then_some(Passed::Leading),
             Consistency::Consistent => {
                 (replica.is_alone() && replica.consensus().has_lease()).then_some(Passed::Leading)
             }
         }
+    }
+
+    /// Returns `true` if no leader can bring this server up to date, and its store was once
+    /// complete: it has applied a configuration that includes the server itself.
+    fn has_only_stored_state(&self) -> bool {
+        let consensus = self.replica.consensus();
+        let waited = rt::now().saturating_duration_since(self.started_at);
+        if waited < self.replica.options().rpc_hold_timeout
+            || consensus.has_leader()
+            || consensus.has_new_log()
+        {
+            return false;
+        }
+        let raft_id = consensus.identity().server.raft_id;
+        // A voter had caught up before its promotion, even if a later change is not committed.
+        let is_complete = |is_voter: bool| {
+            is_voter || consensus.applied_index() >= consensus.stats().configuration_index
+        };
+        let mut servers = consensus.configuration().into_iter();
+        self.replica.store().index() > 0
+            && servers.any(|(server, is_voter)| server.raft_id == raft_id && is_complete(is_voter))
     }
 
     /// Serves [`READ_INDEX`] for a follower.

@@ -89,6 +89,28 @@ async fn server_that_never_heard_a_leader_rejects_stale_reads() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn server_restarted_without_a_quorum_serves_stale_reads() {
+    let disk = raft::SimulatedDisk::default();
+    let mut cluster = TestCluster::start_with(2, move |options| {
+        if options.node_name == TestCluster::name(0) {
+            disk.mount(options.data_dir.insert("/simulated".into()).clone());
+        }
+    })
+    .await;
+    cluster.client(0).command(ANONYMOUS, put("key", 1)).await.unwrap();
+    rt::sleep(SECOND).await;
+    cluster.kill(1).await;
+    cluster.kill(0).await;
+    cluster.add_server(0, |_| {}).await;
+    let client = cluster.client(0);
+    let read = get(&client, ANONYMOUS, "key", mode(Stale)).await.unwrap();
+    assert_eq!((flags(&read), read.known_leader), (Some(1), false));
+    let read = get(&client, ANONYMOUS, "key", mode(DefaultMode)).await;
+    assert_eq!(read.unwrap_err(), RpcError::NoLeader);
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn blocking_queries_survive_an_election() {
     let mut cluster = TestCluster::start(3).await;
     let (leader, followers) = (cluster.leader().await, cluster.followers().await);
