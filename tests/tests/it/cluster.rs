@@ -1,5 +1,6 @@
 //! Clusters of several servers and client agents.
 
+mod admission;
 mod client_agents;
 mod client_reads;
 mod consul;

@@ -254,7 +254,16 @@ impl AgentConfig {
             node,
             settings,
         };
+        warnings.extend(config.lacks_server_credential().then_some(Warning::NoServerCredential));
         Ok((config, warnings))
+    }
+
+    fn lacks_server_credential(&self) -> bool {
+        let has_credential = self.acl.initial_management.is_some()
+            || self.gossip_keys.initial_key.is_some()
+            || self.tls.verify_outgoing && self.tls.internal_rpc.identity.is_some();
+        let may_join = self.server && self.raft.mode != BootstrapMode::Alone;
+        may_join && self.acl.enabled && !self.raft.admits_any_server && !has_credential
     }
 
     /// Returns the directory for server state, or `None` if state is kept in memory. Dev mode

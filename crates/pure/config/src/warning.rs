@@ -69,6 +69,8 @@ pub enum Warning {
     BootstrapWithJoin,
     /// `read_replica` is set on a client agent, or on a server that elects itself.
     ReadReplicaIgnored,
+    /// A server with ACLs has no credential that is certain to admit it to a running cluster.
+    NoServerCredential,
     /// The HTTP API listens on a non-loopback address without access control.
     UnprotectedApi {
         /// The exposed addresses, comma-separated.
@@ -179,6 +181,12 @@ impl fmt::Display for Warning {
             Self::ReadReplicaIgnored => f.write_str(
                 "read_replica has no effect: it applies only to a server that joins an existing \
                  cluster; set server and retry_join, and remove bootstrap",
+            ),
+            Self::NoServerCredential => f.write_str(
+                "with ACLs, a new server with this configuration joins a running cluster only if \
+                 its agent token has operator:write, or after `consul operator raft \
+                 approve-peer`; set a server certificate, encrypt or \
+                 acl.tokens.initial_management, or else disable_server_admission",
             ),
             Self::UnprotectedApi { addresses, keys } => write!(
                 f,

@@ -10,6 +10,7 @@ mod cluster_node;
 mod coordinate;
 pub(crate) mod doctor;
 pub(crate) mod event_delivery;
+mod followed_cluster;
 pub(crate) mod https;
 mod options;
 mod proxy_reports;

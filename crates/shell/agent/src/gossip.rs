@@ -16,7 +16,7 @@ mod role;
 mod tags;
 pub(crate) mod wan;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
 use config::{AgentConfig, JoinConfig};
 use futures_util::{StreamExt, stream};
@@ -30,6 +30,7 @@ use serf::{Cidr, PoolState, Serf, SerfOptions, Timing};
 use tokio::{
     net::{TcpListener, UdpSocket},
     sync::watch,
+    time::Instant,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -38,6 +39,9 @@ pub use addresses::JoinFailure;
 use addresses::{MAX_CONCURRENT_JOINS, OwnAddresses};
 use former_members::FormerMembers;
 use role::Role;
+
+/// Time for which a join counts as leading to a cluster. It covers the detection of failed servers.
+const JOIN_VALIDITY: Duration = Duration::from_secs(60);
 
 /// A condition under which the agent must exit, because it cannot be a member.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +65,8 @@ struct Shared {
     is_isolated: bool,
     join: JoinConfig,
     role: Role,
+    /// The gossip addresses that `retry_join` or an operator's `join` reached, and when.
+    joined: Mutex<BTreeMap<SocketAddr, Instant>>,
     join_error: Mutex<Option<String>>,
     retries_exhausted: CancellationToken,
     /// Cancelled when the agent leaves or stops.
@@ -105,6 +111,7 @@ impl LanPool {
             is_isolated,
             join: config.join.clone(),
             role,
+            joined: Mutex::default(),
             join_error: Mutex::default(),
             retries_exhausted: CancellationToken::new(),
             stop_joining: stop.child_token(),
@@ -178,7 +185,7 @@ impl LanPool {
     }
 
     /// Makes one attempt to join the values of `retry_join`.
-    async fn join_targets(&self) -> Result<usize, String> {
+    pub(crate) async fn join_targets(&self) -> Result<usize, String> {
         let (targets, errors) = addresses::discover(&self.0.join.targets).await;
         let joined = if targets.is_empty() && errors.is_empty() {
             Err("No servers to join".to_owned())
@@ -208,6 +215,7 @@ impl LanPool {
         let join = |address: SocketAddr| async move {
             let joined = serf.join(address).await;
             role.update(serf);
+            self.valid_joins().extend(joined.is_ok().then(|| (address, Instant::now())));
             joined.map_err(|error| format!("Failed to join {address}: {error}"))
         };
         let joins = stream::iter(others).map(join).buffer_unordered(MAX_CONCURRENT_JOINS);
@@ -221,6 +229,19 @@ impl LanPool {
             tracing::warn!(error = errors.join("; "), "(LAN) reached no agent but this one");
         }
         Ok(joined + local.len())
+    }
+
+    /// Returns the gossip addresses that recent joins reached, with the times.
+    pub(crate) fn valid_joins(&self) -> parking_lot::MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
+        let now = Instant::now();
+        let mut joined = self.0.joined.lock();
+        joined.retain(|_, at| now < *at + JOIN_VALIDITY);
+        joined
+    }
+
+    /// Returns `true` if `retry_join` is set and the agent has not begun to leave.
+    pub(crate) fn may_retry_join(&self) -> bool {
+        !self.0.join.targets.is_empty() && !self.0.stop_joining.is_cancelled()
     }
 
     /// Tells the other members that this agent is leaving, and waits until the news has spread.
@@ -258,6 +279,10 @@ impl server::Gossip for LanPool {
         if let Err(error) = self.0.serf.force_leave(name, false) {
             tracing::debug!(%error, "did not mark the member as left");
         }
+    }
+
+    fn keys(&self) -> Vec<model::GossipKey> {
+        self.0.serf.installed_keys()
     }
 
     fn fire_event(&self, name: &str, payload: &[u8]) {

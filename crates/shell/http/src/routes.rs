@@ -253,6 +253,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/internal/ui/service-topology/", [GET], ui_topology::service),
     open!("/v1/operator/doctor", [GET], operator::doctor),
     endpoint!("/v1/operator/usage", [GET], operator::usage),
+    endpoint!("/v1/operator/raft/approve-peer", [POST], operator::approve_peer),
     endpoint!("/v1/operator/raft/configuration", [GET], operator::raft_configuration),
     endpoint!("/v1/operator/raft/peer", [DELETE], operator::remove_peer),
     endpoint!("/v1/operator/raft/transfer-leader", [POST], operator::transfer_leader),

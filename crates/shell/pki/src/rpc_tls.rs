@@ -133,6 +133,12 @@ impl RpcTlsConfig {
         Some((self.client.clone()?, self.server_name.clone()))
     }
 
+    /// Returns `true` if `chain`, from a completed handshake with [`Self::client`], is a server's.
+    pub fn names_server(&self, chain: &[CertificateDer<'_>]) -> bool {
+        let leaf = chain.first().and_then(|leaf| ParsedCertificate::try_from(leaf).ok());
+        leaf.is_some_and(|leaf| verify_server_name(&leaf, &self.server_name).is_ok())
+    }
+
     pub fn allows_auto_encrypt(&self) -> bool {
         self.allow_auto_encrypt
     }

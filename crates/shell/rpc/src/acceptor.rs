@@ -20,15 +20,17 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    body::{Body, Origin},
+    body::{Allowance, Body, MAX_REQUEST_BYTES, Origin},
+    budget::Budget,
     connection,
     consul_agent::{self, ConsulProtocol},
     dial::Io,
     error::{Rejection, one_line},
     handler::{AUTO_ENCRYPT_METHOD, Handler, Peer},
-    handshake::{self, Greeting, Hello, RPC_BYTE, Reply, TLS_BYTE},
+    handshake::{self, Greeting, Hello, RPC_BYTE, Reply, Standing, TLS_BYTE},
     keep_alive::{KeepAlive, LastRead, Monitored},
     log_limiter::LogLimiter,
+    proof::{Challenge, Evidence, Nonce},
     tls::{self, Tls},
 };
 
@@ -36,6 +38,8 @@ use crate::{
 const ANONYMOUS_LIFETIME: Duration = Duration::from_secs(30);
 /// Concurrent calls on a connection without a certificate.
 const MAX_ANONYMOUS_STREAMS: u32 = 2;
+/// Limit for the partly received requests of all other servers together.
+const MAX_SERVER_BYTES: usize = 4 * MAX_REQUEST_BYTES;
 
 const CERTIFICATE_REQUIRED: &str = "the server requires TLS with an agent certificate \
     (verify_incoming); set verify_outgoing, ca_file, cert_file and key_file in tls.internal_rpc on \
@@ -66,6 +70,9 @@ struct Shared {
     handler: Arc<dyn Handler>,
     limits: Mutex<Limits>,
     connections: Mutex<BTreeMap<IpAddr, usize>>,
+    // Separate, so that other callers cannot displace Raft's messages.
+    server_budget: Budget,
+    unauthorized_budget: Budget,
     // One limiter for each cause, so that a frequent cause does not hide the others.
     limit_warnings: LogLimiter,
     handshake_warnings: LogLimiter,
@@ -95,12 +102,19 @@ struct Admitted {
 impl Acceptor {
     /// Creates an acceptor with the default [`Limits`].
     pub fn new(hello: Hello, tls: Tls, handler: Arc<dyn Handler>) -> Self {
+        Self::with_budget(hello, tls, handler, Budget::default())
+    }
+
+    /// Like [`Self::new`]. The unfinished requests of all callers but servers draw on `budget`.
+    pub fn with_budget(hello: Hello, tls: Tls, handler: Arc<dyn Handler>, budget: Budget) -> Self {
         Self(Arc::new(Shared {
             hello,
             tls,
             handler,
             limits: Mutex::default(),
             connections: Mutex::default(),
+            server_budget: Budget::new(MAX_SERVER_BYTES),
+            unauthorized_budget: budget,
             limit_warnings: LogLimiter::default(),
             handshake_warnings: LogLimiter::default(),
             consul_warnings: LogLimiter::default(),
@@ -230,21 +244,56 @@ impl Shared {
                 return Err(error);
             }
         };
-        let reply = Reply::Accepted { version, hello: self.hello.clone() };
-        handshake::write(&mut io, &[], &reply).await?;
+        let peer = Arc::new(self.accept(&mut io, remote, greeting, version, role).await?);
         let (io, last_read) = Monitored::new(io);
         let mut builder = connection::server_builder();
         if role == RpcRole::Anonymous {
             builder.max_concurrent_streams(MAX_ANONYMOUS_STREAMS);
         }
         let connection = builder.handshake(io).await.map_err(io::Error::other)?;
-        let peer = Arc::new(Peer::with_role(remote, greeting.hello, role));
         Ok(Some(Box::new(Admitted { connection, last_read, peer, role })))
+    }
+
+    /// Replies to an acceptable greeting, and completes the challenge if it starts one.
+    async fn accept(
+        &self,
+        io: &mut impl Io,
+        remote: SocketAddr,
+        greeting: Greeting,
+        version: u16,
+        role: RpcRole,
+    ) -> io::Result<Peer> {
+        let local = self.handler.local_server();
+        let trust = local.as_ref().map(|local| local.trust.clone()).unwrap_or_default();
+        let mut challenge = None;
+        let mut standing = None;
+        if let Some(local) = local {
+            let own =
+                standing.insert(Standing { cluster: local.cluster, nonce: None, response: None });
+            if let Some(theirs) = greeting.nonce {
+                let ours = *own.nonce.insert(Nonce::random()?);
+                let [dialer, acceptor] = Challenge::pair(local.address, theirs, ours);
+                own.response = trust.secret().map(|secret| acceptor.respond(secret.expose()));
+                challenge = Some(dialer);
+            }
+        }
+        let reply = Reply::Accepted { version, hello: self.hello.clone(), standing };
+        handshake::write(io, &[], &reply).await?;
+        let response = match challenge {
+            Some(challenge) => Some((challenge, handshake::read(io).await?)),
+            None => None,
+        };
+        let evidence = Evidence { has_server_certificate: role == RpcRole::Server, response };
+        Ok(Peer { address: remote, hello: greeting.hello, evidence, trust })
     }
 
     async fn dispatch(&self, mut admitted: Box<Admitted>, calls: &mut JoinSet<()>) {
         let Admitted { connection, last_read, peer, role } = &mut *admitted;
-        let origin = Origin::of_requests(peer.address);
+        let origin = |budget: &Budget, has_deadline| {
+            Origin::new(peer.address, Some(Allowance { budget: budget.clone(), has_deadline }))
+        };
+        let server = origin(&self.server_budget, false);
+        let unauthorized = origin(&self.unauthorized_budget, true);
         let keep_alive = KeepAlive::SERVER.run(connection.ping_pong(), last_read.clone());
         let accept = async {
             while let Some(Ok((request, mut respond))) = connection.accept().await {
@@ -255,7 +304,8 @@ impl Shared {
                     let _ = respond.send_response(rejection.to_response(), true);
                     continue;
                 }
-                let (handler, origin) = (Arc::clone(&self.handler), Arc::clone(&origin));
+                let handler = Arc::clone(&self.handler);
+                let origin = Arc::clone(if peer.is_server() { &server } else { &unauthorized });
                 let (head, stream) = request.into_parts();
                 let (uri, body) = (head.uri, Body::remote(stream, origin));
                 calls.spawn(serve_call(handler, Arc::clone(peer), uri, body, respond));

@@ -5,25 +5,30 @@ use std::{
     future::poll_fn,
     net::SocketAddr,
     pin::Pin,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, OnceLock},
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use bytes::Bytes;
-use futures_util::{Stream, StreamExt, stream::BoxStream};
+use futures_util::{FutureExt, Stream, StreamExt, stream::BoxStream};
 use h2::{RecvStream, SendStream};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 
-use crate::error::{self, BodyError};
+use crate::{
+    budget::{Budget, Reservation, UNAUTHORIZED_TIMEOUT},
+    error::{self, BodyError},
+};
 
 /// Size limit that [`Body::bytes`] applies. Larger payloads must be streamed.
 pub const MAX_REQUEST_BYTES: usize = 128 << 20;
 /// Size limit for the response of [`crate::Client::call`].
 pub const MAX_RESPONSE_BYTES: usize = 1 << 30;
-/// Limit for the partly received requests of one connection together.
-const MAX_PARTIAL_BYTES: usize = 2 * MAX_REQUEST_BYTES;
+/// Bytes reserved for the task and the stream of an unfinished request.
+const CALL_OVERHEAD_BYTES: usize = 4 << 10;
+/// Bytes that extend the deadline of a request by one second.
+const MIN_BYTES_PER_SECOND: usize = 64 << 10;
 
 /// A sequence of bytes. The boundaries between chunks are not preserved in transit.
 pub struct Body(Source);
@@ -41,23 +46,20 @@ pub(crate) struct Origin {
     pub(crate) address: SocketAddr,
     /// The reason for which this end closed the connection. HTTP/2 reports only a broken pipe.
     pub(crate) close_reason: OnceLock<String>,
-    partial_bytes: AtomicUsize,
-    max_partial_bytes: usize,
+    /// `None` for responses, because this agent decides how many it asks for.
+    allowance: Option<Allowance>,
+}
+
+/// The limits on a caller's unfinished requests.
+#[derive(Debug)]
+pub(crate) struct Allowance {
+    pub(crate) budget: Budget,
+    pub(crate) has_deadline: bool,
 }
 
 impl Origin {
-    pub(crate) fn of_requests(address: SocketAddr) -> Arc<Self> {
-        Self::new(address, MAX_PARTIAL_BYTES)
-    }
-
-    /// Applies no overall limit, because this agent decides how many responses it asks for.
-    pub(crate) fn of_responses(address: SocketAddr) -> Arc<Self> {
-        Self::new(address, usize::MAX)
-    }
-
-    fn new(address: SocketAddr, max_partial_bytes: usize) -> Arc<Self> {
-        let (close_reason, partial_bytes) = (OnceLock::new(), AtomicUsize::new(0));
-        Arc::new(Self { address, close_reason, partial_bytes, max_partial_bytes })
+    pub(crate) fn new(address: SocketAddr, allowance: Option<Allowance>) -> Arc<Self> {
+        Arc::new(Self { address, close_reason: OnceLock::new(), allowance })
     }
 
     pub(crate) fn describe(&self, error: &h2::Error) -> String {
@@ -70,24 +72,55 @@ impl Origin {
     }
 }
 
-/// A share of [`Origin::partial_bytes`], returned on drop.
-struct Reservation {
-    origin: Arc<Origin>,
+/// Reads the part of a request that is buffered before its sender is authorized. Until the meter is
+/// dropped, those bytes count against the acceptor's budget.
+#[derive(Debug, Default)]
+pub struct Meter {
+    received: usize,
+    charge: Option<Charge>,
+}
+
+#[derive(Debug)]
+struct Charge {
+    reservation: Reservation,
     bytes: usize,
+    revoked: CancellationToken,
+    since: Instant,
 }
 
-impl Reservation {
-    fn grow_to(&mut self, bytes: usize) -> Result<(), BodyError> {
-        let added = bytes.saturating_sub(self.bytes);
-        self.bytes += added;
-        let total = self.origin.partial_bytes.fetch_add(added, Ordering::Relaxed) + added;
-        if total > self.origin.max_partial_bytes { Err(BodyError::Overloaded) } else { Ok(()) }
+impl Meter {
+    /// Like [`Body::chunk`], but fails at the deadline, or when the budget revokes the bytes.
+    pub async fn chunk(&mut self, body: &mut Body) -> Result<Option<Bytes>, BodyError> {
+        // Most requests arrive whole, and then need neither the budget's lock nor a timer.
+        let ready = if self.received == 0 { body.chunk().now_or_never() } else { None };
+        let chunk = match ready {
+            Some(chunk) => chunk?,
+            None => Box::pin(self.wait(body)).await?,
+        };
+        self.received += chunk.as_ref().map_or(0, Bytes::len);
+        Ok(chunk)
     }
-}
 
-impl Drop for Reservation {
-    fn drop(&mut self) {
-        self.origin.partial_bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    async fn wait(&mut self, body: &mut Body) -> Result<Option<Bytes>, BodyError> {
+        let Source::Remote(_, origin) = &body.0 else { return body.chunk().await };
+        let Some(allowance) = &origin.allowance else { return body.chunk().await };
+        let charge = self.charge.get_or_insert_with(|| {
+            let revoked = CancellationToken::new();
+            let reservation = allowance.budget.reserve(origin.address.ip(), revoked.clone());
+            Charge { reservation, bytes: 0, revoked, since: Instant::now() }
+        });
+        let added = CALL_OVERHEAD_BYTES + self.received - charge.bytes;
+        charge.reservation.grow(added).map_err(|_| BodyError::Overloaded)?;
+        charge.bytes += added;
+        let extension = Duration::from_secs((self.received / MIN_BYTES_PER_SECOND) as u64);
+        let deadline = charge.since + UNAUTHORIZED_TIMEOUT + extension;
+        let has_deadline = allowance.has_deadline;
+        tokio::select! {
+            biased;
+            chunk = body.chunk() => chunk,
+            () = charge.revoked.cancelled() => Err(BodyError::Overloaded),
+            () = sleep_until(deadline), if has_deadline => Err(BodyError::TimedOut),
+        }
     }
 }
 
@@ -130,22 +163,19 @@ impl Body {
 
     /// Reads the whole body, up to `limit` bytes. A body of one chunk is not copied.
     pub async fn bytes_up_to(mut self, limit: usize) -> Result<Bytes, BodyError> {
-        let Some(first) = self.chunk().await? else { return Ok(Bytes::new()) };
+        let mut meter = Meter::default();
+        let Some(first) = meter.chunk(&mut self).await? else { return Ok(Bytes::new()) };
         if first.len() > limit {
             return Err(BodyError::TooLarge { limit });
         }
-        let mut reservation = match &self.0 {
+        match &self.0 {
             Source::Remote(stream, _) if stream.is_end_stream() => return Ok(first),
-            Source::Remote(_, origin) => Some(Reservation { origin: Arc::clone(origin), bytes: 0 }),
             Source::Full(_) => return Ok(first),
-            Source::Local(_) => None,
-        };
+            Source::Remote(..) | Source::Local(_) => {}
+        }
         let mut whole = Vec::from(first);
         loop {
-            if let Some(reservation) = &mut reservation {
-                reservation.grow_to(whole.len())?;
-            }
-            let Some(chunk) = self.chunk().await? else { return Ok(whole.into()) };
+            let Some(chunk) = meter.chunk(&mut self).await? else { return Ok(whole.into()) };
             if chunk.len() > limit - whole.len() {
                 return Err(BodyError::TooLarge { limit });
             }

@@ -13,6 +13,7 @@ use h2::{
     client::{ResponseFuture, SendRequest},
 };
 use http::{Method, Request, StatusCode, Uri};
+use model::Secret;
 use parking_lot::Mutex;
 use tokio::{sync::oneshot, time::timeout};
 use tokio_util::{
@@ -22,14 +23,18 @@ use tokio_util::{
 
 use crate::{
     body::{Body, MAX_RESPONSE_BYTES, Origin},
-    connection::{self, ConnectError, Established},
+    connection::{self, ConnectError, Established, RemoteServer},
     dial::Dial,
     error::{CallError, Rejection},
     handshake::Hello,
     keep_alive::{KeepAlive, SILENCE_TIMEOUT},
     log_limiter::LogLimiter,
     tls::Tls,
+    trust::{ClusterInfo, Trust},
 };
+
+/// Size limit for the response of [`Client::call_unproven`].
+const MAX_UNPROVEN_BYTES: usize = 1 << 20;
 
 /// A class of traffic with its own connection, so that large transfers do not delay small calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +58,7 @@ struct Pool {
     hello: Hello,
     dial: Arc<dyn Dial>,
     tls: Tls,
+    trust: Trust,
     entries: Mutex<BTreeMap<Key, Entry>>,
     tasks: TaskTracker,
     stop: CancellationToken,
@@ -60,7 +66,21 @@ struct Pool {
 }
 
 type Key = (SocketAddr, Lane);
-type Connected = Result<SendRequest<Bytes>, String>;
+type Connected = Result<Connection, String>;
+
+#[derive(Clone)]
+struct Connection {
+    origin: Arc<Origin>,
+    sender: SendRequest<Bytes>,
+    server: Arc<RemoteServer>,
+}
+
+/// The servers that may receive a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Audience {
+    Trusted,
+    Any,
+}
 
 #[derive(Clone)]
 struct Entry {
@@ -70,6 +90,7 @@ struct Entry {
 }
 
 struct OpenCall {
+    server: Arc<RemoteServer>,
     origin: Arc<Origin>,
     request: SendStream<Bytes>,
     response: ResponseFuture,
@@ -78,15 +99,67 @@ struct OpenCall {
 impl Client {
     /// Creates an empty pool. It starts no task and needs no runtime.
     pub fn new(hello: Hello, dial: Arc<dyn Dial>, tls: Tls) -> Self {
+        Self::with_trust(hello, dial, tls, Trust::default())
+    }
+
+    /// Creates a second pool with another TLS configuration, which trusts the same servers.
+    #[must_use]
+    pub fn with_tls(&self, tls: Tls) -> Self {
+        let Pool { hello, dial, trust, .. } = &*self.pool;
+        Self::with_trust(hello.clone(), Arc::clone(dial), tls, trust.clone())
+    }
+
+    fn with_trust(hello: Hello, dial: Arc<dyn Dial>, tls: Tls, trust: Trust) -> Self {
         let stop = CancellationToken::new();
         let _close_on_drop = Arc::new(stop.clone().drop_guard());
         let (entries, tasks, handshake_warnings) = Default::default();
-        let pool = Pool { hello, dial, tls, entries, tasks, stop, handshake_warnings };
+        let pool = Pool { hello, dial, tls, trust, entries, tasks, stop, handshake_warnings };
         Self { pool: Arc::new(pool), _close_on_drop }
     }
 
     pub fn hello(&self) -> &Hello {
         &self.pool.hello
+    }
+
+    pub fn trust(&self) -> &Trust {
+        &self.pool.trust
+    }
+
+    /// Sets the cluster secret. With `requires_proof`, the client and the acceptor deal only with
+    /// servers that hold it or have a server certificate.
+    pub fn set_secret(&self, secret: &Secret<String>, requires_proof: bool) {
+        if self.pool.trust.set_secret(secret, requires_proof) {
+            // Only a new handshake shows the secret to the other servers.
+            self.pool.entries.lock().clear();
+        }
+    }
+
+    /// Asks a server, trusted or not, for its cluster. Returns `None` if its release states none.
+    pub async fn inspect(&self, address: SocketAddr) -> Result<Option<ClusterInfo>, String> {
+        let mut established = self.pool.connect(address).await?;
+        // The server would log a connection that closes before HTTP/2 has started.
+        if let Some(mut pings) = established.driver.ping_pong() {
+            tokio::select! {
+                biased;
+                _ = timeout(SILENCE_TIMEOUT, pings.ping(h2::Ping::opaque())) => {}
+                _ = &mut established.driver => {}
+            }
+        }
+        Ok(established.server.cluster)
+    }
+
+    /// Like [`Self::call`], but also to a server that is not admitted. Returns `true` with the
+    /// response if the server has a server certificate or the cluster secret.
+    pub async fn call_unproven(
+        &self,
+        address: SocketAddr,
+        method: &'static str,
+        request: Bytes,
+    ) -> Result<(Bytes, bool), CallError> {
+        let call = self.open((address, Lane::Request), method, Audience::Any).await?;
+        let is_proven = self.pool.trust.is_proof(&call.server.evidence);
+        let response = self.send(call, request.into()).await?;
+        Ok((response.bytes_up_to(MAX_UNPROVEN_BYTES).await?, is_proven))
     }
 
     /// Makes a call with one request and one response. `method` must be valid in a URL path.
@@ -110,7 +183,12 @@ impl Client {
         method: &'static str,
         body: Body,
     ) -> Result<Body, CallError> {
-        let OpenCall { origin, mut request, response } = self.open((address, lane), method).await?;
+        let call = self.open((address, lane), method, Audience::Trusted).await?;
+        self.send(call, body).await
+    }
+
+    async fn send(&self, call: OpenCall, body: Body) -> Result<Body, CallError> {
+        let OpenCall { origin, mut request, response, .. } = call;
         let upload = match body.into_full() {
             Ok(bytes) => {
                 // If the stream has failed, the response reports it.
@@ -140,13 +218,13 @@ impl Client {
 
     /// Waits until a connection exists. A caller that gives up during this wait has sent nothing.
     pub async fn connect(&self, address: SocketAddr, lane: Lane) -> Result<(), CallError> {
-        self.pool.entry((address, lane)).connected(address).await.map(drop)
+        self.connection((address, lane), Audience::Trusted).await.map(drop)
     }
 
     /// Returns `true` if a call would not have to wait for a connection.
     pub fn is_connected(&self, address: SocketAddr, lane: Lane) -> bool {
         let entry = self.pool.entries.lock().get(&(address, lane)).cloned();
-        entry.is_some_and(|entry| matches!(entry.sender.now_or_never(), Some(Ok(Ok(_)))))
+        entry.and_then(|entry| entry.established()).is_some_and(|it| self.pool.check(&it).is_ok())
     }
 
     /// Closes the connections to `address` once their calls have ended.
@@ -161,16 +239,43 @@ impl Client {
         self.pool.tasks.wait().await;
     }
 
-    async fn open(&self, key: Key, method: &'static str) -> Result<OpenCall, CallError> {
+    async fn connection(&self, key: Key, audience: Audience) -> Result<Connection, CallError> {
+        let mut entry = self.pool.entry(key);
+        if let Some(connection) = entry.established() {
+            if !self.pool.is_outdated(&connection, audience) {
+                return Ok(connection);
+            }
+            self.pool.remove(key, &connection.origin);
+            entry = self.pool.entry(key);
+        }
+        let not_sent = |reason: &str| {
+            CallError::NotSent(format!("failed to connect to the server at {}: {reason}", key.0))
+        };
+        let connected = entry.sender.await.map_err(|_| not_sent("the agent is shutting down"))?;
+        let connection = connected.map_err(|reason| not_sent(&reason))?;
+        if audience == Audience::Trusted {
+            self.pool.check(&connection).map_err(not_sent)?;
+        }
+        Ok(connection)
+    }
+
+    async fn open(
+        &self,
+        key: Key,
+        method: &'static str,
+        audience: Audience,
+    ) -> Result<OpenCall, CallError> {
         let mut is_last_attempt = false;
         loop {
             let uri = Uri::from_maybe_shared(Bytes::from(["/", method].concat()))
                 .map_err(|_| Rejection::unknown_method(method))?;
             let mut head = Request::new(());
             (*head.method_mut(), *head.uri_mut()) = (Method::POST, uri);
-            let (origin, mut sender) = self.pool.entry(key).connected(key.0).await?;
+            let Connection { origin, mut sender, server } = self.connection(key, audience).await?;
             match sender.send_request(head, false) {
-                Ok((response, request)) => return Ok(OpenCall { origin, request, response }),
+                Ok((response, request)) => {
+                    return Ok(OpenCall { server, origin, request, response });
+                }
                 // The connection has just failed, or has used up its 2^30 stream IDs.
                 Err(error) => {
                     self.pool.remove(key, &origin);
@@ -184,26 +289,35 @@ impl Client {
 }
 
 impl Entry {
-    async fn connected(
-        self,
-        address: SocketAddr,
-    ) -> Result<(Arc<Origin>, SendRequest<Bytes>), CallError> {
-        let not_sent = |reason: &str| {
-            CallError::NotSent(format!("failed to connect to the server at {address}: {reason}"))
-        };
-        let connected = self.sender.await.map_err(|_| not_sent("the agent is shutting down"))?;
-        Ok((self.origin, connected.map_err(|reason| not_sent(&reason))?))
+    fn established(&self) -> Option<Connection> {
+        self.sender.clone().now_or_never()?.ok()?.ok()
     }
 }
 
 impl Pool {
+    fn check(&self, connection: &Connection) -> Result<(), &'static str> {
+        self.trust.check(&connection.server.evidence, connection.server.cluster.as_ref())
+    }
+
+    /// Returns `true` if a new handshake could show more, because the server may have joined the
+    /// cluster or received its secret since.
+    fn is_outdated(&self, connection: &Connection, audience: Audience) -> bool {
+        let RemoteServer { evidence, cluster } = &*connection.server;
+        match audience {
+            Audience::Trusted => self.check(connection).is_err(),
+            Audience::Any => {
+                cluster.is_some() && self.trust.secret().is_some() && !self.trust.is_proof(evidence)
+            }
+        }
+    }
+
     fn entry(self: &Arc<Self>, key: Key) -> Entry {
         let mut entries = self.entries.lock();
         if let Some(entry) = entries.get(&key) {
             return entry.clone();
         }
         let (ready, sender) = oneshot::channel();
-        let entry = Entry { origin: Origin::of_responses(key.0), sender: sender.shared() };
+        let entry = Entry { origin: Origin::new(key.0, None), sender: sender.shared() };
         entries.insert(key, entry.clone());
         drop(entries);
         let (pool, origin) = (Arc::clone(self), Arc::clone(&entry.origin));
@@ -227,7 +341,8 @@ impl Pool {
         origin: &Arc<Origin>,
         ready: oneshot::Sender<Connected>,
     ) {
-        let Established { sender, mut driver, last_read } = match self.connect(key.0).await {
+        let Established { sender, mut driver, last_read, server } = match self.connect(key.0).await
+        {
             Ok(established) => established,
             Err(reason) => {
                 // Removed first, so that a caller that retries at once dials again.
@@ -236,7 +351,11 @@ impl Pool {
                 return;
             }
         };
-        let _ = ready.send(Ok(sender));
+        if let Some(cluster) = &server.cluster {
+            self.trust.observe(cluster);
+        }
+        let server = Arc::new(server);
+        let _ = ready.send(Ok(Connection { origin: Arc::clone(origin), sender, server }));
         let keep_alive = KeepAlive::CLIENT.run(driver.ping_pong(), last_read);
         tokio::select! {
             biased;
@@ -249,7 +368,8 @@ impl Pool {
     }
 
     async fn connect(&self, address: SocketAddr) -> Result<Established, String> {
-        let connect = Box::pin(connection::connect(&*self.dial, &self.tls, &self.hello, address));
+        let Self { dial, tls, trust, hello, .. } = self;
+        let connect = Box::pin(connection::connect(&**dial, tls, trust, hello, address));
         match timeout(SILENCE_TIMEOUT, connect).await {
             Ok(Ok(established)) => Ok(established),
             Ok(Err(ConnectError::Unreachable(reason))) => Err(reason),

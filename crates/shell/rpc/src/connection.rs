@@ -12,7 +12,9 @@ use crate::{
     dial::{Dial, Io},
     handshake::{self, Greeting, Hello, RPC_BYTE, Reply, TLS_BYTE},
     keep_alive::{LastRead, Monitored},
+    proof::{Challenge, Evidence, Nonce},
     tls::{self, Tls},
+    trust::{ClusterInfo, Trust},
 };
 
 /// Concurrent calls on one connection. Further calls wait for a free stream.
@@ -53,6 +55,15 @@ pub(crate) struct Established {
     pub(crate) sender: SendRequest<Bytes>,
     pub(crate) driver: h2::client::Connection<Monitored>,
     pub(crate) last_read: LastRead,
+    pub(crate) server: RemoteServer,
+}
+
+/// The accepting end of a connection, as of the handshake.
+#[derive(Debug)]
+pub(crate) struct RemoteServer {
+    pub(crate) evidence: Evidence,
+    /// `None` for a server before 0.4.0.
+    pub(crate) cluster: Option<ClusterInfo>,
 }
 
 pub(crate) enum ConnectError {
@@ -65,12 +76,15 @@ pub(crate) enum ConnectError {
 pub(crate) async fn connect(
     dial: &dyn Dial,
     tls: &Tls,
+    trust: &Trust,
     hello: &Hello,
     address: SocketAddr,
 ) -> Result<Established, ConnectError> {
     let config = tls.current().map_err(|reason| ConnectError::Unreachable(reason.to_owned()))?;
     let io = dial.connect(address).await.map_err(|e| ConnectError::Unreachable(e.to_string()))?;
-    let (io, reply) = greet(io, config.as_deref(), hello).await.map_err(|error| {
+    let greeted = greet(io, config.as_deref(), trust, hello, address).await;
+    let (io, server) = greeted.map_err(|error| {
+        tls.record_failure(address, &error);
         ConnectError::Handshake(match error.kind() {
             io::ErrorKind::UnexpectedEof
             | io::ErrorKind::ConnectionReset
@@ -81,7 +95,6 @@ pub(crate) async fn connect(
             _ => tls::describe_setup_error(&error),
         })
     })?;
-    reply.into_result().map_err(ConnectError::Handshake)?;
     let (io, last_read) = Monitored::new(io);
     let mut builder = h2::client::Builder::new();
     #[cfg(feature = "test-util")]
@@ -91,19 +104,39 @@ pub(crate) async fn connect(
     configure!(builder).enable_push(false).initial_max_send_streams(MAX_STREAMS as usize);
     let (sender, driver) =
         builder.handshake(io).await.map_err(|e| ConnectError::Unreachable(e.to_string()))?;
-    Ok(Established { sender, driver, last_read })
+    Ok(Established { sender, driver, last_read, server })
 }
 
 async fn greet(
     mut io: Box<dyn Io>,
     tls: Option<&RpcTlsConfig>,
+    trust: &Trust,
     hello: &Hello,
-) -> io::Result<(Box<dyn Io>, Reply)> {
-    if let Some((config, name)) = tls.and_then(RpcTlsConfig::client) {
+    address: SocketAddr,
+) -> io::Result<(Box<dyn Io>, RemoteServer)> {
+    let mut evidence = Evidence::default();
+    if let Some(tls) = tls
+        && let Some((config, name)) = tls.client()
+    {
         io.write_all(&[TLS_BYTE]).await?;
-        io = Box::new(TlsConnector::from(config).connect(name, io).await?);
+        let stream = TlsConnector::from(config).connect(name, io).await?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        evidence.has_server_certificate = tls.names_server(chain);
+        io = Box::new(stream);
     }
-    handshake::write(&mut io, &[RPC_BYTE], &Greeting::new(hello.clone())).await?;
-    let reply = handshake::read(&mut io).await?;
-    Ok((io, reply))
+    let secret = trust.secret();
+    let nonce = secret.is_some().then(Nonce::random).transpose()?;
+    let greeting = Greeting { nonce, ..Greeting::new(hello.clone()) };
+    handshake::write(&mut io, &[RPC_BYTE], &greeting).await?;
+    let reply: Reply = handshake::read(&mut io).await?;
+    let standing = reply.into_result().map_err(io::Error::other)?;
+    if let Some((secret, ours)) = secret.zip(nonce)
+        && let Some(standing) = &standing
+        && let Some(theirs) = standing.nonce
+    {
+        let [dialer, acceptor] = Challenge::pair(address, ours, theirs);
+        handshake::write(&mut io, &[], &dialer.respond(secret.expose())).await?;
+        evidence.response = standing.response.map(|response| (acceptor, response));
+    }
+    Ok((io, RemoteServer { evidence, cluster: standing.map(|standing| standing.cluster) }))
 }

@@ -46,8 +46,10 @@ pub enum RejectionKind {
 pub enum BodyError {
     #[error("RPC message exceeds the limit of {limit} bytes")]
     TooLarge { limit: usize },
-    #[error("too many large RPC requests are in transit on this connection; retry later")]
+    #[error("too many large RPC requests are in transit; retry later")]
     Overloaded,
+    #[error("the RPC request did not arrive in time; check the network to the server")]
+    TimedOut,
     /// The sender's source failed, with this message.
     #[error("{0}")]
     Aborted(String),
@@ -111,7 +113,7 @@ impl From<BodyError> for Rejection {
     fn from(error: BodyError) -> Self {
         let kind = match error {
             BodyError::TooLarge { .. } => RejectionKind::TooLarge,
-            BodyError::Overloaded => RejectionKind::Unavailable,
+            BodyError::Overloaded | BodyError::TimedOut => RejectionKind::Unavailable,
             BodyError::Aborted(_) | BodyError::Lost(_) => RejectionKind::Invalid,
         };
         Self::new(kind, error)

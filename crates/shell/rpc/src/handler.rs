@@ -3,9 +3,14 @@
 use std::{net::SocketAddr, sync::Arc};
 
 use futures_util::future::BoxFuture;
-use pki::RpcRole;
 
-use crate::{body::Body, error::Rejection, handshake::Hello};
+use crate::{
+    body::Body,
+    error::Rejection,
+    handshake::Hello,
+    proof::Evidence,
+    trust::{ClusterInfo, Trust},
+};
 
 /// The only method that an agent without a required certificate may call.
 pub const AUTO_ENCRYPT_METHOD: &str = "AutoEncrypt.Sign";
@@ -20,6 +25,20 @@ pub trait Handler: Send + Sync + 'static {
         method: &str,
         request: Body,
     ) -> BoxFuture<'static, Result<Body, Rejection>>;
+
+    /// Describes the server for a handshake. A handler that wraps another must pass this on.
+    fn local_server(&self) -> Option<LocalServer> {
+        None
+    }
+}
+
+/// The server behind a [`Handler`].
+#[derive(Debug)]
+pub struct LocalServer {
+    /// The advertised RPC address.
+    pub address: SocketAddr,
+    pub trust: Trust,
+    pub cluster: ClusterInfo,
 }
 
 /// The calling end of a connection.
@@ -28,34 +47,38 @@ pub struct Peer {
     pub address: SocketAddr,
     /// The caller's unverified description of itself.
     pub hello: Hello,
-    role: RpcRole,
+    pub(crate) evidence: Evidence,
+    pub(crate) trust: Trust,
 }
 
 impl Peer {
     /// Creates a peer that has connected without TLS.
     pub fn new(address: SocketAddr, hello: Hello) -> Self {
-        Self { address, hello, role: RpcRole::Unverified }
+        Self { address, hello, evidence: Evidence::default(), trust: Trust::default() }
     }
 
-    pub(crate) fn with_role(address: SocketAddr, hello: Hello, role: RpcRole) -> Self {
-        Self { address, hello, role }
-    }
-
-    /// Returns `true` if the caller is a server. With `verify_incoming`, its certificate must
-    /// confirm that.
+    /// Returns `true` if the caller is a server, with whatever proof this server requires. The
+    /// handshake rejects a claim that contradicts the caller's certificate.
     pub fn is_server(&self) -> bool {
-        self.hello.is_server && matches!(self.role, RpcRole::Unverified | RpcRole::Server)
+        self.hello.is_server && self.trust.admits(&self.evidence)
     }
 
     /// Returns `true` if TLS has proved that the caller is a server.
     pub fn has_server_certificate(&self) -> bool {
-        self.hello.is_server && self.role == RpcRole::Server
+        self.hello.is_server && self.evidence.has_server_certificate
     }
 
     /// Guards a method that only servers may call.
     pub fn require_server(&self, method: &str) -> Result<(), Rejection> {
         if self.is_server() {
             return Ok(());
+        }
+        if self.hello.is_server {
+            // Not `Forbidden`: the cluster secret may be on its way to the caller.
+            return Err(Rejection::unavailable(
+                "the calling server is not admitted to this cluster; `consul doctor` shows how to \
+                 approve it",
+            ));
         }
         Err(Rejection::forbidden(format!("only servers may call the RPC method {method}")))
     }

@@ -1,4 +1,5 @@
 //! The exchange that precedes HTTP/2: a greeting from the client and a reply from the server.
+//! If both carry a nonce, the client then sends its response to the challenge.
 //!
 //! Each message is a 16-bit big-endian length followed by MessagePack with named fields.
 
@@ -8,7 +9,12 @@ use model::Str;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{dial::Io, error::one_line};
+use crate::{
+    dial::Io,
+    error::one_line,
+    proof::{Mac, Nonce},
+    trust::ClusterInfo,
+};
 
 /// The byte that selects this protocol. Consul assigns no meaning to it.
 pub(crate) const RPC_BYTE: u8 = 0x40;
@@ -35,17 +41,37 @@ pub(crate) struct Greeting {
     pub(crate) min_version: u16,
     pub(crate) max_version: u16,
     pub(crate) hello: Hello,
+    /// Present if the client is a server that holds a cluster secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) nonce: Option<Nonce>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
-    Accepted { version: u16, hello: Hello },
-    Rejected { reason: String },
+    Accepted {
+        version: u16,
+        hello: Hello,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        standing: Option<Standing>,
+    },
+    Rejected {
+        reason: String,
+    },
+}
+
+/// A server's place in its cluster. Servers before 0.4.0 send none.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Standing {
+    pub(crate) cluster: ClusterInfo,
+    /// Present if the greeting has one.
+    pub(crate) nonce: Option<Nonce>,
+    /// The response to the challenge, if the server holds a cluster secret.
+    pub(crate) response: Option<Mac>,
 }
 
 impl Greeting {
     pub(crate) fn new(hello: Hello) -> Self {
-        Self { min_version: MIN_VERSION, max_version: MAX_VERSION, hello }
+        Self { min_version: MIN_VERSION, max_version: MAX_VERSION, hello, nonce: None }
     }
 
     /// Returns the protocol version to use with `server`, or the reason to reject the client.
@@ -71,9 +97,9 @@ impl Greeting {
 }
 
 impl Reply {
-    pub(crate) fn into_result(self) -> Result<(), String> {
+    pub(crate) fn into_result(self) -> Result<Option<Standing>, String> {
         match self {
-            Self::Accepted { version: MIN_VERSION..=MAX_VERSION, .. } => Ok(()),
+            Self::Accepted { version: MIN_VERSION..=MAX_VERSION, standing, .. } => Ok(standing),
             Self::Accepted { version, .. } => {
                 Err(format!("the server chose the unsupported RPC version {version}"))
             }
@@ -122,7 +148,7 @@ mod tests {
     fn negotiates_highest_shared_version() {
         let negotiate = |min_version, max_version| {
             let hello = Hello::default();
-            Greeting { min_version, max_version, hello }.negotiate(&Hello::default())
+            Greeting { min_version, max_version, hello, nonce: None }.negotiate(&Hello::default())
         };
         assert_eq!(negotiate(1, 9), Ok(1));
         assert!(negotiate(2, 9).unwrap_err().contains("versions 2 to 9 and the server 1 to 1"));
@@ -143,6 +169,7 @@ mod tests {
             encoded.extend(bytes);
             let _ = decode::<Greeting>(&encoded);
             let _ = decode::<Reply>(&encoded);
+            let _ = decode::<Mac>(&encoded);
         }
     }
 }

@@ -12,6 +12,7 @@
 //! - Dropping a call or its response body drops the handler's future or response stream.
 //! - A call to a server that falls silent fails within [`SILENCE_TIMEOUT`].
 //! - [`CallError::NotSent`] means that no handler saw the call.
+//! - Only [`Client::call_unproven`] sends a request to a server that [`Trust`] rejects.
 //! - A body ends without an error only if its sender finished it.
 //! - The crate opens sockets only through [`Dial`] and uses only Tokio's clock, so that it runs
 //!   under simulation.
@@ -28,16 +29,20 @@ mod handler;
 mod handshake;
 mod keep_alive;
 mod log_limiter;
+mod proof;
 #[cfg(feature = "test-util")]
 pub mod simulation;
 mod tls;
+mod trust;
 
 pub use acceptor::{Acceptor, Limits};
-pub use body::{Body, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES};
+pub use body::{Body, MAX_REQUEST_BYTES, MAX_RESPONSE_BYTES, Meter};
 pub use client::{Client, Lane};
 pub use dial::{Dial, Io, TcpDial};
 pub use error::{BodyError, CallError, Rejection, RejectionKind};
-pub use handler::{AUTO_ENCRYPT_METHOD, Handler, Peer};
+pub use handler::{AUTO_ENCRYPT_METHOD, Handler, LocalServer, Peer};
 pub use handshake::Hello;
 pub use keep_alive::SILENCE_TIMEOUT;
+pub use proof::{Mac, Nonce};
 pub use tls::Tls;
+pub use trust::{ClusterInfo, Trust};

@@ -1,14 +1,18 @@
 //! The replaceable TLS configuration that an agent's client and acceptor share.
 
-use std::{io, sync::Arc};
+use std::{io, net::SocketAddr, sync::Arc};
 
 use parking_lot::RwLock;
 use pki::RpcTlsConfig;
-use rustls::{CertificateError, Error};
+use rustls::{AlertDescription, CertificateError, Error};
+use tokio::sync::watch;
 
 /// A handle to the current TLS configuration. The default is plaintext.
 #[derive(Clone, Debug, Default)]
-pub struct Tls(Arc<RwLock<State>>);
+pub struct Tls {
+    state: Arc<RwLock<State>>,
+    rejected_by: watch::Sender<Option<SocketAddr>>,
+}
 
 #[derive(Clone, Debug, Default)]
 enum State {
@@ -24,21 +28,44 @@ impl Tls {
     }
 
     pub fn new(config: RpcTlsConfig) -> Self {
-        Self(Arc::new(RwLock::new(State::Configured(Arc::new(config)))))
+        Self {
+            state: Arc::new(RwLock::new(State::Configured(Arc::new(config)))),
+            ..Self::default()
+        }
     }
 
     /// Creates a handle that permits no connection until [`Self::replace`] is called.
     pub fn awaiting_certificate() -> Self {
-        Self(Arc::new(RwLock::new(State::AwaitingCertificate)))
+        Self { state: Arc::new(RwLock::new(State::AwaitingCertificate)), ..Self::default() }
     }
 
     /// Replaces the configuration for future connections. Established ones are unaffected.
     pub fn replace(&self, config: RpcTlsConfig) {
-        *self.0.write() = State::Configured(Arc::new(config));
+        *self.state.write() = State::Configured(Arc::new(config));
+    }
+
+    /// Subscribes to the address of each server that rejects this agent's certificate from now on.
+    pub fn rejections(&self) -> watch::Receiver<Option<SocketAddr>> {
+        self.rejected_by.subscribe()
+    }
+
+    /// Notifies the subscribers if `error` is a rejection of this agent's certificate.
+    pub(crate) fn record_failure(&self, server: SocketAddr, error: &io::Error) {
+        if let Some(Error::AlertReceived(
+            AlertDescription::UnknownCA
+            | AlertDescription::BadCertificate
+            | AlertDescription::CertificateExpired
+            | AlertDescription::CertificateUnknown
+            // A CA of the same name has another key.
+            | AlertDescription::DecryptError,
+        )) = error.get_ref().and_then(|inner| inner.downcast_ref())
+        {
+            self.rejected_by.send_replace(Some(server));
+        }
     }
 
     pub(crate) fn current(&self) -> Result<Option<Arc<RpcTlsConfig>>, &'static str> {
-        match &*self.0.read() {
+        match &*self.state.read() {
             State::Disabled => Ok(None),
             State::AwaitingCertificate => {
                 Err("auto_encrypt has not obtained a certificate yet; see this agent's log")
@@ -63,6 +90,10 @@ pub(crate) fn describe_setup_error(error: &io::Error) -> String {
             | CertificateError::NotValidYet
             | CertificateError::NotValidYetContext { .. },
         ) => "renew the certificate or correct the system clock",
+        Error::AlertReceived(AlertDescription::UnknownCA) => {
+            "with auto_encrypt, the client agent requests a new certificate; otherwise check \
+             ca_file and cert_file in tls.internal_rpc on both agents"
+        }
         _ => "check ca_file and cert_file in tls.internal_rpc on both agents",
     };
     format!("TLS handshake failed: {cause}; {fix}")

@@ -130,6 +130,12 @@ impl Serf {
         self.0.envelope().cipher.is_some()
     }
 
+    /// Returns the installed keys, the primary key first.
+    pub fn installed_keys(&self) -> Vec<model::GossipKey> {
+        let envelope = self.0.envelope();
+        envelope.cipher.as_ref().map(|cipher| cipher.keyring.keys().to_vec()).unwrap_or_default()
+    }
+
     /// Returns the number of installed keys.
     pub fn key_count(&self) -> usize {
         self.0.envelope().cipher.as_ref().map_or(0, |cipher| cipher.keyring.keys().len())

@@ -94,6 +94,19 @@ impl Forwarder {
         Ok(decode::<Result<Response, RpcError>>(&response).map_err(unreadable)??)
     }
 
+    /// Like [`Self::call`], for a read that may go to a server without proof of admission. Returns
+    /// `true` with the response if the server has that proof.
+    pub(crate) async fn call_unproven<Request: Serialize, Response: DeserializeOwned>(
+        &self,
+        address: SocketAddr,
+        method: &'static str,
+        request: &Request,
+    ) -> Result<(Response, bool), Failure> {
+        let response = self.links.rpc.call_unproven(address, method, encode(request)?).await;
+        let (response, is_proven) = response.map_err(|error| self.failure(error))?;
+        Ok((decode::<Result<Response, RpcError>>(&response)??, is_proven))
+    }
+
     /// Opens a call whose request and response are streams.
     pub(crate) async fn stream(
         &self,

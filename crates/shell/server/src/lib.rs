@@ -16,6 +16,7 @@
 //! | `PeeringManager` | the registry of streams | `CaManager` |
 //! | `ProxyStatuses` | the status that agents report for their proxies | |
 //! | `QueryEngine` | the result cache, blocked readers | stream and proxy status |
+//! | `ServerAdmission` | the cluster secret; the servers that wait for approval | |
 //! | `ServerProbe` | this server's description for other servers | `Membership` |
 //! | `Autopilot` | the health of servers; changes to the Raft configuration | `ServerProbe` |
 //! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
@@ -50,6 +51,7 @@ mod rpc_query;
 
 // Components.
 mod acl;
+mod admission;
 mod archives;
 mod autopilot;
 mod bootstrap;
@@ -77,13 +79,14 @@ mod throttled_log;
 pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
 };
+pub use admission::ApproveServer;
 pub use applications::dial_local_applications;
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
 pub use cluster_client::{ClientOptions, ClusterClient, RpcLimits};
 pub use error::RpcError;
 pub use leader_request::TxnOutcome;
-pub use links::{AgentToken, ClusterLinks, Gossip};
+pub use links::{AgentToken, ClusterLinks, ClusterSecret, Gossip, SecretStore};
 pub use operation::UpdateCoordinate;
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use model::{Secret, member::Members};
+use model::{GossipKey, Secret, member::Members};
 use raft::rt::channel::watch;
 
 /// The LAN gossip pool.
@@ -20,6 +20,27 @@ pub trait Gossip: Send + Sync + 'static {
 
     /// Broadcasts an event, such as `consul:new-leader`, without waiting for its delivery.
     fn fire_event(&self, name: &str, payload: &[u8]);
+
+    /// Returns the installed encryption keys, the primary key first.
+    fn keys(&self) -> Vec<GossipKey> {
+        Vec::new()
+    }
+}
+
+/// The secret with which the servers of a cluster recognize each other.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct ClusterSecret {
+    pub value: Secret<String>,
+    /// Set once every member holds it. It never changes afterwards.
+    pub is_enforced: bool,
+}
+
+/// Durable storage for the [`ClusterSecret`]. The methods may block.
+pub trait SecretStore: Send + Sync + 'static {
+    fn load(&self) -> Result<Option<ClusterSecret>, String>;
+
+    /// Replaces or deletes the stored secret.
+    fn save(&self, secret: Option<&ClusterSecret>) -> Result<(), String>;
 }
 
 /// A source of the current agent token, which can change at run time.
@@ -32,6 +53,10 @@ type DefaultAllow = Box<dyn Fn() -> bool + Send + Sync>;
 pub struct ClusterLinks {
     pub rpc: rpc::Client,
     pub gossip: Arc<dyn Gossip>,
+    /// `None` keeps the cluster secret in memory.
+    pub secret_store: Option<Arc<dyn SecretStore>>,
+    /// `disable_server_admission`.
+    pub admits_any_server: bool,
     agent_token: Option<AgentToken>,
     pub(crate) peer_dial: PeerDial,
     default_allow: Arc<OnceLock<DefaultAllow>>,
@@ -42,6 +67,8 @@ impl ClusterLinks {
         Self {
             rpc,
             gossip,
+            secret_store: None,
+            admits_any_server: false,
             agent_token: None,
             peer_dial: PeerDial::default(),
             default_allow: Arc::default(),

@@ -31,6 +31,7 @@ use crate::{
         AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginCredential, LoginManager,
         SetAclObject, SetToken, TokenWriter,
     },
+    admission::{ApproveServer, ServerAdmission},
     autopilot::Autopilot,
     ca::{CaManager, SetCa, SignLeaf, SignedLeaf},
     forward::Effect,
@@ -143,6 +144,8 @@ operations! {
     LogIn => Arc<Token>,
     /// Starts an OIDC login and returns the authorization URL.
     BeginOidc => String,
+    /// Admits a server that has no credential.
+    ApproveServer => (),
     /// Removes a server from the Raft configuration.
     RemoveServer => (),
     /// Transfers leadership to another server.
@@ -161,6 +164,7 @@ impl Operation {
             | Self::UpdateCoordinate(_)
             | Self::ReportProxies(_)
             | Self::SignLeaf(_)
+            | Self::ApproveServer(_)
             | Self::BeginOidc(_) => Effect::None,
             Self::GenerateToken(_)
             | Self::Establish(_)
@@ -212,6 +216,9 @@ impl Operation {
             Self::SignLeaf(request) => request.required_permissions(),
             Self::SetAclObject(request) => request.required_permissions(),
             Self::SetToken(request) => request.required_permissions(),
+            Self::ApproveServer(_) => {
+                Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
+            }
             // No ACL permission is needed: bootstrap succeeds only once, and a login carries its
             // own credential.
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
@@ -227,6 +234,7 @@ impl Operation {
 pub(crate) struct OperationRouter {
     pub(crate) replica: Replica,
     pub(crate) coordinates: CoordinateBatcher,
+    pub(crate) admission: Arc<ServerAdmission>,
     pub(crate) proxies: Arc<ProxyStatuses>,
     pub(crate) acl_objects: AclObjectWriter,
     pub(crate) tokens: TokenWriter,
@@ -306,6 +314,9 @@ impl OperationRouter {
                 Outcome::BootstrapAcl(self.tokens.bootstrap_acl(request, params).await?)
             }
             Operation::LogIn(params) => Outcome::LogIn(self.logins.log_in(request, params).await?),
+            Operation::ApproveServer(params) => {
+                Outcome::ApproveServer(self.admission.approve(params).await?)
+            }
             Operation::BeginOidc(params) => {
                 Outcome::BeginOidc(self.logins.begin_oidc(params).await?)
             }

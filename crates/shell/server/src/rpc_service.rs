@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
-use rpc::{Body, Peer, Rejection};
+use rpc::{Body, ClusterInfo, LocalServer, Peer, Rejection};
 
 use crate::{
-    archives,
+    admission, archives,
     cluster_client::{self, LocalBackend, PageType},
     forward::{unary, unary_up_to},
     leader_request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
@@ -16,6 +16,9 @@ use crate::{
     rpc_query::MAX_READ_BYTES,
     server_probe::{self, ServerProbe},
 };
+
+/// Size limit of a request from a server that may not be admitted.
+const MAX_UNPROVEN_BYTES: usize = 64 << 10;
 
 /// Passes each call to the component that serves its method. A method either authorizes the token
 /// in its request, is restricted to servers, or returns what any client may know.
@@ -42,6 +45,21 @@ impl rpc::Handler for RpcService {
         }
         .boxed()
     }
+
+    fn local_server(&self) -> Option<LocalServer> {
+        let options = self.backend.replica.options();
+        let consensus = self.backend.replica.consensus();
+        let identity = consensus.identity();
+        Some(LocalServer {
+            address: (options.advertise, options.server_port).into(),
+            trust: options.links.rpc.trust().clone(),
+            cluster: ClusterInfo {
+                id: identity.cluster_id.map(|id| id.to_string()),
+                voters: identity.voters.iter().map(|voter| voter.raft_id).collect(),
+                has_leader: consensus.has_leader(),
+            },
+        })
+    }
 }
 
 impl RpcService {
@@ -55,7 +73,10 @@ impl RpcService {
         let max_txn_bytes =
             backend.replica.options().max_value_bytes.saturating_add(MAX_READ_BYTES);
         Ok(match method {
-            RAFT => return Err(Rejection::forbidden("only servers may send Raft messages")),
+            RAFT => {
+                peer.require_server(method)?;
+                raft_transport::serve(backend.replica.consensus().clone(), body).boxed()
+            }
             SUBMIT => {
                 unary(body, |request| async move { backend.serve(&peer, request).await }).boxed()
             }
@@ -86,8 +107,30 @@ impl RpcService {
                 .boxed()
             }
             server_probe::DESCRIBE => {
-                peer.require_server(method)?;
-                unary(body, move |inquiry| async move { Ok(self.probe.respond(&inquiry)) }).boxed()
+                require_claim(&peer, method)?;
+                unary_up_to(body, MAX_UNPROVEN_BYTES, move |inquiry| async move {
+                    let mut description = self.probe.respond(&inquiry);
+                    // A waiting server must learn that a cluster exists, or it would form another.
+                    if !peer.is_server() {
+                        withhold_catalog_data(&mut description.registration);
+                    }
+                    Ok(description)
+                })
+                .boxed()
+            }
+            admission::CHALLENGE => {
+                require_claim(&peer, method)?;
+                unary_up_to(body, MAX_UNPROVEN_BYTES, |inquiry| async move {
+                    Ok(backend.operations.admission.holder.respond(&inquiry))
+                })
+                .boxed()
+            }
+            admission::GRANT => {
+                require_claim(&peer, method)?;
+                unary_up_to(body, MAX_UNPROVEN_BYTES, |grant| async move {
+                    backend.operations.admission.holder.accept(grant).await
+                })
+                .boxed()
             }
             proxy_status::CHANGES_METHOD => {
                 peer.require_server(method)?;
@@ -104,6 +147,19 @@ impl RpcService {
             _ => return Err(Rejection::unknown_method(method)),
         })
     }
+}
+
+/// Guards a method for servers that need not be admitted.
+fn require_claim(peer: &Peer, method: &str) -> Result<(), Rejection> {
+    if peer.hello.is_server { Ok(()) } else { peer.require_server(method) }
+}
+
+/// Leaves only what gossip also tells.
+fn withhold_catalog_data(registration: &mut model::catalog::Registration) {
+    registration.node.meta = Default::default();
+    registration.node.tagged_addresses = Default::default();
+    registration.service = None;
+    registration.checks.clear();
 }
 
 async fn save(backend: Arc<LocalBackend>, peer: Arc<Peer>, body: Body) -> Result<Body, Rejection> {

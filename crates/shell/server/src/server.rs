@@ -11,6 +11,7 @@ use tonic::service::Routes;
 use crate::{
     CachedResult, ClusterClient, RpcError, ServerOptions,
     acl::{AclObjectWriter, AclResolver, LoginManager, TokenWriter},
+    admission::ServerAdmission,
     archives::{SnapshotRestorer, SnapshotSaver},
     autopilot::Autopilot,
     bootstrap,
@@ -65,6 +66,7 @@ impl Server {
         let forwarder = Forwarder::new(links, options.rpc_hold_timeout, metrics);
         let replica = Replica::open(options).await?;
         let tasks = Tasks::default();
+        let admission = ServerAdmission::start(&replica, &tasks).await?;
         let ca = Arc::new(CaManager::new(replica.clone()));
         let peerings = PeeringManager::new(replica.clone(), ca.clone(), tasks.clone());
         let sessions = Arc::new(SessionManager::new(replica.clone()));
@@ -77,7 +79,8 @@ impl Server {
         let membership = Membership::new(replica.clone());
         let initial_state =
             Arc::new(InitialState::new(replica.clone(), membership.clone(), ca.clone()));
-        let probe = Arc::new(ServerProbe::new(replica.clone(), membership.clone()));
+        let probe =
+            Arc::new(ServerProbe::new(replica.clone(), membership.clone(), admission.clone()));
         let autopilot = Arc::new(Autopilot::new(replica.clone(), probe.clone()));
         let status = StatusReporter::new(
             replica.clone(),
@@ -96,6 +99,7 @@ impl Server {
         let operations = Arc::new(OperationRouter {
             replica: replica.clone(),
             coordinates: CoordinateBatcher::default(),
+            admission,
             proxies: proxies.clone(),
             acl_objects: AclObjectWriter::new(replica.clone(), logins.clone()),
             tokens,
@@ -164,6 +168,11 @@ impl Server {
     /// Returns the handler for the server RPC port.
     pub fn rpc_handler(&self) -> Arc<dyn rpc::Handler> {
         self.rpc_service.clone()
+    }
+
+    /// Returns the findings about server admission. Meaningful only on the leader.
+    pub fn admission_findings(&self) -> Vec<troubleshoot::report::Finding> {
+        self.rpc_service.backend.operations.admission.findings()
     }
 
     /// Returns the services for the gRPC ports. The listener may be plaintext or TLS.

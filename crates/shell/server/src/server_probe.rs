@@ -6,7 +6,10 @@
 
 use std::{
     net::SocketAddr,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -25,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Bootstrap,
+    admission::ServerAdmission,
     forward::{Failure, Forwarder},
     membership::Membership,
     replica::Replica,
@@ -104,6 +108,7 @@ impl Description {
 pub(crate) struct ServerProbe {
     replica: Replica,
     membership: Membership,
+    admission: Arc<ServerAdmission>,
     forwarder: Forwarder,
     proposal: Mutex<Option<ClusterId>>,
     is_leaving: AtomicBool,
@@ -111,7 +116,11 @@ pub(crate) struct ServerProbe {
 }
 
 impl ServerProbe {
-    pub(crate) fn new(replica: Replica, membership: Membership) -> Self {
+    pub(crate) fn new(
+        replica: Replica,
+        membership: Membership,
+        admission: Arc<ServerAdmission>,
+    ) -> Self {
         let options = replica.options();
         let (links, metrics) = (options.links.clone(), options.metrics.clone());
         Self {
@@ -121,6 +130,7 @@ impl ServerProbe {
             log: ThrottledLog::default(),
             replica,
             membership,
+            admission,
         }
     }
 
@@ -171,7 +181,7 @@ impl ServerProbe {
         local
     }
 
-    /// Asks the server at `address`, and checks that it has the node ID `node_id`.
+    /// Asks the server at `address`, and checks that it has the node ID `node_id` and is admitted.
     pub(crate) async fn ask(
         &self,
         address: SocketAddr,
@@ -182,13 +192,16 @@ impl ServerProbe {
             cluster_id: self.replica.consensus().identity().cluster_id,
             apply_version: self.replica.store().apply_version(),
         };
-        let call = self.forwarder.call::<_, Description>(address, DESCRIBE, &inquiry);
+        let call = self.forwarder.call_unproven::<_, Description>(address, DESCRIBE, &inquiry);
         match rt::timeout_at(rt::now() + PROBE_TIMEOUT, call).await {
             Err(_) => Err(format!("{address} did not respond within {PROBE_TIMEOUT:?}")),
             Ok(Err(Failure::NotSent(cause) | Failure::Lost(cause))) => Err(cause),
             Ok(Err(Failure::Failed(error))) => Err(error.to_string()),
-            Ok(Ok(response)) if *response.server.node_id == *node_id => Ok(response),
-            Ok(Ok(other)) => Err(format!("{address} belongs to {:?}", other.server.name)),
+            Ok(Ok((it, false))) if !self.admission.tolerates(&it.server, it.cluster_id) => {
+                Err(format!("{address} is not admitted yet"))
+            }
+            Ok(Ok((response, _))) if *response.server.node_id == *node_id => Ok(response),
+            Ok(Ok((other, _))) => Err(format!("{address} belongs to {:?}", other.server.name)),
         }
     }
 

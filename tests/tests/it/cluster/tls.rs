@@ -84,6 +84,38 @@ fn admits_agents_by_certificate_and_reloads_the_files() {
 }
 
 #[test]
+fn auto_encrypt_outlasts_a_lost_quorum_and_the_replacement_of_all_servers() {
+    let scratch = Scratch::new("auto-encrypt-outage").unwrap();
+    create_certificates(&scratch, "ca");
+    let hold = "performance { rpc_hold_timeout = \"1s\" }\n";
+    let hcl = tls_hcl("ca", "server") + hold + "auto_encrypt { allow_tls = true }";
+    let mut dc = Datacenter::start(&scratch, &consul_binary(), "dc1", 2, &hcl);
+    let client = r#"auto_encrypt { tls = true }
+        tls { defaults { ca_file = "ca/consul-agent-ca.pem" verify_server_hostname = true } }"#;
+    launch(&mut dc, "auto", Role::Client, &format!("{hold}{client}"));
+    // A server stores its commit index with a later entry.
+    for _ in 0..3 {
+        wait_for_write(&dc, dc.agent("auto"));
+    }
+    let read = |dc: &Datacenter, path: &str| {
+        dc.wait(path, || dc.agent("auto").request_json("GET", path, ""));
+    };
+    // As for a sidecar, the agent now holds the roots, and reads them even without a server.
+    read(&dc, "/v1/agent/connect/ca/roots?cached");
+    dc.kill("dc1-s1");
+    dc.kill("dc1-s2");
+    dc.launch("dc1-s1");
+    read(&dc, "/v1/kv/key?stale");
+
+    dc.kill("dc1-s1");
+    fs::remove_dir_all(dc.data_dir("dc1-s1").join("raft")).unwrap();
+    fs::remove_dir_all(dc.data_dir("dc1-s2").join("raft")).unwrap();
+    dc.launch_all();
+    wait_for_log(&dc, "auto", "the certificate was rejected; replacing it", 1);
+    wait_for_write(&dc, dc.agent("auto"));
+}
+
+#[test]
 fn auto_encrypt_requires_node_write_and_follows_a_root_rotation() {
     let scratch = Scratch::new("auto-encrypt").unwrap();
     create_certificates(&scratch, "ca");

@@ -28,6 +28,8 @@ pub struct RaftConfig {
     pub rejoin_age_max: Duration,
     /// `raft_max_apply_version`; `None` if unset or 0.
     pub max_apply_version: Option<u32>,
+    /// `disable_server_admission`: other servers need no proof, even with ACLs.
+    pub admits_any_server: bool,
 }
 
 impl RaftConfig {
@@ -61,6 +63,7 @@ impl RaftConfig {
             read_replica,
             rejoin_age_max: duration(settings, "server_rejoin_age_max")?,
             max_apply_version: Some(max_apply_version).filter(|version| *version > 0),
+            admits_any_server: is_enabled(settings, "disable_server_admission"),
         })
     }
 }

@@ -18,6 +18,12 @@ pub(super) const KEYS: &[Key] = &[
          version during a rolling upgrade to keep a downgrade possible. By default, the highest \
          version that this release supports.",
     ),
+    key(
+        "disable_server_admission",
+        Bool,
+        "Lets any host that reaches the server ports join as a server and receive all data, \
+         although ACLs are enabled. Set it on all servers or on none.",
+    ),
     key("raft_snapshot_threshold", Int, "Minimum number of log entries between snapshots.")
         .default("16384")
         .reloadable()

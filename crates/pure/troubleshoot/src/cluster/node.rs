@@ -365,7 +365,7 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
         add(
             RPC_UNVERIFIED,
             format!("ACLs are on, but {name} accepts RPC on {address} without verified TLS"),
-            "Any host that reaches that port can act as a server, which bypasses ACLs.",
+            "A host that intercepts that traffic can read tokens and act as a server.",
             "Set verify_incoming, verify_outgoing and verify_server_hostname in tls.internal_rpc, \
              or set bind_addr = \"127.0.0.1\" on a server that needs no other agents.",
         );

@@ -79,11 +79,11 @@ pub(super) fn spawn_auto_encrypt(agent: &Agent) {
     spawn(agent, |agent| async move {
         let (config, node) = (agent.startup_config(), &agent.shared.node);
         let (cluster, rpc_tls) = (node.cluster.clone(), node.rpc_tls.clone());
-        if config.tls.auto_encrypt.allow_tls {
-            let follow = Box::pin(signer::follow_roots(cluster, rpc_tls));
+        if let Some(server) = agent.server().filter(|_| config.tls.auto_encrypt.allow_tls) {
+            let follow = Box::pin(signer::follow_roots(server, rpc_tls));
             agent.stopping().run_until_cancelled(follow).await;
         } else if config.tls.auto_encrypt.tls {
-            let hello = node.links.rpc.hello().clone();
+            let hello = node.links.rpc.hello();
             let requester = Requester {
                 settings: config.tls.auto_encrypt.clone(),
                 id: pki::AgentId {
@@ -91,7 +91,7 @@ pub(super) fn spawn_auto_encrypt(agent: &Agent) {
                     datacenter: hello.datacenter.clone(),
                     node: hello.node_name.clone(),
                 },
-                hello,
+                rpc: node.links.rpc.clone(),
                 members: node.links.gossip.members(),
                 tokens: agent.agent_tokens().clone(),
                 cluster,
@@ -180,6 +180,15 @@ pub(super) fn spawn_sync_triggers(agent: &Agent) {
             }
         }
     });
+}
+
+pub(super) fn spawn_cluster_choice(agent: &Agent) {
+    if agent.server().is_none() {
+        spawn(agent, |agent| async move {
+            let choose = Box::pin(super::followed_cluster::run(&agent));
+            agent.stopping().run_until_cancelled(choose).await;
+        });
+    }
 }
 
 pub(super) fn spawn_event_delivery(agent: &Agent) {

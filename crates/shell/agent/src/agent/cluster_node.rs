@@ -6,14 +6,17 @@ use std::sync::Arc;
 use config::AgentConfig;
 use metrics::Metrics;
 use pki::PeeringCertificate;
+use rpc::budget::{Budget, MAX_UNAUTHORIZED_BYTES};
 use server::{ClusterClient, ClusterLinks, Server};
 
 use super::doctor::{DoctorState, ReportService};
+use super::followed_cluster;
 use super::options::{client_options, server_options};
 use crate::{
     AgentTokens, LanPool, StartError, WanPool,
     auto_encrypt::signer::Signer,
     net::{listeners::ClusterSockets, rpc::RpcListener},
+    storage::cluster_secret::SecretFile,
     tls::rpc::RpcTls,
 };
 
@@ -45,6 +48,7 @@ impl ClusterNode {
         metrics: &Arc<Metrics>,
     ) -> Result<Self, StartError> {
         let ClusterSockets { rpc: rpc_socket, gossip_udp, gossip_tcp, wan, is_isolated } = sockets;
+        let followed = followed_cluster::load(config)?;
         let pool = LanPool::start(config, node_id, gossip_udp, gossip_tcp, is_isolated, metrics)?;
         let wan_pool = WanPool::start(config, node_id, wan, pool.serf());
         let gossip = Arc::new(pool.clone());
@@ -57,7 +61,12 @@ impl ClusterNode {
         let rpc = rpc::Client::new(hello.clone(), Arc::new(rpc::TcpDial), rpc_tls.handle());
         let tokens = tokens.clone();
         let agent_token = Arc::new(move || tokens.agent_caller().token().cloned());
-        let links = ClusterLinks::new(rpc, gossip).with_agent_token(agent_token);
+        if let Some(cluster) = followed {
+            rpc.trust().follow(cluster);
+        }
+        let mut links = ClusterLinks::new(rpc, gossip).with_agent_token(agent_token);
+        links.secret_store = config.state_dir().map(|path| Arc::new(SecretFile::new(path)) as _);
+        links.admits_any_server = config.raft.admits_any_server;
         let doctor = DoctorState::new();
         let Some(rpc_socket) = rpc_socket else {
             let cluster = ClusterClient::remote(client_options(config, &links, metrics));
@@ -84,7 +93,11 @@ impl ClusterNode {
         };
         let signer = Signer::new(&server, &config.tls.auto_encrypt);
         let handler = ReportService { next: Arc::new(signer), state: Arc::clone(&doctor) };
-        let acceptor = rpc::Acceptor::new(hello, rpc_tls.handle(), Arc::new(handler));
+        // The largest write that the configuration permits must fit.
+        let write_bytes = server.options().max_value_bytes.min(rpc::MAX_REQUEST_BYTES);
+        let budget = Budget::new(MAX_UNAUTHORIZED_BYTES.max(2 * write_bytes));
+        let acceptor =
+            rpc::Acceptor::with_budget(hello, rpc_tls.handle(), Arc::new(handler), budget);
         let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
         Ok(Self {

@@ -112,6 +112,7 @@ impl Agent {
         background::spawn_auto_reload(&agent, watcher);
         background::spawn_sync_triggers(&agent);
         background::spawn_auto_encrypt(&agent);
+        background::spawn_cluster_choice(&agent);
         background::spawn_expiry_warnings(&agent);
         background::spawn_leaf_cert_renewal(&agent);
         background::spawn_last_seen_updates(&agent);

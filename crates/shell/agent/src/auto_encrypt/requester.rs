@@ -14,7 +14,7 @@ use model::{
 use parking_lot::Mutex;
 use pki::{AgentId, OperatorChain, PeeringCertificate};
 use rand::seq::IteratorRandom;
-use rpc::{AUTO_ENCRYPT_METHOD, Hello, Lane, TcpDial};
+use rpc::{AUTO_ENCRYPT_METHOD, Lane};
 use server::{ClusterClient, SignedLeaf};
 use state::msgpack;
 use tokio::{
@@ -41,7 +41,7 @@ const MIN_RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) struct Requester {
     pub(crate) settings: AutoEncrypt,
     pub(crate) id: AgentId,
-    pub(crate) hello: Hello,
+    pub(crate) rpc: rpc::Client,
     pub(crate) members: watch::Receiver<Members>,
     pub(crate) tokens: AgentTokens,
     pub(crate) cluster: ClusterClient,
@@ -56,6 +56,7 @@ impl Requester {
     /// Runs until gossip stops.
     pub(crate) async fn run(mut self) {
         let mut delay = MIN_RETRY_DELAY;
+        let mut rejection_delay = Duration::ZERO;
         while let Some(server) = self.choose_server().await {
             let obtained = self.obtain(server).await;
             *self.last_error.lock() = obtained.as_ref().err().cloned();
@@ -67,7 +68,13 @@ impl Requester {
                     );
                     delay = MIN_RETRY_DELAY;
                     sleep(MIN_RENEWAL_INTERVAL).await;
-                    self.wait_until_due(&leaf).await;
+                    tokio::select! {
+                        () = self.wait_until_due(&leaf) => rejection_delay = Duration::ZERO,
+                        () = self.wait_for_rejection(rejection_delay) => {
+                            // A server that lacks the current root rejects every new certificate.
+                            rejection_delay = MAX_WAIT.min(rejection_delay * 2 + MIN_RENEWAL_INTERVAL);
+                        }
+                    }
                 }
                 Err(error) => {
                     tracing::warn!(
@@ -109,7 +116,7 @@ impl Requester {
         let request = msgpack::write(Vec::new(), &SignRequest { token, csr_pem });
         let request = request.map_err(|error| error.to_string())?;
         let tls = self.rpc_tls.without_identity().map_err(|error| error.to_string())?;
-        let client = rpc::Client::new(self.hello.clone(), Arc::new(TcpDial), tls);
+        let client = self.rpc.with_tls(tls);
         let call = client.call(server, Lane::Request, AUTO_ENCRYPT_METHOD, request.into());
         let response = timeout(REQUEST_TIMEOUT, call).await;
         client.shutdown().await;
@@ -124,6 +131,23 @@ impl Requester {
             .map_err(|error| error.to_string())?;
         self.listener_certificate.replace_with_agent_identity(&identity);
         self.rpc_tls.set_auto_identity(identity).map_err(|error| error.to_string())
+    }
+
+    /// Returns when, after `delay`, a server of this agent's cluster rejects the certificate.
+    async fn wait_for_rejection(&self, delay: Duration) {
+        sleep(delay).await;
+        let mut rejections = self.rpc_tls.handle().rejections();
+        while rejections.changed().await.is_ok() {
+            let Some(server) = *rejections.borrow_and_update() else { continue };
+            let Ok(tls) = self.rpc_tls.without_identity() else { continue };
+            // A server of another cluster has another CA, so its rejection means nothing.
+            let stated = self.rpc.with_tls(tls).inspect(server).await;
+            if stated.is_ok_and(|stated| stated.is_none_or(|it| self.rpc.trust().observe(&it))) {
+                tracing::warn!(%server, "auto_encrypt: the certificate was rejected; replacing it");
+                return;
+            }
+            sleep(ROOTS_RETRY_DELAY).await;
+        }
     }
 
     /// Returns when `leaf` is old, its root is no longer active, or the servers stop responding.

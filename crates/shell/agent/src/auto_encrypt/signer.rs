@@ -1,18 +1,16 @@
 //! The server's half of `auto_encrypt`: it has CSRs signed, and trusts the resulting certificates.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use model::Caller;
 use pki::LeafCsr;
 use rpc::{AUTO_ENCRYPT_METHOD, Body, Handler, Peer, Rejection};
 use server::{ClusterClient, Server, SignLeaf};
-use state::msgpack;
+use state::{msgpack, query::CaRootsGet};
 
-use super::{MAX_REQUEST_BYTES, ROOTS_RETRY_DELAY, SignRequest, SignResponse, read_roots};
+use super::{MAX_REQUEST_BYTES, SignRequest, SignResponse};
 use crate::tls::rpc::RpcTls;
-
-const ROOTS_WAIT: Duration = Duration::from_secs(300);
 
 /// An RPC handler that serves [`AUTO_ENCRYPT_METHOD`] and passes other methods on.
 pub(crate) struct Signer {
@@ -33,6 +31,10 @@ impl Handler for Signer {
             AUTO_ENCRYPT_METHOD => Box::pin(async move { self.sign(request).await }),
             _ => Arc::clone(&self.next).handle(peer, method, request),
         }
+    }
+
+    fn local_server(&self) -> Option<rpc::LocalServer> {
+        self.next.local_server()
     }
 }
 
@@ -64,19 +66,15 @@ impl Signer {
 }
 
 /// Keeps the RPC listener's trust in step with the roots of the Connect CA. Never returns.
-pub(crate) async fn follow_roots(cluster: ClusterClient, tls: RpcTls) {
-    let mut index = 0;
+///
+/// It reads the local store, so that client agents can connect while there is no leader.
+pub(crate) async fn follow_roots(server: &Server, tls: RpcTls) {
     loop {
-        // The read fails until this server has caught up, which Raft reports.
-        let Ok((roots, next)) = read_roots(&cluster, &Caller::Agent, index, ROOTS_WAIT).await
-        else {
-            tokio::time::sleep(ROOTS_RETRY_DELAY).await;
-            continue;
-        };
-        index = next.max(1);
-        let roots = roots.into_iter().flat_map(|roots| roots.roots).map(|root| root.root_cert);
+        let stored = server.cached_result(&CaRootsGet);
+        let roots = stored.value().iter().flat_map(|it| &it.roots).map(|it| it.root_cert.clone());
         if let Err(error) = tls.set_connect_roots(roots.collect()) {
             tracing::error!("auto_encrypt: failed to trust the CA roots: {error}");
         }
+        stored.changed().await;
     }
 }

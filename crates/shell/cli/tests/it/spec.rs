@@ -152,6 +152,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
         "cleanup-dead-servers max-trailing-logs min-quorum last-contact-threshold server-stabilization-time redundancy-zone-tag disable-upgrade-migration upgrade-version-tag",
     ),
     ("operator autopilot state", "CS", "format"),
+    ("operator raft approve-peer", "CS", "address"),
     ("operator raft list-peers", "CS", ""),
     ("operator raft recover", "", "data-dir keep yes"),
     ("operator raft remove-peer", "CS", "address id"),

@@ -5,7 +5,7 @@ use model::{
     acl::{Access, Permission, Resource},
     tenancy::ALL_NAMESPACES,
 };
-use server::{RemoveServer, TransferLeadership};
+use server::{ApproveServer, RemoveServer, TransferLeadership};
 use state::query::{CatalogOverview, CatalogRows};
 
 use crate::{
@@ -68,6 +68,16 @@ pub(super) async fn remove_peer(call: Call) -> Result<Reply, HttpError> {
         }
     };
     call.operate(request).await?;
+    Ok(Reply::empty_ok())
+}
+
+/// `POST /v1/operator/raft/approve-peer?address=…`: admits a server that has no credential.
+pub(super) async fn approve_peer(call: Call) -> Result<Reply, HttpError> {
+    call.require_datacenter()?;
+    let address = call.params.get("address").parse().map_err(|_| {
+        HttpError::bad_request("Must specify ?address with the IP:port of the server to approve")
+    })?;
+    call.operate(ApproveServer { address }).await?;
     Ok(Reply::empty_ok())
 }
 

@@ -99,12 +99,26 @@ async fn oversized_request_is_rejected() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn unfinished_request_has_a_deadline_unless_a_server_sends_it() {
+    let (server, _) = Server::plaintext();
+    for is_server in [false, true] {
+        let client = Client::new(hello(is_server), server.clone(), Tls::disabled());
+        let body = Body::from_stream(stream::pending::<Result<Bytes, String>>());
+        let call = client.stream(ADDRESS, Lane::Request, "echo", body);
+        let ended = timeout(Duration::from_secs(60), call).await.ok();
+        let error = ended.map(|result| result.unwrap_err().to_string());
+        assert_eq!(error, (!is_server).then(|| rpc::BodyError::TimedOut.to_string()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn unfinished_requests_share_a_memory_limit() {
-    let (_, client) = Server::plaintext();
+    let (server, client) = Server::plaintext();
     let (chunk, mut calls) = (Bytes::from(vec![0; 1 << 20]), JoinSet::new());
     for _ in 0..3 {
-        let chunks = stream::repeat(Ok::<_, String>(chunk.clone())).take(90);
-        let (client, body) = (client.clone(), Body::from_stream(chunks.chain(stream::pending())));
+        let chunks = stream::repeat(Ok::<_, String>(chunk.clone())).take(25);
+        let client = Client::new(hello(false), server.clone(), Tls::disabled());
+        let body = Body::from_stream(chunks.chain(stream::pending()));
         calls.spawn(async move { client.stream(ADDRESS, Lane::Request, "echo", body).await });
     }
     let result = timeout(Duration::from_secs(10), calls.join_next()).await;

@@ -3,7 +3,7 @@
 //! A frame is a kind byte, a big-endian 32-bit length and that many bytes.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
-use rpc::Body;
+use rpc::{Body, Meter};
 use serde::{Serialize, de::DeserializeOwned};
 
 use crate::{
@@ -49,11 +49,13 @@ fn oversized() -> String {
 pub(super) struct FrameReader {
     body: Body,
     buffer: BytesMut,
+    /// Limits the first frame of a request, which holds its sender's token.
+    meter: Option<Meter>,
 }
 
 impl FrameReader {
     pub(super) fn new(body: Body) -> Self {
-        Self { body, buffer: BytesMut::new() }
+        Self { body, buffer: BytesMut::new(), meter: Some(Meter::default()) }
     }
 
     /// Returns the next frame. It is safe to cancel. Each stream ends with a message, so the end of
@@ -61,9 +63,14 @@ impl FrameReader {
     pub(super) async fn next(&mut self) -> Result<Frame, String> {
         loop {
             if let Some(frame) = self.take_frame()? {
+                self.meter = None;
                 return Ok(frame);
             }
-            let chunk = self.body.chunk().await.map_err(|error| error.to_string())?;
+            let chunk = match &mut self.meter {
+                Some(meter) => meter.chunk(&mut self.body).await,
+                None => self.body.chunk().await,
+            };
+            let chunk = chunk.map_err(|error| error.to_string())?;
             self.buffer.extend_from_slice(&chunk.ok_or("the archive stream ended early")?);
         }
     }

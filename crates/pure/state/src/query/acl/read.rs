@@ -132,6 +132,13 @@ impl Store {
         (*token.accessor_id == *accessor && !token.is_expired(now)).then(|| token.clone())
     }
 
+    /// Returns the tokens whose secret or accessor ID has a fingerprint that starts with `prefix`.
+    pub fn acl_tokens_by_fingerprint(&self, prefix: &str, limit: usize) -> Vec<Arc<Token>> {
+        let prefix = Key::with_partial(&[], prefix);
+        let rows = self.acl_token_ids.range(&prefix).take(limit);
+        rows.filter_map(|(_, row)| self.acl_tokens.get(&row.value)).cloned().collect()
+    }
+
     /// Returns `true` once the ACL system has been bootstrapped.
     pub fn acl_is_bootstrapped(&self) -> bool {
         self.acl_bootstrap_index().is_some()

@@ -117,6 +117,10 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     let mut findings = node::findings(&facts);
     if let Some(server) = leader.filter(|_| agent.cluster().acls_enabled()) {
         findings.extend(token_findings(server, caller, now));
+        let tls = &agent.config().tls;
+        if !(tls.internal_rpc.verify_incoming && tls.verify_server_hostname) {
+            findings.extend(server.admission_findings());
+        }
     }
     Inspection { disk: facts.disk.and_then(Result::ok), status, findings }
 }

@@ -44,6 +44,10 @@ impl Handler for ReportService {
             _ => Arc::clone(&self.next).handle(peer, method, request),
         }
     }
+
+    fn local_server(&self) -> Option<rpc::LocalServer> {
+        self.next.local_server()
+    }
 }
 
 impl ReportService {

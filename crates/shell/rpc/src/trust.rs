@@ -1,0 +1,121 @@
+//! The servers that an agent takes for those of its cluster.
+//!
+//! A server relies on the cluster secret or a certificate. A client agent compares cluster IDs,
+//! which prevents accidents but proves nothing.
+
+use std::sync::Arc;
+
+use model::Secret;
+use parking_lot::RwLock;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::proof::Evidence;
+
+/// A server's statement about its Raft cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterInfo {
+    /// `None` if the server belongs to no cluster yet.
+    pub id: Option<String>,
+    /// Raft IDs of the voters, which outlast the change of the cluster ID in a recovery.
+    pub voters: Vec<u64>,
+    pub has_leader: bool,
+}
+
+/// The state that an agent's client and acceptor share. By default, every server is trusted.
+#[derive(Clone, Debug, Default)]
+pub struct Trust(Arc<Shared>);
+
+#[derive(Debug, Default)]
+struct Shared {
+    state: RwLock<State>,
+    difference: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    secret: Option<Secret<String>>,
+    requires_proof: bool,
+    followed: Option<ClusterInfo>,
+}
+
+impl State {
+    fn is_proof(&self, evidence: &Evidence) -> bool {
+        evidence.has_server_certificate
+            || (self.secret.as_ref().zip(evidence.response))
+                .is_some_and(|(secret, (challenge, mac))| challenge.respond(secret.expose()) == mac)
+    }
+}
+
+impl Trust {
+    pub fn secret(&self) -> Option<Secret<String>> {
+        self.0.state.read().secret.clone()
+    }
+
+    /// Returns `true` if other servers need a certificate or the cluster secret.
+    pub fn requires_proof(&self) -> bool {
+        self.0.state.read().requires_proof
+    }
+
+    pub fn followed(&self) -> Option<ClusterInfo> {
+        self.0.state.read().followed.clone()
+    }
+
+    /// Restricts a client agent's calls to the servers of `cluster`.
+    pub fn follow(&self, cluster: ClusterInfo) {
+        self.0.state.write().followed = Some(cluster);
+    }
+
+    /// Waits until a server has stated another cluster ID, or other voters, than the followed ones.
+    /// Only one task may call this.
+    pub async fn difference_seen(&self) {
+        self.0.difference.notified().await;
+    }
+
+    /// Returns `true` if the secret has changed.
+    pub(crate) fn set_secret(&self, secret: &Secret<String>, requires_proof: bool) -> bool {
+        let mut state = self.0.state.write();
+        state.requires_proof = requires_proof;
+        state.secret.replace(secret.clone()).is_none_or(|old| !old.constant_time_eq(secret))
+    }
+
+    pub(crate) fn is_proof(&self, evidence: &Evidence) -> bool {
+        self.0.state.read().is_proof(evidence)
+    }
+
+    pub(crate) fn admits(&self, evidence: &Evidence) -> bool {
+        let state = self.0.state.read();
+        !state.requires_proof || state.is_proof(evidence)
+    }
+
+    /// Takes note of a server's statement. Returns `false` if this agent follows another cluster.
+    pub fn observe(&self, stated: &ClusterInfo) -> bool {
+        let state = self.0.state.read();
+        let own = state.followed.as_ref();
+        if own.is_none_or(|own| own.id != stated.id || own.voters != stated.voters) {
+            self.0.difference.notify_one();
+        }
+        own.is_none_or(|own| own.id == stated.id)
+    }
+
+    /// Checks that calls may go to a server. Servers before 0.4.0 state no cluster.
+    pub(crate) fn check(
+        &self,
+        evidence: &Evidence,
+        stated: Option<&ClusterInfo>,
+    ) -> Result<(), &'static str> {
+        if !self.admits(evidence) {
+            return Err(
+                "it is not admitted to this cluster; `consul doctor` shows how to approve it",
+            );
+        }
+        match self.0.state.read().followed.as_ref().zip(stated) {
+            Some((_, ClusterInfo { id: None, .. })) => Err("it has not joined a cluster yet"),
+            Some((own, stated)) if own.id != stated.id => Err(
+                "it belongs to another cluster than this agent; if the agent's servers are gone \
+                 for good, run `consul join` on the agent with the address of a new server",
+            ),
+            _ => Ok(()),
+        }
+    }
+}
