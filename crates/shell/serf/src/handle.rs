@@ -3,6 +3,7 @@
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use gossip::{
@@ -25,6 +26,9 @@ use crate::{
     shared::Shared,
     stream,
 };
+
+/// Time in which a member must answer to prevent a forced leave.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A running member of a gossip pool. Clones share the member, which runs until
 /// [`Serf::shutdown`].
@@ -82,6 +86,21 @@ impl Serf {
     /// Marks a failed member as left on all members. With `prune`, they also forget it.
     pub fn force_leave(&self, name: &str, prune: bool) -> Result<(), ForceLeaveError> {
         self.0.update_and_publish(|pool, now| pool.force_leave(name, prune, now))
+    }
+
+    /// Like [`Self::force_leave`], and also accepts a member whose failure has yet to be detected.
+    pub async fn probe_and_force_leave(
+        &self,
+        name: &str,
+        prune: bool,
+    ) -> Result<(), ForceLeaveError> {
+        if let Some((address, ping)) = self.0.update(|pool, _| pool.ping_for(name))
+            && !Box::pin(stream::is_acked(&self.0, address, ping, PROBE_TIMEOUT)).await
+        {
+            self.0.update_and_publish(|pool, now| pool.force_leave_unresponsive(name, prune, now));
+            return Ok(());
+        }
+        self.force_leave(name, prune)
     }
 
     /// Replaces all of this member's tags.

@@ -201,7 +201,12 @@ async fn push_pull(shared: &Shared, address: SocketAddr, join: bool) -> Result<(
     }))
 }
 
-async fn is_acked(shared: &Shared, address: SocketAddr, ping: Ping, limit: Duration) -> bool {
+pub(crate) async fn is_acked(
+    shared: &Shared,
+    address: SocketAddr,
+    ping: Ping,
+    limit: Duration,
+) -> bool {
     let expected = StreamMessage::Ack { sequence: ping.sequence };
     let response = exchange(shared, address, || StreamMessage::Ping(ping), limit).await;
     response.is_ok_and(|response| response.message == expected)

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     broadcasts::{Broadcasts, PART_OVERHEAD},
-    codec::{Alive, DecodeError, MAX_NAME_LEN, MAX_PACKET_LEN, Message, NONCE_LEN, TAG_LEN},
+    codec::{Alive, DecodeError, MAX_NAME_LEN, MAX_PACKET_LEN, Message, NONCE_LEN, Ping, TAG_LEN},
     config::{Config, Tags},
     memberlist::{Event, Memberlist},
     output::{Dial, Notice, Output, UserEvent},
@@ -239,10 +239,23 @@ impl Pool {
         if member.status == MemberStatus::Alive || member.name == self.config.name {
             return Err(ForceLeaveError::Alive { name: name.into(), ip: member.address.ip() });
         }
+        self.force_leave_unresponsive(name, prune, now);
+        Ok(())
+    }
+
+    /// Returns a ping for another member that counts as alive, and its address.
+    pub fn ping_for(&mut self, name: &str) -> Option<(SocketAddr, Ping)> {
+        let member = self.roster.get(name)?;
+        (member.status == MemberStatus::Alive && member.name != self.config.name)
+            .then(|| (member.address, self.memberlist.new_ping(name.into())))
+    }
+
+    /// Like [`Self::force_leave`], for a member that has ignored [`Self::ping_for`]. It counts as
+    /// leaving until its failure is detected, so it can still refute the leave.
+    pub fn force_leave_unresponsive(&mut self, name: &str, prune: bool, now: Duration) {
         let kind = if prune { IntentKind::Prune } else { IntentKind::Leave };
         self.broadcast_intent(kind, name.into(), now);
         self.settle(now);
-        Ok(())
     }
 
     pub fn set_tags(&mut self, tags: Tags, now: Duration) -> Result<(), ConfigError> {

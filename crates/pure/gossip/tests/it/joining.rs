@@ -146,6 +146,16 @@ fn force_leave_refuses_living_and_unknown_members() {
     network.wait(2, |network| network.agrees("n2", None));
 }
 
+#[test]
+fn living_member_refutes_a_forced_leave() {
+    for prune in [false, true] {
+        let mut network = Network::converged(3, 1);
+        network.call(0, |pool, now| pool.force_leave_unresponsive("n2", prune, now));
+        network.seconds(5);
+        assert!(network.has_seen(Leaving) && network.is_all_alive(), "prune: {prune}");
+    }
+}
+
 /// Covers cluster/C-19.
 #[test]
 fn pruned_member_is_not_revived_by_stale_state_but_can_return() {

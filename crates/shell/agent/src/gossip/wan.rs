@@ -108,10 +108,12 @@ impl WanPool {
     /// Marks a failed member as left. With `prune`, the members also forget it.
     ///
     /// # Errors
-    /// Fails if the member is unknown or alive.
-    pub fn force_leave(&self, name: &str, prune: bool) -> Result<(), ForceLeaveError> {
+    /// Fails if the member is unknown or answers a probe.
+    pub async fn force_leave(&self, name: &str, prune: bool) -> Result<(), ForceLeaveError> {
         match &self.serf {
-            Some(serf) if !self.other_members().is_empty() => serf.force_leave(name, prune),
+            Some(serf) if !self.other_members().is_empty() => {
+                serf.probe_and_force_leave(name, prune).await
+            }
             // The error of a lone Consul server omits the name.
             _ => Err(ForceLeaveError::Unknown("".into())),
         }

@@ -117,9 +117,11 @@ pub(super) async fn force_leave(call: Call) -> Result<Reply, HttpError> {
     if is_alone && (wan_name == Some(name) || (!is_wan && target == name)) {
         return Ok(Reply::empty_ok());
     }
-    let outcome = match is_wan {
-        true => wan_pool.force_leave(target, call.params.has("prune")),
-        false => pool.serf().force_leave(target, call.params.has("prune")),
+    let prune = call.params.has("prune");
+    let outcome = if is_wan {
+        wan_pool.force_leave(target, prune).await
+    } else {
+        pool.serf().probe_and_force_leave(target, prune).await
     };
     match outcome {
         Ok(()) => tracing::info!(node = target, "Force leaving node"),

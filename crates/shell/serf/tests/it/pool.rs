@@ -45,6 +45,21 @@ async fn members_join_exchange_events_leave_and_fail() {
 }
 
 #[tokio::test]
+async fn force_leave_is_refused_only_if_the_member_answers() {
+    let a = TestMember::start("a", |_| ()).await;
+    let b = TestMember::start("b", |_| ()).await;
+    a.join(&b).await;
+    for name in ["a", "b"] {
+        let error = a.serf.probe_and_force_leave(name, false).await.unwrap_err();
+        assert!(error.to_string().contains("is alive"), "{error}");
+    }
+    b.serf.shutdown().await;
+    a.serf.probe_and_force_leave("b", false).await.unwrap();
+    a.wait_for("b", Left).await;
+    a.serf.shutdown().await;
+}
+
+#[tokio::test]
 async fn rejected_joins_explain_the_cause_and_leave_no_trace() {
     let (plain, secure) =
         (TestMember::start("p", |_| ()).await, TestMember::start("s", encrypted(1)).await);
