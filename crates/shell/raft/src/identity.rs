@@ -1,8 +1,12 @@
 //! Identities of servers and clusters.
 
-use std::fmt;
+use std::{
+    fmt,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use model::Str;
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::rt;
@@ -65,6 +69,54 @@ impl ClusterId {
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:016x}", self.0)
+    }
+}
+
+/// The ID of the cluster that this server belongs to. Only a recovery changes it once it is set.
+#[derive(Debug)]
+pub(crate) struct CurrentCluster {
+    id: Mutex<Option<ClusterId>>,
+    is_changing: AtomicBool,
+}
+
+/// A move to another cluster, during which no Raft message is sent or accepted.
+pub(crate) struct ClusterChange<'a>(&'a CurrentCluster);
+
+impl CurrentCluster {
+    pub(crate) const fn new(id: Option<ClusterId>) -> Self {
+        Self { id: Mutex::new(id), is_changing: AtomicBool::new(false) }
+    }
+
+    pub(crate) fn get(&self) -> Option<ClusterId> {
+        *self.id.lock()
+    }
+
+    /// Like [`Self::get`], but fails during a [`ClusterChange`].
+    pub(crate) fn for_message(&self) -> Result<Option<ClusterId>, &'static str> {
+        let id = self.get();
+        if self.is_changing.load(Ordering::SeqCst) {
+            return Err("the server is entering a recovered cluster");
+        }
+        Ok(id)
+    }
+
+    pub(crate) fn set(&self, id: ClusterId) {
+        *self.id.lock() = Some(id);
+    }
+
+    /// Returns `None` if another change is in progress, or has already replaced `former`.
+    pub(crate) fn begin_change(&self, former: ClusterId) -> Option<ClusterChange<'_>> {
+        if self.is_changing.swap(true, Ordering::SeqCst) {
+            return None;
+        }
+        let change = ClusterChange(self);
+        (self.get() == Some(former)).then_some(change)
+    }
+}
+
+impl Drop for ClusterChange<'_> {
+    fn drop(&mut self) {
+        self.0.is_changing.store(false, Ordering::SeqCst);
     }
 }
 

@@ -11,9 +11,11 @@ use openraft::{
 };
 
 use crate::{
+    adoption::{Adoption, check_history},
     failure::HealthTracker,
     identity::ClusterId,
     leadership::ClusterView,
+    lineage::lacks_recovery,
     log::LogStore,
     machine::{StateMachine, check_apply_version},
     message::{Candidacy, Report, Request, RequestBody, Response, ResponseBody, SnapshotChunk},
@@ -77,7 +79,7 @@ impl Inbound {
     pub(crate) async fn join(&self, cluster: ClusterId) -> Result<ClusterId, String> {
         let _joining = self.joining.lock().await;
         if let Some(current) = self.view.cluster_id.get() {
-            return Ok(*current);
+            return Ok(current);
         }
         tokio::select! {
             biased;
@@ -85,7 +87,8 @@ impl Inbound {
             saved = self.log.save_cluster_id(cluster) => saved.map_err(|error| error.to_string())?,
         }
         tracing::info!(cluster_id = %cluster, "joined a Raft cluster");
-        Ok(*self.view.cluster_id.get_or_init(|| cluster))
+        self.view.cluster_id.set(cluster);
+        Ok(cluster)
     }
 
     async fn dispatch(&self, request: &[u8]) -> Result<ResponseBody, String> {
@@ -141,8 +144,24 @@ impl Inbound {
                 request.version
             ));
         }
-        let (theirs, ours) = match (self.view.cluster_id.get(), &request.body) {
-            (Some(ours), _) => (request.cluster, *ours),
+        if !request.recoveries.is_empty() {
+            let adoption = Adoption {
+                raft: self.raft.clone(),
+                log: self.log.clone(),
+                view: self.view.clone(),
+            };
+            Box::pin(adoption.run(request.cluster, &request.recoveries)).await?;
+        }
+        if let RequestBody::PreVote(candidacy) | RequestBody::Vote(candidacy) = &request.body
+            && lacks_recovery(
+                Vote::from(candidacy.vote).leader_id.term,
+                candidacy.last.map(Into::into),
+            )
+        {
+            return Err("the candidate has yet to receive the recovered configuration".into());
+        }
+        let (theirs, ours) = match (self.view.cluster_id.for_message()?, &request.body) {
+            (Some(ours), _) => (request.cluster, ours),
             (None, RequestBody::Probe) => return Ok(()),
             (None, _) => (request.cluster, Box::pin(self.join(request.cluster)).await?),
         };
@@ -165,6 +184,11 @@ impl Inbound {
     ) -> Result<ResponseBody, String> {
         let (vote, commit, has_entries) =
             (request.vote, request.leader_commit, !request.entries.is_empty());
+        // A deposed leader's log may differ, and it must learn of the higher vote.
+        if vote.leader_id.term >= self.durable_vote().leader_id.term {
+            let entries = request.entries.iter().map(|entry| entry.log_id);
+            check_history(&self.view, entries.chain(request.prev_log_id).chain(commit))?;
+        }
         let mut appended = pin!(self.raft.append_entries(request));
         let response = if is_heartbeat {
             match rt::timeout_at(rt::now() + HEARTBEAT_FLUSH_TIMEOUT, &mut appended).await {
@@ -241,6 +265,7 @@ impl Inbound {
         let meta = received.version.meta();
         let last = meta.last_log_id.filter(|last| last.leader_id.term <= vote.leader_id.term);
         let index = last.ok_or(MALFORMED)?.index;
+        check_history(&self.view, last.into_iter())?;
         let snapshot = SnapshotData::Received(Arc::new(received));
         let snapshot = SnapshotOf::<TypeConfig, _> { meta, snapshot };
         let ours = self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote;

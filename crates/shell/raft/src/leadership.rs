@@ -8,7 +8,7 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::Duration,
@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use crate::{
     error::NotReady,
     freshness::Freshness,
-    identity::{ClusterId, ServerInfo},
+    identity::{ClusterId, CurrentCluster, ServerInfo},
     message::Report,
     published::Publisher,
     rt::{self, Instant, channel::watch},
@@ -49,6 +49,8 @@ pub(crate) struct Follower {
     pub(crate) last_report: Option<(Duration, Report)>,
     /// Last entry that it has acknowledged as durable.
     pub(crate) matched: Option<LogId>,
+    /// Last entry that it had acknowledged before its log turned out to be shorter.
+    pub(crate) lost_through: Option<LogId>,
     /// Cause of the last failure, until the server next makes progress.
     pub(crate) error: Option<Arc<str>>,
 }
@@ -60,7 +62,7 @@ pub(crate) struct ClusterView {
     pub(crate) timers: Timers,
     pub(crate) max_apply_version: u32,
     /// Set only after it is durable.
-    pub(crate) cluster_id: OnceLock<ClusterId>,
+    pub(crate) cluster_id: CurrentCluster,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) leader: watch::Receiver<Option<ServerInfo>>,
@@ -132,7 +134,7 @@ impl ClusterView {
             local,
             timers,
             max_apply_version,
-            cluster_id: cluster_id.map(OnceLock::from).unwrap_or_default(),
+            cluster_id: CurrentCluster::new(cluster_id),
             publisher,
             leadership,
             leader,

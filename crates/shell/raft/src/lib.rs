@@ -21,6 +21,7 @@
 //! | `leadership`, `freshness`, `supervisor`, `timers` | the lease, the age of state, heartbeats |
 //! | `transport`, `message`, `network`, `inbound` | messages between servers |
 //! | `identity`, `membership`, [`recovery`] | server and cluster IDs, the configuration |
+//! | `lineage`, `adoption` | following a recovery that other servers have made |
 //! | `log`, `stored` | segment files with group commit, and their record format |
 //! | `machine`, `published`, [`watch`] | the state machine and change notification |
 //! | `snapshot`, `compaction`, `reclaim` | snapshots, log truncation, freeing disk space |
@@ -43,6 +44,7 @@ pub mod records;
 pub mod recovery;
 
 mod fsm_metrics;
+mod lineage;
 mod log;
 mod machine;
 mod message;
@@ -53,6 +55,7 @@ mod skew;
 mod snapshot;
 mod snapshot_file;
 
+mod adoption;
 mod agreement;
 mod compaction;
 mod freshness;

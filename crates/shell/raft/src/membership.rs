@@ -39,6 +39,8 @@ pub struct ReplicationStatus {
     pub last_index: u64,
     /// Highest apply version that the server supports, if it has responded in this term.
     pub max_apply_version: Option<u32>,
+    /// `true` while the server lacks entries that it had acknowledged in this term.
+    pub has_lost_entries: bool,
     /// Cause of the current replication failure.
     pub error: Option<Arc<str>>,
 }
@@ -46,7 +48,7 @@ pub struct ReplicationStatus {
 /// Administers the configuration. Changes are serialized and have a time limit.
 pub(crate) struct Configurator {
     raft: Raft<TypeConfig, StateMachine>,
-    network: Network,
+    pub(crate) network: Network,
     view: Arc<ClusterView>,
     changing: Mutex<()>,
 }
@@ -93,6 +95,7 @@ impl Configurator {
                 last_term: last.map_or(0, |id| id.leader_id.term),
                 last_index: last.map_or(0, |id| id.index),
                 max_apply_version: contact.map(|(_, version)| version),
+                has_lost_entries: last < follower.lost_through,
                 error: follower.error,
             }
         });
@@ -109,7 +112,7 @@ impl Configurator {
                 "{server} has the same Raft ID as {existing}, so its data directory is a copy; stop it, remove the raft subdirectory of its data_dir and start it again"
             )));
         }
-        let probed = self.network.probe(&server).await;
+        let probed = self.network.probe(&server, Vec::new()).await;
         probed.map_err(|reason| {
             MembershipError::Rejected(format!("cannot add {server}: {reason}"))
         })?;
@@ -136,17 +139,30 @@ impl Configurator {
             if !is_voter {
                 return Ok(Some(Change::RemoveNodes(removed)));
             }
-            let mut others = self.replication();
-            others.retain(|other| other.is_voter && other.server.raft_id != raft_id);
-            let in_contact = others.iter().filter(|other| self.is_in_contact(other.server.raft_id));
-            if in_contact.count() <= others.len() / 2 {
-                return Err(MembershipError::Rejected(format!(
-                    "removing {server} would leave the cluster without a quorum; add a server or remove a failed one first"
-                )));
-            }
+            self.require_quorum_without(&server)?;
             Ok(Some(Change::RemoveVoters(removed)))
         })
         .await
+    }
+
+    pub(crate) async fn demote(&self, raft_id: u64) -> Result<(), MembershipError> {
+        let plan = || {
+            self.require_quorum_without(&self.find(raft_id)?.0)?;
+            Ok(Some(Change::RemoveVoters(BTreeSet::from([raft_id]))))
+        };
+        self.commit_change(plan, true).await
+    }
+
+    fn require_quorum_without(&self, server: &ServerInfo) -> Result<(), MembershipError> {
+        let mut others = self.replication();
+        others.retain(|other| other.is_voter && other.server.raft_id != server.raft_id);
+        let in_contact = others.iter().filter(|other| self.is_in_contact(other.server.raft_id));
+        if in_contact.count() <= others.len() / 2 {
+            return Err(MembershipError::Rejected(format!(
+                "removing {server} would leave the cluster without a quorum; add a server or remove a failed one first"
+            )));
+        }
+        Ok(())
     }
 
     pub(crate) async fn update_server(&self, server: ServerInfo) -> Result<(), MembershipError> {
@@ -180,6 +196,15 @@ impl Configurator {
         &self,
         plan: impl FnOnce() -> Result<Option<Change>, MembershipError>,
     ) -> Result<(), MembershipError> {
+        self.commit_change(plan, false).await
+    }
+
+    /// Like [`Self::change`]. With `keeps_learners`, a removed voter stays as a learner.
+    async fn commit_change(
+        &self,
+        plan: impl FnOnce() -> Result<Option<Change>, MembershipError>,
+        keeps_learners: bool,
+    ) -> Result<(), MembershipError> {
         let changed = async {
             let _changing = self.changing.lock().await;
             self.observe_raft();
@@ -189,7 +214,7 @@ impl Configurator {
                 let local = BTreeMap::from([(self.view.local.raft_id, self.view.local.clone())]);
                 change = Change::Batch(vec![Change::SetNodes(local), change]);
             }
-            let changed = Box::pin(self.raft.change_membership(change, false)).await;
+            let changed = Box::pin(self.raft.change_membership(change, keeps_learners)).await;
             self.observe_raft();
             changed.map(drop).map_err(|error| match error {
                 RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => {

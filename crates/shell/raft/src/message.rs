@@ -9,6 +9,7 @@ use serde_bytes::Bytes;
 
 use crate::{
     identity::ClusterId,
+    lineage::Recovery,
     stored::{StoredLogId, StoredServers, StoredVote},
     types::{EncodedCommand, Entry, LogId, TypeConfig, Vote, log_id},
 };
@@ -25,6 +26,9 @@ pub(crate) struct Request<'a> {
     pub(crate) version: u32,
     /// The sender's wall clock, in milliseconds since the Unix epoch.
     pub(crate) time: u64,
+    /// The recoveries that led to `cluster`, in a probe to a server that may have missed them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) recoveries: Vec<Recovery>,
     #[serde(borrow)]
     pub(crate) body: RequestBody<'a>,
 }
@@ -213,6 +217,7 @@ mod tests {
             to: 2,
             version: 6,
             time: 0,
+            recoveries: Vec::new(),
             body,
         })
     }

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use crate::{
     identity::ServerInfo,
     leadership::ClusterView,
+    lineage::Recovery,
     message::{
         Append, Candidacy, Report, Request, RequestBody, Response, ResponseBody, SnapshotChunk,
     },
@@ -48,14 +49,24 @@ impl Network {
         Self { transport, view, vote_errors: Arc::default() }
     }
 
-    /// Checks that `target` is reachable and able to join this cluster.
-    pub(crate) async fn probe(&self, target: &ServerInfo) -> Result<(), String> {
-        let connection = self.connect(target, Channel::Heartbeat);
+    /// Checks that `target` is reachable and able to join this cluster, if need be by following
+    /// `recoveries`.
+    pub(crate) async fn probe(
+        &self,
+        target: &ServerInfo,
+        recoveries: Vec<Recovery>,
+    ) -> Result<(), String> {
+        let connection = Connection { recoveries, ..self.connect(target, Channel::Heartbeat) };
         connection.call(RequestBody::Probe, self.view.timers.append_timeout()).await.map(drop)
     }
 
     fn connect(&self, target: &ServerInfo, channel: Channel) -> Connection {
-        Connection { network: self.clone(), target: target.clone(), channel }
+        Connection {
+            network: self.clone(),
+            target: target.clone(),
+            channel,
+            recoveries: Vec::new(),
+        }
     }
 }
 
@@ -81,6 +92,7 @@ pub(crate) struct Connection {
     network: Network,
     target: ServerInfo,
     channel: Channel,
+    recoveries: Vec<Recovery>,
 }
 
 impl Connection {
@@ -97,10 +109,11 @@ impl Connection {
             _ => Channel::Heartbeat,
         };
         let request = Request {
-            cluster: *view.cluster_id.get().ok_or("this server belongs to no cluster")?,
+            cluster: view.cluster_id.for_message()?.ok_or("this server belongs to no cluster")?,
             to: self.target.raft_id,
             version: view.publisher.version().store.apply_version(),
             time: rt::unix_millis(),
+            recoveries: self.recoveries.clone(),
             body,
         };
         // openraft keeps a connection when the address in the configuration changes.
@@ -229,9 +242,18 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                 AppendEntriesResponse::Success
             }
             // openraft would panic on this conflict.
+            ResponseBody::Conflict if request.prev_log_id.is_none() => {
+                return Err(self.failed(term, UNEXPECTED_RESPONSE).into());
+            }
             ResponseBody::Conflict if request.prev_log_id <= matched => {
-                let reason = "it has lost log entries that it had acknowledged, as after restoring a copy of its data directory; stop it, remove the raft subdirectory of its data_dir and start it again";
-                return Err(self.failed(term, reason).into());
+                tracing::warn!(
+                    server = %self.target.name,
+                    "a server has lost log entries that it had acknowledged, as after the restore of a disk image; replicating them again"
+                );
+                view.update_follower(target, term, |follower| {
+                    follower.lost_through = follower.lost_through.max(follower.matched.take());
+                });
+                AppendEntriesResponse::Conflict
             }
             ResponseBody::Conflict => AppendEntriesResponse::Conflict,
             ResponseBody::HigherVote(vote) => {

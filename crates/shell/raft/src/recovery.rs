@@ -3,6 +3,7 @@
 //! At startup the file's configuration is appended to the log, and the file is deleted. Every
 //! listed server does this on its own, and the one with the most complete log wins the election.
 //! The cluster ID changes, so a server that did not get the file cannot bring back the old history.
+//! Such a server enters the recovered cluster through `adoption`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::OpenError,
     identity::ServerInfo,
+    lineage::TERM_STEP,
     log::DiskLog,
     snapshot::Snapshots,
     snapshot_file::sync_directory,
@@ -26,11 +28,6 @@ use crate::{
 
 pub(crate) const FILE_NAME: &str = "peers.json";
 const MAX_FILE_BYTES: u64 = 1 << 20;
-
-/// Distance from the last entry's term to the term of the new entry, and from there to the vote.
-/// Adding a constant keeps the order of the servers' logs. It is large, so that no other entry,
-/// earlier or later, has the same term and index with different content.
-const TERM_STEP: u64 = 1_000_000;
 
 /// An element of `peers.json`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -99,10 +96,41 @@ pub(crate) fn apply_peers_file(
         read => read.map_err(|error| failed("read", error))?,
     };
     tracing::info!("found peers.json file, recovering Raft configuration...");
-    let invalid =
-        |reason| OpenError::Recovery(format!("recovery failed to parse peers.json: {reason}"));
     let peers: Vec<Peer> =
         serde_json::from_slice(&text).map_err(|error| invalid(error.to_string()))?;
+    apply_peers(directory, disk, snapshot, node_id, &peers)?;
+    fs::remove_file(&path)
+        .and_then(|()| sync_directory(&path))
+        .map_err(|error| failed("remove", error))?;
+    tracing::info!("deleted peers.json file after successful recovery");
+    Ok(())
+}
+
+/// Applies `peers` to the simulated disk that is mounted at a stopped server's `data_dir`.
+#[cfg(any(test, feature = "test-util"))]
+pub fn apply_to_simulated_disk(
+    data_dir: &Path,
+    node_id: &str,
+    peers: &[Peer],
+) -> Result<(), OpenError> {
+    let disk = crate::log::simulated_disk::SimulatedDisk::mounted_at(data_dir);
+    let disk = disk.ok_or_else(|| no_log_error(data_dir))?;
+    let log = DiskLog::open_in(data_dir.join("raft/raft.db"), std::sync::Arc::new(disk.clone()))?;
+    let (_, snapshot) = Snapshots::on_simulated_disk(disk)?;
+    apply_peers(data_dir, &log, &snapshot, node_id, peers)
+}
+
+fn invalid(reason: impl std::fmt::Display) -> OpenError {
+    OpenError::Recovery(format!("recovery failed to parse peers.json: {reason}"))
+}
+
+fn apply_peers(
+    directory: &Path,
+    disk: &DiskLog,
+    snapshot: &StoreVersion,
+    node_id: &str,
+    peers: &[Peer],
+) -> Result<(), OpenError> {
     let log = disk.recover(snapshot.applied.map(|id| id.index))?;
     let (since, current) = disk.latest_membership(snapshot)?;
     let (Some(since), Some(cluster_id)) = (since, log.cluster_id) else {
@@ -110,10 +138,13 @@ pub(crate) fn apply_peers_file(
     };
     let known = current_servers(&current, log.server_id, node_id);
     let known: Vec<_> = known.into_iter().map(|(server, _)| server).collect();
-    let recovered = resolve(&peers, &known, node_id).map_err(invalid)?;
+    let recovered = resolve(peers, &known, node_id).map_err(invalid)?;
     let (last, term) = disk.last_position(snapshot)?;
-    // A crash may have left the file behind after it was applied.
-    let is_applied = recovered == current && term == since.leader_id.term + TERM_STEP;
+    // A crash may have left the file behind, or this server has already followed the same file on
+    // another server. A second recovery would separate it from the others.
+    let is_applied = since.leader_id.term >= TERM_STEP
+        && recovered.get_joint_config() == current.get_joint_config()
+        && recovered.nodes().all(|(id, server)| current.get_node(id) == Some(server));
     if !is_applied {
         let last = last.unwrap_or(since);
         let log_id = log_id(last.leader_id.term + TERM_STEP, last.index + 1);
@@ -122,10 +153,6 @@ pub(crate) fn apply_peers_file(
         let entry = Entry { log_id, payload: EntryPayload::Membership(recovered) };
         disk.append_recovery(snapshot, &entry, &vote, cluster_id)?;
     }
-    fs::remove_file(&path)
-        .and_then(|()| sync_directory(&path))
-        .map_err(|error| failed("remove", error))?;
-    tracing::info!("deleted peers.json file after successful recovery");
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! Runs openraft's storage test suite, in memory and on disk.
 
+mod adoption;
 mod cluster;
 mod elections;
 mod full_disk;

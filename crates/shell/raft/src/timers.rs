@@ -68,6 +68,8 @@ impl Timers {
             enable_tick: false,
             enable_elect: false,
             enable_pre_vote: Some(true),
+            // A follower may return with an older image of its disk.
+            allow_log_reversion: Some(true),
             // Start a new term at every startup. Applying its first entry proves that all earlier
             // entries are applied.
             enable_leader_restore: Some(false),

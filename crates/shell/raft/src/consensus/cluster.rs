@@ -13,6 +13,7 @@ use super::Consensus;
 use crate::{
     error::{MembershipError, NotReady},
     identity::{ClusterId, RaftIdentity, ServerInfo},
+    lineage,
     membership::ReplicationStatus,
     rt::{self, channel::watch},
 };
@@ -54,7 +55,7 @@ impl Consensus {
         let (servers, stats) = (self.configuration(), self.stats());
         RaftIdentity {
             server: view.local.clone(),
-            cluster_id: view.cluster_id.get().copied(),
+            cluster_id: view.cluster_id.get(),
             has_log: !servers.is_empty() || stats.term > 0,
             max_apply_version: view.max_apply_version,
             voters: servers
@@ -117,6 +118,22 @@ impl Consensus {
     /// Makes a learner a voter. Rejects a server that is not in contact.
     pub async fn promote(&self, raft_id: u64) -> Result<(), MembershipError> {
         self.inner.configurator.promote(raft_id).await
+    }
+
+    /// Makes a voter a learner, unless the remaining voters would have no quorum.
+    pub async fn demote(&self, raft_id: u64) -> Result<(), MembershipError> {
+        self.inner.configurator.demote(raft_id).await
+    }
+
+    /// Asks a server to follow the `peers.json` recoveries in this server's log. Returns `false`,
+    /// and sends nothing, if there are none. Needs no leader.
+    ///
+    /// # Errors
+    /// Returns the reason why the server stays outside of this cluster.
+    pub async fn offer_recovery(&self, server: &ServerInfo) -> Result<bool, String> {
+        let recoveries = lineage::read(&self.inner.raft, self.inner.log.clone()).await;
+        let Some(recoveries) = recoveries.filter(|all| !all.is_empty()) else { return Ok(false) };
+        self.inner.configurator.network.probe(server, recoveries).await.map(|()| true)
     }
 
     /// Removes a voter or a learner, unless the remaining voters would have no quorum. A leader

@@ -127,6 +127,16 @@ impl SimulatedDisk {
         self.state().crashes_at_sync = true;
     }
 
+    /// Returns an independent disk with the durable contents of this one, like a disk image.
+    #[must_use]
+    pub fn duplicate(&self) -> Self {
+        let source = self.state();
+        let copy = Self::default();
+        copy.state().replace(source.synced.image());
+        copy.state().snapshot.clone_from(&source.snapshot);
+        copy
+    }
+
     pub fn crash_count(&self) -> u64 {
         self.state().crashes
     }

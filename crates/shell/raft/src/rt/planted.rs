@@ -13,6 +13,8 @@ pub enum PlantedBug {
     OldLeaderExpiresSessions,
     /// The installation of a snapshot does not wake blocking queries.
     LostWatch,
+    /// Autopilot keeps a dead voter whenever the number of voters is odd.
+    DeadVoterStays,
 }
 
 impl PlantedBug {

@@ -96,18 +96,23 @@ async fn wiped_server_does_not_answer_for_its_old_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn follower_that_lost_acknowledged_entries_does_not_stop_the_leader() {
+async fn follower_with_an_old_disk_catches_up_even_if_the_quorum_needs_it() {
     let mut cluster = Cluster::of_three().await;
-    let [leader, follower, _] = cluster.roles().await;
-    let copy = SimulatedDisk::from_image(cluster.disks[&follower].image());
+    let [leader, follower, other] = cluster.roles().await;
+    let leader = cluster.server(leader);
+    let copy = cluster.disks[&follower].duplicate();
     cluster.put("forgotten").await;
     cluster.run_for(100).await;
     cluster.kill(follower).await;
+    cluster.kill(other).await;
     cluster.disks.insert(follower, copy);
-    cluster.start(follower).await;
-    cluster.run_for(1_000).await;
+    let restored = cluster.start(follower).await;
+    let has_lost = || leader.replication().iter().any(|status| status.has_lost_entries);
+    cluster.until("the leader notices the loss", has_lost).await;
+    assert!(leader.demote(cluster.raft_id(follower)).await.is_err());
+    cluster.converge().await;
     cluster.put("after").await;
-    assert!(replication_errors(&cluster.server(leader)).contains("has lost log entries"));
+    assert!(keys(&restored).contains_key("forgotten") && !has_lost());
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,0 +1,124 @@
+//! Moves a running server into the cluster that `peers.json` has made of its own.
+//!
+//! Servers of the recovered cluster attach their `lineage` to a probe. The receiver takes the new
+//! cluster ID only if that derives from its own, its own cluster has no leader, and it gives up no
+//! entry that it knows to be committed. A mistaken recovery therefore cannot overwrite the data of
+//! a cluster that has kept working.
+
+use std::{fmt::Display, sync::Arc};
+
+use openraft::{
+    EntryPayload, Membership, Raft,
+    raft::{AppendEntriesRequest, VoteRequest},
+};
+
+use crate::{
+    identity::{ClusterId, ServerInfo},
+    leadership::ClusterView,
+    lineage::{self, FOLLOWER_TERM_STEP, Recovery, TERM_STEP},
+    log::LogStore,
+    machine::StateMachine,
+    rt,
+    types::{Entry, LogId, TypeConfig, Vote, log_id},
+};
+
+/// Stands for the operator in the votes that an adoption writes. Real Raft IDs are random.
+const OPERATOR: u64 = 0;
+
+pub(crate) struct Adoption {
+    pub(crate) raft: Raft<TypeConfig, StateMachine>,
+    pub(crate) log: LogStore,
+    pub(crate) view: Arc<ClusterView>,
+}
+
+impl Adoption {
+    /// Enters `cluster` if `recoveries` lead there from this server's cluster.
+    pub(crate) async fn run(
+        self,
+        cluster: ClusterId,
+        recoveries: &[Recovery],
+    ) -> Result<(), String> {
+        let Some(former) = self.view.cluster_id.get() else { return Ok(()) };
+        let Some(missed) = lineage::first_missed(recoveries, former, cluster) else {
+            return Ok(());
+        };
+        let local = &self.view.local;
+        if self.view.leader.borrow().is_some() {
+            return Err(format!(
+                "{local} follows a leader of the cluster from before the recovery with peers.json; choose the cluster whose data you keep, then stop each server of the other, remove the raft subdirectory of its data_dir and start it again"
+            ));
+        }
+        let position = self.raft.with_raft_state(|state| {
+            (state.log_ids.last().copied(), state.local_committed().copied())
+        });
+        let (last, committed) = position.await.map_err(failed)?;
+        let servers = missed.servers.clone().into_membership().map_err(failed)?;
+        // Until the first election, a listed voter can still contribute its log.
+        let is_candidate = missed.is_pending && servers.voter_ids().any(|id| id == local.raft_id);
+        let fork = LogId::from(missed.fork);
+        if !is_candidate && committed.is_some_and(|id| id > fork || id.index > fork.index) {
+            return Err(ahead_error(local));
+        }
+        // A task of its own, so that a cancelled request does not stop between the steps.
+        let task = rt::spawn(async move {
+            let Some(_change) = self.view.cluster_id.begin_change(former) else { return Ok(()) };
+            self.log.save_cluster_id(cluster).await.map_err(failed)?;
+            self.view.cluster_id.set(cluster);
+            tracing::warn!(cluster_id = %cluster, "following the cluster that was recovered with peers.json");
+            self.leave_former_terms(last, is_candidate.then_some(servers)).await
+        });
+        task.await.map_err(failed)?
+    }
+
+    /// Raises the vote above all terms of the former cluster. With `servers`, it has the same
+    /// effect on the log as `peers.json`.
+    async fn leave_former_terms(
+        &self,
+        mut last: Option<LogId>,
+        servers: Option<Membership<u64, ServerInfo>>,
+    ) -> Result<(), String> {
+        let last_term = last.map_or(0, |id| id.leader_id.term);
+        let mut term = last_term + FOLLOWER_TERM_STEP;
+        self.view.revoke_lease(last_term + TERM_STEP);
+        if let (Some(servers), Some(previous)) = (servers, last) {
+            let log_id = log_id(last_term + TERM_STEP, previous.index + 1);
+            let request = AppendEntriesRequest {
+                vote: Vote::new_committed(log_id.leader_id.term, OPERATOR),
+                prev_log_id: last,
+                entries: vec![Entry { log_id, payload: EntryPayload::Membership(servers) }],
+                leader_commit: None,
+            };
+            self.raft.append_entries(request).await.map_err(failed)?;
+            last = Some(log_id);
+            term = last_term + 2 * TERM_STEP;
+        }
+        let vote = Vote::new(term, OPERATOR);
+        // Marked as a transfer, which overrides the promise to the last leader.
+        let request = VoteRequest { vote, last_log_id: last, leadership_transfer: true };
+        self.raft.vote(request).await.map(drop).map_err(failed)
+    }
+}
+
+/// Rejects a leader whose log, of which `ids` are a part, cannot continue this server's state. Raft
+/// assumes that this never happens, but a recovery or a restored disk can cause it.
+pub(crate) fn check_history(
+    view: &ClusterView,
+    mut ids: impl Iterator<Item = LogId>,
+) -> Result<(), String> {
+    let applied = view.publisher.version().applied;
+    let leads_alone = view.is_sole_voter() && view.has_lease();
+    if leads_alone || applied.is_some_and(|applied| ids.any(|id| lineage::diverges(id, applied))) {
+        return Err(ahead_error(&view.local));
+    }
+    Ok(())
+}
+
+fn ahead_error(server: &ServerInfo) -> String {
+    format!(
+        "{server} has committed entries that the cluster lacks; save them there with `consul snapshot save -stale` if you need them, then stop it, remove the raft subdirectory of its data_dir and start it again"
+    )
+}
+
+fn failed(error: impl Display) -> String {
+    format!("it cannot enter the recovered cluster: {error}")
+}
