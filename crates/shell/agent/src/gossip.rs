@@ -5,6 +5,7 @@
 //! - `tags` describes this agent, and `role` hides a server from a Consul cluster in the same pool.
 //! - `addresses` resolves names, and `retry_join` joins until another server is known.
 //! - `former_members` persists the members that a restarted agent contacts again.
+//! - `search` looks for a running cluster before an empty server starts a new one.
 //! - `wan` runs a server's member of the WAN pool.
 //!
 //! A lone agent without `retry_join` runs no timer and writes no file.
@@ -13,6 +14,7 @@ mod addresses;
 mod former_members;
 mod retry_join;
 mod role;
+mod search;
 mod tags;
 pub(crate) mod wan;
 
@@ -72,6 +74,11 @@ struct Shared {
 /// Returns `true` if the agent would contact other members after a restart.
 pub(crate) fn has_former_members(config: &AgentConfig) -> bool {
     !FormerMembers::load(config.state_dir(), true).members().is_empty()
+}
+
+/// Returns `true` if a server must look for a running cluster before it elects itself.
+pub(crate) fn may_find_cluster(config: &AgentConfig) -> bool {
+    !config.dev && (!config.join.targets.is_empty() || has_former_members(config))
 }
 
 impl LanPool {
@@ -252,6 +259,10 @@ impl LanPool {
 impl server::Gossip for LanPool {
     fn members(&self) -> watch::Receiver<Members> {
         self.0.serf.members()
+    }
+
+    fn search(&self) -> futures_util::future::BoxFuture<'_, server::JoinOutcome> {
+        Box::pin(search::run(&self.0.serf, &self.0.join, &self.0.own, &self.0.role))
     }
 
     fn remove_failed(&self, name: &str) {

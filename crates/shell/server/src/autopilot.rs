@@ -194,7 +194,14 @@ impl Autopilot {
                     tracing::info!(%id, %name, %address, "Updating server");
                     consensus.update_server(server.clone()).await
                 }
-                Admission::Reject(problem) => {
+                Admission::Reject(mut problem) => {
+                    if candidate.cluster_id.is_some() && candidate.cluster_id != local.cluster_id {
+                        match Box::pin(consensus.offer_recovery(server)).await {
+                            Ok(true) => continue,
+                            Ok(false) => {}
+                            Err(reason) => problem = reason,
+                        }
+                    }
                     if self.log.is_due(&problem) {
                         tracing::error!("not adding Raft peer: {problem}");
                     }
@@ -214,6 +221,12 @@ impl Autopilot {
             |raft_id| servers.iter().map(|it| &it.progress.server).find(|it| it.raft_id == raft_id);
         let (removed, cause) = match step {
             Step::Remove { raft_id, cause } => (Some(raft_id), cause),
+            Step::Demote { raft_id } => {
+                if let Some(ServerInfo { node_id, name, .. }) = find(raft_id) {
+                    tracing::warn!(id = %node_id, %name, "Demoting server until it has caught up");
+                }
+                return Ok(self.replica.consensus().demote(raft_id).await?);
+            }
             Step::Promote { raft_id, replaces } => {
                 if let Some(ServerInfo { node_id, name, address, .. }) = find(raft_id) {
                     tracing::info!(id = %node_id, %name, %address, "Promoting server");

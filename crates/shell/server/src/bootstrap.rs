@@ -1,13 +1,19 @@
 //! Forms a cluster from servers that have no data, as `bootstrap_expect` asks. The task runs on
 //! every such server until its log has an entry, whether it wrote that entry or a leader did.
+//!
+//! A server proposes a cluster only after it has contacted its join addresses, because they may
+//! lead to a running one.
 
 mod decision;
 
 use std::{sync::Arc, time::Duration};
 
+use model::member::MemberStatus;
 use raft::{ClusterId, ServerInfo, rt};
 
 use crate::{
+    Bootstrap,
+    links::JoinOutcome,
     replica::Replica,
     server_probe::{ServerProbe, other_servers},
     tasks::Tasks,
@@ -20,6 +26,10 @@ const CONFIRMATION_INTERVAL: Duration = Duration::from_millis(100);
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// Time for which an obstacle that is normal during startup is not logged.
 const QUIET_PERIOD: Duration = Duration::from_secs(5);
+/// Time for which a server that would elect itself retries join addresses that do not respond. It
+/// cannot wait for good, because the first server of a new cluster finds no other.
+const SEARCH_PERIOD: Duration = Duration::from_secs(3);
+const MAX_SEARCH_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Starts the task, unless this server already belongs to a cluster.
 pub(crate) fn start(replica: &Replica, probe: &Arc<ServerProbe>, tasks: &Tasks) {
@@ -41,8 +51,15 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
     let members = options.links.gossip.members();
     // Once set, the servers that have data may be unreachable, but they must not be replaced.
     let mut has_seen_cluster = false;
+    let mut has_searched = false;
+    let elects_itself = options.bootstrap == Bootstrap::Expect(1);
     loop {
-        let responses = probe.ask_members(other_servers(&members, &options.node_name)).await;
+        let mut servers = other_servers(&members, &options.node_name);
+        // The only server of a cluster is being replaced.
+        if elects_itself && matches!(&servers[..], [only] if only.status == MemberStatus::Failed) {
+            servers.clear();
+        }
+        let responses = probe.ask_members(servers).await;
         let local = probe.describe();
         if local.has_log {
             return;
@@ -59,6 +76,16 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
                 Err(_) => {}
             },
             Decision::Propose(_) if has_seen_cluster => {}
+            Decision::Propose(_) if !has_searched => {
+                let outcome = options.links.gossip.search().await;
+                let elapsed = rt::now().saturating_duration_since(start);
+                has_searched = !elects_itself || may_elect_itself(&log, &outcome, elapsed);
+                if has_searched {
+                    continue;
+                }
+                // Cloud providers limit the rate of discovery.
+                pause = elapsed.clamp(ROUND_INTERVAL, MAX_SEARCH_INTERVAL);
+            }
             Decision::Propose(voters) => {
                 probe.set_proposal(Some(ClusterId::of(&voters)));
                 continue;
@@ -80,6 +107,26 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
     }
 }
 
+fn may_elect_itself(log: &ThrottledLog, outcome: &JoinOutcome, elapsed: Duration) -> bool {
+    match outcome {
+        JoinOutcome::Complete => true,
+        JoinOutcome::Unanswered(_) if elapsed < SEARCH_PERIOD => false,
+        JoinOutcome::Unanswered(error) => {
+            tracing::warn!(error, "no join address responds, so this server starts a new cluster");
+            true
+        }
+        JoinOutcome::Rejected(error) => {
+            if log.is_due(error) {
+                tracing::error!(
+                    error,
+                    "not starting a new cluster, because a running agent refuses this server; fix the cause, or for a separate cluster start it without retry_join and with an empty data_dir"
+                );
+            }
+            false
+        }
+    }
+}
+
 async fn initialize(replica: &Replica, voters: Vec<ServerInfo>) -> Result<(), String> {
     let peers = voters.iter().map(|voter| &*voter.address).collect::<Vec<_>>().join(",");
     tracing::info!(%peers, "Found expected number of peers, attempting bootstrap");
@@ -96,6 +143,9 @@ fn log_obstacle(log: &ThrottledLog, obstacle: &Obstacle, cause: &str, is_startin
     match obstacle {
         Obstacle::ExistingCluster(server) => {
             tracing::info!(%server, "Existing Raft peers reported by server, disabling bootstrap mode");
+            if !is_starting {
+                tracing::warn!(%server, "no leader has added this server yet; if the cluster has lost its quorum, run `consul operator raft recover` on a server that has data");
+            }
         }
         Obstacle::ConflictingExpect(member) => tracing::error!(
             %member,
@@ -115,5 +165,23 @@ fn log_obstacle(log: &ThrottledLog, obstacle: &Obstacle, cause: &str, is_startin
         Obstacle::NotExpected => tracing::warn!(
             "this server has no data and is waiting for a leader to add it; to start a new cluster, set bootstrap_expect"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn silence_delays_a_new_cluster_and_a_rejection_prevents_it() {
+        let log = ThrottledLog::default();
+        for (outcome, expected) in [
+            (JoinOutcome::Complete, [true, true]),
+            (JoinOutcome::Unanswered("timeout".into()), [false, true]),
+            (JoinOutcome::Rejected("name in use".into()), [false, false]),
+        ] {
+            let may_elect = |elapsed| may_elect_itself(&log, &outcome, elapsed);
+            assert_eq!([Duration::ZERO, SEARCH_PERIOD].map(may_elect), expected, "{outcome:?}");
+        }
     }
 }

@@ -70,6 +70,7 @@ mod command_metrics;
 mod error;
 mod fetch;
 mod options;
+mod recovery;
 mod replica;
 mod tasks;
 mod throttled_log;
@@ -83,7 +84,7 @@ pub use ca::{SetCa, SignLeaf, SignedLeaf};
 pub use cluster_client::{ClientOptions, ClusterClient, RpcLimits};
 pub use error::RpcError;
 pub use leader_request::TxnOutcome;
-pub use links::{AgentToken, ClusterLinks, Gossip};
+pub use links::{AgentToken, ClusterLinks, Gossip, JoinOutcome};
 pub use operation::UpdateCoordinate;
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,

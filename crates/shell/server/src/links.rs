@@ -7,13 +7,30 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use futures_util::future::BoxFuture;
 use model::{Secret, member::Members};
 use raft::rt::channel::watch;
+
+/// The result of contacting all addresses at which an agent may find its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum JoinOutcome {
+    /// Another agent has shared its members, or there is no other agent to contact.
+    Complete,
+    /// No agent responded. Holds the causes.
+    Unanswered(String),
+    /// An agent is running there, but refuses this one. Holds the cause.
+    Rejected(String),
+}
 
 /// The LAN gossip pool.
 pub trait Gossip: Send + Sync + 'static {
     /// Subscribes to the members, including this agent.
     fn members(&self) -> watch::Receiver<Members>;
+
+    /// Contacts the join addresses and former members once, and updates [`Self::members`].
+    fn search(&self) -> BoxFuture<'_, JoinOutcome> {
+        Box::pin(async { JoinOutcome::Complete })
+    }
 
     /// Marks a failed member as left, like `consul force-leave`.
     fn remove_failed(&self, name: &str);

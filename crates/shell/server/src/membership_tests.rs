@@ -132,6 +132,41 @@ async fn dead_voter_stays_until_it_is_replaced() {
     cluster.shutdown().await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn old_servers_lose_their_votes_when_they_stop_after_their_replacements_started() {
+    let mut cluster = TestCluster::start_with(3, |it| it.autopilot.min_quorum = 3).await;
+    for number in 3..6 {
+        cluster.add_server(number, |it| it.bootstrap = Bootstrap::Expect(1)).await;
+    }
+    wait_for_configuration(&cluster, "0 1 2 3 4 5").await;
+    for (old, remaining) in [(0, "1 2 3 4 5"), (1, "2 3 4 5"), (2, "3 4 5")] {
+        fail(&mut cluster, old).await;
+        wait_for_configuration(&cluster, remaining).await;
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn follower_with_an_old_disk_has_no_vote_until_it_has_caught_up() {
+    let mut cluster = TestCluster::start(2).await;
+    let on_disk = |options: &mut crate::ServerOptions| options.data_dir = Some("/simulated".into());
+    let disk = raft::SimulatedDisk::default();
+    disk.mount("/simulated");
+    cluster.add_server(2, on_disk).await;
+    rt::sleep(Duration::from_secs(2)).await;
+    let image = disk.duplicate();
+    wait_for_configuration(&cluster, "0 1 2").await;
+    rt::sleep(Duration::from_secs(1)).await;
+    cluster.kill(2).await;
+    image.mount("/simulated");
+    image.set_commit_delay(Duration::from_millis(900));
+    cluster.add_server(2, on_disk).await;
+    wait_for_configuration(&cluster, "0 1 2?").await;
+    image.set_commit_delay(Duration::ZERO);
+    wait_for_configuration(&cluster, "0 1 2").await;
+    cluster.shutdown().await;
+}
+
 /// Covers cluster/C-7.
 #[tokio::test(start_paused = true)]
 async fn wiped_server_returns_as_a_learner_and_a_dead_one_expires() {

@@ -16,7 +16,7 @@ use crate::links::ClusterLinks;
 /// The way in which a server without a Raft log becomes part of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// The server forms a cluster of one.
+    /// The server forms a cluster of one, without looking for other servers.
     Alone,
     /// The server forms a cluster once this many servers without a log know each other.
     Expect(u32),

@@ -27,6 +27,7 @@ use crate::{
     proxy_status::ProxyStatuses,
     query_engine::QueryEngine,
     read_barrier::ReadBarrier,
+    recovery,
     replica::Replica,
     rpc_service::RpcService,
     server_probe::ServerProbe,
@@ -137,6 +138,7 @@ impl Server {
             tasks.spawn(forward_planted_expiries(sessions.clone(), client.clone()));
         }
         bootstrap::start(&replica, &probe, &tasks);
+        recovery::start(&replica, &tasks);
         peerings.start();
         let stop = tasks.clone();
         tasks.spawn(async move { proxies.run(&forwarder, &stop).await });

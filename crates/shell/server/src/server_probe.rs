@@ -47,7 +47,7 @@ pub(crate) struct Description {
     pub(crate) configuration: Vec<u64>,
     pub(crate) is_leader: bool,
     pub(crate) max_apply_version: u32,
-    /// `bootstrap_expect`, if above 1.
+    /// `bootstrap_expect`. It is 1 if the server elects itself unless it finds a cluster.
     pub(crate) expect: Option<usize>,
     /// The ID of the cluster that the server is ready to form.
     pub(crate) proposal: Option<ClusterId>,

@@ -150,7 +150,11 @@ fn foreign_log_is_refused_and_wiped_servers_join_as_new_ones() {
     assert!(logs.contains("its node has returned without its data"));
 
     let leader = datacenter.leader().spec.node.clone();
-    datacenter.define("foreign", Role::Bootstrap);
+    let join_ports = std::mem::take(&mut datacenter.define("foreign", Role::Bootstrap).join_ports);
+    datacenter.launch("foreign");
+    wait_for(datacenter.agent("foreign"), "/v1/status/leader", |leader| leader != "");
+    datacenter.kill("foreign");
+    datacenter.specs.get_mut("foreign").unwrap().join_ports = join_ports;
     datacenter.launch("foreign");
     for node in [&*leader, "foreign"] {
         wait_for_log(&datacenter, node, "has the Raft log of another cluster");
@@ -159,7 +163,7 @@ fn foreign_log_is_refused_and_wiped_servers_join_as_new_ones() {
     let peers = |node| datacenter.agent(node).request_json("GET", "/v1/status/peers", "").unwrap();
     assert_eq!([&*leader, "foreign"].map(|node| peers(node).as_array().unwrap().len()), [3, 1]);
     wipe(&mut datacenter, "foreign");
-    datacenter.specs.get_mut("foreign").unwrap().role = Role::Server;
+    // It still has `bootstrap = true`, but its join addresses lead to the cluster.
     datacenter.launch("foreign");
     wait_until_healthy(&datacenter, 4);
     wait_for_keys(&datacenter, &["before"]);

@@ -42,12 +42,13 @@ pub(super) fn server_options(
         metrics: Arc::clone(metrics),
         links: links.clone(),
         bootstrap: match config.raft.mode {
+            BootstrapMode::Alone if crate::gossip::may_find_cluster(config) => Bootstrap::Expect(1),
             BootstrapMode::Alone => Bootstrap::Alone,
             BootstrapMode::Expect(servers) => Bootstrap::Expect(servers),
             BootstrapMode::Join => Bootstrap::Join,
         },
         raft_multiplier: config.performance.raft_multiplier,
-        read_replica: config.raft.read_replica,
+        read_replica: config.raft.read_replica && config.raft.mode != BootstrapMode::Alone,
         reconnect_timeout: config.gossip.reconnect_timeout,
         max_apply_version: config.raft.max_apply_version,
     }

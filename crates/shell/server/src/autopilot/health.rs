@@ -17,6 +17,7 @@ pub(super) struct Observation<'a> {
     /// Number of entries that the server lacks, not counting those that are just being sent.
     pub(super) trailing_logs: u64,
     pub(super) is_superseded: bool,
+    pub(super) has_lost_entries: bool,
     /// Cause of the current replication failure.
     pub(super) error: Option<&'a str>,
 }
@@ -36,6 +37,9 @@ pub(super) fn problem(seen: Observation<'_>, config: &AutopilotConfig) -> Option
     }
     if let Some(error) = seen.error {
         return Some(format!("replication to it fails: {error}"));
+    }
+    if seen.has_lost_entries {
+        return Some("it has lost log entries, which are being replicated again".into());
     }
     let threshold = config.last_contact_threshold;
     match seen.last_contact {
@@ -66,6 +70,7 @@ mod tests {
             has_current_term: true,
             trailing_logs: 250,
             is_superseded: false,
+            has_lost_entries: false,
             error: None,
         };
         let config = AutopilotConfig::default();
@@ -80,6 +85,7 @@ mod tests {
             (Observation { has_current_term: false, ..good }, "current term"),
             (Observation { trailing_logs: 251, ..good }, "trails by 251"),
             (Observation { is_superseded: true, ..good }, "without its data"),
+            (Observation { has_lost_entries: true, ..good }, "lost log entries"),
         ] {
             assert!(problem(seen, &config).unwrap().contains(reason), "{seen:?}");
         }

@@ -15,12 +15,14 @@ use raft::{
 use super::{
     configuration,
     health::{Observation, problem},
-    plan::{Peer, Presence, may_expire},
+    plan::{Peer, Presence, may_expire, sufficient_voters},
 };
 use crate::{replica::Replica, server_probe::Description};
 
 /// Silence after which a server that also ignores the leader's probe counts as unreachable.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limit on the stabilization time for which a server must be dead before it counts as failed.
+const MAX_FAILURE_GRACE: Duration = Duration::from_secs(10);
 
 /// The leader's judgement of one server in the Raft configuration.
 #[derive(Clone, Debug)]
@@ -98,7 +100,8 @@ impl Observer {
                 }
                 _ if !peer.is_voter => format!("in {remaining}"),
                 _ if may_expire(peer, &peers, &config) => {
-                    format!("when a replacement is healthy, or in {remaining}")
+                    let enough = sufficient_voters(&config);
+                    format!("when {enough} voters or a replacement are healthy, or in {remaining}")
                 }
                 _ => "when a replacement is healthy; MinQuorum prevents an earlier removal".into(),
             });
@@ -136,6 +139,7 @@ impl Observer {
             has_current_term: progress.last_term == stats.term,
             trailing_logs: self.expected_index.saturating_sub(progress.last_index),
             is_superseded: successor.is_some(),
+            has_lost_entries: progress.has_lost_entries,
             error: progress.error.as_deref(),
         };
         let problem = problem(seen, &config);
@@ -160,7 +164,7 @@ impl Observer {
             (Some(_), _) if status == Some(MemberStatus::Left) => Presence::Left,
             (Some(dead), _) if dead >= replica.options().reconnect_timeout => Presence::Expired,
             (Some(_), Some(successor)) => Presence::Superseded(successor),
-            (Some(dead), None) if dead >= stabilization => Presence::Failed,
+            (Some(dead), None) if dead >= stabilization.min(MAX_FAILURE_GRACE) => Presence::Failed,
             _ => Presence::Present,
         };
         // Only its description tells if a server is a read replica.
@@ -173,6 +177,8 @@ impl Observer {
                 raft_id: server.raft_id,
                 is_voter: progress.is_voter,
                 is_reachable,
+                is_healthy: problem.is_none(),
+                has_lost_entries: progress.has_lost_entries,
                 is_stable,
                 is_read_replica: history.description.as_ref().is_some_and(|it| it.read_replica),
                 presence,

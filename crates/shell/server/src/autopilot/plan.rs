@@ -1,11 +1,12 @@
 //! Decides the next change to the Raft configuration.
 //!
 //! A new server enters as a learner and is promoted once it has been healthy for the stabilization
-//! time. A dead voter keeps its vote until a replacement has been promoted or `reconnect_timeout`
-//! has passed, so a series of failures cannot shrink the quorum. No voter is removed unless the
+//! time. A dead voter keeps its vote until enough healthy voters remain without it, a replacement
+//! has been promoted, or `reconnect_timeout` has passed. No voter is removed or demoted unless the
 //! remaining voters have a reachable majority.
 
 use model::AutopilotConfig;
+use raft::rt::PlantedBug;
 
 /// The smallest number of voters that tolerates a failure.
 const MIN_REDUNDANT_VOTERS: usize = 3;
@@ -17,6 +18,9 @@ pub(super) struct Peer {
     pub(super) is_voter: bool,
     /// Set if the server responds to the leader.
     pub(super) is_reachable: bool,
+    pub(super) is_healthy: bool,
+    /// Set while the server lacks entries that it had acknowledged.
+    pub(super) has_lost_entries: bool,
     /// Set if the server has been healthy for the stabilization time.
     pub(super) is_stable: bool,
     pub(super) is_read_replica: bool,
@@ -45,6 +49,10 @@ pub(super) enum Step {
         raft_id: u64,
         replaces: Option<u64>,
     },
+    /// Take the vote of a server that could help to elect a leader without the entries it lost.
+    Demote {
+        raft_id: u64,
+    },
     Remove {
         raft_id: u64,
         cause: &'static str,
@@ -64,7 +72,11 @@ pub(super) fn next_step(peers: &[Peer], config: &AutopilotConfig) -> Option<Step
         has_quorum_without(peers, peer.raft_id)
             .then_some(Step::Remove { raft_id: peer.raft_id, cause })
     });
-    removal.or_else(|| {
+    let demotion = peers.iter().find(|peer| {
+        peer.is_voter && peer.has_lost_entries && has_quorum_without(peers, peer.raft_id)
+    });
+    let demotion = demotion.map(|peer| Step::Demote { raft_id: peer.raft_id });
+    removal.or(demotion).or_else(|| {
         let learner = peers.iter().find(|peer| {
             !peer.is_voter
                 && peer.is_stable
@@ -92,20 +104,30 @@ pub(super) fn may_expire(peer: &Peer, peers: &[Peer], config: &AutopilotConfig) 
     config.cleanup_dead_servers && (!peer.is_voter || voters > min_quorum(config))
 }
 
+/// Returns the number of healthy voters that makes every dead voter dispensable.
+pub(super) fn sufficient_voters(config: &AutopilotConfig) -> usize {
+    min_quorum(config).max(MIN_REDUNDANT_VOTERS)
+}
+
 fn removal_cause(peer: &Peer, peers: &[Peer], config: &AutopilotConfig) -> Option<&'static str> {
     let voters = peers.iter().filter(|peer| peer.is_voter).count();
-    // An even number of voters means that a replacement was promoted before this voter failed.
-    // Without the dead one, the cluster tolerates one more failure.
-    let is_surplus = peer.is_voter && voters.is_multiple_of(2) && voters > MIN_REDUNDANT_VOTERS;
+    let staying = |it: &&Peer| it.is_voter && it.is_healthy && it.presence == Presence::Present;
+    let has_enough = peers.iter().filter(staying).count() >= sufficient_voters(config)
+        && !PlantedBug::DeadVoterStays.is_planted();
+    // An even number of voters tolerates one more failure without the dead one.
+    let is_even = voters.is_multiple_of(2) && voters > MIN_REDUNDANT_VOTERS;
+    let is_removable = peer.is_voter && may_expire(peer, peers, config);
     match peer.presence {
         Presence::Present => None,
         Presence::Leaving => Some("it is leaving the cluster"),
         Presence::Left => Some("it has left the cluster"),
         Presence::Superseded(successor) => {
             let has_vote = peers.iter().any(|it| it.raft_id == successor && it.is_voter);
-            (has_vote || !peer.is_voter).then_some("its node has returned without its data")
+            (has_vote || !peer.is_voter || (is_removable && has_enough))
+                .then_some("its node has returned without its data")
         }
-        Presence::Failed => (is_surplus && may_expire(peer, peers, config)).then_some(REPLACED),
+        Presence::Failed => (is_removable && (has_enough || is_even))
+            .then_some("it has failed and enough voters remain"),
         Presence::Expired => may_expire(peer, peers, config)
             .then_some("it has been unreachable for longer than reconnect_timeout"),
     }
@@ -127,12 +149,14 @@ mod tests {
 
     /// Parses one letter for each server, whose Raft ID is its position. Capitals are voters.
     /// `S`table, `N`ew, `R`ead replica, `G`oing, `L`eft, `F`ailed, `E`xpired, and `W`iped, which
-    /// the last server supersedes.
+    /// the last server supersedes. An `O`ld disk has lost entries.
     fn parse(servers: &str) -> Vec<Peer> {
         let peer = |(letter, raft_id): (char, u64)| Peer {
             raft_id,
             is_voter: letter.is_uppercase(),
-            is_reachable: "SsNnRrGg".contains(letter),
+            is_reachable: "SsNnRrGgOo".contains(letter),
+            is_healthy: "SsNnRrGg".contains(letter),
+            has_lost_entries: "Oo".contains(letter),
             is_stable: "SsRrGg".contains(letter),
             is_read_replica: "Rr".contains(letter),
             presence: match letter.to_ascii_uppercase() {
@@ -153,6 +177,10 @@ mod tests {
         while let Some(step) = next_step(&peers, config) {
             let removed = match step {
                 Step::Remove { raft_id, .. } => Some(raft_id),
+                Step::Demote { raft_id } => {
+                    peers.iter_mut().for_each(|peer| peer.is_voter &= peer.raft_id != raft_id);
+                    None
+                }
                 Step::Promote { raft_id, replaces } => {
                     peers.iter_mut().for_each(|peer| peer.is_voter |= peer.raft_id == raft_id);
                     replaces
@@ -162,7 +190,7 @@ mod tests {
         }
         let letter = |peer: &Peer| {
             let letter = char::from(servers.as_bytes()[peer.raft_id as usize]);
-            if peer.is_voter { letter.to_ascii_uppercase() } else { letter }
+            if peer.is_voter { letter.to_ascii_uppercase() } else { letter.to_ascii_lowercase() }
         };
         peers.iter().map(letter).collect()
     }
@@ -172,11 +200,18 @@ mod tests {
     }
 
     #[test]
-    fn removes_dead_voters_only_against_replacements() {
+    fn removes_dead_voters_only_if_enough_others_remain() {
         for (before, min_quorum, after) in [
             ("Ssnr", 0, "SSnr"),
             ("SSF", 0, "SSF"),
-            ("SSSFF", 3, "SSSFF"),
+            ("SSSFF", 3, "SSS"),
+            ("SSSSF", 0, "SSSS"),
+            ("SSSSFFF", 4, "SSSS"),
+            ("SSSSF", 5, "SSSSF"),
+            ("SSSFF", 4, "SSSFF"),
+            ("SSSWr", 3, "SSSr"),
+            ("SSO", 3, "SSo"),
+            ("SFO", 3, "SFO"),
             ("SSFn", 3, "SSFn"),
             ("SSFr", 3, "SSFr"),
             ("SSFs", 3, "SSS"),

@@ -51,6 +51,12 @@ pub(super) fn decide(local: &Description, others: &[(Str, Option<Description>)])
         return Decision::Wait(Obstacle::NoResponse(name.clone()));
     }
     let candidates = [local].into_iter().chain(responses).filter(|server| !server.read_replica);
+    // Servers that would elect themselves form one cluster together, which then adds the others.
+    let founder = candidates.clone().find(|server| server.expect == Some(1));
+    if let Some(founder) = founder.filter(|_| local.expect != Some(1)) {
+        return Decision::Wait(Obstacle::Unconfirmed(founder.server.name.clone()));
+    }
+    let candidates = candidates.filter(|server| founder.is_none() || server.expect == Some(1));
     let expected = candidates.clone().find_map(|server| server.expect);
     let Some(expected) = expected.filter(|_| !local.read_replica) else {
         return Decision::Wait(Obstacle::NotExpected);
@@ -150,6 +156,21 @@ mod tests {
             let voters: Vec<u64> = server.voters.iter().map(|voter| voter.raft_id).collect();
             assert_eq!((voters, server.cluster_id), (vec![2, 5, 7], servers[0].cluster_id));
         }
+    }
+
+    #[test]
+    fn server_that_would_elect_itself_yields_to_a_cluster_and_unites_with_its_like() {
+        let decision = |local, others: &[_]| decide(&local, &responses(others));
+        let proposal = |numbers: &[u64]| {
+            Decision::Propose(numbers.iter().map(|it| empty_server(*it).server).collect())
+        };
+        let member = Description { has_log: true, ..empty_server(2) };
+        let existing = Decision::Wait(Obstacle::ExistingCluster("s2".into()));
+        assert_eq!(decision(expecting(1, 1), &[member]), existing);
+        assert_eq!(decision(expecting(1, 1), &[expecting(2, 3), empty_server(3)]), proposal(&[1]));
+        assert_eq!(decision(expecting(1, 1), &[expecting(2, 1)]), proposal(&[1, 2]));
+        let founding = Decision::Wait(Obstacle::Unconfirmed("s1".into()));
+        assert_eq!(decision(expecting(2, 2), &[expecting(1, 1), expecting(3, 2)]), founding);
     }
 
     proptest! {
