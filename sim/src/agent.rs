@@ -38,6 +38,7 @@ const RPC_HOLD_TIMEOUT: Duration = Duration::from_secs(7);
 pub(crate) struct Machine {
     pub(crate) id: AgentId,
     pub(crate) plan: Plan,
+    pub(crate) bootstrap: Bootstrap,
     /// Unix time at the start of the simulation.
     pub(crate) epoch: Duration,
     pub(crate) disk: SimulatedDisk,
@@ -92,10 +93,16 @@ impl Machine {
         }
     }
 
-    /// Opens the server. Only a full disk or a power failure may prevent that.
-    async fn open_server(&self, links: ClusterLinks) -> Option<Server> {
+    /// Returns the data directory.
+    pub(crate) fn mount_disk(&self) -> PathBuf {
         let data_dir = PathBuf::from(format!("/simulated/{}", self.id));
         self.disk.mount(&data_dir);
+        data_dir
+    }
+
+    /// Opens the server. Only a full disk or a power failure may prevent that.
+    async fn open_server(&self, links: ClusterLinks) -> Option<Server> {
+        let data_dir = self.mount_disk();
         let (options, crashes) = (self.server_options(links, data_dir), self.disk.crash_count());
         loop {
             let was_full = self.is_disk_full.load(Ordering::Relaxed);
@@ -162,7 +169,7 @@ impl Machine {
             version: VERSION,
             metrics: Default::default(),
             links,
-            bootstrap: Bootstrap::Expect(self.plan.servers.into()),
+            bootstrap: self.bootstrap,
             raft_multiplier: 1,
             read_replica: false,
             reconnect_timeout: Duration::from_secs(72 * 3_600),

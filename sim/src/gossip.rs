@@ -3,8 +3,10 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use model::member::{Member, MemberStatus, Members};
 use parking_lot::Mutex;
+use server::JoinOutcome;
 use tokio::sync::watch;
 
 use crate::process;
@@ -12,32 +14,53 @@ use crate::process;
 const DETECTION_DELAY: Duration = Duration::from_secs(3);
 
 /// The member lists of one cluster's agents.
-type Lists = Arc<Vec<watch::Sender<Members>>>;
+pub(crate) type Pool = Arc<Mutex<Vec<watch::Sender<Members>>>>;
 
 /// One agent's view of its pool.
 #[derive(Debug)]
 pub(crate) struct FakeGossip {
-    lists: Lists,
-    position: usize,
+    pool: Pool,
+    list: watch::Sender<Members>,
     unreachable_since: Mutex<BTreeMap<model::Str, Duration>>,
+    /// Changes after each round of probes.
+    pub(crate) rounds: watch::Sender<()>,
 }
 
 impl FakeGossip {
-    /// Returns the view of each of `members`.
-    pub(crate) fn pool(members: Vec<Member>) -> Vec<Arc<Self>> {
+    /// Adds a view that starts with `members`.
+    pub(crate) fn new(pool: &Pool, members: impl IntoIterator<Item = Member>) -> Arc<Self> {
         let by_name = members.into_iter().map(|member| (member.name.clone(), Arc::new(member)));
-        let members: Members = Arc::new(by_name.collect());
-        let lists: Lists =
-            Arc::new((0..members.len()).map(|_| watch::Sender::new(members.clone())).collect());
-        let view = |position| {
-            Arc::new(Self { lists: lists.clone(), position, unreachable_since: Mutex::default() })
-        };
-        (0..members.len()).map(view).collect()
+        let list = watch::Sender::<Members>::new(Arc::new(by_name.collect()));
+        pool.lock().push(list.clone());
+        Arc::new(Self {
+            pool: pool.clone(),
+            list,
+            unreachable_since: Mutex::default(),
+            rounds: watch::Sender::default(),
+        })
     }
 
-    /// Records the result of a probe.
-    pub(crate) fn observe(&self, name: &model::Str, is_reachable: bool) {
-        let (list, mut since) = (&self.lists[self.position], self.unreachable_since.lock());
+    /// Marks a member as left in every view, even before its failure is detected.
+    pub(crate) fn force_leave(&self, name: &str) {
+        for list in self.pool.lock().iter() {
+            set_status(list, name, |_| true, MemberStatus::Left);
+        }
+    }
+
+    /// Records the result of a probe. An unknown member becomes known once it is reachable.
+    pub(crate) fn observe(
+        &self,
+        name: &model::Str,
+        is_reachable: bool,
+        member: impl FnOnce() -> Member,
+    ) {
+        let list = &self.list;
+        let mut since = self.unreachable_since.lock();
+        if is_reachable && !list.borrow().contains_key(name) {
+            list.send_modify(|all| {
+                drop(Arc::make_mut(all).insert(name.clone(), Arc::new(member())))
+            });
+        }
         if is_reachable {
             since.remove(name);
             set_status(list, name, |_| true, MemberStatus::Alive);
@@ -67,11 +90,18 @@ fn set_status(
 
 impl server::Gossip for FakeGossip {
     fn members(&self) -> watch::Receiver<Members> {
-        self.lists[self.position].subscribe()
+        self.list.subscribe()
+    }
+
+    fn search(&self) -> BoxFuture<'_, JoinOutcome> {
+        Box::pin(async {
+            drop(self.rounds.subscribe().changed().await);
+            JoinOutcome::Complete
+        })
     }
 
     fn remove_failed(&self, name: &str) {
-        for list in self.lists.iter() {
+        for list in self.pool.lock().iter() {
             set_status(list, name, |old| old == MemberStatus::Failed, MemberStatus::Left);
         }
     }

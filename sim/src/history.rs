@@ -36,6 +36,9 @@ pub enum Check {
     Session,
     /// Without faults, the clusters serve requests and their stores and catalogs become equal.
     Convergence,
+    /// After an operator's actions there is one cluster, every running server votes in it, and no
+    /// dead voter remains that could be removed.
+    Membership,
     /// Nothing panics, hangs or returns an error that the faults do not explain.
     Robustness,
 }

@@ -12,6 +12,7 @@
 //! | `register`, `load`, `watches`, `sessions`, `peering` | the clients |
 //! | `history`, `checks`, `linearizability` | the record of requests, and its verification |
 //! | `scenario`, `runner` | the phases of one seed, and its thread |
+//! | `operator` | seeds with an operator's actions in place of faults |
 #![allow(unexpected_cfgs, reason = "`cargo xtask sim` sets `tokio_unstable`")]
 
 mod gossip;
@@ -33,6 +34,7 @@ mod checks;
 mod history;
 mod linearizability;
 
+mod operator;
 mod runner;
 mod scenario;
 

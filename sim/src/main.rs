@@ -3,10 +3,10 @@
 
 use std::{process::ExitCode, time::Instant};
 
-use sim::{Counts, IS_REPLAYABLE, PLANTED_BUGS, PlantedBug, Settings};
+use sim::{Check, Counts, IS_REPLAYABLE, PLANTED_BUGS, PlantedBug, Settings};
 
 const USAGE: &str =
-    "cargo xtask sim [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
+    "cargo xtask sim [--operator] [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
 const DEFAULT_SEEDS: u64 = 200;
 const REPLAY_LOG: &str = "info,turmoil=off,openraft=off";
 /// Number of seeds that run twice, to check that they replay. Five cover all topologies.
@@ -42,6 +42,10 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
             options.checks_planted = true;
             continue;
         }
+        if arg == "--operator" {
+            options.settings.has_operator = true;
+            continue;
+        }
         let (name, value) = match arg.split_once('=') {
             Some((name, value)) => (name, value.to_owned()),
             None => (arg.as_str(), args.next().unwrap_or_default()),
@@ -56,8 +60,10 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
             _ => return Err(unexpected()),
         }
     }
-    let Settings { planted, log } = &options.settings;
-    if options.checks_planted && (options.seeds.is_some() || planted.is_some() || log.is_some()) {
+    let Settings { has_operator, planted, log } = &options.settings;
+    if options.checks_planted
+        && (*has_operator || options.seeds.is_some() || planted.is_some() || log.is_some())
+    {
         return Err(format!("--planted can be combined only with --seed; usage: {USAGE}"));
     }
     Ok(options)
@@ -75,6 +81,7 @@ fn run_seeds(Options { seeds, seed, mut settings, .. }: Options) -> Result<(), S
         settings.log.get_or_insert_with(|| REPLAY_LOG.to_owned());
     }
     let plant = settings.planted.map(|bug| format!(" --plant={bug:?}")).unwrap_or_default();
+    let kind = if settings.has_operator { " --operator" } else { "" };
     let (start, mut counts, mut failures) = (Instant::now(), Counts::default(), 0);
     for position in 0..count {
         let seed = seed.unwrap_or(1).wrapping_add(position);
@@ -83,7 +90,7 @@ fn run_seeds(Options { seeds, seed, mut settings, .. }: Options) -> Result<(), S
         if let Some(violation) = &report.violation {
             failures += 1;
             println!(
-                "seed {seed} failed: {violation}\n  replay: cargo xtask sim --seed={seed}{plant}"
+                "seed {seed} failed: {violation}\n  replay: cargo xtask sim{kind} --seed={seed}{plant}"
             );
         }
         if IS_REPLAYABLE && position < REPLAYED_SEEDS {
@@ -109,7 +116,8 @@ fn catch_planted(first_seed: u64) -> Result<(), String> {
     for (bug, check) in PLANTED_BUGS {
         let (seed, violation) = sim::catch(bug, check, first_seed)?;
         println!("{bug:?} is caught by seed {seed}: {violation}");
-        println!("  replay: cargo xtask sim --seed={seed} --plant={bug:?}");
+        let kind = if check == Check::Membership { " --operator" } else { "" };
+        println!("  replay: cargo xtask sim{kind} --seed={seed} --plant={bug:?}");
     }
     Ok(())
 }

@@ -2,6 +2,7 @@
 //!
 //! turmoil delays and drops segments, but never retransmits one. A partition that TCP survives is
 //! therefore simulated here: the receiving kernel holds the bytes back until the link is released.
+//! A host without a kernel connects directly, which is much cheaper and allows no network faults.
 
 use std::{
     collections::BTreeMap,
@@ -167,8 +168,14 @@ struct Dialer(Network, IpAddr);
 impl rpc::Dial for Dialer {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn rpc::Io>>> {
         let (reply, connected) = oneshot::channel();
-        if let Some(kernel) = self.0.sockets.lock().kernels.get(&self.1) {
+        let sockets = self.0.sockets.lock();
+        if let Some(kernel) = sockets.kernels.get(&self.1) {
             drop(kernel.try_send((address, reply)));
+        } else if let Some(listener) = sockets.listeners.get(&address) {
+            let (ours, theirs) = duplex(SOCKET_BUFFER_BYTES);
+            if listener.try_send((theirs, SocketAddr::new(self.1, 0))).is_ok() {
+                drop(reply.send(Ok(ours)));
+            }
         }
         async move {
             let socket = connected.await.map_err(|_| io::ErrorKind::ConnectionRefused)??;

@@ -14,7 +14,7 @@ use tracing_subscriber::{EnvFilter, fmt::format::Writer};
 
 use crate::{
     history::{Check, Violation},
-    process,
+    operator, process,
     scenario::{self, Report},
 };
 
@@ -22,12 +22,13 @@ use crate::{
 pub const IS_REPLAYABLE: bool = cfg!(tokio_unstable);
 
 /// The planted bugs, each with the check that must catch it.
-pub const PLANTED_BUGS: [(PlantedBug, Check); 5] = [
+pub const PLANTED_BUGS: [(PlantedBug, Check); 6] = [
     (PlantedBug::MissingFsync, Check::Durability),
     (PlantedBug::StaleConsistentRead, Check::Linearizability),
     (PlantedBug::DoubleApply, Check::AtMostOnce),
     (PlantedBug::OldLeaderExpiresSessions, Check::Session),
     (PlantedBug::LostWatch, Check::Watch),
+    (PlantedBug::DeadVoterStays, Check::Membership),
 ];
 /// Maximum number of seeds within which a planted bug must be caught.
 const MAX_PLANTED_SEEDS: u64 = 100;
@@ -38,6 +39,8 @@ const STACK_BYTES: usize = 32 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
+    /// Runs an operator's actions in place of faults.
+    pub has_operator: bool,
     pub planted: Option<PlantedBug>,
     /// Filter for the log lines that are printed to stderr, in the syntax of `RUST_LOG`.
     pub log: Option<String>,
@@ -57,11 +60,13 @@ pub fn run(seed: u64, settings: &Settings) -> Report {
             previous(panic);
         }));
     });
-    let (Settings { planted, log }, (sender, finished)) = (settings.clone(), mpsc::sync_channel(1));
+    let Settings { has_operator, planted, log } = settings.clone();
+    let (sender, finished) = mpsc::sync_channel(1);
+    let run_seed = if has_operator { operator::run } else { scenario::run };
     let thread = thread::Builder::new().name(format!("seed {seed}")).stack_size(STACK_BYTES);
     let spawned = thread.spawn(move || {
         let _log = log.map(log_to_stderr);
-        let report = panic::catch_unwind(|| scenario::run(seed, planted, epoch()));
+        let report = panic::catch_unwind(|| run_seed(seed, planted, epoch()));
         let mut report = report.unwrap_or_default();
         if let Some(panic) = PANIC.take() {
             report.violation = Some(Violation::new(Check::Robustness, panic));
@@ -84,7 +89,8 @@ pub fn run(seed: u64, settings: &Settings) -> Report {
 /// # Errors
 /// Fails if none of a bounded number of seeds does.
 pub fn catch(bug: PlantedBug, check: Check, first_seed: u64) -> Result<(u64, Violation), String> {
-    let settings = Settings { planted: Some(bug), log: None };
+    let settings =
+        Settings { has_operator: check == Check::Membership, planted: Some(bug), log: None };
     let mut violations = (0..MAX_PLANTED_SEEDS)
         .map(|offset| first_seed.wrapping_add(offset))
         .filter_map(|seed| Some((seed, run(seed, &settings).violation?)));

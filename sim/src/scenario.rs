@@ -126,7 +126,7 @@ fn converge(world: &mut World) -> Result<Arc<Store>, Violation> {
     world.wait_until(Check::Convergence, RECOVERY_TIMEOUT, |world| equal_stores(world, 1))
 }
 
-async fn write_eventually(clients: Clients) -> Result<(), String> {
+pub(crate) async fn write_eventually(clients: Clients) -> Result<(), String> {
     let deadline = rt::now() + RECOVERY_TIMEOUT;
     while !clients.write_unique().await {
         if rt::now() >= deadline {

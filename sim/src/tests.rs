@@ -43,9 +43,17 @@ fn peered_clusters_survive_faults() {
 }
 
 #[test]
+fn cluster_survives_operator_actions() {
+    for seed in 1..=3 {
+        let report = crate::run(seed, &Settings { has_operator: true, ..Settings::default() });
+        assert_eq!(report.violation, None, "replay with cargo xtask sim --operator --seed={seed}");
+    }
+}
+
+#[test]
 fn planted_bugs_are_caught() {
     // The search starts at seeds whose faults are known to expose each bug.
-    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2]) {
+    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 1]) {
         crate::catch(bug, check, first_seed).unwrap();
     }
 }

@@ -8,13 +8,13 @@ use std::{
 
 use futures_util::FutureExt;
 use raft::{SimulatedDisk, rt};
-use server::{LocalStatus, Server};
+use server::{Bootstrap, LocalStatus, Server};
 use state::Store;
 use tokio::sync::watch;
 
 use crate::{
     agent::{Machine, Started},
-    gossip::FakeGossip,
+    gossip::{FakeGossip, Pool},
     history::{Check, History, Violation},
     load::{Clients, Phase},
     network::Network,
@@ -81,6 +81,7 @@ impl Agent {
 
 pub(crate) struct World {
     pub(crate) plan: Plan,
+    epoch: Duration,
     pub(crate) agents: BTreeMap<AgentId, Agent>,
     pub(crate) kernels: turmoil::Sim<'static>,
     pub(crate) network: Network,
@@ -89,8 +90,9 @@ pub(crate) struct World {
 }
 
 impl World {
-    pub(crate) fn start(plan: Plan, epoch: Duration, history: History) -> Result<Self, Violation> {
-        let mut kernels = turmoil::Builder::new()
+    /// Returns a world without machines.
+    pub(crate) fn new(plan: Plan, epoch: Duration, history: History) -> Self {
+        let kernels = turmoil::Builder::new()
             .rng_seed(rt::random())
             .simulation_duration(Duration::MAX)
             .tick_duration(TICK)
@@ -98,32 +100,59 @@ impl World {
             .tcp_capacity(1_024)
             .enable_random_order()
             .build();
-        let (network, phase) = (Network::default(), watch::Sender::default());
-        let mut agents = BTreeMap::new();
+        Self {
+            plan,
+            epoch,
+            agents: BTreeMap::new(),
+            kernels,
+            network: Network::default(),
+            history,
+            phase: watch::Sender::default(),
+        }
+    }
+
+    /// Starts all agents of the plan, each with a kernel.
+    pub(crate) fn start(plan: Plan, epoch: Duration, history: History) -> Result<Self, Violation> {
+        let mut world = Self::new(plan, epoch, history);
         for cluster in plan.clusters() {
-            let views = FakeGossip::pool(cluster.iter().map(|id| id.member(plan)).collect());
-            for (id, gossip) in cluster.into_iter().zip(views) {
-                let sockets = network.clone();
-                kernels.host(id.ip(), move || sockets.clone().run_kernel(id.ip()));
-                let machine = Machine {
-                    id,
-                    plan,
-                    epoch,
-                    disk: new_disk(),
-                    is_disk_full: Arc::default(),
-                    network: network.clone(),
-                    gossip,
-                    history: history.clone(),
-                    phase: phase.subscribe(),
-                };
-                let started = Arc::default();
-                let mut agent =
-                    Agent { machine, started, process: None, is_paused: false, crashes: 0 };
-                agent.start()?;
-                agents.insert(id, agent);
+            let pool = Pool::default();
+            for &id in &cluster {
+                let sockets = world.network.clone();
+                world.kernels.host(id.ip(), move || sockets.clone().run_kernel(id.ip()));
+                let gossip = FakeGossip::new(&pool, cluster.iter().map(|id| id.member(plan)));
+                world.install(id, new_disk(), gossip).start()?;
             }
         }
-        Ok(Self { plan, agents, kernels, network, history, phase })
+        Ok(world)
+    }
+
+    /// Adds a machine, or replaces a stopped one. Does not start its agent.
+    pub(crate) fn install(
+        &mut self,
+        id: AgentId,
+        disk: SimulatedDisk,
+        gossip: Arc<FakeGossip>,
+    ) -> &mut Agent {
+        let machine = Machine {
+            id,
+            plan: self.plan,
+            bootstrap: Bootstrap::Expect(self.plan.servers.into()),
+            epoch: self.epoch,
+            disk,
+            is_disk_full: Arc::default(),
+            network: self.network.clone(),
+            gossip,
+            history: self.history.clone(),
+            phase: self.phase.subscribe(),
+        };
+        let agent =
+            Agent { machine, started: Arc::default(), process: None, is_paused: false, crashes: 0 };
+        self.agents.remove(&id);
+        self.agents.entry(id).or_insert(agent)
+    }
+
+    pub(crate) fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {
+        (0..duration.as_millis().div_ceil(TICK.as_millis())).try_for_each(|_| self.step())
     }
 
     /// Advances all machines by one tick. Fails if a check has failed.
@@ -156,8 +185,9 @@ impl World {
             for to in self.agents.keys().filter(|to| to.cluster == from.cluster && *to != from) {
                 let is_reachable =
                     self.agents.keys().any(|via| connects(*from, *via) && connects(*via, *to));
-                agent.machine.gossip.observe(&to.name(), is_reachable);
+                agent.machine.gossip.observe(&to.name(), is_reachable, || to.member(self.plan));
             }
+            agent.machine.gossip.rounds.send_replace(());
         }
     }
 
@@ -177,7 +207,7 @@ impl World {
                 }
                 Err(_) => {}
             }
-            (0..POLL_INTERVAL.as_millis() / TICK.as_millis()).try_for_each(|_| self.step())?;
+            self.run_for(POLL_INTERVAL)?;
         }
     }
 
