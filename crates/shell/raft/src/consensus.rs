@@ -171,6 +171,20 @@ impl Consensus {
         self.inner.health.subscribe()
     }
 
+    /// Returns the reason why this server cannot store entries: it rejects writes, or its disk has
+    /// stalled.
+    pub fn write_failure(&self) -> Option<Arc<str>> {
+        self.inner.health.rejection_reason().or_else(|| self.inner.log.stall().map(Into::into))
+    }
+
+    /// Returns `true` if this server rejects writes, but another leads or is about to take over.
+    pub fn is_handing_over(&self) -> bool {
+        let view = &self.inner.view;
+        self.inner.health.rejection_reason().is_some()
+            && (view.has_quorum_of_others()
+                || matches!(view.not_ready(), NotReady::NotLeader { .. }))
+    }
+
     pub fn counters(&self) -> Counters {
         use std::sync::atomic::Ordering::Relaxed;
         let log = self.inner.log.counters();

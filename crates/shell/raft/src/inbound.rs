@@ -92,7 +92,7 @@ impl Inbound {
         let request: Request<'_> = stored::decode(request)
             .map_err(|error| format!("the Raft message cannot be read: {error}"))?;
         self.admit(&request).await?;
-        if let Some(reason) = self.health.rejection_reason() {
+        if let Some(reason) = self.disk_problem(&request.body) {
             // Raft would queue messages without limit behind the failing write. The leader is still
             // recorded, so that this server can forward requests to it.
             if let RequestBody::Heartbeat(_) = &request.body
@@ -121,6 +121,16 @@ impl Inbound {
             }
             RequestBody::Snapshot(chunk) => Box::pin(self.receive_snapshot(chunk)).await,
         }
+    }
+
+    /// Returns the reason why the disk keeps this server from handling a message. A heartbeat from
+    /// the known leader needs no write, so stalled disks do not cost that leader its lease.
+    fn disk_problem(&self, body: &RequestBody<'_>) -> Option<Arc<str>> {
+        self.health.rejection_reason().or_else(|| {
+            let stall = self.log.stall()?;
+            let is_heartbeat = matches!(body, RequestBody::Heartbeat(_));
+            (!is_heartbeat || body.vote() != Some(self.durable_vote())).then(|| stall.into())
+        })
     }
 
     /// Checks the addressee, the version and the cluster. An empty server joins the cluster.
@@ -203,7 +213,11 @@ impl Inbound {
     }
 
     async fn vote(&self, candidacy: Candidacy, is_pre_vote: bool) -> Result<ResponseBody, String> {
-        if !self.view.may_vote() && !candidacy.is_transfer {
+        // A leader can give up only its own lease. A term has one leader, and the successor that it
+        // names campaigns in the next term, so the term tells who authorized the transfer.
+        let is_transfer = candidacy.is_transfer
+            && Vote::from(candidacy.vote).leader_id.term == self.durable_vote().leader_id.term + 1;
+        if !self.view.may_vote() && !is_transfer {
             return Err(
                 "it has just started and does not vote until the last lease has expired".into()
             );
@@ -211,7 +225,7 @@ impl Inbound {
         let request = VoteRequest {
             vote: candidacy.vote.into(),
             last_log_id: candidacy.last.map(Into::into),
-            leadership_transfer: candidacy.is_transfer,
+            leadership_transfer: is_transfer,
         };
         let response = match is_pre_vote {
             true => self.raft.pre_vote(request).await,

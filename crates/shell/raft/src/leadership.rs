@@ -32,8 +32,11 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
     /// `true` if this server is the leader, holds the lease and has applied all previously
-    /// acknowledged writes, so leader tasks may run. It can change within a term.
+    /// acknowledged writes. It can change within a term.
     pub is_leader: bool,
+    /// Like `is_leader`, but it outlasts a lapse of the lease until no quorum has responded for an
+    /// election timeout. Leader tasks run meanwhile, and their reads and writes wait for the lease.
+    pub holds_term: bool,
     /// Latest known Raft term. A new term begins at every election.
     pub term: u64,
 }
@@ -197,6 +200,16 @@ impl ClusterView {
         state.quorum_promise(|raft_id| state.promise_of(raft_id)) > self.now()
     }
 
+    /// Like [`Self::has_quorum_of_others`], counting only voters that have synced beyond `index`.
+    pub(crate) fn has_quorum_beyond(&self, index: u64) -> bool {
+        let state = self.state.lock();
+        let is_beyond = |it: &&Follower| it.matched.is_some_and(|last| last.index > index);
+        let promise = |raft_id| {
+            state.follower(raft_id).filter(is_beyond).map_or(Duration::ZERO, |it| it.promised_until)
+        };
+        state.quorum_promise(promise) > self.now()
+    }
+
     /// Returns `true` if this server is Raft's leader and is not in a period of silence.
     pub(crate) fn should_send_heartbeat(&self) -> bool {
         let state = self.state.lock();
@@ -345,8 +358,14 @@ impl ClusterView {
         if leader_sender.borrow().as_ref() != leader {
             leader_sender.send_replace(leader.cloned());
         }
-        let leadership = Leadership { is_leader, term: state.term };
-        if *leadership_sender.borrow() != leadership {
+        let before = *leadership_sender.borrow();
+        let is_lapse = is_established
+            && before.holds_term
+            && before.term == state.term
+            && now < until.saturating_add(self.timers.lease());
+        let leadership =
+            Leadership { is_leader, holds_term: is_leader || is_lapse, term: state.term };
+        if before != leadership {
             leadership_sender.send_replace(leadership);
         }
     }

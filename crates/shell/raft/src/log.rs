@@ -5,6 +5,7 @@
 mod disk;
 #[cfg(any(test, feature = "test-util"))]
 pub(crate) mod simulated_disk;
+mod stall;
 mod tail;
 mod writer;
 
@@ -38,6 +39,7 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote},
 };
 use disk::Change;
+use stall::StallDetector;
 use tail::Tail;
 use writer::{CompletionSender, FlushCallback, Job, Writer};
 
@@ -71,6 +73,7 @@ struct Shared {
     counters: LogCounters,
     growth: UnsnapshottedSize,
     health: HealthTracker,
+    stall: StallDetector,
     /// Delay between write retries, interrupted by shutdown.
     retry_delay: CancellableSleep,
     metrics: OnceLock<Arc<Metrics>>,
@@ -118,8 +121,9 @@ impl LogStore {
         let tail = Mutex::new(Tail::starting_at(disk.next_index()?));
         let counters = LogCounters::default();
         let (retry_delay, metrics) = (CancellableSleep::default(), OnceLock::new());
+        let stall = StallDetector::default();
         let shared =
-            Arc::new(Shared { disk, tail, counters, growth, health, retry_delay, metrics });
+            Arc::new(Shared { disk, tail, counters, growth, health, stall, retry_delay, metrics });
         let mut writer = Writer::new(shared.clone());
         let writer = Arc::new(Worker::start_resumable("raft-log", move |jobs| writer.write(jobs))?);
         Ok(Self { shared, writer })
@@ -128,6 +132,16 @@ impl LogStore {
     /// Enables append latency metrics. Later calls are ignored.
     pub(crate) fn set_metrics(&self, metrics: &Arc<Metrics>) {
         self.shared.metrics.get_or_init(|| metrics.clone());
+    }
+
+    /// Returns the cause and the fix while a commit has been waiting for the disk for too long.
+    pub(crate) fn stall(&self) -> Option<&'static str> {
+        self.shared.stall.check()
+    }
+
+    /// Returns the index of the last entry that is durable on this server.
+    pub(crate) fn synced_index(&self) -> u64 {
+        self.shared.tail().first_unflushed_index().saturating_sub(1)
     }
 
     pub(crate) fn counters(&self) -> &LogCounters {

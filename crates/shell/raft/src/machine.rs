@@ -53,6 +53,9 @@ pub(crate) struct StateMachine {
     publisher: Arc<Publisher>,
     builder: SnapshotWriter,
     health: HealthTracker,
+    /// Held by a test to make applying slow.
+    #[cfg(test)]
+    pub(crate) gate: Arc<rt::channel::Mutex<()>>,
 }
 
 impl StateMachine {
@@ -75,7 +78,15 @@ impl StateMachine {
             }
         })?;
         let builder = SnapshotWriter::new(snapshots);
-        Ok(Self { worker: Arc::new(worker), applier, publisher, builder, health })
+        Ok(Self {
+            worker: Arc::new(worker),
+            applier,
+            publisher,
+            builder,
+            health,
+            #[cfg(test)]
+            gate: Arc::default(),
+        })
     }
 
     /// Enables per-command apply latency metrics.
@@ -160,6 +171,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     where
         S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        #[cfg(test)]
+        drop(self.gate.lock().await);
         let mut batch = Vec::new();
         let mut bytes = 0;
         while let Some((entry, responder)) = entries.try_next().await? {

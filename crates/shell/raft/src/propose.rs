@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use openraft::{
     Raft,
+    async_runtime::watch::WatchReceiver,
     errors::{ClientWriteError, Fatal, ForwardToLeader, RaftError},
 };
 use state::{Annotations, Command, FORMAT, Reply, RequestId, WALL_CLOCK_VERSION};
@@ -106,7 +107,23 @@ impl Proposer {
             biased;
             result = attempt => result,
             reason = self.health.wait_for_rejection() => Err(ProposeError::Unconfirmed { reason }),
-            error = self.wait_for_quorum_loss() => Err(error),
+            error = self.wait_for_failure() => Err(error),
+        }
+    }
+
+    /// Like [`Self::wait_for_quorum_loss`], but starts over after committed entries have been
+    /// applied. The proposal may be among them, and a restore can take longer than any timeout.
+    async fn wait_for_failure(&self) -> ProposeError {
+        loop {
+            let error = self.wait_for_quorum_loss().await;
+            let committed = self.raft.data_metrics().borrow_watched().local_committed;
+            let committed = committed.map_or(0, |id| id.index);
+            if matches!(error, ProposeError::Stopped)
+                || committed <= self.view.publisher.applied_index()
+            {
+                return error;
+            }
+            Box::pin(self.view.publisher.wait_applied(committed)).await;
         }
     }
 
@@ -128,8 +145,13 @@ impl Proposer {
             ProposeError::Stopped
         };
         let lost = Box::pin(rt::timeout_at(rt::now() + timers.commit_timeout(), lost)).await;
-        lost.unwrap_or_else(|_| ProposeError::Unconfirmed {
-            reason: "a quorum of servers did not store it in time; check their disks".into(),
+        lost.unwrap_or_else(|_| {
+            let reason = if state::restore::has_staged_restore(&self.view.publisher.version().store) {
+                "the servers are busy with a snapshot restore, and a quorum did not store it in time"
+            } else {
+                "a quorum of servers did not store it in time; check their disks"
+            };
+            ProposeError::Unconfirmed { reason: reason.into() }
         })
     }
 
@@ -148,7 +170,7 @@ impl Proposer {
             biased;
             permit = self.in_flight.clone().acquire_many_owned(permits) => permit,
             reason = self.health.wait_for_rejection() => return Err(ProposeError::Failed { reason }),
-            error = self.wait_for_quorum_loss() => return Err(error),
+            error = self.wait_for_failure() => return Err(error),
         };
         drop(queue_permit);
         permit.map_err(|_| ProposeError::Stopped)

@@ -111,6 +111,7 @@ pub(crate) async fn start_with_storage(
         view: view.clone(),
         configurator: configurator.clone(),
         health: health.clone(),
+        log: log.clone(),
         time: proposer.time.clone(),
     };
     let compaction_task = compaction::run(

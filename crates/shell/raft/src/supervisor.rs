@@ -6,8 +6,9 @@ use std::{sync::Arc, time::Duration};
 use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
 
 use crate::{
-    failure::HealthTracker, leader_time::LogClock, leadership::ClusterView, machine::StateMachine,
-    membership::Configurator, rt, timers::HEARTBEAT_INTERVAL, types::TypeConfig,
+    failure::HealthTracker, leader_time::LogClock, leadership::ClusterView, log::LogStore,
+    machine::StateMachine, membership::Configurator, rt, timers::HEARTBEAT_INTERVAL,
+    types::TypeConfig,
 };
 
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(250);
@@ -18,6 +19,7 @@ pub(crate) struct Supervisor {
     pub(crate) view: Arc<ClusterView>,
     pub(crate) configurator: Arc<Configurator>,
     pub(crate) health: HealthTracker,
+    pub(crate) log: LogStore,
     pub(crate) time: Arc<LogClock>,
 }
 
@@ -37,7 +39,8 @@ impl Supervisor {
                 raft.runtime_config().tick(has_peers);
             }
             if has_peers {
-                raft.runtime_config().elect(view.may_vote() && health.rejection_reason().is_none());
+                let can_write = health.rejection_reason().is_none() && self.log.stall().is_none();
+                raft.runtime_config().elect(view.may_vote() && can_write);
                 if !is_raft_leader && !view.is_sole_voter() {
                     self.time.follow(view.publisher.version().store.now());
                 }
@@ -79,7 +82,10 @@ impl Supervisor {
                 }
                 continue;
             }
-            if self.health.rejection_reason().is_some() {
+            // If the other disks are as slow, an election would only stop the reads as well.
+            let is_left_behind =
+                self.log.stall().is_some() && self.view.has_quorum_beyond(self.log.synced_index());
+            if is_left_behind || self.health.rejection_reason().is_some() {
                 // Without a quorum of others no successor can be elected, and reads would stop too.
                 if self.view.has_quorum_of_others()
                     && let Err(error) = self.configurator.transfer_leadership(None).await

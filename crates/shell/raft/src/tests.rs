@@ -5,6 +5,7 @@ mod elections;
 mod full_disk;
 mod reconfiguration;
 mod replication;
+mod stalls;
 
 use openraft::{
     StorageError,

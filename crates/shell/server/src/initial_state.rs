@@ -50,6 +50,17 @@ impl InitialState {
         self.initialized.is_cancelled() || self.has_initial_state()
     }
 
+    /// Waits briefly if a leader is elected but may not be reported yet. It already acknowledges
+    /// writes, and a client that has made one expects a leader.
+    pub(crate) async fn wait_if_elected(&self) {
+        if self.is_initialized() || !self.replica.consensus().has_leader() {
+            return;
+        }
+        let hold = self.replica.options().rpc_hold_timeout;
+        let timeout = if self.replica.is_leader() { hold } else { FOLLOWER_TIMEOUT };
+        drop(rt::timeout_at(rt::now() + timeout, self.initialized()).await);
+    }
+
     /// Attempts once to write the initial state; the leader tasks retry any failures. Returns the
     /// result of [`Self::register_and_init_ca`].
     pub(crate) async fn write_initial_state(&self) -> bool {

@@ -107,7 +107,7 @@ impl Replica {
         repeated_after: Option<u64>,
         command: &Command,
     ) -> Result<Accepted, RpcError> {
-        self.wait_ready().await?;
+        self.wait_ready().await.map_err(|error| self.defer_to_successor(error))?;
         if command.since() > self.store().apply_version() {
             Box::pin(self.wait_for_apply_version(command.since())).await;
         }
@@ -123,7 +123,16 @@ impl Replica {
         if let Some(name) = name {
             self.metrics().measure(name, elapsed);
         }
-        Ok(reply?.into_result()?)
+        Ok(reply.map_err(|error| self.defer_to_successor(error.into()))?.into_result()?)
+    }
+
+    /// Reports a failed disk as an election if another server takes over, so that the write is held
+    /// and retried.
+    fn defer_to_successor(&self, error: RpcError) -> RpcError {
+        match error {
+            RpcError::Unavailable(_) if self.consensus().is_handing_over() => RpcError::NoLeader,
+            error => error,
+        }
     }
 
     /// Waits up to `rpc_hold_timeout` for the cluster's apply version to reach `version`. A new
@@ -191,8 +200,14 @@ impl Replica {
     pub(crate) async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<(), RpcError> {
         let applied = rt::timeout_at(deadline, self.consensus().wait_applied(index)).await;
         applied.map_err(|_| {
-            let reason = self.consensus().health().borrow().rejection_reason().cloned();
-            let reason = reason.as_deref().unwrap_or("it is still catching up");
+            let reason = self.consensus().write_failure();
+            let reason = match reason.as_deref() {
+                Some(reason) => reason,
+                None if state::restore::has_staged_restore(&self.store()) => {
+                    "it is applying a snapshot restore"
+                }
+                None => "it is still catching up",
+            };
             RpcError::Unavailable(format!(
                 "server {} is behind the leader: {reason}; use another agent or a stale read",
                 self.options().node_name
@@ -256,9 +271,14 @@ impl Replica {
         self.consensus().leadership().borrow().is_leader
     }
 
-    /// Returns the reason why this server rejects writes, such as a full disk.
+    /// Like [`Self::is_leader`], but also `true` during a short lapse of the lease.
+    pub(crate) fn holds_term(&self) -> bool {
+        self.consensus().leadership().borrow().holds_term
+    }
+
+    /// Returns the reason why this server cannot write, such as a full or stalled disk.
     pub(crate) fn write_failure(&self) -> Option<String> {
-        self.consensus().health().borrow().rejection_reason().map(ToString::to_string)
+        self.consensus().write_failure().map(|reason| reason.to_string())
     }
 
     /// Records that this server has just been elected leader.

@@ -4,12 +4,13 @@
 //! Sessions are replicated, but their TTL timers live only in the leader's memory, so a renewal
 //! writes nothing to the log. The leader task follows the session table, and commits the expiry of
 //! overdue sessions in batches. A new leader restarts every timer: an election can extend a
-//! session, but never shorten it. So does a leader that regains its lease.
+//! session, but never shorten it. Timers outlast a short lapse of the lease, but no session expires
+//! during one.
 
 mod proposed;
 mod timers;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use model::{
     Session, Str, Tenancy,
@@ -30,6 +31,9 @@ use timers::SessionTimers;
 /// Maximum number of sessions expired by one command, so that a mass expiry does not block other
 /// writes.
 const EXPIRY_BATCH_SIZE: usize = 64;
+
+/// Time for the renewals that were held during a lapse of the lease to arrive.
+const RENEWAL_GRACE: Duration = Duration::from_secs(1);
 
 /// A request to create a session. Its ID and indexes are ignored.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -136,7 +140,7 @@ impl SessionManager {
     /// Implements [`rt::PlantedBug::OldLeaderExpiresSessions`]: after a short wait, returns the
     /// commands that destroy the sessions that are overdue on a server that does not lead.
     pub(crate) async fn planted_expiries(&self) -> Vec<Command> {
-        rt::sleep(std::time::Duration::from_millis(100)).await;
+        rt::sleep(Duration::from_millis(100)).await;
         if self.replica.is_leader() {
             return Vec::new();
         }
@@ -171,9 +175,10 @@ impl SessionManager {
     }
 
     async fn expire_overdue_sessions(&self) {
-        // After a pause of the process, timers can fire before the lost lease ends the term.
         if !self.replica.consensus().has_lease() {
-            return self.timers.restart(&self.replica.store(), rt::now());
+            // If the lease does not return, the term ends and cancels this task.
+            drop(self.replica.wait_ready().await);
+            return rt::sleep(RENEWAL_GRACE).await;
         }
         let expired = self.timers.take_expired(EXPIRY_BATCH_SIZE, rt::now());
         let store = self.replica.store();

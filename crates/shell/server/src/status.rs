@@ -112,6 +112,12 @@ impl StatusReporter {
         self.replica.consensus().leader().filter(|_| self.initial_state.is_initialized())
     }
 
+    /// Like [`Self::status`], but waits for a new leader to write the initial state.
+    pub(crate) async fn settled_status(&self) -> ClusterStatus {
+        self.initial_state.wait_if_elected().await;
+        self.status()
+    }
+
     /// Returns the latest Raft configuration that this server has, and the leader that it hears.
     pub(crate) fn status(&self) -> ClusterStatus {
         let consensus = self.replica.consensus();

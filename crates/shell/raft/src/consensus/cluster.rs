@@ -138,7 +138,12 @@ impl Consensus {
 
     /// Returns the status of every server, including this one. Empty unless this server leads.
     pub fn replication(&self) -> Vec<ReplicationStatus> {
-        self.inner.configurator.replication()
+        let mut servers = self.inner.configurator.replication();
+        let local = self.inner.view.local.raft_id;
+        if let Some(leader) = servers.iter_mut().find(|status| status.server.raft_id == local) {
+            leader.error = self.inner.log.stall().map(Into::into);
+        }
+        servers
     }
 
     /// Returns this server while it holds the lease, or else a leader that was heard within the

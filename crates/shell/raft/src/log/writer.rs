@@ -124,6 +124,7 @@ impl Writer {
             if rt::is_simulated() && batch.backoff.is_none() && !batch.was_delayed {
                 let delay = self.shared.disk.commit_delay();
                 if !delay.is_zero() {
+                    self.shared.stall.begin();
                     self.batches.push_front(Batch { was_delayed: true, ..batch });
                     return Some(delay);
                 }
@@ -167,8 +168,11 @@ impl Writer {
         }
         let on_disk = *batch.on_disk.get_or_insert_with(|| shared.tail().first_unflushed_index());
         loop {
+            shared.stall.begin();
             let reopened = batch.backoff.map_or(Ok(()), |_| shared.disk.reopen(on_disk));
-            let Err(error) = reopened.and_then(|()| shared.disk.commit(changes)) else { break };
+            let committed = reopened.and_then(|()| shared.disk.commit(changes));
+            shared.stall.end();
+            let Err(error) = committed else { break };
             let name = shared.disk.name().display();
             if error.kind() == io::ErrorKind::InvalidData {
                 let text = format!("cannot write \"{name}\": {error}");

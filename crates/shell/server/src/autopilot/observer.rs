@@ -111,14 +111,11 @@ impl Observer {
         replica: &Replica,
         members: &Members,
         local: &Description,
-        mut progress: ReplicationStatus,
+        progress: ReplicationStatus,
     ) -> Assessment {
         let (config, now) = (configuration::current(replica), rt::now());
         let stats = replica.consensus().stats();
         let is_leader = progress.server.raft_id == local.server.raft_id;
-        if is_leader {
-            (progress.last_term, progress.last_index) = (stats.last_log_term, stats.last_log_index);
-        }
         let server = &progress.server;
         let response = if is_leader { Some(local) } else { self.response(server) }.cloned();
         let member = members.get(&server.name).filter(|it| it.node_id() == Some(&server.node_id));

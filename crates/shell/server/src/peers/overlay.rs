@@ -74,7 +74,7 @@ impl StreamOverlay {
             wall_offset: clock.wall_offset(),
             leader_wall_offset: clock.wall_offset(),
         };
-        let observed = match self.replica.is_leader() {
+        let observed = match self.replica.holds_term() {
             true => self.streams.view(id).map(local),
             false => self.mirror.observe(id),
         };

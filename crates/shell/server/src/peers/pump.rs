@@ -83,7 +83,7 @@ impl Pump {
         let (peerings, id, epoch) = (self.peerings.clone(), self.id.clone(), self.epoch);
         let (mut leadership, term) = (peerings.replica.consensus().leadership(), self.term);
         let deposed = async move {
-            drop(leadership.wait_for(|now| !now.is_leader || now.term != term).await);
+            drop(leadership.wait_for(|now| !now.holds_term || now.term != term).await);
         };
         let end = tokio::select! {
             biased;
@@ -271,7 +271,12 @@ impl Pump {
             while let Some(effect) = self.link.poll_effect() {
                 self.apply_effect(effect, writer).await?;
             }
-            let (sent, blocked) = self.transmit()?;
+            // Without the lease, another leader may have newer exports, and a freshness proof for
+            // this server's store would be false.
+            if self.peerings.replica.wait_ready().await.is_err() {
+                return Err(self.fail(leadership_lost()));
+            }
+            let (sent, blocked) = self.transmit();
             let connect_event =
                 self.peerings.streams.update(&self.id, self.epoch, self.link.status());
             self.log_connect_event(connect_event);
@@ -345,29 +350,24 @@ impl Pump {
 
     /// Sends frames while the queue has capacity. Returns whether any were sent and whether the
     /// queue is full.
-    fn transmit(&mut self) -> Result<(bool, bool), StreamEnd> {
-        // Without the lease, another leader may have newer exports, and a freshness proof for this
-        // server's store would be false.
-        if !self.peerings.replica.consensus().has_lease() {
-            return Err(self.fail(leadership_lost()));
-        }
+    fn transmit(&mut self) -> (bool, bool) {
         let mut sent = false;
         while let Some(outbound) = &self.outbound {
             let permit = match outbound.try_reserve() {
                 Ok(permit) => permit,
-                Err(TrySendError::Full(())) => return Ok((sent, true)),
+                Err(TrySendError::Full(())) => return (sent, true),
                 // The transport is closed; the next read reports the error.
-                Err(TrySendError::Closed(())) => return Ok((false, false)),
+                Err(TrySendError::Closed(())) => return (false, false),
             };
             let mut exports = self.peerings.exports_to(&self.partition, &self.peer_name);
             exports.former_gateways = self.gateways.former(&exports.store, &self.peer_name);
             match self.link.poll_transmit(self.peerings.replica.clock().millis(), &exports) {
                 Some(frame) => permit.send(Ok(frame)),
-                None => return Ok((sent, false)),
+                None => return (sent, false),
             }
             sent = true;
         }
-        Ok((sent, false))
+        (sent, false)
     }
 
     fn exports_changed(&self, change: &Change) -> Event {
