@@ -42,7 +42,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{
-    Reader,
+    GatewayId, Reader, Store,
     query::{KeyListPolicy, LeaderView, Query},
 };
 
@@ -113,7 +113,15 @@ impl Query for PlanQuery {
     const SHARES_FILTERED_RESULTS: bool = true;
 
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
+        // Serving this query verifies a gateway, so it must wake when one is registered unverified.
+        if let Some(gateway) = self.proxy.mesh_gateway(reader.store()) {
+            gateway.is_unverified(reader);
+        }
         plan(reader, self)
+    }
+
+    fn configured_gateway(&self, store: &Store) -> Option<GatewayId> {
+        self.proxy.mesh_gateway(store)
     }
 
     /// Requires nothing, because a registered proxy's service is not known until its registration

@@ -17,6 +17,7 @@ mod config_rows;
 mod config_validation;
 mod coordinates;
 mod derived_indexes;
+pub mod gateway_verification;
 mod import;
 mod import_budget;
 mod kv;
@@ -26,6 +27,7 @@ pub mod peering_tombstones;
 mod prepared_query;
 pub mod restore;
 mod restored_delays;
+pub mod route_status;
 mod service_exports;
 mod session;
 pub mod tenancy;
@@ -37,6 +39,7 @@ mod virtual_address_sync;
 mod virtual_addresses;
 
 pub(crate) use adopt::import_consul_snapshot;
+pub use config::config_write_error;
 pub use import::MAX_IMPORT_BYTES;
 pub use import_budget::MAX_PEER_BYTES;
 
@@ -130,7 +133,10 @@ impl Command {
 
 fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyError> {
     match command {
-        Command::Register(registration) => catalog::register(tx, registration.clone()),
+        Command::Register(registration) => catalog::register(tx, registration.clone())
+            .inspect(|_| gateway_verification::verify_registered(tx, command)),
+        Command::GatewayRegister(write) => gateway_verification::register(tx, write),
+        Command::GatewayVerify(gateway) => Ok(gateway_verification::verify(tx, gateway)),
         Command::Deregister(deregistration) => catalog::deregister(tx, deregistration),
         Command::KvPut { entry, cas } => kv::put(tx, entry, *cas),
         Command::KvDelete { tenancy, key, cas, recurse } => {
@@ -144,7 +150,11 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::PreparedQueryPut { query, create } => prepared_query::put(tx, query, *create),
         Command::PreparedQueryDelete { partition, id } => prepared_query::delete(tx, partition, id),
         Command::CoordinatesPut(rows) => Ok(coordinates::put(tx, rows)),
-        Command::Txn(operations) => txn::apply(tx, operations),
+        Command::Txn(operations) => txn::apply(tx, operations)
+            .inspect(|_| gateway_verification::verify_registered(tx, command)),
+        Command::RouteVerdictPut { tenancy, kind, name, cas, verdict } => {
+            Ok(route_status::put_verdict(tx, tenancy, kind, name, *cas, verdict))
+        }
         Command::ConfigPut { tenancy, entry, cas } => config::put(tx, tenancy, entry, *cas),
         Command::ConfigDelete { tenancy, kind, name, cas } => {
             config::delete(tx, tenancy, kind, name, *cas)

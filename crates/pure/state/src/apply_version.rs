@@ -7,7 +7,7 @@ use model::ConfigEntry;
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
-pub const APPLY_VERSION: u32 = 6;
+pub const APPLY_VERSION: u32 = 7;
 
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
@@ -16,6 +16,12 @@ pub(crate) const PEERING_TOMBSTONES_VERSION: u32 = 3;
 /// First version in which API gateways and routes have a status, and ingress gateways are
 /// revalidated when their services' protocols change.
 pub(crate) const GATEWAY_STATUS_VERSION: u32 = 4;
+
+/// First version in which a write checks only the routes that it affects, within a budget.
+pub(crate) const ROUTE_BUDGET_VERSION: u32 = 7;
+
+/// First version in which a mesh gateway can be registered without being used.
+pub const UNVERIFIED_GATEWAYS_VERSION: u32 = 7;
 
 /// First version in which registering a node ID under a new name replaces the old node.
 pub(crate) const NODE_RENAMES_VERSION: u32 = 5;
@@ -96,6 +102,9 @@ commands! {
     Txn since 4,
     ConfigPut since 1,
     ConfigDelete since 1,
+    RouteVerdictPut since 7,
+    GatewayRegister since 7,
+    GatewayVerify since 7,
     VirtualAddressesPut since 4,
     ServiceExportPut since 4,
     ServiceExportDelete since 4,

@@ -10,6 +10,7 @@ use model::{
     TxnResult,
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
+    mesh::config_graph::RouteVerdict,
     peering::{PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
 };
@@ -109,6 +110,20 @@ pub enum Command {
         #[serde(default)]
         cas: Option<u64>,
     },
+    /// Completes the pending check of a route. Replies `Bool(false)` if the route has changed.
+    RouteVerdictPut {
+        tenancy: Tenancy,
+        kind: Str,
+        name: Str,
+        /// The route's `ModifyIndex` when the check began.
+        cas: u64,
+        verdict: RouteVerdict,
+    },
+    /// Applies a write whose token lacks `mesh:write`. The mesh gateways that it adds are not used
+    /// until they are verified.
+    GatewayRegister(CatalogWrite),
+    /// Lets an unverified mesh gateway be used. Any other instance is not an error.
+    GatewayVerify(GatewayId),
     /// Replaces a service's manual virtual IPs, unassigning them from other services in the
     /// partition. Replies [`Reply::Reassigned`].
     VirtualAddressesPut {
@@ -352,6 +367,22 @@ pub enum Command {
         /// The apply version that all servers support. See [`Command::since`].
         version: u32,
     },
+}
+
+/// A command that can register service instances.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum CatalogWrite {
+    Register(Box<Registration>),
+    Txn(Vec<TxnOperation>),
+}
+
+/// An instance of a local mesh gateway.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GatewayId {
+    pub tenancy: Tenancy,
+    pub service: Str,
+    pub node: Str,
+    pub id: Str,
 }
 
 const fn node_grace() -> u64 {

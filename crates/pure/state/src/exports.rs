@@ -23,7 +23,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 pub use affected::Affected;
-pub use links::has_mesh_gateway;
+pub use links::{has_mesh_gateway, retain_verified_gateways};
 pub use mesh::{MeshExport, export_chain, is_mesh_service, terminating_gateways};
 
 use self::{
@@ -170,10 +170,12 @@ impl Reader<'_> {
         })
     }
 
-    /// Returns a partition's mesh gateways in a stable order, because the peer identifies them by
-    /// position (peering/T-27 in `docs/internals/peering-tests.md`).
+    /// Returns a partition's verified mesh gateways in a stable order, because the peer identifies
+    /// them by position (peering/T-27 in `docs/internals/peering-tests.md`).
     pub fn mesh_gateways(&self, partition: &str) -> Vec<CheckServiceNode> {
-        self.instances_of_kind(&Scope::local(partition), MESH_GATEWAY)
+        let mut gateways = self.instances_of_kind(&Scope::local(partition), MESH_GATEWAY);
+        retain_verified_gateways(self, &mut gateways);
+        gateways
     }
 
     /// Returns every exported service with its consumers, with `*` expanded.

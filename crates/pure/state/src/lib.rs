@@ -66,21 +66,26 @@ mod acl_warnings;
 mod agent_nodes;
 mod chain_warnings;
 mod permissions;
+pub mod spelling;
 mod usage;
 
 pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
-    Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, node_ids, peering,
-    peering_tombstones, restore, tenancy, tombstones,
+    Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
+    gateway_verification, node_ids, peering, peering_tombstones, restore, route_status, tenancy,
+    tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
-pub use apply_version::{APPLY_VERSION, WALL_CLOCK_VERSION};
+pub use apply_version::{APPLY_VERSION, UNVERIFIED_GATEWAYS_VERSION, WALL_CLOCK_VERSION};
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
 };
 pub use chain_warnings::chain_warnings;
-pub use command::{Accepted, AclCommand, Command, DEFAULT_NODE_GRACE_MS, ImportedService, Reply};
+pub use command::{
+    Accepted, AclCommand, CatalogWrite, Command, DEFAULT_NODE_GRACE_MS, GatewayId, ImportedService,
+    Reply,
+};
 pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
 pub use execution::{ExecuteRequest, Executed};
 pub use key::Key;

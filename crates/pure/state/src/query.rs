@@ -112,6 +112,11 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         None
     }
 
+    /// Returns the mesh gateway whose configuration this query fetches.
+    fn configured_gateway(&self, _store: &Store) -> Option<crate::GatewayId> {
+        None
+    }
+
     /// Returns the secret of a stored token whose permissions replace the caller's.
     fn token_override(&self, _store: &Store) -> Option<Secret<String>> {
         None

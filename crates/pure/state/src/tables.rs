@@ -21,6 +21,8 @@ macro_rules! tables {
             /// Index of proxies and gateways by service kind. Key: (partition, peer, kind,
             /// namespace, service name, node, service ID).
             services_by_kind: ServicesByKind of (),
+            /// Mesh gateways that have shown no `mesh` permission. Key: as in `services_by_kind`.
+            unverified_gateways: UnverifiedGateways of (),
             /// Health checks. Key: (partition, peer, node, namespace, check ID).
             checks: Checks of model::HealthCheck,
             /// Index of checks by service instance. Key: (partition, peer, node, namespace, service

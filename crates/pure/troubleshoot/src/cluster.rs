@@ -7,6 +7,7 @@
 
 pub mod admission;
 pub mod agents;
+pub mod catalog;
 mod clock;
 pub mod node;
 pub mod pool;

@@ -1,5 +1,7 @@
 //! Tests of the request path in a cluster of three servers, on virtual time.
 
+mod guards;
+mod leadership;
 mod messages;
 mod reads;
 mod snapshots;
@@ -75,6 +77,13 @@ fn register(node: &str, service: model::NodeService) -> Command {
         service: Some(service),
         checks: Vec::new(),
     })
+}
+
+fn configure(entry: &Value) -> Command {
+    let mut entry = model::ConfigEntry::decode(entry).unwrap();
+    entry.set_tenancy(&Tenancy::default());
+    entry.normalize().unwrap();
+    Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }
 }
 
 type Read = QueryResult<Option<Arc<KvEntry>>>;

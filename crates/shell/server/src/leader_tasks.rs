@@ -4,8 +4,9 @@
 //!
 //! [`LeaderTasks`] watches Raft's leadership signal. When this server has won an election and
 //! applied all earlier entries, it writes the initial state and starts every task with a new
-//! [`Term`]. Losing leadership or the lease ends that term. Tasks pass no state to the next leader:
-//! each derives its work from the store, so it can be interrupted at any point.
+//! [`Term`]. That term outlasts a short lapse of the lease, and ends with a transfer, a higher Raft
+//! term or an election timeout without a quorum. Tasks pass no state to the next leader: each
+//! derives its work from the store, so it can be interrupted at any point.
 //!
 //! A task that belongs to a component is a method of that component; stateless tasks live in
 //! submodules.
@@ -13,8 +14,10 @@
 mod acl_warnings;
 mod awaited_nodes;
 mod chain_warnings;
+mod route_status;
 mod tenancy;
 mod tombstones;
+mod unverified_gateways;
 
 use std::sync::Arc;
 
@@ -36,8 +39,10 @@ use crate::{
 use acl_warnings::log_acl_warnings;
 use awaited_nodes::expire_awaited_nodes;
 use chain_warnings::log_chain_warnings;
+use route_status::check_pending_routes;
 use tenancy::purge_deleted_tenancies;
 use tombstones::reap_tombstones;
+use unverified_gateways::watch_unverified_gateways;
 
 /// The gossip event that makes every agent run anti-entropy. Its payload is the leader's name.
 const NEW_LEADER_EVENT: &str = "consul:new-leader";
@@ -73,7 +78,9 @@ impl LeaderTasks {
     async fn watch_leadership(self: Arc<Self>) {
         let mut leadership = self.replica.consensus().leadership();
         loop {
-            let is_leader = leadership.borrow_and_update().is_leader;
+            let held_term = |now: &raft::Leadership| now.holds_term.then_some(now.term);
+            let held = held_term(&leadership.borrow_and_update());
+            let is_leader = held.is_some();
             let (term, end_of_term) = Term::begin(&self.tasks);
             let lead = async {
                 if is_leader {
@@ -85,7 +92,7 @@ impl LeaderTasks {
             };
             tokio::select! {
                 biased;
-                changed = leadership.changed() => if changed.is_err() { return },
+                changed = leadership.wait_for(|now| held_term(now) != held) => if changed.is_err() { return },
                 () = lead => return,
             }
             drop(end_of_term);
@@ -146,6 +153,12 @@ impl LeaderTasks {
             );
         }
         self.spawn_for_term(term, |this, _| async move { log_chain_warnings(&this.replica).await });
+        self.spawn_for_term(term, |this, term| async move {
+            term.run(check_pending_routes(&this.replica, &term)).await
+        });
+        self.spawn_for_term(term, |this, term| async move {
+            term.run(watch_unverified_gateways(&this.replica, &term)).await
+        });
         self.spawn_for_term(term, |this, term| async move {
             reap_tombstones(&this.replica, &term).await
         });

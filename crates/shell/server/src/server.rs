@@ -113,6 +113,7 @@ impl Server {
             forwarder: forwarder.clone(),
             operations,
             running: Default::default(),
+            config_trial: Default::default(),
             status: status.clone(),
             peerings: peerings.clone(),
             saver: SnapshotSaver::new(replica.clone()),

@@ -30,6 +30,20 @@ pub(super) const KEYS: &[Key] = &[
     ),
     key("acl.enable_token_replication", Bool, "Replicates tokens from the primary datacenter.")
         .unimplemented("multiple datacenters"),
+    key(
+        "acl.enforce_mesh_gateway_permission",
+        Bool,
+        "On servers, uses a mesh gateway only if it was registered with `mesh:write`, or its proxy \
+         has `mesh:read`.",
+    )
+    .default("true"),
+    key(
+        "acl.enforce_name_spelling",
+        Bool,
+        "On servers, makes a write to a service or node also require permission on stored names \
+         that differ only in letter case.",
+    )
+    .default("true"),
     key("acl.policy_ttl", Duration, "Time to cache ACL policies.")
         .default("30s")
         .no_op(CACHED_WITH_TOKEN_REASON),

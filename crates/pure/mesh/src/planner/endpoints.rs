@@ -67,7 +67,8 @@ impl EndpointsQuery {
             }
             Self::Service { tenancy, name, filter, only_passing } => {
                 let scope = Scope::local(&tenancy.partition);
-                let instances = reader.query(&lookup(&scope, &tenancy.namespace, name, false));
+                let mut instances = reader.query(&lookup(&scope, &tenancy.namespace, name, false));
+                state::spelling::prefer_exact_spelling(&mut instances, name);
                 subset(instances, &scope, filter, *only_passing)
             }
             Self::Prepared { partition, query, scope, namespace, name } => {
@@ -121,6 +122,7 @@ fn mesh_instances(
 ) -> Vec<CheckServiceNode> {
     let mut instances = reader.query(&lookup(scope, namespace, name, true));
     instances.retain(|instance| scope.is_local() || peer_meta(instance).is_some());
+    state::spelling::prefer_exact_spelling(&mut instances, name);
     instances
 }
 
@@ -172,7 +174,9 @@ fn local_gateways(reader: &Reader<'_>, scope: &Scope, namespace: &Str, name: &St
     let imported = endpoints(mesh_instances(reader, scope, namespace, name), scope);
     let local = Scope::local(&scope.partition);
     let query = InstancesOfKind { scope: local.clone(), kind: MESH_GATEWAY.into() };
-    let mut gateways = endpoints(reader.query(&query), &local);
+    let mut gateways = reader.query(&query);
+    state::exports::retain_verified_gateways(reader, &mut gateways);
+    let mut gateways = endpoints(gateways, &local);
     if imported.error.is_some() {
         gateways.endpoints.iter_mut().for_each(|gateway| gateway.health = Health::Unhealthy);
     }

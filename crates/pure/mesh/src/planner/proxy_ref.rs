@@ -54,6 +54,18 @@ impl ProxyRef {
         Self::Local(Arc::new(LocalProxy { node: node.clone(), service, exposed_checks }))
     }
 
+    /// Identifies the proxy if it is a mesh gateway.
+    pub(super) fn mesh_gateway(&self, store: &state::Store) -> Option<state::GatewayId> {
+        let gateway = |LocalProxy { node, service, .. }: &LocalProxy| {
+            state::GatewayId::of(&node.partition, &node.node, service)
+        };
+        match self {
+            Self::Registered { .. } => gateway(&self.read(&Reader::new(store)).ok()?),
+            Self::Inline(_) => None,
+            Self::Local(proxy) => gateway(proxy),
+        }
+    }
+
     /// Returns the registration, or the node and ID of a proxy that the catalog lacks.
     pub(super) fn read(&self, reader: &Reader<'_>) -> Result<LocalProxy, (Str, Str)> {
         match self {

@@ -10,6 +10,10 @@ pub struct AclSettings {
     pub default_policy: DefaultPolicy,
     /// `enable_key_list_policy`: listing keys requires the `list` permission.
     pub key_list_policy: bool,
+    /// `enforce_name_spelling`: a write also needs permission on a name's stored spellings.
+    pub enforces_name_spelling: bool,
+    /// `enforce_mesh_gateway_permission`: a mesh gateway is used only with a `mesh` permission.
+    pub enforces_gateway_permission: bool,
     /// The `down_policy` setting, which applies when no server is reachable. Servers report it but
     /// do not act on it.
     pub down_policy: String,
@@ -24,6 +28,8 @@ impl Default for AclSettings {
             enabled: false,
             default_policy: DefaultPolicy::Allow,
             key_list_policy: false,
+            enforces_name_spelling: true,
+            enforces_gateway_permission: true,
             down_policy: "extend-cache".to_owned(),
             initial_management: None,
         }

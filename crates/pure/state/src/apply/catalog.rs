@@ -208,6 +208,7 @@ fn remove_service_indexes(tx: &mut Transaction<'_>, old: &IndexKeys, next: Optio
         && next.is_none_or(|next| next.by_kind != old.by_kind)
     {
         tx.remove(|store| &mut store.services_by_kind, key);
+        tx.remove(|store| &mut store.unverified_gateways, key);
     }
 }
 

@@ -3,7 +3,20 @@
 use model::{ConfigEntry, Str, Tenancy};
 
 use super::{config_rows, service_exports, transaction::Transaction};
-use crate::{ApplyError, Reply};
+use crate::{ApplyError, Command, Reply, Store};
+
+/// Tries the write or deletion of a config entry on a copy of the store, and returns its error.
+pub fn config_write_error(store: &Store, command: &Command) -> Option<ApplyError> {
+    let mut copy = Store { index: store.index + 1, ..store.clone() };
+    let tx = &mut Transaction::new(&mut copy);
+    match command {
+        Command::ConfigPut { tenancy, entry, cas } => put(tx, tenancy, entry, *cas).err(),
+        Command::ConfigDelete { tenancy, kind, name, cas } => {
+            delete(tx, tenancy, kind, name, *cas).err()
+        }
+        _ => None,
+    }
+}
 
 pub(super) fn put(
     tx: &mut Transaction<'_>,

@@ -1,16 +1,24 @@
 //! Writes config entries, validates them against each other, and updates the state derived from
 //! them: virtual IPs and gateway status.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
-use model::{ConfigEntry, Indexed, Str, Tenancy, mesh::config_graph};
+use model::{
+    ConfigEntry, Indexed, Str, Tenancy,
+    config_entry::ChainBudget,
+    mesh::config_graph::{self, RouteChecker, RouteVerdict},
+};
 
 use super::{
     config_validation, tenancy,
     transaction::{RowChange, Transaction, cas_matches},
     virtual_address_sync,
 };
-use crate::{ApplyError, Key, Reply, apply_version::GATEWAY_STATUS_VERSION, keys::config_key};
+use crate::{
+    ApplyError, Key, Reply,
+    apply_version::{GATEWAY_STATUS_VERSION, ROUTE_BUDGET_VERSION},
+    keys::config_key,
+};
 
 pub(super) fn write(
     tx: &mut Transaction<'_>,
@@ -66,26 +74,56 @@ pub(super) fn remove_row(tx: &mut Transaction<'_>, key: &Key) -> Option<Arc<Conf
 }
 
 fn reconcile_gateways_if_affected(tx: &mut Transaction<'_>, changed: &ConfigEntry) {
-    if config_graph::may_affect_gateway_status(changed, &config_validation::config_view(tx.store)) {
+    let entries = config_validation::config_view(tx.store);
+    let may_affect = config_graph::may_affect_gateway_status(changed, &entries);
+    if tx.store.apply_version >= ROUTE_BUDGET_VERSION {
+        let routes = config_graph::routes_affected_by(changed, &entries);
+        let routes: BTreeSet<Key> = routes.into_iter().map(entry_key).collect();
+        if may_affect || !routes.is_empty() {
+            update_status(tx, &|route| {
+                RouteVerdict::stored(route).filter(|_| !routes.contains(&entry_key(route)))
+            });
+        }
+    } else if may_affect {
         reconcile_gateways(tx);
     }
 }
 
-/// Recomputes the status of API gateways and their routes. Called after a change to a config entry
-/// that [affects gateways](ConfigEntry::concerns_gateways).
+/// Recomputes the status of all API gateways and routes.
 pub(super) fn reconcile_gateways(tx: &mut Transaction<'_>) {
-    if tx.store.apply_version < GATEWAY_STATUS_VERSION {
-        return;
+    if tx.store.apply_version >= GATEWAY_STATUS_VERSION {
+        update_status(tx, &|_| None);
     }
-    let updated =
-        config_graph::reconcile_gateway_status(&config_validation::config_view(tx.store), tx.now());
+}
+
+/// Binds the routes to their gateways. A route without a `known` verdict is checked while the
+/// budget lasts, and is otherwise left pending.
+pub(super) fn update_status(
+    tx: &mut Transaction<'_>,
+    known: &dyn Fn(&ConfigEntry) -> Option<RouteVerdict>,
+) {
+    let spent = ChainBudget::default();
+    let budget = (tx.store.apply_version >= ROUTE_BUDGET_VERSION).then_some(&spent);
+    let entries = config_validation::config_view(tx.store).with_budget(budget);
+    let mut checker = RouteChecker::new(&entries);
+    let updated = config_graph::bind_routes(&entries, tx.now(), &mut |route| {
+        known(route).unwrap_or_else(|| {
+            let verdict = checker.check(route);
+            spent.check().map_or_else(|_| RouteVerdict::pending(tx.index()), |()| verdict)
+        })
+    });
     for entry in updated {
-        let tenancy = entry.tenancy();
-        let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
-        let tenancy = Tenancy { partition, namespace };
-        let key = config_key(&tenancy, entry.kind(), entry.name());
-        put_row(tx, &key, entry);
+        put_row(tx, &entry_key(&entry), entry);
     }
+}
+
+pub(super) fn entry_tenancy(entry: &ConfigEntry) -> Tenancy {
+    let tenancy = entry.tenancy();
+    Tenancy { partition: tenancy.partition().clone(), namespace: tenancy.namespace().clone() }
+}
+
+pub(super) fn entry_key(entry: &ConfigEntry) -> Key {
+    config_key(&entry_tenancy(entry), entry.kind(), entry.name())
 }
 
 pub(super) fn remove(

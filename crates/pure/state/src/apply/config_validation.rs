@@ -29,7 +29,7 @@ pub(super) fn check_config_change(
 ) -> Result<(), ApplyError> {
     let spent = ChainBudget::default();
     let budget = (store.apply_version >= CHAIN_LIMITS_VERSION).then_some(&spent);
-    let after = &ConfigView { budget, ..config_view(store) };
+    let after = &config_view(store).with_budget(budget);
     let before = &ConfigView { table: before, index: None, ..*after };
     let mut result = check_change(before, after, tenancy, kind, name);
     if store.apply_version >= GATEWAY_STATUS_VERSION {
@@ -53,6 +53,12 @@ pub(super) struct ConfigView<'s> {
 pub(super) fn config_view(store: &Store) -> ConfigView<'_> {
     let index = Some(&store.config_index).filter(|index| index.is_current(&store.config));
     ConfigView { table: &store.config, index, apply_version: store.apply_version, budget: None }
+}
+
+impl<'s> ConfigView<'s> {
+    pub(super) const fn with_budget(self, budget: Option<&'s ChainBudget>) -> Self {
+        Self { budget, ..self }
+    }
 }
 
 impl Entries for ConfigView<'_> {

@@ -138,7 +138,7 @@ impl<'s> Changes<'s> {
                 self.affected.membership_changed.insert(folded(part(2), part(3)));
             }
             TableId::ServicesByDestination => self.add_name(part(2), part(3)),
-            TableId::ServicesByKind => {
+            TableId::ServicesByKind | TableId::UnverifiedGateways => {
                 // The first and the last mesh gateway change the expansion of `*`.
                 self.affected.export_list |= part(2) == MESH_GATEWAY;
                 self.add_kind(part(2), part(3), part(4));

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 
 use model::{
-    ConfigEntry, QualifiedName, Scope, Str, Tenancy,
+    CheckServiceNode, ConfigEntry, QualifiedName, Scope, Str, Tenancy,
     catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, TERMINATING_GATEWAY},
     mesh::{config_graph::ReverseLookup, discovery_chain::ServiceId},
     tenancy::namespace_matches,
 };
 
 use crate::{
-    Key, Reader, Store,
+    GatewayId, Key, Reader, Store,
     keys::{config_prefix, kind_prefix, service_key_from_kind_index},
 };
 
@@ -30,18 +30,32 @@ pub(super) fn entry_name(entry: &ConfigEntry) -> QualifiedName {
     QualifiedName { namespace: entry.tenancy().namespace().clone(), name: entry.name().clone() }
 }
 
-/// Returns `true` if a mesh gateway is registered in the partition, healthy or not.
-/// Returns `true` if a mesh gateway is registered, regardless of its health and of ACLs.
+/// Returns `true` if a verified mesh gateway is registered, regardless of its health and of ACLs.
 pub fn has_mesh_gateway(reader: &Reader<'_>, partition: &str) -> bool {
+    first_gateway(reader, partition).is_some()
+}
+
+/// Returns the key of the first verified mesh gateway in `services_by_kind`.
+fn first_gateway<'s>(reader: &Reader<'s>, partition: &str) -> Option<&'s Key> {
     let prefix = kind_prefix(&Scope::local(partition), MESH_GATEWAY);
-    !reader.range(&reader.store.services_by_kind, &prefix).is_empty()
+    let unverified = &reader.store.unverified_gateways;
+    reader.watch(unverified, &prefix);
+    let gateways = reader.range(&reader.store.services_by_kind, &prefix).into_iter();
+    gateways.map(|(key, _)| key).find(|key| unverified.get(key).is_none())
+}
+
+/// Removes the mesh gateways that must not be used from a list of local instances.
+pub fn retain_verified_gateways(reader: &Reader<'_>, gateways: &mut Vec<CheckServiceNode>) {
+    gateways.retain(|CheckServiceNode { node, service, .. }| {
+        let gateway = GatewayId::of(&node.partition, &node.node, service);
+        !gateway.is_some_and(|gateway| gateway.is_unverified(reader))
+    });
 }
 
 /// Returns the datacenter in which the partition's mesh gateways compile discovery chains, or
 /// `None` if there is no gateway. The store knows its datacenter only from the nodes.
 pub(super) fn gateway_datacenter(reader: &Reader<'_>, partition: &str) -> Option<Str> {
-    let prefix = kind_prefix(&Scope::local(partition), MESH_GATEWAY);
-    let (index, _) = *reader.range(&reader.store.services_by_kind, &prefix).first()?;
+    let index = first_gateway(reader, partition)?;
     let node = service_key_from_kind_index(index)?.pick::<5>(&[0, 1, 2])?;
     Some(reader.get(&reader.store.nodes, &node)?.datacenter.clone())
 }

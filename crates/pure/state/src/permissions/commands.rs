@@ -3,7 +3,10 @@
 use model::{
     HealthCheck, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope, ServiceExport, Str,
     Tenancy,
-    acl::{Access::Write, Permission, Required, Resource},
+    acl::{
+        Access::{Read, Write},
+        Permission, Required, Resource,
+    },
     catalog::{Deregistration, Registration, ReservedCheckId},
     config_entry::permissions::{required_to_delete, required_to_write},
     tenancy::DEFAULT,
@@ -50,6 +53,13 @@ impl Command {
                     .map(|operation| operation_permissions(operation, store))
                     .collect(),
             ),
+            Self::GatewayVerify(gateway) => {
+                let partition = Tenancy::of_partition(&gateway.tenancy.partition);
+                Required::All(vec![
+                    Permission::named(Resource::Service, Write, &gateway.tenancy, &gateway.service),
+                    Permission::unnamed(Resource::Mesh, Read, &partition),
+                ])
+            }
             Self::ConfigPut { tenancy, entry, .. } => required_to_write(tenancy, entry),
             Self::ConfigDelete { tenancy, kind, name, .. } => {
                 required_to_delete(tenancy, kind, name)
@@ -91,6 +101,8 @@ impl Command {
             // Only servers propose these commands, from RPC handlers and leader tasks.
             Self::SessionsExpire { .. }
             | Self::PreparedQueryPut { .. }
+            | Self::RouteVerdictPut { .. }
+            | Self::GatewayRegister(_)
             | Self::TenancyCleanup { .. }
             | Self::CaInitialise(_)
             | Self::CaReplace { .. }

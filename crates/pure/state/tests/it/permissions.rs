@@ -38,6 +38,8 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("ConfigDelete", WithRules(r#"service_prefix "" { policy = "write" }"#)),
     ("ServiceExportPut ServiceExportDelete", WithRules(r#"service "shop" { policy = "write" }"#)),
     ("VirtualAddressesPut", WithRules(r#"mesh = "write""#)),
+    ("GatewayVerify", WithRules(r#"mesh = "read" service "edge" { policy = "write" }"#)),
+    ("GatewayRegister RouteVerdictPut", Servers),
     ("PeeringDelete", WithRules(r#"peering = "write""#)),
     (
         "PartitionPut PartitionDelete AutopilotPut NodeForceLeave",

@@ -290,6 +290,15 @@ pub(crate) fn commands() -> Vec<Command> {
         json!({"PeeringRoute": {"id": "x", "route": {
             "ServerName": "server.dc2.peering.b.consul", "Addresses": ["10.0.0.2:8443"],
         }}}),
+        json!({"RouteVerdictPut": {
+            "tenancy": tenancy(), "kind": "http-route", "name": "web", "cas": 7,
+            "verdict": {"Rejected": {"reason": "InvalidDiscoveryChain", "message": "a cycle"}},
+        }}),
+        json!({"GatewayRegister": {"Register": {
+            "scope": {"partition": "default", "peer": ""}, "node": node(),
+            "service": {"Kind": "mesh-gateway", "ID": "edge-1", "Service": "edge", "Port": 8443},
+        }}}),
+        json!({"GatewayVerify": {"tenancy": tenancy(), "service": "edge", "node": "node-1", "id": "edge-2"}}),
     ];
     samples.into_iter().map(|sample| command(&sample)).collect()
 }

@@ -6,9 +6,12 @@
 //! then authorized and answered from the local store. A write goes to the leader (`writes`), which
 //! authorizes it (`leader`). The methods are documented on the client.
 
+mod config_trial;
+mod gateways;
 mod leader;
 mod running;
 mod snapshots;
+mod spelling;
 mod transact;
 mod validation;
 mod writes;
@@ -20,6 +23,7 @@ use raft::rt;
 use state::{
     ExecuteRequest, Executed,
     query::{KeyListPolicy, Query, QueryLookupError, StoreQuery},
+    spelling::Extent,
 };
 
 use crate::{
@@ -47,6 +51,7 @@ pub(crate) struct LocalBackend {
     pub(crate) forwarder: Forwarder,
     pub(crate) operations: Arc<OperationRouter>,
     pub(crate) running: RunningRequests,
+    pub(crate) config_trial: config_trial::ConfigTrial,
     pub(crate) status: StatusReporter,
     pub(crate) peerings: PeeringManager,
     pub(crate) saver: SnapshotSaver,
@@ -87,6 +92,11 @@ impl LocalBackend {
             passed = self.barrier.pass(options.consistency).await?;
         }
         let read = engine.read(query, polled, passed);
+        // This follows the read, so that a later registration wakes the caller's next query.
+        let gateway = self.acls_enabled().then(|| query.configured_gateway(&self.replica.store()));
+        if let Some(gateway) = gateway.flatten() {
+            self.verify_gateway(caller, gateway).await?;
+        }
         let Some(identity) = restricted else { return Ok(read) };
         // Authorize again after the read, so that data written after a token was revoked is never
         // returned.
@@ -122,11 +132,12 @@ impl LocalBackend {
     }
 
     pub(crate) fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
-        self.acl.resolve(caller)?.authorize(caller, required)
+        let identity = self.acl.resolve(caller)?;
+        self.authorize_spellings(caller, &identity, required, Extent::Instance)
     }
 
     pub(crate) async fn status(&self) -> Result<ClusterStatus, RpcError> {
-        Ok(self.status.status())
+        Ok(Box::pin(self.status.settled_status()).await)
     }
 
     pub(crate) async fn wait_ready(&self) -> Result<(), RpcError> {

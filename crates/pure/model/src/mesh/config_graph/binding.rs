@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::{
     ConfigEntry, Str, Timestamp,
     config_entry::{
@@ -13,21 +15,101 @@ use crate::{
 
 const ACCEPTED: &str = "Accepted";
 const BOUND: &str = "Bound";
+const PENDING: &str = "Pending";
 
-/// Cache of compiled chain protocols, so that each service's chain is compiled once.
-type ProtocolCache = BTreeMap<ServiceId, Result<Str, InvalidEntry>>;
+/// The result of checking a route's backends, from which its `Accepted` condition follows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RouteVerdict {
+    Accepted,
+    Rejected {
+        reason: Str,
+        message: Str,
+    },
+    /// The check is too costly for a write, and is left to the leader.
+    Pending {
+        message: Str,
+    },
+}
 
-/// Returns the gateways and routes whose `Status` is out of date, each with its new status.
+impl RouteVerdict {
+    /// Returns the verdict for a check that the write at `index` has deferred. Each such write
+    /// modifies the route, which invalidates a check that is in progress.
+    pub fn pending(index: u64) -> Self {
+        let message = format!("checking the route's discovery chains as of index {index}");
+        Self::Pending { message: message.into() }
+    }
+
+    /// Returns the verdict in a route's status.
+    pub fn stored(route: &ConfigEntry) -> Option<Self> {
+        let conditions = &route.status()?.conditions;
+        let Condition { reason, message, .. } =
+            conditions.iter().find(|condition| &*condition.kind == ACCEPTED)?;
+        Some(match &**reason {
+            ACCEPTED => Self::Accepted,
+            PENDING => Self::Pending { message: message.clone() },
+            _ => Self::Rejected { reason: reason.clone(), message: message.clone() },
+        })
+    }
+}
+
+/// Checks the backends of routes, and compiles each service's discovery chain once.
+#[derive(Debug)]
+pub struct RouteChecker<'e, E> {
+    entries: &'e E,
+    protocols: BTreeMap<ServiceId, Result<Str, InvalidEntry>>,
+}
+
+impl<'e, E: Entries> RouteChecker<'e, E> {
+    pub const fn new(entries: &'e E) -> Self {
+        Self { entries, protocols: BTreeMap::new() }
+    }
+
+    pub fn check(&mut self, route: &ConfigEntry) -> RouteVerdict {
+        let Some(route) = Route::from_entry(route).filter(|it| !it.services.is_empty()) else {
+            return RouteVerdict::Rejected {
+                reason: "NoUpstreamServicesTargeted".into(),
+                message: "route must target at least one upstream service".into(),
+            };
+        };
+        let entries = self.entries;
+        let service_problem = |service: &ServiceId| {
+            let compile = || compile_for_validation(entries, service).map(|chain| chain.protocol);
+            match self.protocols.entry(service.clone()).or_insert_with(compile) {
+                Err(problem) => Some(problem.0.as_str().into()),
+                Ok(protocol) if **protocol != *route.protocol => {
+                    Some("route protocol does not match targeted service protocol".into())
+                }
+                Ok(_) => None,
+            }
+        };
+        route.services.iter().find_map(service_problem).map_or(RouteVerdict::Accepted, |message| {
+            RouteVerdict::Rejected { reason: "InvalidDiscoveryChain".into(), message }
+        })
+    }
+}
+
+/// Checks every route, and returns the gateways and routes whose `Status` is out of date, each with
+/// its new status.
 pub fn reconcile_gateway_status(entries: &impl Entries, now: Timestamp) -> Vec<ConfigEntry> {
+    let mut checker = RouteChecker::new(entries);
+    bind_routes(entries, now, &mut |route| checker.check(route))
+}
+
+/// Like [`reconcile_gateway_status`], but takes each route's verdict from the caller, and compiles
+/// no discovery chain.
+pub fn bind_routes(
+    entries: &impl Entries,
+    now: Timestamp,
+    verdict: &mut dyn FnMut(&ConfigEntry) -> RouteVerdict,
+) -> Vec<ConfigEntry> {
     let gateways = entries.entries(ApiGateway::KIND).into_iter();
     let mut gateways: Vec<Gateway<'_>> =
         gateways.filter_map(|entry| Gateway::from_entry(entry, entries)).collect();
-    let (mut updated, mut protocols) = (Vec::new(), ProtocolCache::new());
+    let mut updated = Vec::new();
     for kind in [HttpRoute::KIND, TcpRoute::KIND] {
         for entry in entries.entries(kind) {
             let Some(route) = Route::from_entry(entry) else { continue };
-            let conditions = route
-                .bind_and_build_conditions(route.problem(entries, &mut protocols), &mut gateways);
+            let conditions = route.bind_and_build_conditions(&verdict(entry), &mut gateways);
             updated.extend(entry.with_conditions(conditions, now));
         }
     }
@@ -214,13 +296,21 @@ impl<'e> Route<'e> {
     /// Returns the route's conditions, and increments the route count of each listener it binds to.
     fn bind_and_build_conditions(
         &self,
-        problem: Option<(&str, String)>,
+        verdict: &RouteVerdict,
         gateways: &mut [Gateway<'_>],
     ) -> Vec<Condition> {
         let entry_ref = ResourceReference::default();
-        let mut conditions = vec![match &problem {
-            None => condition(ACCEPTED, true, ACCEPTED, "route is valid", entry_ref),
-            Some((reason, message)) => condition(ACCEPTED, false, reason, message, entry_ref),
+        let mut conditions = vec![match verdict {
+            RouteVerdict::Accepted => {
+                condition(ACCEPTED, true, ACCEPTED, "route is valid", entry_ref)
+            }
+            RouteVerdict::Rejected { reason, message } => {
+                condition(ACCEPTED, false, reason, message, entry_ref)
+            }
+            RouteVerdict::Pending { message } => {
+                let pending = condition(ACCEPTED, false, PENDING, message, entry_ref);
+                return vec![Condition { status: "Unknown".into(), ..pending }];
+            }
         }];
         for parent in self.parents {
             let target = self.id.with_overrides(&parent.partition, &parent.namespace, &parent.name);
@@ -230,37 +320,15 @@ impl<'e> Route<'e> {
             };
             conditions.push(match gateway {
                 None => bound_condition(false, "GatewayNotFound", "gateway was not found"),
-                Some(gateway) => match self.bind(parent, gateway, problem.is_none()) {
-                    Ok(()) => bound_condition(true, BOUND, "successfully bound route"),
-                    Err(message) => bound_condition(false, "FailedToBind", &message),
-                },
+                Some(gateway) => {
+                    match self.bind(parent, gateway, *verdict == RouteVerdict::Accepted) {
+                        Ok(()) => bound_condition(true, BOUND, "successfully bound route"),
+                        Err(message) => bound_condition(false, "FailedToBind", &message),
+                    }
+                }
             });
         }
         conditions
-    }
-
-    /// Returns the reason code and message if the route cannot be accepted.
-    fn problem(
-        &self,
-        entries: &impl Entries,
-        protocols: &mut ProtocolCache,
-    ) -> Option<(&'static str, String)> {
-        if self.services.is_empty() {
-            let message = "route must target at least one upstream service".to_owned();
-            return Some(("NoUpstreamServicesTargeted", message));
-        }
-        let service_problem = |service: &ServiceId| {
-            let compile = || compile_for_validation(entries, service).map(|chain| chain.protocol);
-            match protocols.entry(service.clone()).or_insert_with(compile) {
-                Err(problem) => Some(problem.0.clone()),
-                Ok(protocol) if **protocol != *self.protocol => {
-                    Some("route protocol does not match targeted service protocol".to_owned())
-                }
-                Ok(_) => None,
-            }
-        };
-        let problem = self.services.iter().find_map(service_problem);
-        problem.map(|problem| ("InvalidDiscoveryChain", problem))
     }
 
     /// Binds the route to the listeners that `parent` selects.

@@ -52,11 +52,28 @@ pub fn may_affect_gateway_status(changed: &ConfigEntry, entries: &impl ReverseLo
     if changed.kind() != "service-defaults" && !CHAIN_KINDS.contains(&changed.kind()) {
         return changed.affects_gateway_status();
     }
-    let has_route = |service: &ServiceId| {
-        let kinds = [HttpRoute::KIND, TcpRoute::KIND];
-        kinds.iter().any(|kind| !entries.entries_referencing(kind, service).is_empty())
-    };
-    transitive_referrers(&entry_service_id(changed), &CHAIN_KINDS, entries).iter().any(has_route)
+    !routes_affected_by(changed, entries).is_empty()
+}
+
+/// Returns the routes whose backends must be checked again after `changed` was written or deleted.
+/// A route may be listed several times.
+pub fn routes_affected_by<'e>(
+    changed: &'e ConfigEntry,
+    entries: &'e impl ReverseLookup,
+) -> Vec<&'e ConfigEntry> {
+    let kinds = [HttpRoute::KIND, TcpRoute::KIND];
+    match changed.kind() {
+        "proxy-defaults" | "sameness-group" => {
+            kinds.iter().flat_map(|kind| entries.entries(kind)).collect()
+        }
+        kind if kinds.contains(&kind) => vec![changed],
+        kind if kind == "service-defaults" || CHAIN_KINDS.contains(&kind) => {
+            let services = transitive_referrers(&entry_service_id(changed), &CHAIN_KINDS, entries);
+            let routes = |service| kinds.map(|kind| entries.entries_referencing(kind, service));
+            services.iter().flat_map(routes).flatten().collect()
+        }
+        _ => Vec::new(),
+    }
 }
 
 /// Returns `service` and every service that refers to it, directly or indirectly, through entries

@@ -13,7 +13,11 @@ use proptest::prelude::*;
 use serde_json::Value;
 
 use super::*;
-use crate::{APPLY_VERSION, apply_version::CHAIN_LIMITS_VERSION, table::visits};
+use crate::{
+    APPLY_VERSION,
+    apply_version::{CHAIN_LIMITS_VERSION, ROUTE_BUDGET_VERSION},
+    table::visits,
+};
 
 fn put_in(store: &mut Store, namespace: &str, json: &Value) -> Reply {
     let tenancy = Tenancy { namespace: namespace.into(), ..Tenancy::default() };
@@ -176,6 +180,47 @@ fn rejects_write_affecting_too_many_large_chains() {
         assert_eq!(delete(&mut store, "service-splitter", name), Reply::Bool(true));
     }
     assert_eq!(put(&mut store, &resolver), Reply::Bool(true));
+}
+
+fn put_route(store: &mut Store, name: &str, services: &[&str]) {
+    let rules: Value = services.iter().map(|name| json!({"Services": [{"Name": name}]})).collect();
+    let route = json!({"Kind": "http-route", "Name": name, "Rules": rules});
+    assert_eq!(put(store, &route), Reply::Bool(true));
+}
+
+fn route_reason<'s>(store: &'s Store, name: &str) -> &'s str {
+    let route = store.config.entry(&Tenancy::default(), "http-route", name).unwrap();
+    &route.status().unwrap().conditions[0].reason
+}
+
+fn store_with_large_route(version: u32) -> Store {
+    let mut store = store_with_http_default(version);
+    put_splitters_to_shared(&mut store, 8);
+    put_route(&mut store, "large", &["s0", "s1", "s2", "s3", "s4", "s5", "s6", "s7", "last"]);
+    store
+}
+
+#[test]
+fn costly_route_is_checked_outside_the_log_and_only_when_affected() {
+    let mut store = store_with_large_route(APPLY_VERSION);
+    assert_eq!(route_reason(&store, "large"), "Pending");
+    let outdated = route_status::check_pending_routes(&store).remove(0);
+    put(&mut store, &json!({"Kind": "service-defaults", "Name": "last", "Protocol": "tcp"}));
+    assert_eq!(apply(&mut store, outdated).reply, Reply::Bool(false));
+    let current = route_status::check_pending_routes(&store).remove(0);
+    put_route(&mut store, "small", &["unrelated"]);
+    assert_eq!(route_reason(&store, "small"), "Accepted");
+    assert_eq!(apply(&mut store, current).reply, Reply::Bool(true));
+    // Checking the large route again would exhaust the budget.
+    put_route(&mut store, "small", &["other"]);
+    assert_eq!(route_reason(&store, "large"), "InvalidDiscoveryChain");
+    assert!(!route_status::has_pending_routes(&store));
+}
+
+#[test]
+fn log_predating_route_budget_replays_unchanged() {
+    let store = store_with_large_route(ROUTE_BUDGET_VERSION - 1);
+    assert_eq!(route_reason(&store, "large"), "Accepted");
 }
 
 proptest! {

@@ -75,7 +75,14 @@ pub(crate) fn clock_ms() -> i64 {
 }
 
 pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
-    let Inspection { status, findings, .. } = inspect(agent, caller, TokenLookup::Current).await;
+    let Inspection { status, mut findings, .. } =
+        inspect(agent, caller, TokenLookup::Current).await;
+    // This scans the catalog, which is too costly for the gauges.
+    if let Some(server) = agent.server().filter(|_| status.as_ref().is_some_and(is_leader)) {
+        findings.extend(troubleshoot::cluster::catalog::findings(&server.store(), &|required| {
+            agent.cluster().require(caller, required).is_ok()
+        }));
+    }
     AgentReport {
         node_id: agent.node_id().to_owned(),
         release: release(),

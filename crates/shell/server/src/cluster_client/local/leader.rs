@@ -8,7 +8,7 @@ use model::{
     acl::{Access, Permission, Resource},
 };
 use raft::rt;
-use state::{Accepted, ApplyError, Command, Reply, RequestId, Store};
+use state::{Accepted, ApplyError, Command, Reply, RequestId, Store, spelling::Extent};
 
 use super::{LocalBackend, check_caller_kind};
 use crate::{
@@ -72,13 +72,28 @@ impl LocalBackend {
         command: &Command,
     ) -> Result<Accepted, RpcError> {
         if self.acls_enabled() {
-            self.require(caller, &command.required_permissions(&self.replica.store()))?;
+            let required = command.required_permissions(&self.replica.store());
+            let extent = match command {
+                Command::Register(_) | Command::Deregister(_) | Command::GatewayVerify(_) => {
+                    Extent::Instance
+                }
+                _ => Extent::Service,
+            };
+            self.authorize_spellings(caller, &*self.identify(caller)?, &required, extent)?;
         } else {
             // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
             // not depend on stored data, so an empty store suffices.
             check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
         }
         gateway_certificate::validate_inline_certificate(command)?;
+        // An earlier attempt may still be in the log, so only the log can reject a repeated one.
+        if matches!(command, Command::ConfigPut { .. } | Command::ConfigDelete { .. })
+            && !submission.is_repeat
+        {
+            Box::pin(self.config_trial.run(&self.replica, command)).await?;
+        }
+        let unverified = self.as_unverified(caller, command);
+        let command = unverified.as_deref().unwrap_or(command);
         self.replica.commit_attempt(submission.id, submission.repeated_after(), command).await
     }
 

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use model::{Caller, TxnError, TxnOperation, TxnResult, acl::Authorizer};
-use state::{Accepted, ApplyError, Command, Store, TxnVisibility, query::AclVisible};
+use state::{
+    Accepted, ApplyError, Command, Store, TxnVisibility, query::AclVisible, spelling::Extent,
+};
 
 use super::LocalBackend;
 use crate::{
@@ -84,8 +86,9 @@ impl LocalBackend {
             .iter()
             .enumerate()
             .filter_map(|(position, operation)| {
-                let error = identity
-                    .authorize(caller, &store.txn_operation_permissions(operation))
+                let required = store.txn_operation_permissions(operation);
+                let error = self
+                    .authorize_spellings(caller, &identity, &required, Extent::Instance)
                     .err()?;
                 Some(TxnError::new(position, error))
             })
@@ -118,6 +121,7 @@ impl LocalBackend {
             return Ok(read.map(|rows| TxnOutcome::filtered(rows, filtered_by_acls, &identity)));
         }
         let command = Command::Txn(operations);
+        let command = self.as_unverified(caller, &command).map_or(command, |it| *it);
         match self
             .replica
             .commit_attempt(submission.id, submission.repeated_after(), &command)

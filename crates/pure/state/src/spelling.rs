@@ -1,0 +1,112 @@
+//! Names that differ only in letter case. The store treats `DB` and `db` as one name, but an ACL
+//! rule grants access to one spelling, so a write must be authorized for the stored ones too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{
+    CheckServiceNode, Scope, Str, Tenancy,
+    acl::{Access, Names, Permission, Resource},
+};
+
+use crate::{
+    Key, Store,
+    keys::{
+        config_key, fold_case, mesh_destination, name_prefix, node_key, service_key_from_name_index,
+    },
+};
+
+/// The kinds of config entries that are named after a service.
+const SERVICE_KINDS: [&str; 7] = [
+    "ingress-gateway",
+    "service-defaults",
+    "service-intentions",
+    "service-resolver",
+    "service-router",
+    "service-splitter",
+    "terminating-gateway",
+];
+
+/// The part of a service that a write acts on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    /// Instances, their checks or their certificates. A spelling that is already registered needs
+    /// no other, so that a stored mixture cannot keep a failed check from being written.
+    Instance,
+    /// Configuration, which applies to the instances of every spelling.
+    Service,
+}
+
+/// Returns the other spellings on which a write that needs `permission` also needs it.
+pub fn other_spellings(store: &Store, permission: &Permission, extent: Extent) -> BTreeSet<Str> {
+    let mut found = BTreeSet::new();
+    let Permission { resource, access: Access::Write, names: Names::One(name), tenancy } =
+        permission
+    else {
+        return found;
+    };
+    match resource {
+        Resource::Node | Resource::Session => {
+            let node = store.nodes.get(&node_key(&Scope::local(&tenancy.partition), name));
+            found.extend(node.map(|node| node.node.clone()));
+        }
+        Resource::Service | Resource::Intention => {
+            let is_instance = extent == Extent::Instance && *resource == Resource::Service;
+            let prefix = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
+            for spelling in registered_spellings(store, &prefix) {
+                if is_instance && spelling == name {
+                    return BTreeSet::new();
+                }
+                found.insert(spelling.clone());
+            }
+            let entry = |kind| store.config.get(&config_key(tenancy, kind, name));
+            found.extend(SERVICE_KINDS.into_iter().filter_map(entry).map(|it| it.name().clone()));
+        }
+        _ => {}
+    }
+    found.remove(name);
+    found
+}
+
+fn registered_spellings<'s>(store: &'s Store, prefix: &'s Key) -> impl Iterator<Item = &'s Str> {
+    let instance = move |key: &Key| store.services.get(&service_key_from_name_index(key)?);
+    let named = store.services_by_name.range(prefix).filter_map(move |(key, _)| instance(key));
+    let proxies = store.services_by_destination.range(prefix);
+    let destinations = proxies.filter_map(move |(key, _)| mesh_destination(instance(key)?));
+    named.map(|service| &service.service).chain(destinations)
+}
+
+/// Removes the instances that spell `name` differently, if any spells it exactly. A proxy counts
+/// with the name of its destination, and a terminating gateway is always retained.
+pub fn prefer_exact_spelling(instances: &mut Vec<CheckServiceNode>, name: &str) {
+    fn spelling(instance: &CheckServiceNode) -> &str {
+        mesh_destination(&instance.service).unwrap_or(&instance.service.service)
+    }
+    if instances.iter().any(|instance| spelling(instance) == name) {
+        let folded = fold_case(name);
+        instances.retain(|it| spelling(it) == name || fold_case(spelling(it)) != folded);
+    }
+}
+
+/// Returns the spellings of each local service that is stored under several. Scans all instances.
+pub fn mixed_spellings(store: &Store) -> Vec<(Tenancy, Vec<Str>)> {
+    let local = store.services.rows.values().map(|row| &row.value);
+    let registered = local.filter(|service| service.peer_name.is_empty()).flat_map(|service| {
+        let names = std::iter::once(&service.service).chain(mesh_destination(service));
+        names.map(|name| (&service.partition, &service.namespace, name))
+    });
+    let entries = store.config.rows.values().map(|row| &row.value);
+    let configured = entries
+        .filter(|entry| SERVICE_KINDS.contains(&entry.kind()))
+        .map(|entry| (entry.tenancy().partition(), entry.tenancy().namespace(), entry.name()));
+    let mut services: BTreeMap<_, BTreeSet<&Str>> = BTreeMap::new();
+    for (partition, namespace, name) in registered.chain(configured) {
+        services.entry((partition, namespace, fold_case(name))).or_default().insert(name);
+    }
+    let mixed = services.into_iter().filter(|(_, spellings)| spellings.len() > 1);
+    mixed
+        .map(|((partition, namespace, _), spellings)| {
+            let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
+            (tenancy, spellings.into_iter().cloned().collect())
+        })
+        .collect()
+}

@@ -1,0 +1,49 @@
+//! Finds services that are stored in several spellings, and mesh gateways that are not used.
+
+use model::{
+    Str, Tenancy,
+    acl::{Access::Read, Permission, Required, Resource},
+};
+use state::{
+    GatewayId, Store, gateway_verification::unverified_gateways, spelling::mixed_spellings,
+};
+
+use super::list_names;
+use crate::report::Finding;
+
+/// Returns the findings about the services and nodes that the caller may read.
+pub fn findings(store: &Store, is_allowed: &dyn Fn(&Required) -> bool) -> Vec<Finding> {
+    let may_read = |resource, tenancy: &Tenancy, name: &Str| {
+        is_allowed(&Permission::named(resource, Read, tenancy, name))
+    };
+    let mut mixed = Vec::new();
+    for (tenancy, names) in mixed_spellings(store) {
+        if names.iter().all(|name| may_read(Resource::Service, &tenancy, name)) {
+            mixed.push(format!("{names:?} in {}/{}", tenancy.partition, tenancy.namespace));
+        }
+    }
+    let mut unused = Vec::new();
+    for GatewayId { tenancy, service, node, id } in unverified_gateways(store) {
+        if may_read(Resource::Service, &tenancy, &service)
+            && may_read(Resource::Node, &Tenancy::of_partition(&tenancy.partition), &node)
+        {
+            unused.push(format!("{id:?} on node {node:?} in partition {}", tenancy.partition));
+        }
+    }
+    let mut findings = Vec::new();
+    if !mixed.is_empty() {
+        let summary = format!("service names differ only in letter case: {}", list_names(&mixed));
+        findings.push(Finding::warning("catalog.mixed-spelling", summary).detail(
+            "DNS, exports and config entries treat them as one service. Use one spelling in all \
+             registrations and config entries, or rename one of the services.",
+        ));
+    }
+    if !unused.is_empty() {
+        let summary = format!("mesh gateways are registered but not used: {}", list_names(&unused));
+        findings.push(Finding::warning("catalog.unverified-gateway", summary).detail(
+            "They were registered without mesh:write. Start each gateway's proxy with a token that \
+             has mesh:write, or deregister it.",
+        ));
+    }
+    findings
+}
