@@ -58,7 +58,7 @@ pub(super) fn upstream(
                 validation_context_sds_secret_config: Some(secret(roots)),
             };
             let context = CommonTlsContext {
-                tls_params: plan.tls.outgoing.as_ref().map(parameters),
+                tls_params: Some(client_parameters(plan.tls.outgoing.as_ref())),
                 tls_certificate_sds_secret_configs: vec![secret(leaf)],
                 combined_validation_context: Some(validation),
                 ..Default::default()
@@ -87,6 +87,7 @@ fn files(ca: &str, cert: &str, key: &str, sni: &str) -> Result<CommonTlsContext,
     let kinds = [SanType::Uri, SanType::Dns, SanType::Email, SanType::IpAddress];
     let names = kinds.into_iter().filter(|_| !sni.is_empty()).map(|kind| san(kind, sni, false));
     Ok(CommonTlsContext {
+        tls_params: Some(client_parameters(None)),
         tls_certificates: certificate.into_iter().collect(),
         validation_context: Some(CertificateValidationContext {
             trusted_ca: Some(DataSource::file(ca)),
@@ -155,6 +156,15 @@ fn san(kind: SanType, name: &str, ignore_case: bool) -> SubjectAltNameMatcher {
     SubjectAltNameMatcher { san_type: kind.into(), matcher: Some(exact) }
 }
 
+/// As a client, Envoy stops at TLS 1.2 by default, and so cannot call a server that requires 1.3.
+fn client_parameters(settings: Option<&MeshDirectionalTls>) -> TlsParameters {
+    let mut parameters = settings.map(parameters).unwrap_or_default();
+    if parameters.tls_maximum_protocol_version() == TlsProtocol::TlsAuto {
+        parameters.set_tls_maximum_protocol_version(TlsProtocol::TlSv13);
+    }
+    parameters
+}
+
 fn parameters(settings: &MeshDirectionalTls) -> TlsParameters {
     let version = |name: &str| TlsProtocol::from_str_name(name).unwrap_or_default();
     let (min, max) = (version(&settings.tls_min_version), version(&settings.tls_max_version));
@@ -172,5 +182,27 @@ fn parameters(settings: &MeshDirectionalTls) -> TlsParameters {
         tls_minimum_protocol_version: min.into(),
         tls_maximum_protocol_version: max.into(),
         cipher_suites: suites.collect(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn upstreams_offer_tls_1_3_unless_a_maximum_is_set() {
+        for (settings, expected) in [
+            (json!(null), TlsProtocol::TlSv13),
+            (json!({"TLSMinVersion": "TLSv1_2"}), TlsProtocol::TlSv13),
+            (json!({"TLSMaxVersion": "TLSv1_2"}), TlsProtocol::TlSv12),
+        ] {
+            let settings: Option<MeshDirectionalTls> = serde_json::from_value(settings).unwrap();
+            assert_eq!(
+                client_parameters(settings.as_ref()).tls_maximum_protocol_version(),
+                expected
+            );
+        }
     }
 }
