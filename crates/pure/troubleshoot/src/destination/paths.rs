@@ -147,7 +147,9 @@ impl<'r> Rows<'r> {
     fn bound_to_loopback(self) -> Option<Found<'r>> {
         let bound = self.proxy.service.proxy.config.get("bind_address")?.as_str()?;
         let (address, port) = self.proxy.dial_address(false);
-        (is_loopback(bound) && !is_loopback(address)).then(|| {
+        let ip = bound.trim_matches(['[', ']']).parse::<IpAddr>();
+        let is_wildcard = ip.is_ok_and(|ip| ip.is_unspecified());
+        (is_loopback(bound) && !is_wildcard && !is_loopback(address)).then(|| {
             let evidence = format!("bind_address is {bound}, and callers dial {address}:{port}.");
             (Fault::BoundToLoopback, self.proxy, evidence)
         })

@@ -384,18 +384,20 @@ fn sidecar_that_passes_its_checks_is_judged_by_its_status() {
 
 #[test]
 fn sidecar_that_listens_only_on_loopback_is_in_doubt() {
-    let mut east = East::healthy();
-    let proxy = json!({
-        "DestinationServiceName": "api", "LocalServicePort": 8080,
-        "Config": {"bind_address": "127.0.0.1"},
-    });
-    let sidecar = json!({
-        "Kind": "connect-proxy", "ID": "envoy-7", "Service": "api-sidecar-proxy", "Port": 21000,
-        "Proxy": proxy,
-    });
-    east.register(&sidecar, &[]);
-    let findings = east.peer_view();
-    assert!(findings.iter().any(|it| it.code == "sidecar.bind-address"), "{findings:?}");
+    for (bound, expected) in [("127.0.0.1", true), ("0.0.0.0", false), ("::", false)] {
+        let mut east = East::healthy();
+        let proxy = json!({
+            "DestinationServiceName": "api", "LocalServicePort": 8080,
+            "Config": {"bind_address": bound},
+        });
+        let sidecar = json!({
+            "Kind": "connect-proxy", "ID": "envoy-7", "Service": "api-sidecar-proxy", "Port": 21000,
+            "Proxy": proxy,
+        });
+        east.register(&sidecar, &[]);
+        let is_in_doubt = east.peer_view().iter().any(|it| it.code == "sidecar.bind-address");
+        assert_eq!(is_in_doubt, expected, "{bound}");
+    }
 }
 
 #[test]
