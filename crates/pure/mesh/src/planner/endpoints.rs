@@ -1,13 +1,14 @@
 //! Runs an [`EndpointsQuery`] against the catalog.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    CheckServiceNode, CheckStatus, Scope, Str,
+    CheckServiceNode, CheckStatus, Scope, Str, Tenancy,
     acl::Required,
     catalog::{
         CONSUL_SERVICE_NAME, MESH_GATEWAY, PeerMeta, TERMINATING_GATEWAY, selectors::InstanceFilter,
     },
+    config_entry::Entries,
     member::tag::{GRPC_TLS_PORT, READ_REPLICA},
     tenancy::{DEFAULT, default_name},
 };
@@ -63,7 +64,10 @@ impl EndpointsQuery {
     fn read_visible(&self, reader: &Reader<'_>) -> Endpoints {
         let found = match self {
             Self::Connect { scope, namespace, name, filter, only_passing } => {
-                subset(mesh_instances(reader, scope, namespace, name), scope, filter, *only_passing)
+                let mut instances = mesh_instances(reader, scope, namespace, name);
+                let linked = lookup(scope, namespace, name, false);
+                apply_linked_health(reader, &mut instances, &linked, filter, *only_passing);
+                subset(instances, scope, filter, *only_passing)
             }
             Self::Service { tenancy, name, filter, only_passing } => {
                 let scope = Scope::local(&tenancy.partition);
@@ -71,7 +75,9 @@ impl EndpointsQuery {
                 subset(instances, &scope, filter, *only_passing)
             }
             Self::Prepared { partition, query, scope, namespace, name } => {
-                let instances = mesh_instances(reader, scope, namespace, name);
+                let mut instances = mesh_instances(reader, scope, namespace, name);
+                let linked = lookup(scope, namespace, name, false);
+                apply_linked_health(reader, &mut instances, &linked, "", false);
                 prepared(reader, (partition, query), scope, instances)
             }
             Self::LocalGateways { scope, namespace, name } => {
@@ -144,6 +150,35 @@ fn subset(
         endpoints.extend(endpoint(&instance, scope, weight(&instance, only_passing)));
     }
     Ok(endpoints)
+}
+
+/// Takes the terminating gateways among `instances` out of service while the `linked` service has
+/// no healthy instance in the subset, so that failover needs no failed call.
+fn apply_linked_health(
+    reader: &Reader<'_>,
+    instances: &mut [CheckServiceNode],
+    linked: &ServiceQuery,
+    filter: &str,
+    only_passing: bool,
+) {
+    let ServiceQuery { scope, namespace, name, .. } = linked;
+    let is_gateway = |it: &CheckServiceNode| &*it.service.kind == TERMINATING_GATEWAY;
+    if !scope.is_local() || !instances.iter().any(is_gateway) {
+        return;
+    }
+    let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
+    let defaults = reader.service_defaults(&tenancy, name);
+    let visible = reader.query(linked);
+    // A destination has no instances, and a filter must reveal nothing about hidden ones.
+    let may_work = defaults.is_some_and(|it| it.destination.is_some())
+        || visible.len() < reader.query_unfiltered(linked).len()
+        || subset(visible, scope, filter, only_passing)
+            .is_ok_and(|endpoints| endpoints.iter().any(|it| it.health == Health::Healthy));
+    for gateway in instances.iter_mut().filter(|it| !may_work && is_gateway(it)) {
+        let weights = &mut Arc::make_mut(&mut gateway.service).weights;
+        weights.passing = 0;
+        weights.warning = 0;
+    }
 }
 
 fn prepared(

@@ -6,7 +6,11 @@ use std::{
     net::IpAddr,
 };
 
-use model::{NodeService, Str, Tenancy, catalog::VIRTUAL_IP_TAG};
+use model::{
+    NodeService, Str, Tenancy,
+    catalog::VIRTUAL_IP_TAG,
+    config_entry::{Entries, UpstreamLimits},
+};
 use serde_json::Value;
 
 use super::{
@@ -71,6 +75,11 @@ pub(super) fn binds(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Bin
     binds
 }
 
+/// Returns `true` if the gateway's configuration lists addresses to listen on.
+pub(super) fn has_bind_addresses(config: &Config) -> bool {
+    setting(config, "bind_addresses").is_some()
+}
+
 /// Looks up a setting under its name, and under the older one of mesh gateways.
 fn setting<'c>(config: &'c Config, name: &str) -> Option<&'c Value> {
     let keys = [format!("envoy_gateway_{name}"), format!("envoy_mesh_gateway_{name}")];
@@ -128,6 +137,12 @@ pub(super) fn cluster(service: &NodeService, description: &str, discovery: Disco
     let cluster = Cluster::new(description.into(), discovery);
     let timeout = opaque::positive_millis(&service.proxy.config, "connect_timeout_ms");
     Cluster { connect_timeout: timeout.unwrap_or(cluster.connect_timeout), ..cluster }
+}
+
+/// Returns the limits of every cluster, from the gateway's own `service-defaults`.
+pub(super) fn limits(builder: &Builder<'_>) -> Option<UpstreamLimits> {
+    let defaults = builder.reader.service_defaults(&builder.plan.tenancy, &builder.plan.service)?;
+    defaults.upstream_config.as_ref()?.defaults.as_ref()?.limits.clone()
 }
 
 /// Returns `PREFIX` followed by `NAME.NAMESPACE.PARTITION.DATACENTER`.

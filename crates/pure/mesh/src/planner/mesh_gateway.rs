@@ -17,7 +17,6 @@ use model::{
         Access::{self, Read, Write},
         Permission, Resource,
     },
-    config_entry::{Entries, UpstreamLimits},
     connect::peered_sni,
     mesh::discovery_chain::{Chain, Overrides, ServiceId},
     peering::PeerRoute,
@@ -88,12 +87,6 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &Local
 fn allows(builder: &Builder<'_>, resource: Resource, access: Access) -> bool {
     let partition = Tenancy::of_partition(&builder.plan.tenancy.partition);
     builder.reader.missing_permission(&Permission::unnamed(resource, access, &partition)).is_none()
-}
-
-/// Returns the limits of every cluster, from the gateway's own `service-defaults`.
-fn limits(builder: &Builder<'_>) -> Option<UpstreamLimits> {
-    let defaults = builder.reader.service_defaults(&builder.plan.tenancy, &builder.plan.service)?;
-    defaults.upstream_config.as_ref()?.defaults.as_ref()?.limits.clone()
 }
 
 /// Adds a filter chain for each peer of an export that has sent its CA roots.
@@ -169,7 +162,10 @@ fn add_forwarding(
         prefix: "exported~",
         route_name: names::qualified(&id.tenancy, &id.name).into(),
         is_local_only: true,
-        settings: UpstreamOptions { limits: limits(builder), ..UpstreamOptions::default() },
+        settings: UpstreamOptions {
+            limits: gateway::limits(builder),
+            ..UpstreamOptions::default()
+        },
     };
     let mut forwarding = builder.add_chain(chain, &options);
     if let Forwarding::Http(http) = &mut forwarding {
@@ -256,7 +252,7 @@ fn control_plane(
 }
 
 fn add_passthrough(builder: &mut Builder<'_>, server_name: &str, cluster: Cluster) -> Passthrough {
-    let cluster = Cluster { limits: limits(builder), ..cluster };
+    let cluster = Cluster { limits: gateway::limits(builder), ..cluster };
     Passthrough {
         server_name: server_name.into(),
         cluster: builder.add_cluster(server_name, cluster),

@@ -144,6 +144,7 @@ impl Linked<'_> {
             protocol: self.protocol,
             tls: self.originated_tls(builder),
             load_balancer,
+            limits: gateway::limits(builder),
             ..gateway::cluster(self.gateway, &names::qualified(tenancy, name), discovery)
         };
         let cluster = builder.add_cluster(cluster_name, cluster);

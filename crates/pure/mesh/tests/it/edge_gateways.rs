@@ -44,6 +44,48 @@ fn domains(chain: &FilterChain) -> Vec<&str> {
 }
 
 #[test]
+fn terminating_gateway_applies_the_limits_of_its_service_defaults() {
+    let mut cluster = terminating(&json!([{"Name": "ext"}]));
+    cluster.write_config_entry(&json!({
+        "Kind": "service-defaults", "Name": "gw",
+        "UpstreamConfig": {"Defaults": {"Limits": {"MaxConnections": 4000}}},
+    }));
+    let found = plan(&cluster);
+    assert_eq!(found.clusters[&*local("ext")].limits.as_ref().unwrap().max_connections, Some(4000));
+}
+
+#[test]
+fn terminating_gateway_is_as_healthy_as_the_best_instance_of_the_subset() {
+    let mut cluster = terminating(&json!([{"Name": "ext"}, {"Name": "far"}]));
+    let query = |name: &str, filter: &str, only_passing| EndpointsQuery::Connect {
+        scope: model::Scope::local("default"),
+        namespace: "default".into(),
+        name: name.into(),
+        filter: filter.into(),
+        only_passing,
+    };
+    let instance = |id| json!({"ID": id, "Service": "ext", "Address": id, "Port": 80});
+    cluster.register("node-2", &instance("b"), "critical");
+    for (status, filter, only_passing, is_healthy) in [
+        ("passing", "", true, true),
+        ("passing", "Service.ID == b", false, false),
+        ("warning", "", false, true),
+        ("warning", "", true, false),
+        ("critical", "", false, false),
+    ] {
+        cluster.register("node-2", &instance("a"), status);
+        let found = query("ext", filter, only_passing).read(&cluster.reader());
+        assert_eq!((found.endpoints.len(), found.error.is_none()), (1, is_healthy), "{status}");
+    }
+    assert!(query("far", "", false).read(&cluster.reader()).error.is_some());
+    let destination = json!({"Addresses": ["a.example"], "Port": 443});
+    cluster.write_config_entry(
+        &json!({"Kind": "service-defaults", "Name": "far", "Destination": destination}),
+    );
+    assert_eq!(query("far", "", false).read(&cluster.reader()).error, None);
+}
+
+#[test]
 fn terminating_gateway_represents_each_service_subset_and_destination() {
     let mut cluster = terminating(&json!([
         {"Name": "Api", "CAFile": "/ca.pem", "SNI": "api.example"}, {"Name": "far", "CAFile": "/ca.pem"},
