@@ -5,6 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use product_tests::agent;
+use product_tests::binary::{self, Build};
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec,
 };
@@ -66,9 +67,13 @@ fn call_from(neighbour: &Process, url: &str) -> Result<String, String> {
 
 /// Starts a server outside the mesh, which listens on [`OWN_IP`] unlike the backends.
 fn serve_outside(body: &'static str) -> String {
+    serve((OWN_IP, ports::free_port()), body)
+}
+
+fn serve(address: (&str, u16), body: &'static str) -> String {
     use std::io::{BufRead, BufReader, Write};
 
-    let listener = std::net::TcpListener::bind((OWN_IP, ports::free_port())).unwrap();
+    let listener = std::net::TcpListener::bind(address).unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
@@ -227,6 +232,50 @@ fn rules_are_replaced_atomically_and_equal_consuls() {
             }
         }
         assert!(!shell("iptables -t nat -S").contains("CONSUL"));
+    });
+}
+
+#[test]
+fn neither_family_bypasses_the_proxy_with_iptables_or_nftables() {
+    namespace::isolate(|| {
+        let scratch = Scratch::new("redirect-families").unwrap();
+        let neighbour = set_up_network(&scratch);
+        let only_nft = scratch.dir().display().to_string();
+        shell(&format!(
+            "for ip in fd00::1 fd00::3; do ip address add $ip/64 dev own nodad; done
+             nsenter -t {} -n ip address add fd00::2/64 dev other nodad
+             ln -s $(command -v nft) '{only_nft}'",
+            neighbour.id()
+        ));
+        for (port, body) in [(8080, "app"), (8081, "app"), (20000, "in"), (15001, "out")] {
+            serve(("::", port), body);
+        }
+        let reached = |host: &str, port: u16| {
+            let url = format!("http://{host}:{port}/");
+            [call_from(&neighbour, &url).unwrap(), call_as_application(&url).unwrap()]
+        };
+        for path in [std::env::var("PATH").unwrap(), only_nft] {
+            let redirect = |more: &str| {
+                let line = format!(
+                    "connect redirect-traffic -proxy-uid root -proxy-inbound-port 20000 {more} \
+                     -exclude-inbound-port 8081 -exclude-outbound-port 8081: -exclude-uid 7 \
+                     -exclude-outbound-cidr {INSTANCE_IP},fd00::3/128 -consul-dns-port 8600"
+                );
+                let mut command = agent::consul_command(&binary::path(Build::Plain).unwrap());
+                let output = command.env("PATH", &path).args(line.split_whitespace()).output();
+                assert!(output.as_ref().is_ok_and(|it| it.status.success()), "{output:?}");
+            };
+            redirect("-consul-dns-ip ::1");
+            for (host, excluded) in [(OWN_IP, INSTANCE_IP), ("[fd00::1]", "[fd00::3]")] {
+                assert_eq!(reached(host, 8080), ["in", "out"], "{host} with {path}");
+                assert_eq!(reached(host, 8081), ["app", "app"], "{host} with {path}");
+                assert_eq!(reached(excluded, 8080), ["in", "app"], "{excluded} with {path}");
+            }
+            redirect("-exclude-ipv6");
+            assert_eq!(reached(OWN_IP, 8080), ["in", "out"], "{path}");
+            assert_eq!(reached("[fd00::1]", 8080), ["app", "app"], "{path}");
+            shell("iptables -t nat -F");
+        }
     });
 }
 

@@ -7,8 +7,10 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use syntax::strconv::quote;
 
-use crate::client::Client;
+use crate::client::flags::ClientFlags;
+use crate::client::{self, Client, flag_or_env};
 use crate::report::{Failure, ResultExt};
+use crate::subcommand::Invocation;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -29,6 +31,20 @@ pub(super) struct ProxySettings {
     pub(super) mode: String,
     pub(super) transparent_proxy: Option<TransparentProxy>,
     pub(super) expose: Value,
+}
+
+/// Without a token, ACLs make a registered proxy look absent. Schedulers also pass an empty file
+/// where ACLs are disabled, so it is not an error.
+pub(super) fn warn_of_empty_token_file(flags: &ClientFlags, call: &mut Invocation<'_>) {
+    if let Some(path) = flag_or_env(&flags.token_file, call.environment, "CONSUL_HTTP_TOKEN_FILE")
+        && std::fs::metadata(call.environment.resolve_path(&path)).is_ok_and(|it| it.is_file())
+        && matches!(client::token(flags, call.environment), Ok(None))
+    {
+        call.print_stderr(&format!(
+            "Warning: the token file {path:?} is empty, so ACLs may hide the proxy's \
+             registration; write a token with service:write to it"
+        ));
+    }
 }
 
 /// Returns the service ID of the sidecar proxy for `instance`. Fails unless exactly one such

@@ -1,21 +1,21 @@
 //! `consul connect redirect-traffic`: sends a network namespace's TCP traffic through its sidecar.
 
+mod nftables;
+mod packet_filter;
 mod rules;
 
 use std::collections::BTreeMap;
-use std::io::Write;
-use std::process::{Command, Stdio};
 
 use serde_json::Value;
 use xds::bootstrap::ProxyConfig;
 
+use self::packet_filter::PacketFilter;
 use self::rules::{Exclusions, Redirection};
 use super::lookup::{self, RegisteredProxy};
 use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
-use crate::input::describe_io_error;
 use crate::report::{Failure, Report, ResultExt};
 use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 
@@ -43,9 +43,10 @@ impl Subcommand for RedirectTraffic {
         synopsis: "Redirect all TCP traffic through a transparent proxy",
         usage: &["[options]"],
         about: &[
-            "Apply iptables rules that redirect the inbound and outbound IPv4 TCP traffic of this \
-             network namespace to an Envoy sidecar in transparent mode. The rules of an earlier \
-             run are replaced. The command needs iptables and the capability CAP_NET_ADMIN.",
+            "Apply rules that redirect the inbound and outbound TCP traffic of this network \
+             namespace, over IPv4 and IPv6, to an Envoy sidecar in transparent mode. The rules of \
+             an earlier run are replaced. The command needs the capability CAP_NET_ADMIN, and \
+             iptables with ip6tables, or else nft.",
             "$ consul connect redirect-traffic -proxy-uid 1234 -proxy-id web-sidecar-proxy",
             "To apply the rules without asking an agent for the proxy's ports:",
             "$ consul connect redirect-traffic -proxy-uid 1234 -proxy-inbound-port 20000",
@@ -85,7 +86,7 @@ impl Subcommand for RedirectTraffic {
         set.string(
             &mut self.dns_ip,
             "consul-dns-ip",
-            "IPv4 address of Consul's DNS server. Without -consul-dns-port, all DNS queries are \
+            "IP address of Consul's DNS server. Without -consul-dns-port, all DNS queries are \
              redirected to it.",
         );
         set.int(
@@ -93,7 +94,7 @@ impl Subcommand for RedirectTraffic {
             "consul-dns-port",
             "Port to which DNS queries for -consul-dns-ip, or for 127.0.0.1, are redirected.",
         );
-        let Exclusions { inbound_ports, outbound_ports, outbound_networks, users } =
+        let Exclusions { inbound_ports, outbound_ports, outbound_networks, users, ipv6 } =
             &mut self.exclusions;
         set.list(
             inbound_ports,
@@ -108,9 +109,15 @@ impl Subcommand for RedirectTraffic {
         set.list(
             outbound_networks,
             "exclude-outbound-cidr",
-            "IPv4 address or network to which traffic is not redirected. Can be repeated.",
+            "IP address or network to which traffic is not redirected. Can be repeated.",
         );
         set.list(users, "exclude-uid", "User whose traffic is not redirected. Can be repeated.");
+        set.switch(
+            ipv6,
+            "exclude-ipv6",
+            "Do not redirect IPv6. Callers can then bypass the proxy, and its intentions, if the \
+             application listens on IPv6.",
+        );
         set.string(
             &mut self.netns,
             "netns",
@@ -124,16 +131,14 @@ impl Subcommand for RedirectTraffic {
         let mut warning = None;
         if !self.proxy_id.is_empty() {
             let client = call.client(&self.http)?;
+            lookup::warn_of_empty_token_file(&self.http, call);
             let registered = lookup::fetch_proxy(&client, &self.proxy_id, &self.node_name).await?;
             warning = (registered.proxy.mode != "transparent").then_some(NOT_TRANSPARENT);
             self.add_registered_ports(&mut redirection, registered, &client).await?;
         }
         redirection.validate().map_err(Failure::new)?;
-        let context = "Error setting up traffic redirection rules";
-        let existing =
-            self.iptables(call, "iptables", &["-t", "nat", "-S"], "").context(context)?;
-        let script = redirection.script(&existing);
-        self.iptables(call, "iptables-restore", &["--noflush"], &script).context(context)?;
+        let filter = PacketFilter { netns: &self.netns, path: call.environment.variable("PATH") };
+        filter.apply(&redirection).context("Error setting up traffic redirection rules")?;
         Ok(Report::line("    Successfully applied traffic redirection rules")
             .warnings(warning.into_iter()))
     }
@@ -209,38 +214,5 @@ impl RedirectTraffic {
         let ports = ports.into_iter().filter(|port| *port != 0).map(|port| port.to_string());
         redirection.exclusions.inbound_ports.splice(0..0, ports);
         Ok(())
-    }
-
-    /// Runs a program of iptables in the chosen network namespace and returns its output.
-    fn iptables(
-        &self,
-        call: &Invocation<'_>,
-        program: &str,
-        args: &[&str],
-        input: &str,
-    ) -> Result<String, String> {
-        let netns = format!("--net={}", self.netns);
-        let (first, prefix): (_, &[&str]) = if self.netns.is_empty() {
-            (program, &[])
-        } else {
-            ("nsenter", &[&netns, "--", program])
-        };
-        let mut command = Command::new(first);
-        command.envs(call.environment.variable("PATH").map(|path| ("PATH", path)));
-        // `--wait` waits for the lock that other programs take to change the rules.
-        command.args(prefix).arg("--wait").args(args);
-        let child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut child = child.spawn().map_err(|error| {
-            format!("cannot run {first}: {}; install it", describe_io_error(&error))
-        })?;
-        let written = child.stdin.take().map(|mut stdin| stdin.write_all(input.as_bytes()));
-        let output = child.wait_with_output().map_err(|error| describe_io_error(&error))?;
-        if !output.status.success() {
-            let errors = String::from_utf8_lossy(&output.stderr);
-            let errors: Vec<&str> = errors.split_whitespace().collect();
-            return Err(format!("{program} failed: {}", errors.join(" ")));
-        }
-        written.transpose().map_err(|error| describe_io_error(&error))?;
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! That program applies all rules or none, so traffic never bypasses half of a rule set.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 const INBOUND: &str = "CONSUL_PROXY_INBOUND";
 const INBOUND_REDIRECT: &str = "CONSUL_PROXY_IN_REDIRECT";
@@ -12,6 +12,21 @@ const DNS: &str = "CONSUL_DNS_REDIRECT";
 
 const CHAINS: [&str; 5] = [INBOUND, INBOUND_REDIRECT, OUTBOUND, OUTBOUND_REDIRECT, DNS];
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Family {
+    Ipv4,
+    Ipv6,
+}
+
+impl Family {
+    pub(super) const fn loopback(self) -> &'static str {
+        match self {
+            Self::Ipv4 => "127.0.0.1/32",
+            Self::Ipv6 => "::1/128",
+        }
+    }
+}
+
 /// Traffic that is not redirected.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Exclusions {
@@ -19,6 +34,15 @@ pub(super) struct Exclusions {
     pub(super) outbound_ports: Vec<String>,
     pub(super) outbound_networks: Vec<String>,
     pub(super) users: Vec<String>,
+    pub(super) ipv6: bool,
+}
+
+impl Exclusions {
+    /// Returns the outbound networks of a family. A host name stands for its IPv4 addresses.
+    pub(super) fn networks(&self, family: Family) -> impl DoubleEndedIterator<Item = &str> {
+        let all = self.outbound_networks.iter().flat_map(|list| list.split(','));
+        all.filter(move |network| network.contains(':') == (family == Family::Ipv6))
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -26,7 +50,7 @@ pub(super) struct Redirection {
     pub(super) proxy_user: String,
     pub(super) inbound_port: u16,
     pub(super) outbound_port: u16,
-    pub(super) dns_ip: Option<Ipv4Addr>,
+    pub(super) dns_ip: Option<IpAddr>,
     pub(super) dns_port: Option<u16>,
     pub(super) exclusions: Exclusions,
 }
@@ -37,17 +61,20 @@ impl Redirection {
         if self.inbound_port == 0 {
             return Err("The proxy is registered without a port".to_owned());
         }
-        let Exclusions { inbound_ports, outbound_ports, outbound_networks, users } =
+        if self.exclusions.ipv6 && self.dns_target(Family::Ipv6).is_some() {
+            return Err("-exclude-ipv6 requires an IPv4 address in -consul-dns-ip".to_owned());
+        }
+        let Exclusions { inbound_ports, outbound_ports, outbound_networks, users, .. } =
             &self.exclusions;
         for (flag, values, punctuation, form) in [
             ("proxy-uid", std::slice::from_ref(&self.proxy_user), "-_.", "a user ID or name"),
             ("exclude-uid", users, "-_.", "a user ID or name"),
             ("exclude-inbound-port", inbound_ports, ":", "PORT or FIRST:LAST"),
             ("exclude-outbound-port", outbound_ports, ":", "PORT or FIRST:LAST"),
-            ("exclude-outbound-cidr", outbound_networks, "./,-", "an IPv4 address or network"),
+            ("exclude-outbound-cidr", outbound_networks, "./,-:", "an IP address or network"),
         ] {
             let is_word = |value: &str| {
-                value.starts_with(|c: char| c != '-')
+                value.split(',').all(|part| part.starts_with(|c: char| c != '-'))
                     && value.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
             };
             if let Some(value) = values.iter().find(|value| !is_word(value)) {
@@ -59,33 +86,24 @@ impl Redirection {
 
     /// Returns the script that replaces the rules of an earlier run. `existing` is the output of
     /// `iptables -t nat -S`.
-    pub(super) fn script(&self, existing: &str) -> String {
-        let mut lines = vec!["*nat".to_owned()];
-        // A declaration creates a chain, or empties it.
-        lines.extend(CHAINS.map(|chain| format!(":{chain} - [0:0]")));
-        let is_our_jump = |rule: &&str| {
-            (rule.starts_with("OUTPUT ") || rule.starts_with("PREROUTING "))
-                && rule.rsplit_once(" -j ").is_some_and(|(_, target)| CHAINS.contains(&target))
-        };
-        let jumps =
-            existing.lines().filter_map(|line| line.strip_prefix("-A ")).filter(is_our_jump);
-        lines.extend(jumps.map(|rule| format!("-D {rule}")));
-        let rules = [self.dns_rules(), self.outbound_rules(), self.inbound_rules()].concat();
-        lines.extend(rules.into_iter().map(|rule| format!("-A {rule}")));
-        lines.push("COMMIT\n".to_owned());
-        lines.join("\n")
+    pub(super) fn script(&self, family: Family, existing: &str) -> String {
+        let rules = [self.dns_rules(family), self.outbound_rules(family), self.inbound_rules()];
+        replacement(existing, &rules.concat())
     }
 
-    fn dns_rules(&self) -> Vec<String> {
-        let (filter, target) = match (self.dns_ip, self.dns_port) {
-            (None, None) => return Vec::new(),
-            (Some(ip), None) => (String::new(), ip.to_string()),
+    /// Returns the only server whose DNS queries are redirected, if not all are, and their target.
+    pub(super) fn dns_target(&self, family: Family) -> Option<(Option<IpAddr>, String)> {
+        let ip = self.dns_ip.or_else(|| self.dns_port.map(|_| Ipv4Addr::LOCALHOST.into()))?;
+        (ip.is_ipv6() == (family == Family::Ipv6)).then(|| match self.dns_port {
+            None => (None, ip.to_string()),
             // Only queries for this address are redirected, so that Consul can reach its recursors.
-            (ip, Some(port)) => {
-                let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST);
-                (format!(" -d {ip}"), format!("{ip}:{port}"))
-            }
-        };
+            Some(port) => (Some(ip), SocketAddr::new(ip, port).to_string()),
+        })
+    }
+
+    fn dns_rules(&self, family: Family) -> Vec<String> {
+        let Some((only, target)) = self.dns_target(family) else { return Vec::new() };
+        let filter = only.map(|ip| format!(" -d {ip}")).unwrap_or_default();
         let rules = |protocol| {
             let queries = format!("-p {protocol}{filter} --dport 53");
             [
@@ -96,14 +114,14 @@ impl Redirection {
         ["udp", "tcp"].into_iter().flat_map(rules).collect()
     }
 
-    fn outbound_rules(&self) -> Vec<String> {
-        let Exclusions { outbound_ports, outbound_networks, users, .. } = &self.exclusions;
+    fn outbound_rules(&self, family: Family) -> Vec<String> {
+        let Exclusions { outbound_ports, users, .. } = &self.exclusions;
         let owner = |user: &String| format!("-m owner --uid-owner {user}");
         let excluded = (outbound_ports.iter().map(|port| format!("-p tcp --dport {port}")))
-            .chain(outbound_networks.iter().map(|network| format!("-d {network}")))
+            .chain(self.exclusions.networks(family).map(|network| format!("-d {network}")))
             .chain(users.iter().map(owner))
             .rev()
-            .chain([owner(&self.proxy_user), "-d 127.0.0.1/32".to_owned()]);
+            .chain([owner(&self.proxy_user), format!("-d {}", family.loopback())]);
         let mut rules: Vec<String> =
             excluded.map(|filter| format!("{OUTBOUND} {filter} -j RETURN")).collect();
         rules.extend([
@@ -127,6 +145,26 @@ impl Redirection {
     }
 }
 
+/// Returns the script that removes the rules of an earlier run, if there was one.
+pub(super) fn removal_script(existing: &str) -> Option<String> {
+    existing.contains(INBOUND).then(|| replacement(existing, &[]))
+}
+
+fn replacement(existing: &str, rules: &[String]) -> String {
+    let mut lines = vec!["*nat".to_owned()];
+    // A declaration creates a chain, or empties it.
+    lines.extend(CHAINS.map(|chain| format!(":{chain} - [0:0]")));
+    let is_our_jump = |rule: &&str| {
+        (rule.starts_with("OUTPUT ") || rule.starts_with("PREROUTING "))
+            && rule.rsplit_once(" -j ").is_some_and(|(_, target)| CHAINS.contains(&target))
+    };
+    let jumps = existing.lines().filter_map(|line| line.strip_prefix("-A ")).filter(is_our_jump);
+    lines.extend(jumps.map(|rule| format!("-D {rule}")));
+    lines.extend(rules.iter().map(|rule| format!("-A {rule}")));
+    lines.push("COMMIT\n".to_owned());
+    lines.join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -147,7 +185,7 @@ mod tests {
         let mut redirection = redirection();
         redirection.exclusions.outbound_networks.push("10.0.0.0/8".to_owned());
         redirection.exclusions.inbound_ports.push("22".to_owned());
-        let script = redirection.script("");
+        let script = redirection.script(Family::Ipv4, "");
         let position = |text: &str| script.find(text).unwrap_or_else(|| panic!("{script}"));
         let redirect = position("-j CONSUL_PROXY_REDIRECT");
         assert!(position("-d 10.0.0.0/8 -j RETURN") < redirect);
@@ -161,7 +199,7 @@ mod tests {
         let existing = "-P OUTPUT ACCEPT\n-A OUTPUT -j DOCKER\n\
             -A OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT\n\
             -A CONSUL_PROXY_OUTPUT -j CONSUL_PROXY_REDIRECT\n";
-        let script = redirection().script(existing);
+        let script = redirection().script(Family::Ipv4, existing);
         let deleted: Vec<&str> = script.lines().filter(|line| line.starts_with("-D")).collect();
         assert_eq!(deleted, ["-D OUTPUT -p tcp -j CONSUL_PROXY_OUTPUT"]);
     }
