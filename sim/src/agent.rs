@@ -145,6 +145,7 @@ impl Machine {
             max_value_bytes: 512 << 10,
             kv_max_value_size: 512 << 10,
             session_ttl_min: sessions::TTL,
+            denies_calls_by_default: false,
             cluster_id: Some(peering::cluster_id(id.cluster)),
             ca: match is_peered {
                 true => peering::ca_settings(id.cluster, self.epoch),

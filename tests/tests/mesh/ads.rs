@@ -69,13 +69,13 @@ impl Client {
         token: &str,
         minor_number: u32,
     ) -> Result<Self, Status> {
-        Self::resume(channel, id, token, minor_number, request(Cluster))
+        Self::resume(channel, id, &[("x-consul-token", token)], minor_number, request(Cluster))
     }
 
     fn resume(
         channel: impl Future<Output = Channel>,
         id: &str,
-        token: &str,
+        metadata: &[(&'static str, &str)],
         minor_number: u32,
         first: DeltaDiscoveryRequest,
     ) -> Result<Self, Status> {
@@ -91,7 +91,9 @@ impl Client {
         let (requests, receiver) = mpsc::channel(64);
         requests.try_send(DeltaDiscoveryRequest { node: Some(node), ..first }).unwrap();
         let mut stream = tonic::Request::new(ReceiverStream::new(receiver));
-        stream.metadata_mut().insert("x-consul-token", token.parse().unwrap());
+        for (key, value) in metadata {
+            stream.metadata_mut().insert(*key, value.parse().unwrap());
+        }
         let response = runtime.block_on(async {
             let mut grpc = tonic::client::Grpc::new(channel.await);
             grpc.ready().await.unwrap();
@@ -250,7 +252,7 @@ fn a_proxy_that_does_not_apply_its_configuration_is_not_healthy() {
     assert_eq!(status.code(), Code::Unauthenticated);
 }
 
-/// Also covers exposed checks and a closed listener, on the same Envoy.
+/// Also covers exposed checks, TLS 1.3 and a closed listener, on the same Envoy.
 fn real_envoy_recovers_from_a_rejected_listener(cluster: &MeshCluster, address: &str) {
     let (backend, health) = (TcpBackend::start("db"), HttpBackend::start("health"));
     let occupied = TcpListener::bind((Ipv4Addr::LOCALHOST, ports::free_port())).unwrap();
@@ -261,10 +263,12 @@ fn real_envoy_recovers_from_a_rejected_listener(cluster: &MeshCluster, address: 
         .field("Check", json!({"CheckID": "up", "HTTP": url, "Interval": "1s"}))
         .proxy("Expose", json!({"Checks": true}))
         .upstream_with("db", upstream);
+    let tls = json!({"Incoming": {"TLSMinVersion": "TLSv1_3"}});
+    cluster.write_config(&json!({"Kind": "mesh", "TLS": tls}));
     cluster.allow("db", &["db"]);
     let db = cluster.register(spec);
     let _envoy = cluster.start_sidecar_with(&db, Proxy::Envoy, &["-grpc-addr", address]);
-    assert_eq!(wait_for_problem(cluster, &db.proxy_id, "already in use"), "critical");
+    assert_eq!(wait_for_problem(cluster, &db.proxy_id, "already in use"), "warning");
     drop(occupied);
     cluster.wait_for_passing(&db.proxy_id, 1);
     call::wait_for_tcp(db.upstream("db"), "db");
@@ -272,6 +276,10 @@ fn real_envoy_recovers_from_a_rejected_listener(cluster: &MeshCluster, address: 
     mesh::wait_eq("the check goes through Envoy", format!("127.0.0.1:{port}"), || {
         Ok(health.find("/up").ok_or("no request")?.headers["host"].clone())
     });
+    let status_path = format!("/v1/agent/connect/proxy-status/{}", db.proxy_id);
+    assert_eq!(cluster.get(&status_path)["DrainingUntil"], Value::Null);
+    cluster.allow("db", &["other"]);
+    cluster.wait_for(&status_path, |status| status["DrainingUntil"].is_string());
 
     let mut custom = db.registration.clone();
     custom["Connect"]["SidecarService"]["Proxy"]["Config"] =
@@ -295,7 +303,7 @@ fn a_rejected_cluster_is_critical_only_in_the_first_configuration() {
         let versions = is_running.then(|| ("local_app".to_owned(), "old".to_owned()));
         let initial_resource_versions = versions.into_iter().collect();
         let first = DeltaDiscoveryRequest { initial_resource_versions, ..request(Cluster) };
-        let mut client = Client::resume(connect(&address), &proxy, "", 40, first).unwrap();
+        let mut client = Client::resume(connect(&address), &proxy, &[], 40, first).unwrap();
         let clusters = client.find(Cluster, "local_app");
         client.answer(clusters, Some(message));
         wait_for_problem(&cluster, &proxy, message)
@@ -307,28 +315,48 @@ fn a_rejected_cluster_is_critical_only_in_the_first_configuration() {
 }
 
 #[test]
-fn without_acls_other_machines_get_xds_only_if_they_get_the_http_api() {
-    const AGENT: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
-    const OTHER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 2);
+fn other_machines_get_xds_only_with_a_credential_or_from_a_known_address() {
+    const DENIED: Result<(), Code> = Err(Code::PermissionDenied);
     namespace::isolate_unprivileged(|| {
-        namespace::shell(&format!("ip addr add {AGENT} dev lo && ip addr add {OTHER} dev lo"));
+        namespace::shell("ip addr add 192.0.2.1/24 dev lo");
         let scratch = Scratch::new("ads-remote").unwrap();
-        for (name, listener, from_other) in
-            [("closed", "dns", Err(Code::PermissionDenied)), ("open", "http", Ok(()))]
-        {
-            let both = format!("\"127.0.0.1 {AGENT}\"");
-            let hcl = format!("addresses {{\ngrpc = {both}\n{listener} = {both}\n}}");
+        for (name, has_acls) in [("plain", false), ("allow", true)] {
+            let hcl = format!(
+                r#"addresses {{ grpc = "0.0.0.0"  http = "0.0.0.0" }}
+                acl {{ enabled = {has_acls} }}
+                xds {{ allowed_cidrs = ["192.0.2.128/25"] }}"#
+            );
             let cluster = ClusterSpec::new(name).with_hcl(&hcl).start(&scratch);
-            let proxy = cluster.register(ServiceSpec::client("web")).proxy_id;
-            let port = cluster.get("/v1/agent/self")["xDS"]["Ports"]["Plaintext"].as_u64().unwrap();
-            for (source, expected) in [(AGENT, Ok(())), (OTHER, from_other)] {
-                let endpoint = Endpoint::from_shared(format!("http://{AGENT}:{port}")).unwrap();
-                let endpoint = endpoint.local_address(Some(source.into()));
+            let spec = &cluster.agent().spec;
+            let web = cluster.register(ServiceSpec::client("web")).proxy_id;
+            let gateway =
+                json!({"Kind": "mesh-gateway", "Name": "gw", "Address": "192.0.2.3", "Port": 1});
+            cluster.request("PUT", "/v1/agent/service/register", &gateway);
+            let open = |host: u8, proxy: &str, metadata: &[(&'static str, &str)]| {
+                let address = format!("http://192.0.2.1:{}", spec.grpc_port.unwrap());
+                let endpoint = Endpoint::from_shared(address).unwrap();
+                let endpoint = endpoint.local_address(Some([192, 0, 2, host].into()));
                 let channel = async { endpoint.connect().await.unwrap() };
-                let response = Client::open(channel, &proxy, "", 40).and_then(|mut it| it.next());
-                let response = response.map(drop).map_err(|status| status.code());
-                assert_eq!(response, expected, "{name}, from {source}");
-            }
+                let client = Client::resume(channel, proxy, metadata, 40, request(Cluster));
+                client.and_then(|mut it| it.next()).map(drop).map_err(|status| status.code())
+            };
+            let outcomes = [1, 2, 3, 200].map(|host| open(host, &web, &[]));
+            assert_eq!(outcomes, [Ok(()), DENIED, DENIED, Ok(())], "{name}");
+            assert_eq!(open(3, "gw", &[]), Ok(()));
+            assert_eq!(open(2, &web, &[("x-consul-token", "anonymous")]), DENIED);
+            assert!(open(2, &web, &[("x-consul-token", "unknown")]).is_err());
+
+            let args = ["connect", "envoy", "-bootstrap", "-sidecar-for", "web"];
+            let output = cluster.command().args(args).output().unwrap();
+            let bootstrap: Value = serde_json::from_slice(&output.stdout).unwrap();
+            let service = &bootstrap["dynamic_resources"]["ads_config"]["grpc_services"];
+            let credential = service["initial_metadata"][1]["value"].as_str().unwrap();
+            let metadata = [(xds::bootstrap::CREDENTIAL_KEY, credential)];
+            assert_eq!([&*web, "gw"].map(|proxy| open(2, proxy, &metadata)), [Ok(()), DENIED]);
+
+            let url = format!("http://192.0.2.1:{}/v1/agent/service/{web}", spec.http_port);
+            namespace::shell(&format!("curl --fail --noproxy '*' --interface 192.0.2.2 {url}"));
+            assert_eq!([&*web, "gw"].map(|proxy| open(2, proxy, &[])), [Ok(()), DENIED]);
         }
     });
 }
@@ -394,7 +422,7 @@ fn central_configuration_is_not_merged_if_the_agent_disables_it() {
     cluster.write_config(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": config}));
     let web = cluster.register(ServiceSpec::client("web"));
     let address = format!("http://127.0.0.1:{}", cluster.agent().spec.grpc_port.unwrap());
-    let client = Client::resume(connect(&address), &web.proxy_id, "", 40, request(Listener));
+    let client = Client::resume(connect(&address), &web.proxy_id, &[], 40, request(Listener));
     let listeners = client.unwrap().find(Listener, "public_listener").resources;
     assert_eq!(listeners[0].name, format!("public_listener:127.0.0.1:{}", web.public_port));
 }

@@ -140,6 +140,7 @@ fn generated_bootstraps_are_valid_and_equal_consuls() {
         let expected = stdout(&connect(&cluster, oracle, &line, &variables));
         let service = &mut bootstrap["dynamic_resources"]["ads_config"]["grpc_services"];
         service["envoy_grpc"].as_object_mut().unwrap().remove("retry_policy").unwrap();
+        service["initial_metadata"].as_array_mut().unwrap().truncate(1);
         assert_eq!(bootstrap, serde_json::from_str::<Value>(&expected).unwrap(), "{line}");
         assert_eq!(registrations, cluster.get("/v1/agent/services"), "{line}");
         compared += 1;
@@ -170,6 +171,13 @@ fn explains_what_is_missing_and_never_refuses_a_new_envoy() {
     assert_eq!(arguments, "--config-path /dev/fd/0 --drain-time-s 5");
     let port = cluster.agent().spec.grpc_port.unwrap().to_string();
     assert!(bootstrap.contains("\"hush\"") && bootstrap.contains(&port), "{bootstrap}");
+
+    scratch.write("empty", "\n").unwrap();
+    for command in ["envoy -bootstrap", "proxy"] {
+        let line = format!("{command} -sidecar-for hidden -token-file empty");
+        let errors = String::from_utf8(connect(&cluster, &binary, &line, &[]).stderr).unwrap();
+        assert!(errors.contains("the token file \"empty\" is empty"), "{errors}");
+    }
 
     let assert_error = |cluster: &MeshCluster, flags: &str, expected: &str| {
         let variables = [("VERSION", "1.27.9"), ("PATH", "/nowhere")];

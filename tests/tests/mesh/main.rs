@@ -16,6 +16,7 @@ mod builtin;
 mod consul;
 mod continuity;
 mod control_plane;
+mod default_intention;
 mod edge;
 mod faults;
 mod gateways;

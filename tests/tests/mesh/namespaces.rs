@@ -276,3 +276,52 @@ fn gateways_are_the_only_route_between_clusters_with_acls() {
         });
     });
 }
+
+/// No proxy is given an address or a check, so that all defaults apply.
+#[test]
+fn hosts_with_only_ipv6_peer_and_call_directly_and_through_a_gateway() {
+    namespace::isolate_unprivileged(|| {
+        let scratch = Scratch::new("mesh-ipv6").unwrap();
+        let mut east = Host::current(&scratch, "east", "[fd00::1]");
+        let mut west = Host::create(&scratch, "west", "[fd00::2]");
+        east.shell(&format!("ip link add six type veth peer name six netns {}", west.pid));
+        for host in [&mut east, &mut west] {
+            let ip = host.agent.trim_matches(['[', ']']);
+            host.shell(&format!("ip address add {ip}/64 dev six nodad; ip link set six up"));
+            host.start_server();
+            host.run(MANAGEMENT_TOKEN, "config delete -kind mesh -name mesh");
+        }
+        let token = east.run(MANAGEMENT_TOKEN, "peering generate-token -name west");
+        let file = west.file("peering-token", token.trim());
+        west.run(MANAGEMENT_TOKEN, &format!("peering establish -name east -peering-token @{file}"));
+
+        let db = TcpBackend::start("db");
+        let service = json!({"name": "db", "port": db.port, "connect": {"sidecar_service": {}}});
+        let file = east.file("db.json", &json!({"service": service}).to_string());
+        east.run(MANAGEMENT_TOKEN, &format!("services register {file}"));
+        let envoy = format!("connect envoy -envoy-binary {}", envoy::binary().display());
+        east.spawn("db", MANAGEMENT_TOKEN, &format!("{envoy} -sidecar-for db -- --concurrency 1"));
+        east.run(MANAGEMENT_TOKEN, "services export -name db -consumer-peers west");
+        let source = json!({"Name": "web", "Peer": "west", "Action": "allow"});
+        east.write_config(
+            &json!({"Kind": "service-intentions", "Name": "db", "Sources": [source]}),
+        );
+        let socket = scratch.path("db");
+        let upstream = json!({
+            "destination_name": "db", "destination_peer": "east", "local_bind_socket_path": socket,
+        });
+        west.start_service("web", 9_000, &json!([upstream]));
+        mesh::wait("web reaches db", || exchange(&socket, "direct\n", "db:direct"));
+
+        let gateway = "connect proxy -gateway mesh -register -address :8443";
+        east.spawn("gateway", MANAGEMENT_TOKEN, gateway);
+        mesh::wait("a call works while the gateway is the only endpoint", || {
+            let line = "troubleshoot call web peer:east/db";
+            let trace = west.command(MANAGEMENT_TOKEN, line).output().map_err(|e| e.to_string())?;
+            if !String::from_utf8_lossy(&trace.stdout).contains("[fd00::1]:8443") {
+                return Err(format!("{trace:?}"));
+            }
+            exchange(&socket, "gateway\n", "db:gateway")
+        });
+    });
+}

@@ -31,6 +31,7 @@ mod source;
 
 mod flags;
 mod merge;
+mod mesh_access;
 mod settings;
 
 mod network;

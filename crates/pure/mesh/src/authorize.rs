@@ -23,6 +23,15 @@ impl DefaultPolicy {
         let (Self::Explicit(allows) | Self::Implied(allows)) = self;
         allows
     }
+
+    /// Applies the servers' default to an agent's policy. Only an explicit policy overrides a denial.
+    #[must_use]
+    pub const fn with_servers_default(self, servers_deny: bool) -> Self {
+        match self {
+            Self::Implied(allows) => Self::Implied(allows && !servers_deny),
+            Self::Explicit(_) => self,
+        }
+    }
 }
 
 /// Result of authorizing a connection, with its reason.

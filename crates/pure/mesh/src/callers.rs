@@ -42,6 +42,9 @@ pub struct InboundPolicy {
     /// `true` if an intention requires a JWT. The service's proxies then admit no caller.
     #[serde(default)]
     pub requires_jwt: bool,
+    /// `true` if the server that ran the query denies the calls that match no intention.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub servers_deny: bool,
 }
 
 impl InboundPolicy {
@@ -55,11 +58,12 @@ impl InboundPolicy {
         let entries = reader.query_unfiltered(&IntentionsTo { services: vec![service.clone()] });
         let mut entries = entries.iter().filter_map(|entry| ServiceIntentions::of(entry));
         let requires_jwt = entries.any(|entry| !entry.jwt_providers().is_empty());
-        Self { rules, trust, normalization, requires_jwt }
+        Self { rules, trust, normalization, requires_jwt, servers_deny: false }
     }
 
     /// Authorizes a connection by the URI in the caller's certificate, as the proxies do.
     pub fn authorize(&self, uri: &str, default: DefaultPolicy) -> Decision {
+        let default = default.with_servers_default(self.servers_deny);
         match &self.trust {
             _ if self.requires_jwt => deny(REQUIRES_JWT.into()),
             Some(trust) => authorize(&self.rules, uri, trust, default),
@@ -71,6 +75,7 @@ impl InboundPolicy {
     /// is denied regardless of intentions, because the service's proxies do not trust that peer's
     /// certificates.
     pub fn decide(&self, caller: &Caller, default: DefaultPolicy) -> Decision {
+        let default = default.with_servers_default(self.servers_deny);
         self.check_caller(caller).map_or_else(deny, |()| decide(&self.rules, caller, default))
     }
 
@@ -95,6 +100,7 @@ impl InboundPolicy {
         mut head: Parts,
         default: DefaultPolicy,
     ) -> Decision {
+        let default = default.with_servers_default(self.servers_deny);
         match Normalizer::new(&self.normalization).apply(&mut head) {
             Ok(()) => Access::new(&self.rules, names, default).decide(&head),
             Err(rejection) => deny(format!("The request is not forwarded: {rejection}")),
@@ -129,8 +135,9 @@ pub struct CallersQuery {
 impl Query for CallersQuery {
     type Output = Arc<InboundPolicy>;
 
-    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
+    fn run(&self, reader: &Reader<'_>, server: &dyn LeaderView) -> Self::Output {
         let mut policy = InboundPolicy::read(reader, &self.service);
+        policy.servers_deny = server.denies_calls_by_default();
         if let Some(source) = &self.source {
             policy.rules.retain(|rule| rule.matches_caller(source));
             if let Some(trust) = &mut policy.trust {

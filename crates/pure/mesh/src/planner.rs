@@ -33,6 +33,8 @@ mod ingress_gateway;
 mod mesh_gateway;
 mod terminating_gateway;
 
+mod ipv6;
+
 use model::{
     Str,
     acl::Required,
@@ -88,6 +90,13 @@ impl PlanQuery {
             implementation: Implementation::Envoy,
         }
     }
+
+    /// Applies the default intention of the server that runs the query, so that it also holds for
+    /// an agent that has yet to learn it.
+    pub(crate) fn with_servers_default(&self, server: &dyn LeaderView) -> Self {
+        let default = self.default.with_servers_default(server.denies_calls_by_default());
+        Self { default, ..self.clone() }
+    }
 }
 
 /// Reason that a proxy's plan cannot be built yet. The relevant rows are still watched, so a
@@ -112,8 +121,8 @@ impl Query for PlanQuery {
 
     const SHARES_FILTERED_RESULTS: bool = true;
 
-    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
-        plan(reader, self)
+    fn run(&self, reader: &Reader<'_>, server: &dyn LeaderView) -> Self::Output {
+        plan(reader, &self.with_servers_default(server))
     }
 
     /// Requires nothing, because a registered proxy's service is not known until its registration
@@ -181,6 +190,7 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
             .ok_or(PlanError::CaNotInitialized)?;
     builder.configure(&service.proxy, &proxy.service.proxy);
     add_listeners(&mut builder, &proxy);
+    ipv6::extend_listeners(&mut builder.plan, &proxy, is_built_in);
     if matches!(kind, ProxyKind::MeshGateway | ProxyKind::IngressGateway) {
         builder.close_if_registration_is_unenforced();
     }

@@ -86,8 +86,8 @@ struct Endpoint {
 impl Query for ReleasedPlanQuery {
     type Output = Result<ReleasedPlan, PlanError>;
 
-    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
-        self.read(reader)
+    fn run(&self, reader: &Reader<'_>, server: &dyn LeaderView) -> Self::Output {
+        Self(self.0.with_servers_default(server)).read(reader)
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {

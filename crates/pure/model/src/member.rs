@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Str, tenancy::DEFAULT};
 
-/// Tag names. All but [`tag::IMPLEMENTATION`] and [`tag::STANDBY`] are Consul's.
+/// Tag names. Those before [`tag::IMPLEMENTATION`] are Consul's.
 pub mod tag {
     /// [`super::SERVER_ROLE`] or [`super::CLIENT_ROLE`].
     pub const ROLE: &str = "role";
@@ -30,6 +30,9 @@ pub mod tag {
     pub const USE_TLS: &str = "use_tls";
     /// [`super::IMPLEMENTATION`] on Proconsul agents; absent on Consul's.
     pub const IMPLEMENTATION: &str = "impl";
+    /// On a client agent whose own settings allow the calls that match no intention: `allow` if
+    /// `default_intention_policy` says so, or else `unset`. Only diagnoses read it.
+    pub const DEFAULT_INTENTION: &str = "default_intention";
     /// `1` if a Proconsul server advertises the client role because a Consul server is alive.
     pub const STANDBY: &str = "standby";
 }

@@ -242,6 +242,12 @@ pub trait LeaderView {
     /// imported and exported services.
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering>;
 
+    /// Returns `true` if this server's configuration denies the calls that match no intention. The
+    /// value is constant, so results that depend on it can be cached.
+    fn denies_calls_by_default(&self) -> bool {
+        false
+    }
+
     /// Returns the status that the agent of a local proxy last reported. A query that calls this
     /// sets [`Query::READS_STREAMS`].
     fn proxy_status(&self, _proxy: &CheckServiceNode) -> Option<ReportedStatus> {

@@ -8,6 +8,7 @@
 pub mod admission;
 pub mod agents;
 mod clock;
+mod default_intention;
 pub mod node;
 pub mod pool;
 mod quorum;
@@ -77,6 +78,7 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     findings.extend(clock::findings(&facts.probes, leader.as_deref()));
     findings.extend(versions::finding(&facts.probes));
     findings.extend(versions::acl_finding(&facts.probes));
+    findings.extend(default_intention::finding(&facts.probes, &facts.pool));
     let is_listed = |probe: &&Probe| servers.iter().any(|server| server.name == probe.name);
     let listed: Vec<&Probe> = facts.probes.iter().filter(is_listed).collect();
     findings.extend(pool::findings(&facts.pool, &listed));

@@ -22,6 +22,10 @@ pub use proxy_config::{BootstrapError, ProxyConfig};
 use admin::StaticResources;
 
 const AGENT_CLUSTER: &str = "local_agent";
+/// Key of [`Bootstrap::credential`] in the metadata of the xDS stream.
+pub const CREDENTIAL_KEY: &str = "x-consul-xds-credential";
+/// Key of [`Bootstrap::drain_seconds`] in the metadata of the node.
+pub const DRAIN_TIME_KEY: &str = "drain_time_s";
 
 /// The address of the agent's gRPC listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +65,10 @@ pub struct Bootstrap {
     pub tenancy: Tenancy,
     pub datacenter: String,
     pub token: Secret<String>,
+    /// The evidence with which an Envoy on another machine gets xDS without a token.
+    pub credential: Option<Secret<String>>,
+    /// Envoy's `--drain-time-s`, if it is known. The agent needs it for the proxy's status.
+    pub drain_seconds: Option<u32>,
     pub agent_address: AgentAddress,
     pub agent_tls: AgentTls,
     pub admin_address: SocketAddr,
@@ -122,6 +130,9 @@ impl Bootstrap {
         if !self.node_name.is_empty() {
             metadata.insert("node_name".to_owned(), json!(self.node_name));
         }
+        if let Some(seconds) = self.drain_seconds {
+            metadata.insert(DRAIN_TIME_KEY.to_owned(), json!(seconds.to_string()));
+        }
         metadata.insert("namespace".to_owned(), json!(&*self.tenancy.namespace));
         metadata.insert("partition".to_owned(), json!(&*self.tenancy.partition));
         json!({"cluster": self.cluster, "id": self.proxy_id, "metadata": metadata})
@@ -162,6 +173,10 @@ impl Bootstrap {
             json!({"ads": {}, "initial_fetch_timeout": "0s", "resource_api_version": "V3"});
         // Envoy's default maximum backoff is 30 s, during which its RBAC rules would be stale.
         let retry = json!({"retry_back_off": {"base_interval": "0.25s", "max_interval": "2s"}});
+        let mut metadata = vec![json!({"key": "x-consul-token", "value": self.token.expose()})];
+        if let Some(credential) = &self.credential {
+            metadata.push(json!({"key": CREDENTIAL_KEY, "value": credential.expose()}));
+        }
         json!({
             "lds_config": source,
             "cds_config": source,
@@ -169,7 +184,7 @@ impl Bootstrap {
                 "api_type": "DELTA_GRPC",
                 "transport_api_version": "V3",
                 "grpc_services": {
-                    "initial_metadata": [{"key": "x-consul-token", "value": self.token.expose()}],
+                    "initial_metadata": metadata,
                     "envoy_grpc": {"cluster_name": AGENT_CLUSTER, "retry_policy": retry},
                 },
             },

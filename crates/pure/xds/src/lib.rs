@@ -9,4 +9,4 @@ mod session;
 
 pub use render::Renderer;
 pub use resource::{Changes, Resource, ResourceType, Resources, Version};
-pub use session::{Progress, Receipt, Rejection, Session, TooManySubscriptions};
+pub use session::{Progress, Receipt, RejectedResource, Rejection, Session, TooManySubscriptions};

@@ -123,6 +123,11 @@ impl Renderer {
         changes
     }
 
+    /// Returns a number that changes whenever a caller loses access, which drains a filter chain.
+    pub const fn last_revocation(&self) -> u64 {
+        self.revocations.last_id()
+    }
+
     pub const fn resources(&self) -> &Resources {
         &self.resources
     }

@@ -79,6 +79,16 @@ pub struct Rejection {
     pub message: String,
 }
 
+/// A resource that was in a rejected response, and has not been accepted since.
+#[derive(Clone, Copy, Debug)]
+pub struct RejectedResource<'s> {
+    pub name: &'s str,
+    /// `true` if it was rejected alone. Otherwise it is being sent again, to find that out.
+    pub is_at_fault: bool,
+    /// The last rejection of its type.
+    pub rejection: &'s Rejection,
+}
+
 /// The state of Envoy's configuration, as far as its requests reveal it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress<'s> {
@@ -231,6 +241,10 @@ impl Session {
         let is_synced = self.get(ResourceType::Listener).is_some()
             && self.subscribed().all(|(_, one)| one.is_settled() && !one.has_removals());
         if is_synced { Progress::Synced } else { Progress::Pending }
+    }
+
+    pub fn rejected_resources(&self) -> impl Iterator<Item = RejectedResource<'_>> {
+        self.subscribed().flat_map(|(_, subscription)| subscription.rejected_resources())
     }
 
     /// Returns `true` once Envoy has sent a request for this type.

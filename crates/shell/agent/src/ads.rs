@@ -6,6 +6,7 @@
 
 pub(crate) mod exposure;
 mod node;
+mod rejections;
 mod stream;
 
 use std::{
@@ -24,10 +25,11 @@ use futures_util::{
     future::BoxFuture,
     stream::{BoxStream, poll_fn},
 };
-use mesh::planner::Implementation;
+use mesh::planner::{Implementation, ProxyRef};
 use metrics::Metrics;
-use model::Secret;
-use server::ThrottledLog;
+use model::{Scope, Secret, acl::ANONYMOUS_SECRET};
+use server::{ClusterClient, ReadOptions, ThrottledLog};
+use state::query::NodeServices;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout},
@@ -35,9 +37,12 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Request, Response, Status, Streaming, body::Body, server::NamedService};
 use tonic_prost::ProstCodec;
-use xds::proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
+use xds::{
+    bootstrap::CREDENTIAL_KEY,
+    proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
+};
 
-use self::stream::AdsStream;
+use self::{node::ConnectedProxy, stream::AdsStream};
 use crate::{
     agent_tokens::AgentTokens,
     local::Local,
@@ -76,7 +81,7 @@ pub(crate) struct AdsContext {
     pub(crate) opening: Connections,
     pub(crate) is_connect_enabled: bool,
     pub(crate) has_acls: bool,
-    pub(crate) refuses_anonymous_remote_clients: bool,
+    pub(crate) cluster: ClusterClient,
     /// Limits the warnings about streams, because Envoy reconnects every second or two.
     pub(crate) warnings: ThrottledLog,
     /// Time after which an Envoy that has not answered a response is reported.
@@ -149,20 +154,25 @@ impl AdsContext {
                  agent's configuration, or use ports.grpc",
             )
         })?;
-        if self.refuses_anonymous_remote_clients && !client.is_local && !client.is_verified {
-            let text = "without ACLs, xDS is served to other machines only if the HTTP API is; \
-                        enable ACLs, or use ports.grpc_tls with tls.grpc.verify_incoming";
-            self.warn(&format!("xDS stream rejected: {text}"));
-            return Err(Status::permission_denied(text));
-        }
         let token = metadata.get(TOKEN_KEY).map(|value| value.to_str()).transpose();
         let token = token.map_err(|_| Status::unauthenticated("the ACL token is not ASCII"))?;
-        let token = token.filter(|token| !token.is_empty()).map(|token| Secret::new(token.into()));
-        let is_unauthenticated = token.is_none() || !self.has_acls;
-        let mut first = self.first_request(client.ip, &mut requests).await?;
+        let token = token.filter(|token| !token.is_empty());
+        let is_unauthenticated = !self.has_acls
+            || token.is_none_or(|token| token.eq_ignore_ascii_case(ANONYMOUS_SECRET));
+        let token = token.map(|token| Secret::new(token.into()));
+        let permit = self.opening.try_acquire(client.ip, MAX_OPENING_STREAMS).ok_or_else(|| {
+            Status::resource_exhausted("too many xDS streams are being opened from this address")
+        })?;
+        let mut first = first_request(&mut requests).await?;
         let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
             self.warn(&format!("xDS stream rejected: {}", status.message()))
         })?;
+        if is_unauthenticated && !client.is_local && !client.is_verified {
+            let credential = metadata.get(CREDENTIAL_KEY).and_then(|value| value.to_str().ok());
+            let credential = credential.map(|text| Secret::new(text.to_owned()));
+            Box::pin(self.admit_anonymous(client.ip.to_canonical(), &proxy, credential)).await?;
+        }
+        drop(permit);
         if let ProxySource::Local(id) = &proxy.source {
             let mut changes = self.local.subscribe();
             let registered =
@@ -171,9 +181,9 @@ impl AdsContext {
         }
         let watch = self.configs.watch(
             self.tokens.caller(token),
-            proxy.source,
+            proxy.source.clone(),
             Implementation::Envoy,
-            proxy.software,
+            proxy.software.clone(),
         );
 
         // One response waits at most. The others are built when the client has read it.
@@ -182,7 +192,7 @@ impl AdsContext {
         let metrics = Arc::clone(&self.metrics);
         let id = proxy.id.clone();
         let stream =
-            AdsStream::new(proxy.id, watch, requests, sender, metrics, opened_at, self.ack_timeout);
+            AdsStream::new(proxy, watch, requests, sender, metrics, opened_at, self.ack_timeout);
         let context = Arc::clone(&self);
         self.tasks.spawn(async move {
             let StreamCounts { all, unauthenticated } = &*context.counts;
@@ -209,19 +219,58 @@ impl AdsContext {
         }
     }
 
-    async fn first_request(
+    /// Decides on a client of another machine that has neither a token nor a certificate.
+    async fn admit_anonymous(
         &self,
         client: IpAddr,
-        requests: &mut Streaming<DeltaDiscoveryRequest>,
-    ) -> Result<DeltaDiscoveryRequest, Status> {
-        let _permit = self.opening.try_acquire(client, MAX_OPENING_STREAMS).ok_or_else(|| {
-            Status::resource_exhausted("too many xDS streams are being opened from this address")
-        })?;
-        match timeout(FIRST_REQUEST_TIMEOUT, requests.message()).await {
-            Ok(request) => {
-                request?.ok_or_else(|| Status::invalid_argument("the stream has no request"))
-            }
-            Err(_) => Err(Status::deadline_exceeded("timed out waiting for the first request")),
+        proxy: &ConnectedProxy,
+        credential: Option<Secret<String>>,
+    ) -> Result<(), Status> {
+        if self.configs.xds_access().admits(client, &proxy.id, credential).await
+            || self.registered_address(&proxy.source).await == Some(client)
+        {
+            return Ok(());
         }
+        let text = format!(
+            "{client} has no valid credential for proxy \"{}\"; start Envoy with this agent's \
+             `consul connect envoy`, or add its network to xds.allowed_cidrs",
+            proxy.id
+        );
+        // The client chooses the ID, so it must not be a part of the key.
+        if self.warnings.is_due(&client.to_string()) {
+            tracing::warn!("xDS stream rejected: {text}");
+        }
+        Err(Status::permission_denied(text))
+    }
+
+    async fn registered_address(&self, source: &ProxySource) -> Option<IpAddr> {
+        let address = match source {
+            ProxySource::Local(id) => self.local.service(&id.namespace, &id.id)?.address,
+            ProxySource::Other(proxy) => {
+                let ProxyRef::Registered { tenancy, node, id } = &**proxy else { return None };
+                let query = NodeServices {
+                    scope: Scope::local(&tenancy.partition),
+                    namespace: tenancy.namespace.clone(),
+                    node: node.clone(),
+                };
+                let caller = self.tokens.caller(None);
+                let read = self.cluster.query(&caller, &query, ReadOptions::STALE).await.ok()?;
+                let (node, services) = read.result.into_value()?;
+                let own = &services.iter().find(|service| service.id == *id)?.address;
+                if own.is_empty() { node.address.clone() } else { own.clone() }
+            }
+        };
+        address.parse().ok()
+    }
+}
+
+async fn first_request(
+    requests: &mut Streaming<DeltaDiscoveryRequest>,
+) -> Result<DeltaDiscoveryRequest, Status> {
+    match timeout(FIRST_REQUEST_TIMEOUT, requests.message()).await {
+        Ok(request) => {
+            request?.ok_or_else(|| Status::invalid_argument("the stream has no request"))
+        }
+        Err(_) => Err(Status::deadline_exceeded("timed out waiting for the first request")),
     }
 }

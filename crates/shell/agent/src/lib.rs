@@ -48,6 +48,7 @@ pub mod local;
 pub mod metrics_backend;
 pub mod proxy_config;
 pub mod watches;
+pub mod xds_access;
 
 pub use agent::Agent;
 pub use agent::doctor::diagnose_cluster;

@@ -75,7 +75,8 @@ impl RegistrationAcl<'_> {
         self.authorize_instance(caller, definition)?;
         let Some(mut sidecar) = definition.sidecar() else { return Ok(()) };
         if sidecar.checks.is_empty() {
-            sidecar.checks = default_sidecar_checks(&sidecar.instance());
+            let node = self.agent.local().node();
+            sidecar.checks = default_sidecar_checks(&sidecar.instance(), &node.address);
         }
         let has_token = !sidecar.token.expose().is_empty();
         let token =

@@ -46,7 +46,7 @@ pub use self::{
     status::Delivery,
     watch::{ConfigWatch, ProxySource},
 };
-use crate::{leaf_certs::LeafCertCache, local::Local};
+use crate::{leaf_certs::LeafCertCache, local::Local, xds_access::XdsAccess};
 
 /// The source of proxy configurations. Clones share it.
 #[derive(Clone, Debug)]
@@ -65,6 +65,8 @@ struct Shared {
     config: Receiver<Arc<AgentConfig>>,
     datacenter: Str,
     acls_deny_by_default: bool,
+    servers_deny: Receiver<bool>,
+    xds_access: XdsAccess,
     merges_central_config: bool,
 }
 
@@ -84,6 +86,8 @@ impl ProxyConfigs {
             tasks.spawn(Arc::clone(&sources).follow(feed));
         });
         let shared = Shared {
+            servers_deny: cluster.watch_default_denial(),
+            xds_access: XdsAccess::new(&startup),
             cluster,
             feeds,
             statuses: Arc::new(StatusBoard::new(local.clone())),
@@ -98,12 +102,18 @@ impl ProxyConfigs {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Returns `default_intention_policy` if set, or else the policy implied by the ACLs.
+    /// Returns `default_intention_policy` if set, or else the policy implied by this agent's ACL
+    /// settings and by the servers.
     pub fn default_policy(&self) -> DefaultPolicy {
-        let policy = self.shared.config.borrow().default_intention_policy;
-        policy.map_or(DefaultPolicy::Implied(!self.shared.acls_deny_by_default), |policy| {
-            DefaultPolicy::Explicit(policy.is_allow())
-        })
+        let own = match self.shared.config.borrow().default_intention_policy {
+            Some(policy) => DefaultPolicy::Explicit(policy.is_allow()),
+            None => DefaultPolicy::Implied(!self.shared.acls_deny_by_default),
+        };
+        own.with_servers_default(*self.shared.servers_deny.borrow())
+    }
+
+    pub fn xds_access(&self) -> &XdsAccess {
+        &self.shared.xds_access
     }
 
     /// Returns the query for a proxy's plan under the agent's current settings.

@@ -18,6 +18,7 @@ mod remote;
 use std::sync::Arc;
 
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation, acl::Required};
+use raft::rt::channel::watch;
 use serde::{Serialize, de::DeserializeOwned};
 use state::{
     Accepted, ApplyError, Command, ExecuteRequest, Executed, Usage,
@@ -139,6 +140,17 @@ impl ClusterClient {
         match &self.backend {
             Backend::Local(local) => local.acls_enabled(),
             Backend::Remote(remote) => remote.acls_enabled(),
+        }
+    }
+
+    /// Subscribes to [`crate::ServerOptions::denies_calls_by_default`] of the server in use. It is
+    /// `false` until a client agent has reached one.
+    pub fn watch_default_denial(&self) -> watch::Receiver<bool> {
+        match &self.backend {
+            Backend::Local(local) => {
+                watch::channel(local.replica.options().denies_calls_by_default).1
+            }
+            Backend::Remote(remote) => remote.watch_default_denial(),
         }
     }
 

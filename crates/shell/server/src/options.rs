@@ -61,6 +61,8 @@ pub struct ServerOptions {
     pub cluster_id: Option<String>,
     /// Initial CA settings of a new cluster.
     pub ca: CaSettings,
+    /// `true` if calls that match no intention are denied, also at the proxies of client agents.
+    pub denies_calls_by_default: bool,
     pub acl: AclSettings,
     /// Initial autopilot configuration of a new cluster.
     pub autopilot: AutopilotConfig,

@@ -114,6 +114,7 @@ pub(crate) type PollResult<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send 
 struct Overlay {
     streams: StreamOverlay,
     proxies: Arc<ProxyStatuses>,
+    denies_calls_by_default: bool,
 }
 
 impl LeaderView for Overlay {
@@ -127,6 +128,10 @@ impl LeaderView for Overlay {
 
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
         self.streams.with_stream_status(row)
+    }
+
+    fn denies_calls_by_default(&self) -> bool {
+        self.denies_calls_by_default
     }
 
     fn proxy_status(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
@@ -153,7 +158,8 @@ impl QueryEngine {
         streams: StreamOverlay,
         proxies: Arc<ProxyStatuses>,
     ) -> Self {
-        let overlay = Arc::new(Overlay { streams, proxies });
+        let denies_calls_by_default = replica.options().denies_calls_by_default;
+        let overlay = Arc::new(Overlay { streams, proxies, denies_calls_by_default });
         Self { replica, overlay, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
     }
 

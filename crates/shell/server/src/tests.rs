@@ -41,6 +41,7 @@ pub(crate) fn options(data_dir: Option<&Path>) -> ServerOptions {
         data_dir: data_dir.map(Path::to_owned),
         cluster_id: None,
         ca: CaSettings::default(),
+        denies_calls_by_default: false,
         autopilot: Default::default(),
         rpc_hold_timeout: Duration::from_secs(30),
         acl: AclSettings {

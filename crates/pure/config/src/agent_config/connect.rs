@@ -1,9 +1,12 @@
 //! Service mesh and peering settings.
 
+use std::net::IpAddr;
+
 use model::{connect::CaSettings, peering::PeeringEnabled};
 use serde_json::{Map, Value};
 
 use crate::error::ConfigError;
+use crate::network::Network;
 use crate::settings::Settings;
 
 /// The decision for connections that match no intention, set by `default_intention_policy`.
@@ -25,6 +28,8 @@ pub struct ConnectConfig {
     pub cluster_id: Option<String>,
     /// `connect.ca_config`: initial CA configuration of a new cluster.
     pub ca: CaSettings,
+    /// `xds.allowed_cidrs`.
+    xds_networks: Vec<Network>,
 }
 
 /// Reads `peering.enabled`.
@@ -66,7 +71,16 @@ impl ConnectConfig {
             }
             Some(other) => return Err(ConfigError::CaProvider(other.to_owned())),
         }
+        let key = "xds.allowed_cidrs";
+        let networks = settings.strings(key).into_iter().map(|text| {
+            Network::parse(text.trim()).ok_or_else(|| ConfigError::InvalidChoice {
+                key,
+                value: text.to_owned(),
+                choices: "a list of networks such as \"10.0.0.0/8\"",
+            })
+        });
         Ok(Self {
+            xds_networks: networks.collect::<Result<_, _>>()?,
             // Auto-encrypt needs the CA, so it enables the service mesh, as in Consul.
             enabled: settings.bool("connect.enabled").unwrap_or(true)
                 || settings.bool("auto_encrypt.allow_tls").unwrap_or(false),
@@ -74,6 +88,17 @@ impl ConnectConfig {
             ca: CaSettings::read("connect.ca_config", &collect_ca_config(settings))
                 .map_err(ConfigError::CaConfig)?,
         })
+    }
+
+    pub fn has_xds_networks(&self) -> bool {
+        !self.xds_networks.is_empty()
+    }
+
+    /// Returns `true` if `client` gets xDS without a credential.
+    pub fn allows_xds_from(&self, client: IpAddr) -> bool {
+        let ip = client.to_canonical();
+        let host = Network { ip, prefix: if ip.is_ipv4() { 32 } else { 128 } };
+        self.xds_networks.iter().any(|network| network.contains(host))
     }
 }
 

@@ -105,7 +105,14 @@ pub(super) const KEYS: &[Key] = &[
         "default_intention_policy",
         String,
         "Action for connections that match no intention: `allow` or `deny`. If this key is not \
-         set, connections from peer clusters are denied unless an intention allows them.",
+         set, connections from peer clusters are denied unless an intention allows them, and a \
+         client agent denies local ones too if its servers do.",
+    ),
+    key(
+        "xds.allowed_cidrs",
+        StringList,
+        "Networks (CIDR) whose clients get xDS, and so the private keys of proxies, without an ACL \
+         token or the credential that `consul connect envoy` puts in the bootstrap.",
     ),
     key("xds.update_max_per_second", Float, "Maximum xDS updates per second across all proxies.")
         .default("250")

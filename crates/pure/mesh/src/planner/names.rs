@@ -9,6 +9,7 @@ use model::{
 use crate::sidecar::BindAddress;
 
 pub(super) const LOCAL_APP: &str = "local_app";
+pub(super) const OUTBOUND_LISTENER: &str = "outbound_listener";
 
 /// Returns `NAME:ADDRESS:PORT` or `NAME:PATH`. An IPv6 address has no brackets.
 pub(super) fn listener(name: &str, address: &BindAddress) -> Str {

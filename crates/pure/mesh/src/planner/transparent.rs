@@ -86,7 +86,7 @@ pub(super) fn add(builder: &mut Builder<'_>, proxy: &ConnectProxy) {
     let port = port.unwrap_or(DEFAULT_PORT);
     let address = BindAddress::Tcp(HostPort { address: "127.0.0.1".into(), port });
     builder.add_listener(Listener {
-        name: names::listener("outbound_listener", &address),
+        name: names::listener(names::OUTBOUND_LISTENER, &address),
         address,
         direction: Direction::Outbound,
         filter_chains: outbound.chains,

@@ -78,8 +78,10 @@ impl ServiceDefinition {
 
 /// Returns the default checks for a sidecar that defines no checks: a TCP check of the sidecar's
 /// listener and an alias check of the parent instance.
-pub fn default_sidecar_checks(sidecar: &NodeService) -> Vec<CheckDefinition> {
-    let host = match &*sidecar.address {
+pub fn default_sidecar_checks(sidecar: &NodeService, node_address: &str) -> Vec<CheckDefinition> {
+    let host: &str = match &*sidecar.address {
+        // A connection to 127.0.0.1 would not show that the sidecar accepts its callers' IPv6.
+        "" if node_address.contains(':') => node_address,
         "" => &sidecar.proxy.local_service_address,
         _ => &sidecar.address,
     };
@@ -166,7 +168,9 @@ mod tests {
     fn default_checks_cover_listener_and_parent() {
         let definition =
             sidecar(json!({"Name": "web", "Connect": {"SidecarService": {"Port": 21000}}}));
-        let checks = default_sidecar_checks(&definition.instance());
+        let checks = default_sidecar_checks(&definition.instance(), "fd00::1");
+        assert_eq!(&*checks[0].tcp, "[fd00::1]:21000");
+        let checks = default_sidecar_checks(&definition.instance(), "10.0.0.1");
         assert_eq!(&*checks[0].tcp, "127.0.0.1:21000");
         assert_eq!(
             (&*checks[1].alias_service, &*checks[1].name),

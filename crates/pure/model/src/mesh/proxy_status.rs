@@ -29,6 +29,10 @@ pub struct ProxyStatus {
     pub hidden_upstreams: Vec<String>,
     /// The leaf certificate that expires first, among those sent to the proxy.
     pub leaf: Option<LeafValidity>,
+    /// Set while Envoy drains after a denial: the time until which a denied caller may still use
+    /// its open connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub draining_until: Option<Timestamp>,
     /// Set while the agent keeps the proxy out of the catalog, because the token that registered it
     /// cannot report its failure there.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -17,6 +17,9 @@ pub struct AgentReport {
     pub clock_ms: i64,
     /// The ACL settings that all agents must share; `None` if the caller lacks `agent:read`.
     pub acl_settings: Option<String>,
+    /// `true` if the agent's own settings deny the calls that match no intention.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub denies_calls_by_default: Option<bool>,
     /// `None` on a client agent.
     pub raft: Option<RaftView>,
     /// The problems that the agent found in itself, as far as the caller may see them.

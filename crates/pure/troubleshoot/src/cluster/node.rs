@@ -357,8 +357,8 @@ fn exposure_findings(name: &str, exposure: &Exposure) -> Vec<Finding> {
         add(
             XDS_EXPOSED,
             format!("xDS on {name} listens on {} without access control", exposure.xds.join(", ")),
-            "Any client that reaches it gets the private keys of the proxies.",
-            "Enable ACLs, or set tls.grpc.verify_incoming and expose only ports.grpc_tls.",
+            "Any client in xds.allowed_cidrs gets the private keys of the proxies.",
+            "Enable ACLs, or remove xds.allowed_cidrs.",
         );
     }
     if let Some(address) = exposure.unverified_rpc.as_ref().filter(|_| exposure.has_acls) {

@@ -14,6 +14,8 @@ pub struct PoolFacts {
     pub consul_servers: Vec<String>,
     /// Living HashiCorp Consul client agents that the caller may read.
     pub consul_clients: Vec<String>,
+    /// Living client agents that the caller may read, with their `default_intention` tags.
+    pub default_intentions: Vec<(String, String)>,
     /// `true` if ACLs may hide members from the caller.
     pub is_filtered: bool,
     pub keys: Keys,

@@ -36,6 +36,7 @@ fn cluster(count: usize) -> ClusterFacts {
             release: "0.1.0".into(),
             clock_ms: NOW_MS,
             acl_settings: Some("deny".into()),
+            denies_calls_by_default: Some(true),
             raft: Some(raft),
             findings: Vec::new(),
         };

@@ -159,6 +159,11 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     if let Some(cause) = status.problem.as_ref().or_else(|| rejection.map(|one| &one.message)) {
         finding.details.insert(0, cause.clone());
     }
+    if let Some(end) = status.draining_until {
+        finding = finding.detail(format!(
+            "It is draining after a denial: a denied caller can use its open connections until {end}."
+        ));
+    }
     if status.withdrawn.is_some() {
         finding = finding.detail(
             "Its agent has removed it from the catalog, because the token that registered it is \

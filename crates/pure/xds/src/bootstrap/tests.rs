@@ -13,6 +13,8 @@ fn bootstrap(config: Value) -> Bootstrap {
         tenancy: Tenancy::default(),
         datacenter: "dc1".to_owned(),
         token: Secret::new("a \"quoted\" token".to_owned()),
+        credential: None,
+        drain_seconds: None,
         agent_address: AgentAddress::Unix("tmp/grpc.sock".to_owned()),
         agent_tls: AgentTls::None,
         admin_address: "127.0.0.1:19000".parse().unwrap(),

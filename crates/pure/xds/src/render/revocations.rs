@@ -40,6 +40,10 @@ impl Revocations {
         Self { last_id: seed, ..Self::default() }
     }
 
+    pub(super) const fn last_id(&self) -> u64 {
+        self.last_id
+    }
+
     /// Records the current grants of an extension, and returns the metadata of its filter chains.
     pub(super) fn record(&mut self, name: &Str, grants: Grants) -> Option<Metadata> {
         let extension = self.extensions.entry(name.clone()).or_default();

@@ -13,7 +13,7 @@ use std::{
 
 use model::Str;
 
-use super::{Rejection, TooManySubscriptions};
+use super::{RejectedResource, Rejection, TooManySubscriptions};
 use crate::{
     proto::DeltaDiscoveryRequest,
     resource::{Resource, ResourceType, Resources, Version},
@@ -52,6 +52,8 @@ pub(super) struct Subscription {
     answered_nonce: u64,
     /// Names whose last answered response was rejected.
     rejected: BTreeSet<Str>,
+    /// Names that were rejected alone. Only those that are still in `rejected` count.
+    at_fault: BTreeSet<Str>,
     rejection: Option<Rejection>,
     /// Groups of rejected names, each to be sent as one response.
     retries: VecDeque<Vec<Str>>,
@@ -91,6 +93,7 @@ impl Subscription {
             in_flight: VecDeque::new(),
             answered_nonce: 0,
             rejected: BTreeSet::new(),
+            at_fault: BTreeSet::new(),
             rejection: None,
             retries: VecDeque::new(),
             retry_at: None,
@@ -322,6 +325,7 @@ impl Subscription {
         self.settle_up_to(nonce - 1);
         let InFlight { last_nonce, mut names, .. } = self.in_flight.pop_front()?;
         self.answered_nonce = last_nonce;
+        self.at_fault.retain(|name| self.rejected.contains(name));
         // A removal that was rejected alone is given up, so that removed names cannot accumulate.
         let repeats_removals = names.len() > 1 && self.is_removable();
         names.retain(|name| {
@@ -339,6 +343,8 @@ impl Subscription {
         if names.len() > 1 {
             self.retries.push_back(names.split_off(names.len() / 2));
             self.retries.push_back(names);
+        } else {
+            self.at_fault.extend(names);
         }
         self.retry_at.get_or_insert(now + RETRY_INTERVAL);
         // Envoy quotes a resource that fails validation, and a secret holds a private key.
@@ -350,6 +356,13 @@ impl Subscription {
     /// Returns the last rejection, unless every rejected resource has since been replaced.
     pub(super) fn rejection(&self) -> Option<&Rejection> {
         self.rejection.as_ref().filter(|_| !self.rejected.is_empty())
+    }
+
+    pub(super) fn rejected_resources(&self) -> impl Iterator<Item = RejectedResource<'_>> {
+        self.rejected.iter().filter_map(|name| {
+            let is_at_fault = self.at_fault.contains(name);
+            Some(RejectedResource { name, is_at_fault, rejection: self.rejection.as_ref()? })
+        })
     }
 
     pub(super) fn has_unsent(&self) -> bool {

@@ -327,6 +327,8 @@ fn a_rejected_resource_does_not_block_the_others_and_is_retried() {
     assert_eq!(names.map(|name| pair.has_current(Cluster, name)), [true, true, false, true, true]);
     let Progress::Rejected(rejection) = pair.progress() else { panic!("{:?}", pair.progress()) };
     assert_eq!((rejection.kind, rejection.message.len()), (Cluster, 1_024));
+    let rejected = pair.session.rejected_resources().map(|it| (it.name, it.is_at_fault));
+    assert_eq!(Vec::from_iter(rejected), [("d", true)]);
 
     pair.take_log();
     pair.advance(RETRY_INTERVAL);

@@ -1,16 +1,8 @@
-//! Decides which clients get xDS, and with it the proxies' private keys, if ACLs are disabled.
+//! Finds the listeners at which other machines get private keys without any credential.
 
 use std::net::SocketAddr;
 
 use config::{AgentConfig, ListenAddr, TlsConfig};
-
-/// Returns `true` if a client on another machine needs a client certificate.
-///
-/// The HTTP API hands out the same keys. An operator who keeps it from other machines may still
-/// open a gRPC port to peers, which must not reveal more.
-pub(crate) fn refuses_anonymous_remote_clients(config: &AgentConfig) -> bool {
-    !config.acl.enabled && open_api_addresses(config, &config.tls).is_empty()
-}
 
 /// Returns the addresses at which other machines reach the HTTP API without a client certificate.
 pub(crate) fn open_api_addresses(config: &AgentConfig, tls: &TlsConfig) -> Vec<String> {
@@ -29,14 +21,10 @@ fn non_loopback(address: &ListenAddr) -> Option<&SocketAddr> {
 /// Returns the addresses at which other machines get xDS without any credential. `config` is the
 /// configuration at startup, and `tls` the current settings.
 pub(crate) fn open_xds_addresses(config: &AgentConfig, tls: &TlsConfig) -> Vec<String> {
-    if config.acl.enabled || !config.connect.enabled || refuses_anonymous_remote_clients(config) {
+    if config.acl.enabled || !config.connect.enabled || !config.connect.has_xds_networks() {
         return Vec::new();
     }
-    let (listeners, grpc) = (&config.listeners, &tls.grpc);
-    let has_certificate = grpc.identity.is_some() || !config.server && tls.auto_encrypt.tls;
-    let over_tls = listeners.grpc_tls.iter().filter(|_| has_certificate && !grpc.verify_incoming);
-    let exposed = listeners.grpc.iter().chain(over_tls).filter_map(non_loopback);
-    exposed.map(ToString::to_string).collect()
+    config.remote_xds_addresses(tls)
 }
 
 /// Returns a warning if other machines can fetch the proxies' private keys without any credential.
@@ -44,9 +32,8 @@ pub(crate) fn exposure_warning(config: &AgentConfig) -> Option<String> {
     let addresses = open_xds_addresses(config, &config.tls).join(", ");
     (!addresses.is_empty()).then(|| {
         format!(
-            "xDS listens on {addresses} without access control: any client that can reach it gets \
-             the private keys of all proxies; enable ACLs, or set tls.grpc.verify_incoming and \
-             expose only ports.grpc_tls"
+            "xDS listens on {addresses} without access control: any client in xds.allowed_cidrs \
+             gets the private keys of all proxies; enable ACLs, or remove that setting"
         )
     })
 }
@@ -63,15 +50,16 @@ mod tests {
         const PLAINTEXT: &str = "ports { grpc = 8502 }";
         const FILES: &str = r#"tls { grpc { cert_file = "c"  key_file = "k"  ca_file = "a" } }"#;
         const VERIFY: &str = "tls { grpc { verify_incoming = true } }";
+        const OPEN: &str = r#"xds { allowed_cidrs = ["0.0.0.0/0"] }"#;
         for (settings, is_exposed) in [
-            (&[][..], false),
-            (&[PLAINTEXT], true),
-            (&[PLAINTEXT, r#"addresses { grpc = "127.0.0.1" }"#], false),
-            (&[PLAINTEXT, r#"addresses { http = "127.0.0.1" }"#], false),
-            (&[PLAINTEXT, "acl { enabled = true }"], false),
-            (&[FILES], true),
-            (&[FILES, VERIFY], false),
-            (&[FILES, VERIFY, PLAINTEXT], true),
+            (&[OPEN][..], false),
+            (&[PLAINTEXT], false),
+            (&[OPEN, PLAINTEXT], true),
+            (&[OPEN, PLAINTEXT, r#"addresses { grpc = "127.0.0.1" }"#], false),
+            (&[OPEN, PLAINTEXT, "acl { enabled = true }"], false),
+            (&[OPEN, FILES], true),
+            (&[OPEN, FILES, VERIFY], false),
+            (&[OPEN, FILES, VERIFY, PLAINTEXT], true),
         ] {
             let sources = [SERVER].iter().chain(settings).map(|hcl| SourceRef::Hcl((*hcl).into()));
             let args = AgentArgs { sources: sources.collect(), ..AgentArgs::default() };

@@ -1,10 +1,12 @@
 //! Identifies the proxy behind a stream from the node in its first request.
 
+use std::time::Duration;
+
 use mesh::planner::ProxyRef;
 use model::{Str, Tenancy, agent::ScopedId, tenancy::DEFAULT};
 use prost_types::value::Kind;
 use tonic::Status;
-use xds::proto::Node;
+use xds::{bootstrap::DRAIN_TIME_KEY, proto::Node};
 
 use crate::proxy_config::ProxySource;
 
@@ -13,12 +15,15 @@ use crate::proxy_config::ProxySource;
 const MIN_ENVOY: (u32, u32) = (1, 28);
 /// Maximum length of a name from the node, in bytes. The names reach the log.
 const MAX_NAME_BYTES: usize = 1_024;
+/// The default of `--drain-time-s`, which is assumed unless the node reports its own.
+const ENVOY_DRAIN_SECONDS: u32 = 600;
 
 #[derive(Debug)]
 pub(super) struct ConnectedProxy {
     pub(super) id: ScopedId,
     pub(super) source: ProxySource,
     pub(super) software: String,
+    pub(super) drain_time: Duration,
 }
 
 /// Interprets the node. `agent` is this agent's own.
@@ -62,7 +67,9 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
             id: id.id.clone(),
         })),
     };
-    Ok(ConnectedProxy { id, source, software })
+    let seconds = metadata(DRAIN_TIME_KEY).and_then(|text| text.parse().ok());
+    let drain_time = Duration::from_secs(seconds.unwrap_or(ENVOY_DRAIN_SECONDS).into());
+    Ok(ConnectedProxy { id, source, software, drain_time })
 }
 
 #[cfg(test)]

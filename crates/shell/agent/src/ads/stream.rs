@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use mesh::plan::{StreamError, Update};
 use metrics::Metrics;
-use model::{agent::ScopedId, mesh::proxy_status::ConfigState};
+use model::{CheckStatus, agent::ScopedId, mesh::proxy_status::ConfigState};
 use tokio::{
     sync::mpsc::Sender,
     time::{Instant, sleep_until, timeout_at},
@@ -18,6 +18,7 @@ use xds::{
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
+use super::{node::ConnectedProxy, rejections::InboundResources};
 use crate::{
     checks::Outcome,
     proxy_config::{ConfigWatch, Delivery},
@@ -25,8 +26,8 @@ use crate::{
 
 /// Maximum time for which a denied stream waits for Envoy to acknowledge the denial.
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
-/// Minimum time between two reports of rejections of the same type. Envoy rejects many responses
-/// while the session isolates the resource at fault.
+/// Minimum time between two reports of rejections with the same status. Envoy rejects many
+/// responses while the session isolates the resource at fault.
 const REJECTION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The end of a stream: its status, or `None` if the client closed it.
@@ -42,8 +43,12 @@ pub(super) struct AdsStream {
     renderer: Renderer,
     session: Session,
     plan_warnings: Vec<String>,
-    /// `true` once Envoy has accepted a whole configuration, on this stream or an earlier one.
+    inbound: InboundResources,
+    /// `true` once Envoy has accepted all that inbound calls need, on this stream or an earlier one.
     has_synced: bool,
+    drain_time: Duration,
+    /// The renderer's last revocation when a drain was last reported.
+    drained_revocation: u64,
     /// The last report, or `None` if an update has made it outdated.
     reported: Option<Report>,
 }
@@ -51,13 +56,13 @@ pub(super) struct AdsStream {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Report {
     Synced,
-    Rejected(ResourceType, Instant),
+    Rejected(CheckStatus, Instant),
     Unresponsive,
 }
 
 impl AdsStream {
     pub(super) fn new(
-        proxy: ScopedId,
+        proxy: ConnectedProxy,
         watch: ConfigWatch,
         requests: Streaming<DeltaDiscoveryRequest>,
         responses: Sender<Box<DeltaDiscoveryResponse>>,
@@ -65,14 +70,18 @@ impl AdsStream {
         opened_at: Instant,
         ack_timeout: Duration,
     ) -> Box<Self> {
+        let renderer = Renderer::new(rand::random());
         Box::new(Self {
-            proxy,
+            proxy: proxy.id,
             watch,
             requests,
             responses,
             metrics,
             opened_at,
-            renderer: Renderer::new(rand::random()),
+            drain_time: proxy.drain_time,
+            drained_revocation: renderer.last_revocation(),
+            renderer,
+            inbound: InboundResources::All,
             session: Session::new(ack_timeout),
             plan_warnings: Vec::new(),
             has_synced: false,
@@ -122,6 +131,7 @@ impl AdsStream {
             let now = Instant::now();
             let is_blocked = self.flush(now);
             self.report(now);
+            self.report_drain();
             let deadline = self.deadline(now);
             tokio::select! {
                 update = self.watch.next() => match update {
@@ -208,6 +218,7 @@ impl AdsStream {
         self.session.invalidate(&changes, self.renderer.resources());
         if let Some(plan) = &update.plan {
             self.plan_warnings.clone_from(&plan.warnings);
+            self.inbound = InboundResources::of(plan);
         }
         if update.plan.is_some() || !update.leaves.is_empty() {
             self.reported = None;
@@ -249,6 +260,16 @@ impl AdsStream {
         self.session.deadline(now - self.opened_at).map(|at| self.opened_at + at)
     }
 
+    /// Envoy starts to drain when it applies the listener that carries a revocation.
+    fn report_drain(&mut self) {
+        let revocation = self.renderer.last_revocation();
+        if revocation != self.drained_revocation && self.session.is_settled(ResourceType::Listener)
+        {
+            self.drained_revocation = revocation;
+            self.watch.record_drain(self.drain_time);
+        }
+    }
+
     /// Passes a change of Envoy's progress on to the proxy's health.
     fn report(&mut self, now: Instant) {
         let progress = self.session.progress(now - self.opened_at);
@@ -262,29 +283,28 @@ impl AdsStream {
             (Progress::Pending, _)
             | (Progress::Synced, Some(Report::Synced))
             | (Progress::Unresponsive(_), Some(Report::Unresponsive)) => return,
-            (Progress::Rejected(rejection), Some(Report::Rejected(kind, at)))
-                if rejection.kind == kind && now < at + REJECTION_INTERVAL =>
-            {
-                return;
-            }
             (Progress::Synced, _) => {
                 self.has_synced = true;
                 (Report::Synced, Delivery::Applied)
             }
-            (Progress::Rejected(Rejection { kind, message }), _) => {
-                let output = format!(
-                    "Envoy rejected a resource of type {kind:?}, so the calls that need it fail or \
-                     follow its previous version: {message}"
-                );
-                // Envoy keeps the previous version. Unless that decides who may call, a mistake in
-                // a shared config entry must not take all of its users out of service.
-                let affects_callers =
-                    matches!(kind, ResourceType::Listener | ResourceType::Extension);
-                let outcome = match affects_callers || !self.has_synced {
-                    true => Outcome::critical(output),
-                    false => Outcome::warning(output),
-                };
-                (Report::Rejected(*kind, now), Delivery::Failed(outcome))
+            (Progress::Rejected(_), reported) => {
+                let rejected = self.session.rejected_resources();
+                let Some(outcome) = self.inbound.judge(rejected, self.has_synced) else { return };
+                if outcome.status != CheckStatus::Critical {
+                    let is_answered = self.session.is_subscribed(ResourceType::Listener)
+                        && ResourceType::ALL.into_iter().all(|kind| self.session.is_settled(kind));
+                    // What is still unanswered may be the cause of the critical status.
+                    if !is_answered && self.watch.is_critical() {
+                        return;
+                    }
+                    self.has_synced |= is_answered;
+                }
+                if matches!(reported, Some(Report::Rejected(status, at))
+                    if status == outcome.status && now < at + REJECTION_INTERVAL)
+                {
+                    return;
+                }
+                (Report::Rejected(outcome.status, now), Delivery::Failed(outcome))
             }
             (Progress::Unresponsive(kind), _) => {
                 let outcome = Outcome::critical(format!(

@@ -33,6 +33,7 @@ pub(super) fn server_options(
         data_dir: config.state_dir().map(Path::to_owned),
         cluster_id: config.connect.cluster_id.clone(),
         ca: config.connect.ca.clone(),
+        denies_calls_by_default: config.denies_calls_by_default(),
         acl: config.acl.clone(),
         autopilot: config.autopilot.clone(),
         peering: config.peering,

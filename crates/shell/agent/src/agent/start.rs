@@ -19,10 +19,7 @@ use super::{
 };
 use crate::{
     AgentTokens, ApiListeners, AuditLog, Connections, Events, LeafCertCache, StartError,
-    ads::{
-        AdsContext, AdsService,
-        exposure::{exposure_warning, refuses_anonymous_remote_clients},
-    },
+    ads::{AdsContext, AdsService, exposure::exposure_warning},
     cluster_catalog::ClusterCatalog,
     configuration::auto_reload::FileWatcher,
     local::{Local, LocalError},
@@ -213,7 +210,7 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
         opening: Connections::default(),
         is_connect_enabled: shared.startup_config.connect.enabled,
         has_acls: shared.startup_config.acl.enabled,
-        refuses_anonymous_remote_clients: refuses_anonymous_remote_clients(&shared.startup_config),
+        cluster: agent.cluster().clone(),
         warnings: server::ThrottledLog::default(),
         ack_timeout: shared.startup_config.performance.grpc_keepalive_timeout,
         tasks: shared.tasks.clone(),

@@ -27,6 +27,10 @@ pub(super) fn build(config: &AgentConfig, node_id: &str) -> Tags {
         ("vsn_max", text("3")),
         ("rc_tm", reconnect.map(|timeout| GoDuration::from_std(timeout).to_string())),
     ];
+    if !config.server && !config.denies_calls_by_default() {
+        let policy = config.default_intention_policy.map_or("unset", |_| "allow");
+        tags.push((tag::DEFAULT_INTENTION, text(policy)));
+    }
     if config.server {
         let expect = match config.raft.mode {
             BootstrapMode::Expect(servers) => Some(servers.to_string()),

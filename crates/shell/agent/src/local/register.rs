@@ -121,7 +121,7 @@ impl Shared {
                 sidecar.port = self.sidecar_port(state, &id, &definition.instance())?;
             }
             if sidecar.checks.is_empty() {
-                sidecar.checks = default_sidecar_checks(&sidecar.instance());
+                sidecar.checks = default_sidecar_checks(&sidecar.instance(), &self.node.address);
             }
             planned.push(self.plan_instance(state, &sidecar, true, options));
         }

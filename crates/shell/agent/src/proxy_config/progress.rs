@@ -5,7 +5,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use mesh::plan::{
     Acknowledgement, Discovery, EndpointsQuery, Identity, Message, Plan, Update, UpstreamError,
 };
-use model::mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus};
+use model::{
+    Timestamp,
+    mesh::proxy_status::{ConfigState, LeafValidity, ProxyStatus},
+};
 use tokio::time::Instant;
 use troubleshoot::proxies::upstreams::{self, Upstream};
 
@@ -31,6 +34,8 @@ pub(super) struct Progress {
     pub(super) is_stalled: bool,
     /// The number by which a built-in proxy names this stream in its acknowledgements.
     ack_key: Option<u64>,
+    /// End of the last drain after a denial, on both clocks.
+    drain_end: Option<(Instant, Timestamp)>,
     sent: u64,
     applied: u64,
     plan: Option<Arc<Plan>>,
@@ -48,6 +53,7 @@ impl Progress {
             acknowledged_at: None,
             is_stalled: false,
             ack_key,
+            drain_end: None,
             sent: 0,
             applied: 0,
             plan: None,
@@ -99,6 +105,11 @@ impl Progress {
         }
     }
 
+    pub(super) fn start_drain(&mut self, drain_time: Duration, now: Instant, wall: Timestamp) {
+        let nanos = i64::try_from(drain_time.as_nanos()).unwrap_or(i64::MAX);
+        self.drain_end = Some((now + drain_time, Timestamp(wall.0.saturating_add(nanos))));
+    }
+
     /// Restarts the grace period, so that a proxy that keeps up with constant changes is current.
     pub(super) fn note_activity(&mut self, now: Instant) {
         self.pending_since = self.pending_since.map(|_| now);
@@ -120,7 +131,8 @@ impl Progress {
     /// Returns the next time at which the state may change without an event.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let grace_ends_at = self.pending_since.map(|since| since + PENDING_GRACE);
-        grace_ends_at.into_iter().chain(self.unresponsive_at()).filter(|at| *at > now).min()
+        let times = [grace_ends_at, self.unresponsive_at(), self.drain_end.map(|(at, _)| at)];
+        times.into_iter().flatten().filter(|at| *at > now).min()
     }
 
     /// An xDS session has its own timeout.
@@ -138,6 +150,7 @@ impl Progress {
             ConfigState::Current if self.is_stalled || is_behind => ConfigState::Pending,
             state => state,
         };
+        status.draining_until = self.drain_end.filter(|(at, _)| now < *at).map(|(_, wall)| wall);
         status.leaf = self.leaves.values().min_by_key(|leaf| leaf.valid_before).copied();
         status.hidden_upstreams = self.hidden_upstreams();
     }
@@ -213,6 +226,20 @@ mod tests {
         let (mut progress, start) = (Progress::new("built-in".into(), None), Instant::now());
         progress.observe(&Update::default(), start);
         assert_eq!(state(&progress, start + 99 * SECOND), ConfigState::Unconfirmed);
+    }
+
+    #[test]
+    fn drain_is_shown_until_its_time_has_passed() {
+        let mut progress = Progress::new("envoy 1".into(), None);
+        let start = Instant::now();
+        progress.start_drain(30 * SECOND, start, Timestamp(0));
+        assert_eq!(progress.deadline(start), Some(start + 30 * SECOND));
+        let shown = [29, 30].map(|seconds| {
+            let mut status = ProxyStatus::default();
+            progress.describe(&mut status, start + SECOND * seconds);
+            status.draining_until
+        });
+        assert_eq!(shown, [Some(Timestamp::from_millis(30_000)), None]);
     }
 
     #[test]

@@ -8,6 +8,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use mesh::plan::{
@@ -248,6 +249,10 @@ impl Reporter {
     pub(super) fn record_acknowledgement(&self) {
         self.edit(|status| status.last_acknowledged_at = Some(now()));
         self.edit_progress(|progress| progress.note_activity(Instant::now()));
+    }
+
+    pub(super) fn record_drain(&self, drain_time: Duration) {
+        self.edit_progress(|progress| progress.start_drain(drain_time, Instant::now(), now()));
     }
 
     pub(super) fn set_state(&mut self, state: ConfigState) {

@@ -45,6 +45,8 @@ pub struct ConfigWatch {
     /// Closes when the registration changes.
     registration: Option<Receiver<()>>,
     config: Receiver<Arc<AgentConfig>>,
+    /// A server that restarts with another default wakes no blocked read, because no index changes.
+    servers_deny: Receiver<bool>,
     reporter: Option<Reporter>,
     warn_at: Option<Instant>,
     /// Set once the configuration has been incomplete for [`SLOW_ASSEMBLY`].
@@ -76,6 +78,7 @@ impl ProxyConfigs {
             is_query_outdated: true,
             registration: None,
             config: self.shared.config.clone(),
+            servers_deny: self.shared.servers_deny.clone(),
             reporter,
             warn_at: None,
             is_slow: false,
@@ -147,6 +150,13 @@ impl ConfigWatch {
         }
     }
 
+    /// Records that Envoy has begun to drain connections after a denial.
+    pub(crate) fn record_drain(&self, drain_time: Duration) {
+        if let Some(reporter) = &self.reporter {
+            reporter.record_drain(drain_time);
+        }
+    }
+
     pub(crate) fn record_acknowledgement(&self) {
         self.reporter.iter().for_each(Reporter::record_acknowledgement);
     }
@@ -191,6 +201,7 @@ impl ConfigWatch {
                 () = self.assembly.subscriber().changed() => false,
                 () = registration_changed => true,
                 Ok(()) = self.config.changed() => true,
+                Ok(()) = self.servers_deny.changed() => true,
                 () = sleep_until(deadline.unwrap_or(now)), if deadline.is_some() => false,
             };
         }

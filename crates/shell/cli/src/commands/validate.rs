@@ -61,6 +61,8 @@ impl Subcommand for Validate {
         warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
         check_data_dir(&agent, call.environment).context(context)?;
         let report = if self.quiet { Report::silent() } else { success_report(&warnings) };
+        let notices = agent.mesh_access_notices().into_iter().filter(|_| !self.quiet);
+        let report = notices.fold(report, Report::notice);
         // Only a notice, because the settings may be flags, or in a file that was not passed.
         Ok(match agent.server || agent.join.is_configured || self.quiet {
             true => report,

@@ -78,6 +78,8 @@ pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
             }
         };
         if !woken {
+            let id = &call.path_suffix;
+            super::proxy_config::record_registration_read(&call, &service.kind, &namespace, id);
             let hash = service.content_hash.clone();
             return Ok(call.json(&service)?.with_header("x-consul-contenthash", &hash));
         }

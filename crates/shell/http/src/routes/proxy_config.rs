@@ -83,6 +83,24 @@ pub(super) async fn acknowledge(call: Call) -> Result<Reply, HttpError> {
     call.json(&true)
 }
 
+/// `GET /v1/agent/connect/xds-credential/ID`. Requires no permission: the credential shows only
+/// that its holder reaches this API, and ACLs still apply to the stream.
+pub(super) async fn xds_credential(call: Call) -> Result<Reply, HttpError> {
+    // A proxy in the catalog may be in another partition than the agent.
+    let id = ScopedId::new(&call.tenancy()?.namespace, &call.required_suffix("Missing proxy ID")?);
+    let access = call.api.agent().proxy_configs().xds_access();
+    let credential = access.issue(call.address, &id).await.map_err(HttpError::internal)?;
+    call.json(&serde_json::json!({"Credential": credential.expose()}))
+}
+
+/// Lets the client open an xDS stream for a proxy whose registration it has read.
+pub(super) fn record_registration_read(call: &Call, kind: &str, namespace: &str, id: &str) {
+    if !kind.is_empty() && call.peer().is_empty() {
+        let access = call.api.agent().proxy_configs().xds_access();
+        access.record_reader(call.address, ScopedId::new(namespace, id));
+    }
+}
+
 /// `GET /v1/connect/proxy-status`: lists the sidecars and gateways of the cluster with their
 /// findings. It does not block, because a status has no index.
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {

@@ -102,6 +102,8 @@ pub(super) struct ClusterView {
     /// The value is `true` if the partition is marked for deletion.
     pub(super) partitions: BTreeMap<Str, bool>,
     pub(super) namespaces: BTreeSet<Str>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) denies_calls_by_default: bool,
     pub(super) leader: Option<String>,
     pub(super) peering: bool,
 }

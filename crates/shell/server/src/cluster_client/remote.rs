@@ -291,6 +291,10 @@ impl RemoteBackend {
         self.view.require_partition(partition)
     }
 
+    pub(super) fn watch_default_denial(&self) -> rt::channel::watch::Receiver<bool> {
+        self.view.denies_calls_by_default.subscribe()
+    }
+
     pub(super) fn require_peering(&self) -> Result<(), RpcError> {
         match self.view.is_peering_enabled() {
             Some(false) => Err(RpcError::peering_disabled()),

@@ -34,6 +34,7 @@ async fn server() -> Server {
         data_dir: None,
         cluster_id: None,
         ca: CaSettings::default(),
+        denies_calls_by_default: false,
         autopilot: Default::default(),
         rpc_hold_timeout: Duration::from_secs(30),
         acl: model::acl::AclSettings::default(),

@@ -61,6 +61,7 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
         data_dir: Some(directory.to_owned()),
         cluster_id: None,
         ca: CaSettings::default(),
+        denies_calls_by_default: false,
         autopilot: Default::default(),
         rpc_hold_timeout: Duration::from_secs(7),
         acl,

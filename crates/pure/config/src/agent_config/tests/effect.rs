@@ -30,6 +30,7 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "serf_lan_allowed_cidrs" | "serf_wan_allowed_cidrs" => json!(["10.0.0.0/8"]),
         "http_config.allow_write_http_from" => json!(["10.0.0.0/8"]),
         "http_config.block_endpoints" => json!(["/other"]),
+        "xds.allowed_cidrs" => json!(["10.0.0.0/8"]),
         "auto_encrypt.ip_san" => json!(["10.9.8.7"]),
         "unix_sockets.mode" => json!("0600"),
         "recursors" => json!(["8.8.8.8"]),

@@ -80,6 +80,7 @@ pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
         node_id: agent.node_id().to_owned(),
         release: release(),
         clock_ms: clock_ms(),
+        denies_calls_by_default: Some(agent.startup_config().denies_calls_by_default()),
         acl_settings: require_read(agent, caller, Resource::Agent)
             .ok()
             .map(|()| acl_settings(agent)),

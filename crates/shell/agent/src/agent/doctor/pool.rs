@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::{
     Caller, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
-    member::MemberStatus,
+    member::{MemberStatus, tag},
 };
 use serf::{KeyOperation, KeyReport, KeyUsage};
 use server::Identity;
@@ -47,6 +47,11 @@ pub(super) async fn facts(
             continue;
         }
         let name = || member.name.to_string();
+        if member.status == MemberStatus::Alive
+            && let Some(policy) = member.tag(tag::DEFAULT_INTENTION)
+        {
+            facts.default_intentions.push((name(), policy.to_owned()));
+        }
         match member.status {
             MemberStatus::Failed => {
                 let partition = member.partition().to_owned();

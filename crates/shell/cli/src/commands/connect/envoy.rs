@@ -13,7 +13,7 @@ use model::{Secret, Tenancy};
 use serde::Deserialize;
 use xds::bootstrap::{Bootstrap, ProxyConfig};
 
-use self::binary::EnvoyBinary;
+use self::binary::{EnvoyBinary, drain_seconds};
 use self::grpc::GrpcFlags;
 use self::listeners::ListenerFlags;
 use super::gateway::{GatewayFlags, GatewayName};
@@ -103,7 +103,8 @@ impl Subcommand for Envoy {
         set.switch(
             &mut self.bootstrap,
             "bootstrap",
-            "Print the bootstrap configuration instead of running Envoy. It contains the token.",
+            "Print the bootstrap configuration instead of running Envoy. It contains secrets. Run \
+             Envoy with --drain-time-s 30, so that a denial ends open connections soon.",
         );
         set.switch(
             &mut self.no_central_config,
@@ -166,6 +167,7 @@ impl Envoy {
             false => Some(EnvoyBinary::find(&self.binary, self.ignore_compatibility, call)?),
         };
         let client = call.client(&self.http)?;
+        lookup::warn_of_empty_token_file(&self.http, call);
         let (agent_address, agent_tls) = self.grpc.resolve(&client, call).await?;
         self.log(call, &format!("xDS address: {agent_address}"));
         // The output of `-bootstrap` may be meant for another network namespace.
@@ -192,12 +194,15 @@ impl Envoy {
             ("", Some(gateway)) => (registered.service.clone(), gateway.service),
             (destination, _) => (destination.to_owned(), destination.to_owned()),
         };
+        let tenancy = self.tenancy(&registered, call);
         let bootstrap = Bootstrap {
+            credential: fetch_credential(&client, &tenancy, &proxy_id, call).await,
+            drain_seconds: drain_seconds(&call.args, binary.is_some()),
             proxy_id,
             cluster,
             service,
             node_name: self.node_name.clone(),
-            tenancy: self.tenancy(&registered, call),
+            tenancy,
             token: Secret::new(token.unwrap_or_default()),
             agent_address,
             agent_tls,
@@ -299,6 +304,34 @@ async fn warn_if_token_is_needed(client: &Client, call: &mut Invocation<'_>) {
             "Warning: ACLs are enabled, but Envoy has no token; set CONSUL_HTTP_TOKEN or \
              -token-file to a token with service:write on the service",
         );
+    }
+}
+
+/// A failure is not fatal, because an Envoy with a token, or on the agent's machine, needs none.
+async fn fetch_credential(
+    client: &Client,
+    tenancy: &Tenancy,
+    proxy_id: &str,
+    call: &mut Invocation<'_>,
+) -> Option<Secret<String>> {
+    #[derive(Deserialize)]
+    struct Issued {
+        #[serde(rename = "Credential")]
+        credential: String,
+    }
+    let request = client.get(&format!("/v1/agent/connect/xds-credential/{proxy_id}"));
+    let request = request.override_query("ns", &tenancy.namespace);
+    match request.fetch::<Issued>().await {
+        Ok(issued) => Some(Secret::new(issued.credential)),
+        // Consul and earlier releases have no credentials.
+        Err(ClientError::Status { code: 404, .. }) => None,
+        Err(error) => {
+            call.print_stderr(&format!(
+                "Warning: cannot get an xDS credential, which an Envoy on another machine needs \
+                 unless it has an ACL token: {error}"
+            ));
+            None
+        }
     }
 }
 

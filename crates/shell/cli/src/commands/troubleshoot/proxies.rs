@@ -122,7 +122,13 @@ fn format_row(diagnosis: &ProxyDiagnosis) -> [String; 7] {
         ScopedId::new(&proxy.namespace, &proxy.id).to_string(),
         proxy.node.to_string(),
         status.to_string(),
-        proxy.current().map_or_else(|| "unknown".to_owned(), |current| current.state.to_string()),
+        proxy.current().map_or_else(
+            || "unknown".to_owned(),
+            |current| match current.draining_until {
+                Some(_) => format!("{}, draining", current.state),
+                None => current.state.to_string(),
+            },
+        ),
         or_dash(software.filter(|software| !software.is_empty())),
         or_dash(leaf.map(|leaf| leaf.valid_before.to_string())),
         or_dash(age_seconds.map(|seconds| Elapsed(seconds.saturating_mul(1_000)).to_string())),

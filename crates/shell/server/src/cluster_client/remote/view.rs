@@ -14,7 +14,7 @@ use std::{
 
 use model::{Tenancy, tenancy::DEFAULT};
 use parking_lot::Mutex;
-use raft::rt;
+use raft::rt::{self, channel::watch};
 use state::ApplyError;
 
 use super::upstream::{Fetched, SILENCE, Upstream};
@@ -40,6 +40,7 @@ pub(super) struct View {
     latest: Mutex<Option<Latest>>,
     /// Set if the last reply came from a server that lags.
     is_lagging: AtomicBool,
+    pub(super) denies_calls_by_default: watch::Sender<bool>,
 }
 
 #[derive(Debug)]
@@ -51,7 +52,12 @@ struct Latest {
 
 impl View {
     pub(super) fn new(upstream: Arc<Upstream>) -> Arc<Self> {
-        Arc::new(Self { upstream, latest: Mutex::default(), is_lagging: AtomicBool::default() })
+        Arc::new(Self {
+            upstream,
+            latest: Mutex::default(),
+            is_lagging: AtomicBool::default(),
+            denies_calls_by_default: watch::Sender::new(false),
+        })
     }
 
     pub(super) fn is_known(&self) -> bool {
@@ -156,6 +162,9 @@ impl View {
         self.is_lagging.store(meta.is_lagging(), Relaxed);
         if let Some(body) = body {
             let (view, position) = (decode::<ClusterView>(&body.0)?, (epoch, meta.covers));
+            let denies = view.denies_calls_by_default;
+            self.denies_calls_by_default
+                .send_if_modified(|known| std::mem::replace(known, denies) != denies);
             match &mut *self.latest.lock() {
                 Some(latest) if position < latest.position => latest.view.leader = view.leader,
                 latest => *latest = Some(Latest { view, position }),

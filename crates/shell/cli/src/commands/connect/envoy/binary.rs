@@ -18,6 +18,10 @@ const MIN_VERSION: (u32, u32) = (1, 28);
 const HOT_RESTART_OPTIONS: [&str; 4] =
     ["--restart-epoch", "--hot-restart-version", "--drain-time-s", "--parent-shutdown-time-s"];
 
+const DRAIN_OPTION: &str = "--drain-time-s";
+/// Time for which a denied caller keeps its open connections. Envoy's default is 600.
+const DEFAULT_DRAIN_SECONDS: &str = "30";
+
 pub(super) struct EnvoyBinary(PathBuf);
 
 impl EnvoyBinary {
@@ -101,14 +105,24 @@ fn memory_file(_: &str) -> io::Result<File> {
 }
 
 fn arguments(extra: &[String]) -> Vec<&str> {
-    let names = || extra.iter().filter_map(|argument| argument.split('=').next());
+    let names = || extra.iter().filter_map(|argument| argument.split(['=', ' ']).next());
     let mut arguments = vec!["--config-path", "/dev/fd/0"];
     // Envoy rejects an option that is given twice.
     if !names().any(|name| HOT_RESTART_OPTIONS.contains(&name) || name == "--disable-hot-restart") {
         arguments.push("--disable-hot-restart");
     }
+    if !names().any(|name| name == DRAIN_OPTION) {
+        arguments.extend([DRAIN_OPTION, DEFAULT_DRAIN_SECONDS]);
+    }
     arguments.extend(extra.iter().map(String::as_str));
     arguments
+}
+
+/// Returns the drain time that the user gave, or else the default if this command `runs_envoy`.
+pub(super) fn drain_seconds(extra: &[String], runs_envoy: bool) -> Option<u32> {
+    let words = extra.iter().flat_map(|argument| argument.split(['=', ' ']));
+    let given = words.skip_while(|word| *word != DRAIN_OPTION).nth(1);
+    given.or_else(|| runs_envoy.then_some(DEFAULT_DRAIN_SECONDS))?.parse().ok()
 }
 
 /// Extracts the major and minor number from `envoy  version: COMMIT/1.35.2/Clean/RELEASE/…`.
@@ -129,6 +143,17 @@ mod tests {
         let output = "\n/opt/3.11/envoy  version: 0123abc/1.35.2-dev/Clean/RELEASE/BoringSSL\n";
         assert_eq!(parse_version(output), Some((1, 35)));
         assert_eq!(parse_version("envoy version: unknown"), None);
+    }
+
+    #[test]
+    fn drains_in_30_seconds_unless_the_user_gives_a_time() {
+        assert_eq!(arguments(&[])[2..], ["--disable-hot-restart", "--drain-time-s", "30"]);
+        assert_eq!([true, false].map(|runs| drain_seconds(&[], runs)), [Some(30), None]);
+        for given in [&["--drain-time-s", "5"][..], &["--drain-time-s=5"], &["--drain-time-s 5"]] {
+            let extra: Vec<String> = given.iter().map(|word| (*word).to_owned()).collect();
+            assert_eq!(arguments(&extra)[2..], *given);
+            assert_eq!(drain_seconds(&extra, true), Some(5));
+        }
     }
 
     #[test]
