@@ -18,6 +18,7 @@
 
 mod acceptor;
 mod body;
+pub mod budget;
 mod client;
 mod connection;
 mod consul_agent;
