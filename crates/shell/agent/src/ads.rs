@@ -38,6 +38,7 @@ use tonic_prost::ProstCodec;
 use xds::proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse};
 
 use self::stream::AdsStream;
+use crate::net::grpc::limits::CallPermit;
 use crate::{
     agent_tokens::AgentTokens,
     local::Local,
@@ -51,6 +52,8 @@ const TOKEN_KEY: &str = "x-consul-token";
 /// Maximum size of a request, in bytes. After a reconnection, a request lists every resource of
 /// its type.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
+/// Approximate memory that decoding adds to each resource name of a request, in bytes.
+const DECODED_NAME_BYTES: usize = 96;
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of streams from one address that have yet to send their first request. They are
 /// not authorized, and each may buffer a request.
@@ -160,6 +163,12 @@ impl AdsContext {
         let token = token.filter(|token| !token.is_empty()).map(|token| Secret::new(token.into()));
         let is_unauthenticated = token.is_none() || !self.has_acls;
         let mut first = self.first_request(client.ip, &mut requests).await?;
+        let permit = extensions.get::<Arc<CallPermit>>().cloned();
+        let permit = permit.ok_or_else(|| Status::internal("the call has no permit"))?;
+        let names = first.resource_names_subscribe.len()
+            + first.resource_names_unsubscribe.len()
+            + first.initial_resource_versions.len();
+        permit.charge(names * DECODED_NAME_BYTES);
         let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
             self.warn(&format!("xDS stream rejected: {}", status.message()))
         })?;
@@ -189,7 +198,8 @@ impl AdsContext {
             let counters =
                 || [all].into_iter().chain(is_unauthenticated.then_some(unauthenticated));
             counters().for_each(|counter| _ = counter.fetch_add(1, Relaxed));
-            let ended = context.stopping.run_until_cancelled(Box::pin(stream.run(first))).await;
+            let running = Box::pin(stream.run(first, &permit));
+            let ended = context.stopping.run_until_cancelled(running).await;
             counters().for_each(|counter| _ = counter.fetch_sub(1, Relaxed));
             if let Some(Some(status)) = &ended {
                 context.warn(&format!("xDS stream of proxy {id} ended: {}", status.message()));

@@ -20,6 +20,7 @@ use xds::{
 
 use crate::{
     checks::Outcome,
+    net::grpc::limits::CallPermit,
     proxy_config::{ConfigWatch, Delivery},
 };
 
@@ -80,7 +81,11 @@ impl AdsStream {
         })
     }
 
-    pub(super) async fn run(mut self: Box<Self>, first: DeltaDiscoveryRequest) -> End {
+    pub(super) async fn run(
+        mut self: Box<Self>,
+        first: DeltaDiscoveryRequest,
+        permit: &CallPermit,
+    ) -> End {
         // No request is answered before the configuration is complete, because an empty response
         // would remove Envoy's listeners.
         let verdict = tokio::select! {
@@ -91,6 +96,7 @@ impl AdsStream {
             Ok(update) => {
                 self.apply(&update);
                 drop(update);
+                permit.mark_authorized();
                 self.metrics.measure("xds.server.streamStart", Instant::now() - self.opened_at);
                 tracing::debug!(proxy = %self.proxy, "xDS stream started");
                 match self.serve(first).await {

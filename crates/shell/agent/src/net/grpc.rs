@@ -1,5 +1,7 @@
 //! The gRPC listeners, which serve xDS and the server's routes over plaintext or TLS HTTP/2.
 
+pub(crate) mod limits;
+
 use std::{
     io,
     net::{IpAddr, Ipv4Addr},
@@ -7,21 +9,21 @@ use std::{
     time::Duration,
 };
 
-use hyper::{body::Incoming, server::conn::http2};
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    service::TowerToHyperService,
-};
+use hyper::{body::Incoming, server::conn::http2, service::service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use pki::ListenerTls;
+use rpc::budget::Budget;
 use rustls::server::Acceptor;
+use server::ThrottledLog;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-use tonic::service::Routes;
-use tower::util::MapRequest;
+use tonic::{body::Body, service::Routes};
+use tower::ServiceExt;
 
+use self::limits::{Connection, Limits, Metered};
 use super::{listeners::Listener, rewound::Rewound};
-use crate::{ConnectionPermit, Connections, PrefaceTimeout};
+use crate::{ConnectionPermit, Connections, PrefaceTimeout, system::open_files};
 
 /// First byte of a TLS handshake record.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -67,6 +69,8 @@ pub(crate) struct Grpc {
     tls: Arc<ListenerTls>,
     is_server: bool,
     handshakes: Connections,
+    limits: Limits,
+    warnings: Arc<ThrottledLog>,
     /// HTTP/2 keepalive interval and timeout.
     keepalive: [Duration; 2],
     tasks: TaskTracker,
@@ -85,7 +89,9 @@ impl Grpc {
         let (is_server, performance) = (config.server, &config.performance);
         let keepalive = [performance.grpc_keepalive_interval, performance.grpc_keepalive_timeout];
         let routes = routes.prepare();
-        Self { routes, tls, is_server, handshakes, keepalive, tasks, stopping }
+        let limits = Limits::new(open_files::limit(), Budget::default());
+        let warnings = Arc::default();
+        Self { routes, tls, is_server, handshakes, limits, warnings, keepalive, tasks, stopping }
     }
 
     /// Accepts connections until the agent stops. Unless `tls_only`, both plaintext and TLS are
@@ -130,16 +136,37 @@ impl Grpc {
             tracing::debug!(client = %client.ip, "gRPC connection dropped: too many pending handshakes from this client");
             return;
         };
+        let Some(connection) = self.limits.admit(client.ip) else {
+            return self.warn(
+                "gRPC connection dropped: gRPC uses 3/4 of the open file limit; raise the limit",
+                client,
+            );
+        };
         self.tasks.spawn(async move {
-            if let Err(error) = this.serve_connection(stream, client, permit, tls_only).await {
-                tracing::debug!(%error, "gRPC connection ended");
+            let stream = Metered(stream, Arc::clone(&connection));
+            tokio::select! {
+                result = this.serve_connection(stream, client, permit, tls_only) => {
+                    if let Err(error) = result {
+                        tracing::debug!(%error, "gRPC connection ended");
+                    }
+                }
+                () = connection.revoked.cancelled() => this.warn(
+                    "gRPC connection closed: too many unauthorized connections or requests",
+                    client,
+                ),
             }
         });
     }
 
+    fn warn(&self, message: &str, client: GrpcClient) {
+        if self.warnings.is_due(message) {
+            tracing::warn!(client = %client.ip, "{message}");
+        }
+    }
+
     async fn serve_connection(
         &self,
-        mut stream: impl Transport,
+        mut stream: Metered<impl Transport>,
         mut client: GrpcClient,
         permit: ConnectionPermit,
         tls_only: bool,
@@ -147,6 +174,7 @@ impl Grpc {
         let Some(first) = self.with_handshake_timeout(stream.read_u8()).await? else {
             return Ok(());
         };
+        let connection = Arc::clone(&stream.1);
         let stream = Rewound::new(first, stream);
         let stream: Box<dyn Transport> = if !tls_only && first != TLS_HANDSHAKE {
             Box::new(stream)
@@ -161,7 +189,7 @@ impl Grpc {
                 None => return Ok(()),
             }
         };
-        self.serve_http2(stream, client, permit).await
+        self.serve_http2(stream, client, permit, connection).await
     }
 
     /// Performs the TLS handshake. On a server, SNI selects the certificate and whether a client
@@ -193,6 +221,7 @@ impl Grpc {
         stream: Box<dyn Transport>,
         client: GrpcClient,
         permit: ConnectionPermit,
+        connection: Arc<Connection>,
     ) -> io::Result<()> {
         let [interval, timeout] = self.keepalive;
         let mut builder = http2::Builder::new(TokioExecutor::new());
@@ -201,11 +230,13 @@ impl Grpc {
             .keep_alive_interval(interval)
             .keep_alive_timeout(timeout)
             .max_concurrent_streams(MAX_STREAMS);
-        let with_client = move |mut request: http::Request<Incoming>| {
+        let routes = self.routes.clone();
+        let service = service_fn(move |mut request: http::Request<Incoming>| {
             request.extensions_mut().insert(client);
-            request
-        };
-        let service = TowerToHyperService::new(MapRequest::new(self.routes.clone(), with_client));
+            let routes = routes.clone();
+            let call = connection.begin_call();
+            call.serve(request.map(Body::new), move |request| routes.oneshot(request))
+        });
         let stream = PrefaceTimeout::new(HANDSHAKE_TIMEOUT, stream, Some(permit));
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);
