@@ -135,6 +135,7 @@ impl Query for CallersQuery {
             policy.rules.retain(|rule| rule.matches_caller(source));
             if let Some(trust) = &mut policy.trust {
                 trust.peers.clear();
+                trust.datacenters.clear();
                 trust.callers.retain(|peer| peer.eq_ignore_ascii_case(&source.peer));
             }
         }

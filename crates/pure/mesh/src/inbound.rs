@@ -1,9 +1,18 @@
 //! Reads the intentions and trust bundles that govern calls to a service, regardless of ACLs.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use model::{Str, intention::Service, mesh::discovery_chain::ServiceId, peering::TrustBundle};
-use state::{Reader, query};
+use state::{
+    Reader,
+    query::{
+        self,
+        shared_ca::{SharedCa, local_datacenter},
+    },
+};
 
 use crate::{
     plan::UpstreamError,
@@ -21,8 +30,8 @@ pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
 /// peer that the service, or a chain that leads to it, is exported to. Returns `None` until the
 /// cluster has a CA.
 pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
-    let mut trust = local_trust(reader)?;
     let partition = &service.tenancy.partition;
+    let mut trust = local_trust(reader, partition, local_datacenter(reader.store()).as_deref())?;
     for peer in consumer_peers(reader, service) {
         if let Ok(bundle) = peer_bundle(reader, partition, &peer)
             // Exports match peer names case-sensitively, as the peering stream does.
@@ -35,14 +44,27 @@ pub fn trust_for(reader: &Reader<'_>, service: &Service) -> Option<Trust> {
     Some(trust)
 }
 
-pub(crate) fn local_trust(reader: &Reader<'_>) -> Option<Trust> {
+pub(crate) fn local_trust(
+    reader: &Reader<'_>,
+    partition: &str,
+    datacenter: Option<&str>,
+) -> Option<Trust> {
     let roots = reader.query_unfiltered(&query::CaRootsGet)?;
     let local = TrustBundle {
         trust_domain: roots.trust_domain.into(),
         root_pems: roots.roots.into_iter().map(|root| root.root_cert).collect(),
         ..TrustBundle::default()
     };
-    Some(Trust { local: Arc::new(local), ..Trust::default() })
+    // Peers without an export count too, or their callers would pass for those of another cluster.
+    let mut datacenters = BTreeMap::new();
+    for ca in SharedCa::read_all(reader).into_iter().filter(SharedCa::spans_clusters) {
+        if let Some(datacenter) = datacenter.filter(|_| ca.is_local) {
+            datacenters.insert(Str::default(), datacenter.to_ascii_lowercase().into());
+        }
+        let peers = ca.peers.into_iter().filter(|(bundle, _)| *bundle.partition == *partition);
+        datacenters.extend(peers.map(|(bundle, name)| (bundle.peer_name.clone(), name)));
+    }
+    Some(Trust { local: Arc::new(local), datacenters, ..Trust::default() })
 }
 
 /// Returns the peers of every export that can resolve to the service.

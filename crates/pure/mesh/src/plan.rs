@@ -159,6 +159,7 @@ impl Plan {
             local: self.trust.local.clone(),
             peers: peers.iter().filter_map(bundle).collect(),
             callers: peers.clone(),
+            datacenters: self.trust.datacenters.clone(),
         }
     }
 }

@@ -1,5 +1,8 @@
 //! Maps certificates to the clusters that issued them. A caller belongs to the cluster whose CA
 //! roots verify its certificate; a matching trust domain alone is not sufficient.
+//!
+//! Among clusters that share a CA, the datacenter in the SPIFFE ID selects the cluster. A peer in
+//! the local trust domain is verified with the local roots only.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -28,6 +31,10 @@ pub struct Trust {
     /// Peers whose services may connect to the proxy. These are the peers that the proxy's service
     /// is exported to.
     pub callers: BTreeSet<Str>,
+    /// The datacenter of each cluster that shares its trust domain with another, in lowercase, by
+    /// peer name. The empty name is the local cluster. An empty datacenter matches no caller.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub datacenters: BTreeMap<Str, Str>,
 }
 
 /// Reason that a certificate's URI does not identify a caller.
@@ -49,6 +56,10 @@ pub enum IdentityError {
         /// Partition from the SPIFFE URI.
         partition: Str,
     },
+    #[error(
+        "datacenter {0:?} of a shared trust domain is neither this cluster nor a peer that the service is exported to"
+    )]
+    UnknownDatacenter(Str),
     /// Peers with unrelated roots claim the same trust domain.
     #[error("trust domain {trust_domain:?} is claimed by several peers: {}", peers.join(", "))]
     AmbiguousTrustDomain {
@@ -73,15 +84,22 @@ impl Trust {
         if !is_canonical(uri) {
             return Err(IdentityError::NotCanonical);
         }
-        let ServiceId { host, partition, namespace, name, .. } = id;
-        if self.is_local(&host) {
+        let ServiceId { host, partition, namespace, name, datacenter } = id;
+        if self.is_local(&host) && self.has_datacenter("", &datacenter) {
             let service = Service { name, tenancy: Tenancy { partition, namespace } };
             return Ok(vec![Caller { peer: "".into(), service }]);
         }
-        let claims = self.bundles_for_trust_domain(&host);
-        if is_ambiguous(&claims) {
+        let mut claims = self.bundles_for_trust_domain(&host);
+        if !self.is_local(&host) && is_ambiguous(&claims) {
             let peers = claims.iter().map(|bundle| bundle.peer_name.to_string()).collect();
             return Err(IdentityError::AmbiguousTrustDomain { trust_domain: host, peers });
+        }
+        let is_known_domain = self.is_local(&host) || !claims.is_empty();
+        claims.retain(|bundle| {
+            self.is_distinct(bundle) && self.has_datacenter(&bundle.peer_name, &datacenter)
+        });
+        if is_known_domain && claims.is_empty() {
+            return Err(IdentityError::UnknownDatacenter(datacenter));
         }
         let service = Service { name, tenancy: Tenancy { partition: default_name(), namespace } };
         let peerings = claims
@@ -125,15 +143,38 @@ impl Trust {
     }
 
     /// Returns the trust bundle that verifies upstreams in `peer`, or the local bundle if `peer` is
-    /// empty. Returns `None` if the peer has no bundle or claims the local trust domain.
-    pub fn upstream_bundle(&self, peer: &str) -> Option<&TrustBundle> {
+    /// empty or in the local trust domain. Returns `None` if the peer has no bundle, or cannot be
+    /// told apart from the local cluster.
+    pub fn upstream_bundle(&self, peer: &str) -> Option<&Arc<TrustBundle>> {
         if peer.is_empty() {
             return Some(&self.local);
         }
-        self.peers
-            .get(peer)
-            .map(|bundle| &**bundle)
-            .filter(|bundle| !self.is_local(&bundle.trust_domain))
+        let bundle = self.peers.get(peer).filter(|bundle| self.is_distinct(bundle))?;
+        Some(if self.is_local(&bundle.trust_domain) { &self.local } else { bundle })
+    }
+
+    /// Returns `true` if identities in `datacenter` can belong to `peer`, or to the local cluster
+    /// if `peer` is empty.
+    pub(crate) fn has_datacenter(&self, peer: &str, datacenter: &str) -> bool {
+        let own = self.datacenters.get(peer);
+        own.is_none_or(|own| !own.is_empty() && own.eq_ignore_ascii_case(datacenter))
+    }
+
+    /// Returns `false` if `peer` shares a CA and `uri` is another cluster's. A peer chooses the IDs
+    /// of its exports, and could otherwise lead callers to that cluster's services.
+    pub(crate) fn may_export(&self, peer: &str, uri: &str) -> bool {
+        match SpiffeId::parse(uri) {
+            Some(SpiffeId::Service(id)) => self.has_datacenter(peer, &id.datacenter),
+            Some(SpiffeId::MeshGateway(id)) => self.has_datacenter(peer, &id.datacenter),
+            _ => !self.datacenters.contains_key(peer),
+        }
+    }
+
+    /// Returns `true` if a peer's identities differ from the local cluster's.
+    fn is_distinct(&self, bundle: &TrustBundle) -> bool {
+        let datacenter = self.datacenters.get(&bundle.peer_name);
+        !self.is_local(&bundle.trust_domain)
+            || datacenter.is_some_and(|name| !name.is_empty() && !self.has_datacenter("", name))
     }
 
     fn is_local(&self, trust_domain: &str) -> bool {
@@ -194,6 +235,7 @@ mod tests {
             local: bundle("", "home.consul", "", &["h"]),
             peers: peers.iter().map(|peer| (peer.peer_name.clone(), Arc::clone(peer))).collect(),
             callers: peers.iter().map(|peer| peer.peer_name.clone()).collect(),
+            datacenters: BTreeMap::new(),
         }
     }
 
@@ -272,5 +314,22 @@ mod tests {
         ));
         assert_eq!(inbound_peer_names(&trust), [""]);
         assert!(trust.upstream_bundle("east").is_some(), "its services may still be called");
+    }
+
+    #[test]
+    fn peer_with_local_ca_has_only_its_own_datacenter_and_the_local_roots() {
+        let mut trust = trust(&[bundle("west", "home.consul", "", &["h", "other"])]);
+        trust.datacenters = [("".into(), "dc1".into()), ("west".into(), "dc2".into())].into();
+        let west = HOME.replace("dc1", "DC2");
+        assert_eq!(caller_peers(&trust, &west).as_deref(), Ok("west"));
+        assert_eq!(inbound_peer_names(&trust), [""]);
+        assert_eq!(trust.upstream_bundle("west").unwrap().root_pems, ["h"]);
+        assert!(trust.may_export("west", &west) && !trust.may_export("west", HOME));
+        for datacenter in ["dc1", ""] {
+            trust.datacenters.insert("west".into(), datacenter.into());
+            assert_eq!(trust.upstream_bundle("west"), None);
+            assert_eq!(caller_peers(&trust, HOME).as_deref(), Ok(""));
+            assert!(caller_peers(&trust, &west).is_err());
+        }
     }
 }

@@ -34,6 +34,7 @@ mod multi_catalog;
 mod peering;
 mod prepared_query;
 mod session;
+pub mod shared_ca;
 mod tenancy;
 mod visibility;
 

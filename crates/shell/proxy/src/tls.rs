@@ -110,12 +110,7 @@ impl ClientTls {
     pub(crate) fn new(plan: &Plan, tls: &UpstreamTls, leaves: &Leaves) -> Self {
         let (credentials, sni, spiffe_ids) = match tls {
             UpstreamTls::Mutual { identity, peer, sni, spiffe_ids } => {
-                let bundle = match peer.is_empty() {
-                    true => Some(&plan.trust.local),
-                    false => {
-                        plan.trust.upstream_bundle(peer).and_then(|_| plan.trust.peers.get(peer))
-                    }
-                };
+                let bundle = plan.trust.upstream_bundle(peer);
                 let credentials = match (leaves.get(identity), bundle) {
                     (Some(leaf), Some(bundle)) => Ok((leaf.clone(), Arc::clone(bundle))),
                     (None, _) => Err(NO_LEAF),

@@ -44,7 +44,7 @@ pub(super) fn empty_plan(home: &TestCa, east: &TestCa) -> Plan {
         service: "api".into(),
         tenancy: Tenancy::default(),
         datacenter: "dc1".into(),
-        trust: Trust { local: bundle("", HOME, &[&home.root_pem]), peers, callers: [].into() },
+        trust: Trust { local: bundle("", HOME, &[&home.root_pem]), peers, ..Trust::default() },
         tls: Default::default(),
         listeners: Vec::new(),
         clusters: [].into(),

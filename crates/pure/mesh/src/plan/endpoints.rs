@@ -86,8 +86,11 @@ pub enum UpstreamError {
     #[error("the peer has not sent its CA roots yet")]
     #[serde(rename = "NoBundle")]
     MissingTrustBundle,
-    /// The peer's trust bundle claims the local trust domain.
-    #[error("the peer claims this cluster's trust domain, so its CA roots are rejected")]
+    /// The peer's identities cannot be told apart from those of another cluster.
+    #[error(
+        "the peer uses the trust domain and datacenter of this or another cluster: give it a \
+         datacenter name of its own, and establish the peering again"
+    )]
     #[serde(rename = "FalseBundle")]
     TrustDomainConflict,
     /// No instance accepts mesh connections.

@@ -49,12 +49,13 @@ impl<'r> Builder<'r> {
         is_built_in: bool,
     ) -> Option<Self> {
         let tls = reader.mesh(&tenancy.partition).and_then(|mesh| mesh.tls.clone());
+        let trust = local_trust(reader, &tenancy.partition, Some(datacenter))?;
         let plan = Plan {
             kind,
             service: name,
             tenancy,
             datacenter: datacenter.clone(),
-            trust: local_trust(reader)?,
+            trust,
             tls: tls.unwrap_or_default(),
             listeners: Vec::new(),
             clusters: BTreeMap::new(),

@@ -121,7 +121,7 @@ impl Builder<'_> {
         let peer = &bundle.peer_name;
         let cluster_name = format!("{name}.{namespace}.{peer}.external.{}", bundle.trust_domain);
         let scope = Scope::peer(partition, peer);
-        let Some(PeerMeta { sni, spiffe_id, protocol }) =
+        let Some(PeerMeta { sni, mut spiffe_id, protocol }) =
             imported_meta(self.reader, &scope, namespace, name)
         else {
             let is_hidden = self.reader.filtered_by_acls() && {
@@ -132,6 +132,11 @@ impl Builder<'_> {
                 if is_hidden { UpstreamError::FilteredByAcls } else { UpstreamError::NoInstance };
             return NamedCluster::unavailable(cluster_name, &description, error);
         };
+        spiffe_id.retain(|uri| self.plan.trust.may_export(peer, uri));
+        if spiffe_id.is_empty() {
+            let error = UpstreamError::TrustDomainConflict;
+            return NamedCluster::unavailable(cluster_name, &description, error);
+        }
         let (namespace, name) = (namespace.clone(), name.clone());
         let query = match gateway_mode == "local" && self.check_local_gateway(partition) {
             true => EndpointsQuery::LocalGateways { scope, namespace, name },

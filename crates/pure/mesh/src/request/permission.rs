@@ -71,6 +71,7 @@ impl Authorizer {
             return false;
         };
         gateway.host.eq_ignore_ascii_case(&self.trust.local.trust_domain)
+            && self.trust.has_datacenter("", &gateway.datacenter)
             && gateway.partition.eq_ignore_ascii_case(&authorization.destination.tenancy.partition)
     }
 
@@ -260,6 +261,7 @@ mod tests {
             local: bundle("", "home.consul"),
             peers: [("east".into(), bundle("east", "east.consul"))].into(),
             callers: ["east".into()].into(),
+            ..Trust::default()
         }
     }
 

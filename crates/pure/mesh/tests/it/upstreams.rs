@@ -268,3 +268,21 @@ fn servers_are_reached_at_their_grpc_tls_ports() {
     let found = EndpointsQuery::Servers.read(&cluster.reader()).endpoints;
     assert_eq!(Vec::from_iter(found.iter().map(|endpoint| endpoint.port)), [8503]);
 }
+
+#[test]
+fn peer_without_an_export_does_not_pass_for_another_with_the_same_ca() {
+    let mut cluster = with_proxy(json!({}));
+    for (name, domain) in [("east", "far.consul"), ("west", "far.consul"), ("split", "home.consul")]
+    {
+        cluster.add_peer(name, domain);
+        cluster.apply(
+            &json!({"PeeringExchange": {"id": name, "establishment": "none", "pending": "p"}}),
+        );
+        let remote = json!({"Datacenter": name});
+        cluster.apply(&json!({"PeeringPromote": {"id": name, "pending": "p", "remote": remote}}));
+    }
+    let trust = plan(&cluster).trust_for(&Default::default());
+    let names: Vec<&str> = trust.datacenters.values().map(|name| &**name).collect();
+    assert_eq!(names, ["dc1", "east", "split", "west"]);
+    assert!(trust.callers("spiffe://home.consul/ns/default/dc/split/svc/web").is_err());
+}

@@ -22,9 +22,11 @@ pub(super) fn find_conflict(
     let trust_domain = &bundle.trust_domain;
     let is_claimed = |domain: &str| domain.eq_ignore_ascii_case(trust_domain);
     if let Some(ca) = store.ca_state().filter(|ca| is_claimed(&ca.trust_domain())) {
-        // Two partitions of the same cluster may peer with each other.
-        let is_local_root = |pem: &String| ca.roots.iter().any(|root| root.root_cert == *pem);
-        return (!bundle.root_pems.iter().all(is_local_root))
+        // Proxies verify such a peer with the local roots only, so its other roots have no effect.
+        let is_local_root = |pem: &String| {
+            ca.roots.iter().any(|root| root.root_cert.split_whitespace().eq(pem.split_whitespace()))
+        };
+        return (!bundle.root_pems.iter().any(is_local_root))
             .then(|| TrustDomainConflict::LocalCluster(trust_domain.clone()));
     }
     // Peers are scoped to a partition, so two local partitions may peer with the same cluster.
@@ -105,7 +107,7 @@ mod tests {
         let conflict_message = |store: &Store, bundle: TrustBundle| {
             find_conflict(&bundle, "other", store).map(|conflict| conflict.to_string())
         };
-        let local_error = conflict_message(&store, bundle("HOME.consul", "", &["h", "x"])).unwrap();
+        let local_error = conflict_message(&store, bundle("HOME.consul", "", &["x"])).unwrap();
         assert!(local_error.contains("belongs to this cluster"), "{local_error}");
         let peer_error = conflict_message(&store, bundle("East.consul", "", &["x"])).unwrap();
         assert!(peer_error.starts_with("peer \"east\" already uses"), "{peer_error}");
@@ -128,7 +130,7 @@ mod tests {
         // another partition of a known cluster, and reuse of a deleted peering's trust domain.
         assert_eq!(conflict_message(&store, bundle("east.consul", "", &["e"])), None);
         assert_eq!(conflict_message(&store, bundle("east.consul", "team", &["e", "new"])), None);
-        assert_eq!(conflict_message(&store, bundle("home.consul", "team", &["h"])), None);
+        assert_eq!(conflict_message(&store, bundle("home.consul", "team", &["h\n", "new"])), None);
         apply(&mut store, &json!({"PeeringDelete": {"partition": "default", "name": "east"}}));
         assert_eq!(conflict_message(&store, bundle("east.consul", "", &["x"])), None);
     }

@@ -318,3 +318,32 @@ fn intention_with_an_invalid_regex_denies_its_source_and_warns() {
     assert!(!Filter::new(&plan).allows(WEB, &request("GET", "/other", &[])));
     assert_warns(&render(&plan), "denies every request");
 }
+
+#[test]
+fn datacenter_selects_the_cluster_among_those_with_one_ca() {
+    let clusters =
+        [("", "home", "dc1"), ("split", "home", "dc2"), ("a", "far", "dc1"), ("b", "far", "dc2")];
+    let root = fixture::root();
+    let peers =
+        clusters.map(|(peer, domain, _)| bundle(peer, &format!("{domain}.consul"), "", &[&root]));
+    let head = request("GET", "/", &[]);
+    for (allowed, ..) in clusters {
+        let rules = vec![rule(json!({"Name": "web", "Peer": allowed, "Action": "allow"}))];
+        let mut plan = plan_with(rules, DefaultPolicy::Implied(false), &peers[1..]);
+        plan.trust.datacenters = clusters.map(|(peer, _, name)| (peer.into(), name.into())).into();
+        chain(&mut plan).forwarding = fixture::http(Vec::new());
+        let envoy = Filter::new(&plan);
+        let trust = plan.trust_for(&plan.trust.peers.keys().cloned().collect());
+        let built_in = Authorizer::new(chain(&mut plan).authorization.clone(), trust);
+        let unknown = [("none", "home", "dc3"), ("none", "far", "dc3")];
+        for (peer, domain, datacenter) in clusters.into_iter().chain(unknown) {
+            let uri = WEB.replace("home", domain).replace("dc1", datacenter);
+            assert_eq!(envoy.allows(&uri, &head), peer == allowed, "{uri}");
+            assert_eq!(built_in.access(&uri).allows(&head), peer == allowed, "{uri}");
+            let head = forwarded(&head, &element(&uri, "", &[]));
+            assert_eq!(envoy.allows(GATEWAY, &head), peer == allowed && !peer.is_empty());
+            let remote = GATEWAY.replace("dc1", "dc2");
+            assert!(!envoy.allows(&remote, &head) && !built_in.is_local_gateway(&remote));
+        }
+    }
+}

@@ -27,6 +27,8 @@ const SECOND_CAPITALS: &str = "\u{212a}\u{212b}\u{2126}\u{1e9e}\u{3f4}\u{1c5}\u{
 pub(super) struct Pattern {
     /// The trust domain of a peer's cluster, in lowercase; `None` for the local cluster.
     peer_domain: Option<Str>,
+    /// Set if the cluster shares its trust domain with another.
+    datacenter: Option<Str>,
     /// In lowercase.
     partition: Option<Str>,
     namespace: Option<Str>,
@@ -38,6 +40,7 @@ pub(super) struct Pattern {
 #[derive(Debug)]
 pub(super) struct Callers<'a> {
     local_domain: &'a str,
+    local_datacenter: Option<&'a Str>,
     /// All services of each peer, by its name in lowercase. Peerings with the same partition of one
     /// cluster have the same pattern.
     peers: Vec<(String, Pattern)>,
@@ -74,12 +77,13 @@ impl Pattern {
 
     /// Returns the pattern of all services in every partition of this one's cluster.
     pub(super) fn in_any_partition(&self) -> Self {
-        Self { peer_domain: self.peer_domain.clone(), partition: None, namespace: None, name: None }
+        Self { partition: None, namespace: None, name: None, ..self.clone() }
     }
 
     pub(super) fn overlaps(&self, other: &Self) -> bool {
         let overlap = |a: &Option<Str>, b: &Option<Str>| a.is_none() || b.is_none() || a == b;
         self.peer_domain == other.peer_domain
+            && overlap(&self.datacenter, &other.datacenter)
             && overlap(&self.partition, &other.partition)
             && overlap(&self.namespace, &other.namespace)
             && overlap(&self.name, &other.name)
@@ -89,27 +93,31 @@ impl Pattern {
 impl<'a> Callers<'a> {
     pub(super) fn new(trust: &'a Trust, gateway_partition: Option<&'a str>) -> Self {
         let mut peers = Vec::new();
-        for bundle in trust.inbound_bundles().iter().skip(1) {
+        for bundle in trust.callers.iter().filter_map(|peer| trust.peers.get(peer)) {
+            let datacenter = trust.datacenters.get(&bundle.peer_name).cloned();
             let partition = Some(&*bundle.exported_partition).filter(|name| !name.is_empty());
             let partition = Str::from(partition.unwrap_or(DEFAULT).to_lowercase());
             let any_service = ServiceId {
                 host: bundle.trust_domain.to_ascii_lowercase().into(),
                 partition: partition.clone(),
                 namespace: DEFAULT.into(),
-                datacenter: "any".into(),
+                datacenter: datacenter.clone().unwrap_or_else(|| "any".into()),
                 name: "any".into(),
             };
             let pattern = Pattern {
                 peer_domain: Some(any_service.host.clone()),
+                datacenter,
                 partition: Some(partition),
                 namespace: None,
                 name: None,
             };
             let names = trust.callers(&service_uri(&any_service)).unwrap_or_default();
-            peers
-                .extend(names.iter().map(|name| (name.peer.to_ascii_lowercase(), pattern.clone())));
+            if names.iter().any(|name| name.peer == bundle.peer_name) {
+                peers.push((bundle.peer_name.to_ascii_lowercase(), pattern));
+            }
         }
-        Self { local_domain: &trust.local.trust_domain, peers, gateway_partition }
+        let local_datacenter = trust.datacenters.get("");
+        Self { local_domain: &trust.local.trust_domain, local_datacenter, peers, gateway_partition }
     }
 
     /// Returns the services that match the rule's source. A peer that may not call has none.
@@ -122,8 +130,7 @@ impl<'a> Callers<'a> {
         if peer.is_empty() {
             // The partition of a caller is in lowercase.
             let can_match = partition.to_lowercase() == *partition;
-            let pattern =
-                Pattern { peer_domain: None, partition: Some(partition), namespace, name };
+            let pattern = Pattern { partition: Some(partition), namespace, name, ..self.local() };
             return can_match.then_some(pattern).into_iter().collect();
         }
         let clusters = self.peers.iter().filter(|(known, _)| known.eq_ignore_ascii_case(&peer));
@@ -135,10 +142,14 @@ impl<'a> Callers<'a> {
         clusters.map(narrow).collect()
     }
 
+    fn local(&self) -> Pattern {
+        let datacenter = self.local_datacenter.cloned();
+        Pattern { peer_domain: None, datacenter, partition: None, namespace: None, name: None }
+    }
+
     /// Returns all services of the local cluster and of each peer.
     pub(super) fn of_each_cluster(&self) -> Vec<Pattern> {
-        let local = Pattern { peer_domain: None, partition: None, namespace: None, name: None };
-        [local].into_iter().chain(self.peers.iter().map(|(_, all)| all.clone())).collect()
+        [self.local()].into_iter().chain(self.peers.iter().map(|(_, all)| all.clone())).collect()
     }
 
     /// Returns a principal for the services of `pattern` that are in none of `exceptions`.
@@ -178,7 +189,8 @@ impl<'a> Callers<'a> {
     fn gateway(&self, partition: &str) -> Principal {
         let partition = partition.to_lowercase();
         let prefix = prefix_regex(self.local_domain, Some(&partition), Carrier::Certificate);
-        authenticated(format!("{prefix}/gateway/mesh/dc/[^/?#]+"))
+        let datacenter = datacenter_regex(self.local_datacenter, Carrier::Certificate);
+        authenticated(format!("{prefix}/gateway/mesh/dc/{datacenter}"))
     }
 
     fn service_regex(&self, group: &Pattern, names: &[Option<&str>], carrier: Carrier) -> String {
@@ -187,8 +199,9 @@ impl<'a> Callers<'a> {
         let namespace = segment_regex(group.namespace.as_deref(), false, carrier);
         let names: Vec<String> =
             names.iter().map(|name| segment_regex(*name, true, carrier)).collect();
-        let (delimiters, names) = (carrier.delimiters(), names.join("|"));
-        format!("{prefix}/ns/{namespace}/dc/[^{delimiters}]+/svc/(?i:{names})")
+        let names = names.join("|");
+        let datacenter = datacenter_regex(group.datacenter.as_ref(), carrier);
+        format!("{prefix}/ns/{namespace}/dc/{datacenter}/svc/(?i:{names})")
     }
 }
 
@@ -199,6 +212,13 @@ impl Carrier {
             Self::Certificate => "/?#",
             Self::Header => "/?#;,\"",
         }
+    }
+}
+
+fn datacenter_regex(datacenter: Option<&Str>, carrier: Carrier) -> String {
+    match datacenter {
+        Some(name) => format!("(?i:{})", segment_regex(Some(name), false, carrier)),
+        None => format!("[^{}]+", carrier.delimiters()),
     }
 }
 
