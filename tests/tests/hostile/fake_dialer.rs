@@ -75,7 +75,7 @@ pub(crate) async fn open_stream(
         }
     };
     let (outbound, frames) = mpsc::channel(64);
-    let open = Open { peer_id: id.into(), stream_secret_id: secret.into(), remote: None };
+    let open = Open { peer_id: id.into(), stream_secret_id: secret.into(), ..Open::default() };
     let open = ReplicationMessage { payload: Some(Payload::Open(open)) };
     outbound.try_send(Ok(open)).unwrap();
     let requests = ReceiverStream::new(frames).filter_map(Result::ok);

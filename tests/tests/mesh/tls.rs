@@ -67,7 +67,7 @@ impl MockPeer {
             let establishment_secret = token.establishment_secret.expose().clone();
             let request = ExchangeSecretRequest { peer_id: peer_id.clone(), establishment_secret };
             let secret = client.exchange_secret(request).await.unwrap().into_inner().stream_secret;
-            let open = Open { peer_id, stream_secret_id: secret, remote: None };
+            let open = Open { peer_id, stream_secret_id: secret, ..Open::default() };
             outbound.try_send(ReplicationMessage { payload: Some(Payload::Open(open)) }).unwrap();
             client.stream_resources(ReceiverStream::new(frames)).await.unwrap().into_inner()
         });

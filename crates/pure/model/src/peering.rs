@@ -9,6 +9,7 @@
 //! peering is read.
 
 mod diagnosis;
+mod dialer_cluster;
 mod finding;
 mod freshness;
 pub mod headers;
@@ -23,6 +24,7 @@ use std::{collections::BTreeMap, fmt};
 use serde::{Deserialize, Serialize};
 
 pub use diagnosis::{Diagnosis, ServiceHealth, Step, Verdict};
+pub use dialer_cluster::DialerCluster;
 pub use finding::{
     FailingCheck, Finding, UnhealthyInstance, UnhealthyService, UnregisteredService,
 };
@@ -34,6 +36,9 @@ pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
 
 use crate::{Secret, Str, Timestamp, shape};
+
+/// Start of the line with which a restore confirms that it left out the peerings that dial.
+pub const OMITTED_DIALERS_NOTICE: &str = "omitted the peerings that dial";
 
 /// State of a peering. The Raft log stores the state's name rather than Consul's numeric value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -210,6 +215,9 @@ pub struct PeeringSecrets {
     /// Stream secret that currently authenticates replication streams.
     #[serde(default)]
     pub active: Option<Secret<String>>,
+    /// On the acceptor, the cluster that last opened a stream with `active`, if it named itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dialer: Option<DialerCluster>,
 }
 
 /// A peer's CA roots, used to verify the certificates of the peer's proxies.

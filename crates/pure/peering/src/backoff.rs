@@ -4,6 +4,8 @@
 const FAILED_PRECONDITION: i32 = 9;
 /// gRPC code 8: a message size or rate limit was exceeded.
 const RESOURCE_EXHAUSTED: i32 = 8;
+/// gRPC code 6: another cluster holds the stream, and may be gone soon.
+const ALREADY_EXISTS: i32 = 6;
 
 /// Number of consecutive "not the leader" failures that are retried after the initial delay, before
 /// the delay starts to grow. Each retry dials the peer's next address.
@@ -12,7 +14,7 @@ const FAST_RETRIES: u32 = 5;
 const FOLLOWER_DELAY_MS: u64 = 8;
 /// Maximum retry delay after dialing a server that is not the leader, in milliseconds.
 const MAX_FOLLOWER_DELAY_MS: u64 = 8_192;
-/// Delay after a `RESOURCE_EXHAUSTED` status, in milliseconds.
+/// Delay after a `RESOURCE_EXHAUSTED` or `ALREADY_EXISTS` status, in milliseconds.
 const RESOURCE_EXHAUSTED_DELAY_MS: u64 = 8_192;
 /// Base delay for failures other than `FAILED_PRECONDITION` and `RESOURCE_EXHAUSTED`, in
 /// milliseconds. The first delay is twice this value.
@@ -39,7 +41,7 @@ impl Backoff {
                 self.failures.saturating_sub(FAST_RETRIES),
                 MAX_FOLLOWER_DELAY_MS,
             ),
-            Some(RESOURCE_EXHAUSTED) => RESOURCE_EXHAUSTED_DELAY_MS,
+            Some(RESOURCE_EXHAUSTED | ALREADY_EXISTS) => RESOURCE_EXHAUSTED_DELAY_MS,
             _ => exponential_delay(BASE_DELAY_MS, self.failures, MAX_DELAY_MS),
         }
     }

@@ -11,6 +11,7 @@ mod proxies;
 mod rejection;
 mod report;
 mod services;
+mod shared_credentials;
 mod upstreams;
 
 use model::{
@@ -68,6 +69,8 @@ pub struct Observations {
     /// The reason why the local leader cannot write.
     pub write_failure: Option<String>,
     pub peer_cannot_write: bool,
+    /// Evidence that several clusters dial this peering.
+    pub competing_dialers: Option<Finding>,
     /// `true` if the requesting agent serves DNS with a token that may not read imported services.
     pub is_dns_denied: bool,
     /// `true` if clients depend on that token, so that its lack of access is a problem.
@@ -113,6 +116,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let mut found = Findings { firm: connection_findings(input), doubts: Vec::new() };
     let (verdict, observed) = (connection_verdict(&found.firm), &input.observed);
     found.firm.extend(observed.write_failure.clone().map(|reason| Finding::CannotWrite { reason }));
+    found.firm.extend(observed.competing_dialers.clone());
     let is_connected = verdict.is_none();
     let is_dns_denied = observed.is_dns_denied && !imported.is_empty();
     let verdict = verdict.unwrap_or_else(|| {
@@ -120,6 +124,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         found.firm.extend(input.gateway_problem.clone());
         found.firm.extend(services::service_findings(&reader, input));
         found.firm.extend(mesh::mesh_findings(&reader, input));
+        shared_credentials::add_findings(&reader, input, &mut found);
         proxies::add_findings(&reader, input, &mut found);
         upstreams::add_findings(&reader, input, &mut found);
         addresses::add_findings(&reader, input, &mut found);

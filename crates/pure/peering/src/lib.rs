@@ -47,6 +47,7 @@ mod termination;
 
 pub mod backoff;
 pub mod reported_state;
+pub mod takeover;
 
 pub mod diagnosis;
 

@@ -275,6 +275,10 @@ impl Link {
             Some(Payload::Inquiry(inquiry)) => self.inquiries.on_inquiry(inquiry, now),
             Some(Payload::InquiryReply(reply)) => self.inquiries.on_reply(reply),
             Some(Payload::Terminated(_)) => self.on_terminated(now),
+            Some(Payload::Progress(_)) => {
+                self.status.proof_withheld = true;
+                self.timers.on_progress(now);
+            }
             // Ignore a repeated `Open` message and any frame without a payload.
             Some(Payload::Open(_)) | None => {}
         }
@@ -429,5 +433,20 @@ mod tests {
         }
         assert_eq!(link.control.len(), queued + 1);
         assert_eq!(link.control.back(), Some(&frame::proof_request(100)));
+    }
+
+    #[test]
+    fn partial_frame_extends_the_timeout_and_is_answered() {
+        let options = LinkOptions {
+            role: Role::Acceptor,
+            peer_name: "east".into(),
+            partition: "default".into(),
+        };
+        let mut link = Link::new(options, 0);
+        link.handle(Event::Frame(frame::frame(Payload::Progress(Default::default()))), 1_000);
+        assert_eq!(link.status().last_frame, Some(1_000));
+        assert!(link.status().proof_withheld && link.timers.take_heartbeat(1_000));
+        assert!(!link.timers.poll_timeout(120_999));
+        assert!(link.timers.poll_timeout(121_000));
     }
 }

@@ -7,7 +7,7 @@ use model::ConfigEntry;
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
-pub const APPLY_VERSION: u32 = 6;
+pub const APPLY_VERSION: u32 = 7;
 
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
@@ -128,6 +128,7 @@ commands! {
     NodeForceLeave since 4,
     NodesAwait since 6,
     PeeringRoute since 6,
+    PeeringDialer since 7,
 }
 
 impl Command {

@@ -10,7 +10,7 @@ use model::{
     TxnResult,
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
-    peering::{PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
+    peering::{DialerCluster, PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
@@ -261,6 +261,12 @@ pub enum Command {
         epoch: u64,
         /// New server addresses. An empty list is ignored.
         addresses: Vec<Str>,
+    },
+    /// Records the cluster that dials a peering. Replies `Bool(false)` if the peering has ended.
+    PeeringDialer {
+        /// Local peering ID.
+        id: Str,
+        dialer: DialerCluster,
     },
     /// Starts a new import epoch and replies `Index(epoch)`. Imports from earlier epochs are then
     /// rejected.

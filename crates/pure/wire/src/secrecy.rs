@@ -21,6 +21,8 @@ impl fmt::Debug for Open {
             .field("peer_id", &self.peer_id)
             .field("stream_secret_id", &Hidden(&self.stream_secret_id))
             .field("remote", &self.remote)
+            .field("cluster_id", &self.cluster_id)
+            .field("leader_address", &self.leader_address)
             .finish()
     }
 }

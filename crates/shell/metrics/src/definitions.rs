@@ -313,8 +313,8 @@ pub const GROUPS: &[Group] = &[
             gauge(
                 "peering.seconds_since_proof",
                 "Seconds since the peer last confirmed that the imported data is current by \
-                 sending a [proof](../guides/peering.md#freshness). Not reported until the first \
-                 proof arrives.",
+                 sending a [proof](../guides/peering.md#freshness). A leader that has received \
+                 none reports how long it has waited. Not reported for a connected Consul peer.",
             )
             .with_labels(PEER_LABELS),
         ],

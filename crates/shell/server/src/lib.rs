@@ -90,6 +90,7 @@ pub use operation::{
     TransferLeadership,
 };
 pub use options::{Bootstrap, ServerOptions};
+pub use peers::AcceptedStream;
 pub use peers::operations::{
     DeletePeering, DiagnosePeerings, Establish, GenerateToken, GeneratedToken, InquireOfPeer,
     RequestProof, RetryPeering,

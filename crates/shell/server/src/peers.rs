@@ -37,6 +37,7 @@ pub(crate) mod operations;
 mod overlay;
 mod pending_routes;
 mod probe;
+pub(crate) mod progress;
 mod pump;
 mod reachability;
 mod reconcile;
@@ -70,6 +71,7 @@ use mirror::StreamMirror;
 use pending_routes::PendingRoutes;
 use streams::{Control, StreamRegistry};
 
+pub use acceptor::AcceptedStream;
 pub(crate) use acceptor::PeerStreamHandler;
 pub(crate) use overlay::StreamOverlay;
 pub(crate) use streams::StreamWatch;

@@ -144,6 +144,16 @@ pub enum Finding {
     LoopbackImported { services: Vec<Str> },
     /// The agent's DNS token may not read imported services.
     DnsTokenDenied,
+    /// Several clusters use this peering's stream secret.
+    CompetingDialers { reason: String },
+    /// A new token was used, but the dialer is still connected with the previous secret.
+    PreviousSecretInUse,
+    /// The peer has the CA of the named peers, or of this cluster if `is_local`.
+    SharedCa { peers: Vec<Str>, is_local: bool },
+    /// Certificates do not distinguish the peer's services from those of the named peers.
+    IndistinguishablePeers { peers: Vec<Str> },
+    /// The peer shares a CA, and its datacenter is unknown or is this cluster's.
+    UnidentifiablePeer,
     /// A kind of finding that this release does not recognize.
     #[serde(other)]
     Other,

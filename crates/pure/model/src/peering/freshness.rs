@@ -33,6 +33,9 @@ pub struct LiveStatus {
     /// Number of times the peer has reconnected to this leader.
     #[serde(default)]
     pub reconnects: u64,
+    /// Time since which this leader has waited for its first proof. Any proof is older than that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unverified_since: Option<Timestamp>,
 }
 
 /// Freshness of imported rows. Times are from the leader's clock.

@@ -2,6 +2,8 @@
 
 use model::{Str, peering::Finding};
 
+use crate::takeover::HELD_ERROR;
+
 /// Prefix of the error for a peering that is unknown to the acceptor.
 const UNKNOWN_PEER_ERROR: &str = "initial subscription for unknown PeerID";
 /// Error returned for an invalid or superseded stream secret.
@@ -17,6 +19,8 @@ pub fn classify_rejection(address: &str, text: &str) -> Finding {
         Finding::UnknownToPeer { address }
     } else if text.contains(INVALID_SECRET_ERROR) || text.contains(NO_SECRET_ERROR) {
         Finding::Superseded { address }
+    } else if text.starts_with(HELD_ERROR) {
+        Finding::CompetingDialers { reason: text.to_owned() }
     } else {
         Finding::StreamRejected { address, reason: text.to_owned() }
     }

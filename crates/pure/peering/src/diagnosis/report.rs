@@ -4,6 +4,7 @@ mod commands;
 mod connection;
 mod environment;
 mod services;
+mod shared_credentials;
 
 use model::{
     Elapsed,
@@ -133,6 +134,11 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::LoopbackImported { .. }
         | Finding::ExportsOutsideMesh { .. }
         | Finding::DnsTokenDenied => environment::render_finding(finding, context),
+        Finding::CompetingDialers { .. }
+        | Finding::PreviousSecretInUse
+        | Finding::SharedCa { .. }
+        | Finding::IndistinguishablePeers { .. }
+        | Finding::UnidentifiablePeer => shared_credentials::render_finding(finding, context),
         _ => connection::render_finding(finding, context),
     }
 }

@@ -421,3 +421,31 @@ fn commands_quote_peer_supplied_address() {
     let diagnosis = Fixture::new().diagnose_dial_failure(Finding::NoSuchHost { address, reason });
     assert_eq!(suggested_commands(&diagnosis)[0], "getent hosts 'a;$(b)'");
 }
+
+#[test]
+fn names_peers_that_share_a_ca() {
+    let peers = || vec![Str::from("west")];
+    let shared = || Finding::SharedCa { peers: peers(), is_local: false };
+    for (datacenter, expected, text) in [
+        ("dc2", vec![shared()], "impersonate"),
+        ("DC3", vec![Finding::IndistinguishablePeers { peers: peers() }], "admits all"),
+        ("a|b", vec![Finding::UnidentifiablePeer, shared()], "establish the peering again"),
+    ] {
+        let mut fixture = Fixture::new();
+        for (name, datacenter) in [("east", datacenter), ("west", "dc3")] {
+            let row = json!({"ID": name, "Name": name, "Remote": {"Datacenter": datacenter}});
+            fixture.apply(
+                &json!({"PeeringGenerate": {"peering": {"peering": row}, "establishment": "t"}}),
+            );
+            let Reply::Index(epoch) = fixture.apply(&json!({"ImportBegin": {"id": name}})) else {
+                panic!()
+            };
+            let bundle = json!({"TrustDomain": "one.consul", "PeerName": name, "RootPEMs": ["r"]});
+            fixture
+                .apply(&json!({"TrustBundlePut": {"id": name, "epoch": epoch, "bundle": bundle}}));
+        }
+        let found = fixture.diagnose("east", PeeringState::Active, ConnectionProbe::Responsive);
+        assert_eq!(found.findings, expected);
+        assert!(found.details.concat().contains(text), "{found:?}");
+    }
+}

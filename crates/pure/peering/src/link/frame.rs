@@ -36,6 +36,7 @@ pub(super) fn initial_frames(
                 datacenter: datacenter.to_string(),
                 locality: None,
             }),
+            ..Open::default()
         })));
     }
     frames.extend(resources.into_iter().map(|resource| {

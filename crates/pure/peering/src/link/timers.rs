@@ -4,7 +4,7 @@
 /// Interval between outgoing heartbeats, and delay before the first, in milliseconds.
 pub(super) const HEARTBEAT_INTERVAL_MS: u64 = 15_000;
 
-/// Maximum time without a heartbeat from the peer, in milliseconds. Frames other than heartbeats do
+/// Maximum time without a heartbeat from the peer, in milliseconds. Other complete frames do
 /// not reset this timeout.
 pub(super) const RECEIVE_TIMEOUT_MS: u64 = 120_000;
 
@@ -30,6 +30,13 @@ impl Timers {
 
     pub(super) const fn on_heartbeat(&mut self, now: u64) {
         self.receive_deadline = now.saturating_add(RECEIVE_TIMEOUT_MS);
+    }
+
+    /// Handles the arrival of part of a large frame. The peer's heartbeats and probes wait behind
+    /// that frame, so this counts as both.
+    pub(super) const fn on_progress(&mut self, now: u64) {
+        self.on_heartbeat(now);
+        self.heartbeat_pending = true;
     }
 
     /// Pauses or resumes the receive timeout. On resuming, the timeout restarts in full, so that

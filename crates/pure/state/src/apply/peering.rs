@@ -2,7 +2,9 @@
 
 use model::{
     Indexed, PeeringState, Scope, Secret, Str,
-    peering::{PeerRoute, Peering, PeeringSecrets, RemoteInfo, StoredPeering, TrustBundle},
+    peering::{
+        DialerCluster, PeerRoute, Peering, PeeringSecrets, RemoteInfo, StoredPeering, TrustBundle,
+    },
 };
 
 use super::{catalog, import_budget, peering_tombstones, transaction::Transaction};
@@ -111,10 +113,38 @@ pub(super) fn promote_secret(
         return Err(ApplyError::InvalidStreamSecret);
     }
     secrets.active = Some(pending.clone());
+    secrets.dialer = None;
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
     row.peering.remote = remote.clone();
     put_peering(tx, row);
     Ok(Reply::Done)
+}
+
+pub(super) fn put_dialer(tx: &mut Transaction<'_>, id: &str, dialer: &DialerCluster) -> Reply {
+    let mut secrets = secrets(tx.store, id);
+    if secrets.active.is_none() {
+        return Reply::Bool(false);
+    }
+    secrets.dialer = Some(dialer.clone());
+    tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
+    Reply::Bool(true)
+}
+
+/// Removes the peerings that dial, and their imports, from a store that is about to be restored.
+/// No tombstone remains, because notifying the peer would end the original cluster's peering.
+pub fn discard_dialers(store: &mut Store) {
+    store.index = store.index.saturating_add(1);
+    let tx = &mut Transaction::new(store);
+    for row in tx.store.all_peerings().iter().filter(|row| row.is_dialer()) {
+        delete(tx, &row.peering.partition, &row.peering.name);
+        while matches!(cleanup(tx, &row.peering.id), Reply::Bool(true)) {}
+    }
+    let tombstones = tx.store.farewells.rows.values().map(|row| &row.value.row);
+    let ids: Vec<Str> =
+        tombstones.filter(|row| row.is_dialer()).map(|row| row.peering.id.clone()).collect();
+    for id in ids {
+        peering_tombstones::remove(tx, &id);
+    }
 }
 
 pub(super) fn put_route(tx: &mut Transaction<'_>, id: &str, route: Option<&PeerRoute>) -> Reply {

@@ -98,6 +98,7 @@ impl Command {
             | Self::PeeringExchange { .. }
             | Self::PeeringPromote { .. }
             | Self::PeeringRoute { .. }
+            | Self::PeeringDialer { .. }
             | Self::PeeringEstablish { .. }
             | Self::PeeringTerminate { .. }
             | Self::PeeringCleanup { .. }

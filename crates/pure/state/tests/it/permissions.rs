@@ -46,6 +46,7 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("NamespacePut NamespaceDelete", WithRules(r#"partition "team-1" { operator = "write" }"#)),
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
+    ("PeeringDialer", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
     (
         "PeeringRoute PeeringCleanup TenancyCleanup SessionsExpire NodesAwait NodesExpire ReapGraves",

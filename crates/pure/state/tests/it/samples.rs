@@ -290,6 +290,7 @@ pub(crate) fn commands() -> Vec<Command> {
         json!({"PeeringRoute": {"id": "x", "route": {
             "ServerName": "server.dc2.peering.b.consul", "Addresses": ["10.0.0.2:8443"],
         }}}),
+        json!({"PeeringDialer": {"id": "x", "dialer": {"id": "1f", "address": "10.0.0.2"}}}),
     ];
     samples.into_iter().map(|sample| command(&sample)).collect()
 }

@@ -87,7 +87,9 @@ pub(crate) fn frame(frame: &ReplicationMessage) -> Value {
         Payload::Response(message) => json!({ "response": response(message) }),
         Payload::Terminated(_) => json!({ "terminated": {} }),
         Payload::Heartbeat(_) => json!({ "heartbeat": {} }),
-        Payload::Inquiry(_) | Payload::InquiryReply(_) => panic!("Consul has no such frame"),
+        Payload::Inquiry(_) | Payload::InquiryReply(_) | Payload::Progress(_) => {
+            panic!("Consul has no such frame")
+        }
     }
 }
 

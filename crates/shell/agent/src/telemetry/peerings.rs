@@ -34,11 +34,12 @@ fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     }
     let count = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
     let live = row.live.as_ref();
+    let proved_at = live.and_then(|live| match live.freshness {
+        Some(Freshness::Verified { at, .. }) => Some(at),
+        _ => live.unverified_since,
+    });
     let seconds_since_proof =
-        live.and_then(|live| live.freshness).and_then(|freshness| match freshness {
-            Freshness::Verified { .. } => u64::try_from(freshness.age_millis(now) / 1_000).ok(),
-            Freshness::Unverified { .. } => None,
-        });
+        proved_at.map(|at| now.0.saturating_sub(at.0).max(0).cast_unsigned() / 1_000_000_000);
     let status = &peering.stream_status;
     let values = [
         ("healthy", Some(u64::from(peering.state == PeeringState::Active))),
@@ -92,5 +93,14 @@ mod tests {
             entry("seconds_since_proof", 6),
         ];
         assert_eq!(gauge_values(&row), expected);
+    }
+
+    #[test]
+    fn new_leader_reports_a_lower_bound_of_the_proof_age() {
+        let mut row: StoredPeering =
+            serde_json::from_value(json!({"peering": {"ID": "1", "Name": "east"}})).unwrap();
+        let unverified_since = Some(Timestamp::from_millis(3_000));
+        row.live = Some(LiveStatus { unverified_since, ..LiveStatus::default() });
+        assert!(gauge_values(&row).contains(&("seconds_since_proof".to_owned(), 7)));
     }
 }

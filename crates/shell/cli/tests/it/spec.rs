@@ -183,7 +183,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("services register", "CSM", "id name address port socket meta tag tagged-address kind"),
     ("snapshot decode", "", ""),
     ("snapshot inspect", "", "kvdetails kvdepth kvfilter format"),
-    ("snapshot restore", "CS", "node-grace"),
+    ("snapshot restore", "CS", "node-grace omit-dialing-peerings"),
     ("snapshot save", "CS", "append-filename"),
     (
         "tls ca create",

@@ -1,5 +1,7 @@
 //! `/v1/peering…`: generates peering tokens, and establishes, reads and deletes peerings.
 
+mod name_reuse;
+
 use http::Method;
 use model::{
     Secret, Str,
@@ -40,7 +42,9 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
         ));
     }
     request.partition = call.scope().partition_with_body(&request.partition)?;
-    let GeneratedToken { token, warnings } = call.operate(request).await?;
+    let reuse = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
+    let GeneratedToken { token, mut warnings } = call.operate(request).await?;
+    warnings.extend(reuse);
     let reply = call.json(&PeeringTokenResponse { peering_token: token.expose().clone() })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
@@ -73,8 +77,10 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
         return missing("PeeringToken");
     }
     request.partition = call.scope().partition_with_body(&request.partition)?;
+    let warnings = name_reuse::before_peering(&call, &request.partition, &request.peer_name).await;
     call.operate(request).await?;
-    call.json(&serde_json::Map::new())
+    let reply = call.json(&serde_json::Map::new())?;
+    Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
 }
 
 /// `GET`, `DELETE /v1/peering/NAME`
@@ -83,8 +89,9 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
     call.cluster().require_peering()?;
     let partition = call.partition()?;
     if call.method == Method::DELETE {
-        call.operate(DeletePeering { partition, name }).await?;
-        return Ok(Reply::empty_ok());
+        call.operate(DeletePeering { partition: partition.clone(), name: name.clone() }).await?;
+        let warning = name_reuse::after_deletion(&call, &partition, &name).await;
+        return Ok(warning.iter().fold(Reply::empty_ok(), |reply, text| reply.with_warning(text)));
     }
     let query = query::PeeringGet { partition, name: name.clone() };
     let (stored, meta) = read_from_leader(&call, &query).await?.into_parts();

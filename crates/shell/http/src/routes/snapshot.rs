@@ -74,6 +74,9 @@ async fn receive_archive(
     if let Some(text) = call.params.value("node-grace") {
         request = request.with_node_grace(parse_node_grace(text)?);
     }
+    if call.flag_param("omit-dialing-peerings")? {
+        request = request.without_dialing_peerings();
+    }
     let mut upload = call.cluster().begin_restore(&call.caller).await?;
     ArchiveUpload::check_size(body.declared_size())?;
     while let Some(chunk) = body.next_chunk().await? {

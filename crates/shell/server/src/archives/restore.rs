@@ -34,6 +34,8 @@ pub struct RestoreOptions {
     local_services: Vec<(Str, Str)>,
     /// Node of the agent that has those services; `None` for the agent that holds these options.
     node: Option<Str>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    omits_dialers: bool,
 }
 
 /// The result of a restore.
@@ -51,6 +53,7 @@ impl Default for RestoreOptions {
             node_grace: Duration::from_millis(DEFAULT_NODE_GRACE_MS),
             local_services: Vec::new(),
             node: None,
+            omits_dialers: false,
         }
     }
 }
@@ -67,6 +70,12 @@ impl RestoreOptions {
     #[must_use]
     pub fn with_node_grace(self, node_grace: Duration) -> Self {
         Self { node_grace, ..self }
+    }
+
+    /// Leaves out the peerings that this cluster would dial, as a test restore should.
+    #[must_use]
+    pub fn without_dialing_peerings(self) -> Self {
+        Self { omits_dialers: true, ..self }
     }
 
     /// Records the agent that sent the options, unless it passed them on for another.
@@ -133,6 +142,10 @@ impl SnapshotRestorer {
             let state::Restored { mut store, mut warnings } = archive.to_store()?;
             warnings.extend(state::chain_warnings(&store));
             warnings.extend(discard_unusable_ca(&mut store, Timestamp::from_millis(now)));
+            warnings.extend(dialers_warning(&store, params.omits_dialers));
+            if params.omits_dialers {
+                state::peering::discard_dialers(&mut store);
+            }
             let is_current = |name: &String| {
                 servers.iter().any(|server| server.node.node.eq_ignore_ascii_case(name))
             };
@@ -291,6 +304,27 @@ fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
         format!(
             "the CA root in the archive expired at {} and cannot sign certificates; set a new one with consul connect ca set-config",
             root.not_after
+        )
+    })
+}
+
+/// Lists the peerings that dial. An omission is always confirmed, because earlier releases ignore
+/// the option.
+fn dialers_warning(store: &Store, is_omitted: bool) -> Option<String> {
+    let rows = store.all_peerings();
+    let dialers = rows.iter().filter(|row| row.is_dialer() && row.peering.state.is_live());
+    let names = dialers.map(|row| match &*row.peering.partition {
+        model::tenancy::DEFAULT => row.peering.name.to_string(),
+        partition => format!("{partition}/{}", row.peering.name),
+    });
+    let names = names.collect::<Vec<_>>().join(", ").escape_default().to_string();
+    if is_omitted {
+        let names = if names.is_empty() { "none" } else { &names };
+        return Some(format!("{}: {names}", model::peering::OMITTED_DIALERS_NOTICE));
+    }
+    (!names.is_empty()).then(|| {
+        format!(
+            "this cluster now dials these peers in place of the snapshot's cluster: {names}; if that is another cluster and still in use, restore again with -omit-dialing-peerings"
         )
     })
 }

@@ -6,9 +6,12 @@ use std::{pin::Pin, time::Duration};
 use futures_util::{Stream, StreamExt, stream};
 use model::{
     Secret,
-    peering::{RemoteInfo, StoredPeering},
+    peering::{DialerCluster, RemoteInfo, StoredPeering},
 };
-use peering::{Link, LinkOptions, Role};
+use peering::{
+    Link, LinkOptions, Role,
+    takeover::{Holder, Takeovers},
+};
 use raft::rt::{self, channel::mpsc};
 use state::{ApplyError, Command};
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,8 +25,10 @@ use wire_grpc::PeerStreamService;
 
 use super::{
     PeeringManager,
+    progress::Arrivals,
     pump::{Inbound, OUTBOUND_QUEUE_CAPACITY, Pump},
     relay::{self, ExchangeOutcome, RelayedExchange, RelayedStream},
+    streams::Control,
 };
 use crate::{
     RpcError,
@@ -39,6 +44,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 const REJECT_DELAY: Duration = Duration::from_millis(250);
 
 type FrameStream = Pin<Box<dyn Stream<Item = Result<ReplicationMessage, Status>> + Send>>;
+
+/// The response extension by which the gRPC listener learns that a stream was authorized.
+#[derive(Clone, Copy, Debug)]
+pub struct AcceptedStream;
 
 pub(crate) struct PeerStreamHandler {
     peerings: PeeringManager,
@@ -85,8 +94,13 @@ impl PeerStreamService for PeerStreamHandler {
         request: Request<Streaming<ReplicationMessage>>,
     ) -> Result<Response<FrameStream>, Status> {
         let accepting = async {
-            match self.accept(Box::pin(request.into_inner())).await {
-                Ok(frames) => Ok(Response::new(frames)),
+            let arrivals = Arrivals::of(request.extensions());
+            match self.accept(Box::pin(request.into_inner()), arrivals).await {
+                Ok(frames) => {
+                    let mut response = Response::new(frames);
+                    response.extensions_mut().insert(AcceptedStream);
+                    Ok(response)
+                }
                 Err(status) => {
                     rt::sleep(REJECT_DELAY).await;
                     Err(status)
@@ -187,9 +201,14 @@ impl PeerStreamHandler {
     }
 
     /// Accepts a stream, or relays it to the leader.
-    async fn accept(&self, mut inbound: Inbound) -> Result<FrameStream, Status> {
+    async fn accept(
+        &self,
+        mut inbound: Inbound,
+        arrivals: Arrivals,
+    ) -> Result<FrameStream, Status> {
         self.require_peering()?;
         let open = receive_open(&mut inbound).await?;
+        let inbound = arrivals.report_in(inbound);
         let (route, forwarder) = (LeaderRoute(&self.peerings.replica), &self.peerings.forwarder);
         let relayed = forwarder.hold(&route, Effect::None, |leader, _| {
             let open = open.clone();
@@ -220,7 +239,9 @@ impl PeerStreamHandler {
             return Ok(terminated_stream(&open.peer_id));
         }
         let row = self.find_peering(&open)?;
-        if let Err(rejection) = self.authorize(&row, &open).await {
+        let takeovers = self.peerings.streams.takeovers(&row.peering.id);
+        let mut takeovers = takeovers.lock().await;
+        if let Err(rejection) = self.authorize(&row, &open, &mut takeovers).await {
             // Deleting a peering also removes its secrets, so authorization can fail for that
             // reason. Notify the dialer of the deletion, or it would retry forever.
             return self.terminate_if_deleted(&row.peering.id).ok_or(rejection);
@@ -235,7 +256,48 @@ impl PeerStreamHandler {
         {
             return Err(Status::unavailable("Connect CA is not yet initialized"));
         }
+        self.admit_dialer(&row, &open, &mut takeovers).await?;
         self.start_stream(&row, inbound).await
+    }
+
+    /// Rejects a second cluster with the same secret, and records the one that gets the stream.
+    async fn admit_dialer(
+        &self,
+        row: &StoredPeering,
+        open: &Open,
+        takeovers: &mut Takeovers,
+    ) -> Result<(), Status> {
+        let PeeringManager { replica, streams, .. } = &self.peerings;
+        let id = &row.peering.id;
+        let now = replica.clock().millis();
+        let stored = replica.store().peering_secrets(id).and_then(|secrets| secrets.dialer.clone());
+        let record = streams.record(id).unwrap_or_default();
+        let holder = Holder {
+            cluster: stored.as_ref(),
+            is_connected: record.connected,
+            last_contact: record.link.and_then(|link| link.last_frame),
+            observed_since: streams.observe(id, self.peerings.term(), now),
+        };
+        let dialer = DialerCluster::parse(&open.cluster_id, &open.leader_address);
+        let is_reported = takeovers.finding(now).is_some();
+        if let Err(error) = takeovers.admit(holder, dialer.as_ref(), now) {
+            if !is_reported {
+                tracing::warn!(peer_name = %row.peering.name, error, "rejected a peering stream");
+            }
+            return Err(Status::already_exists(error));
+        }
+        let Some(dialer) = dialer.filter(|dialer| stored.as_ref() != Some(dialer)) else {
+            return Ok(());
+        };
+        if let Some(previous) = stored.filter(|previous| previous.id != dialer.id) {
+            tracing::warn!(peer_name = %row.peering.name, "{dialer} takes over from {previous}");
+        }
+        let command = Command::PeeringDialer { id: id.clone(), dialer };
+        if command.since() > replica.store().apply_version() {
+            return Ok(());
+        }
+        let committed = replica.command(command).await.map(drop);
+        committed.map_err(|error| Status::internal(format!("failed to register stream: {error}")))
     }
 
     fn find_peering(&self, open: &Open) -> Result<StoredPeering, Status> {
@@ -256,7 +318,12 @@ impl PeerStreamHandler {
     }
 
     /// Accepts the active or the pending stream secret, and promotes the pending one to active.
-    async fn authorize(&self, row: &StoredPeering, open: &Open) -> Result<(), Status> {
+    async fn authorize(
+        &self,
+        row: &StoredPeering,
+        open: &Open,
+        takeovers: &mut Takeovers,
+    ) -> Result<(), Status> {
         let id = &row.peering.id;
         let secrets = self.peerings.replica.store().peering_secrets(id).ok_or_else(|| {
             Status::internal("unable to authorize connection, peering must be re-established")
@@ -287,9 +354,11 @@ impl PeerStreamHandler {
                 // Discard the freshness state, because the token may have been used by a cluster
                 // other than the previous peer.
                 self.peerings.streams.reset_stream_record(id);
+                self.peerings.streams.send_control(id, Control::Replaced);
+                *takeovers = Takeovers::default();
                 Ok(())
             }
-            // A concurrent stream may have promoted this secret already.
+            // An attempt that was cancelled may have promoted this secret already.
             Err(RpcError::Rejected(ApplyError::InvalidStreamSecret))
                 if self.is_active_secret(id, &presented) =>
             {

@@ -13,10 +13,18 @@ use tokio_rustls::{
     TlsConnector,
     rustls::{self, AlertDescription, CertificateError, pki_types::UnixTime},
 };
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{
+    body::Body,
+    transport::{Channel, Endpoint, Uri},
+};
+use tower::util::MapResponse;
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
+use super::progress::observe_response;
 use crate::links::PeerDial;
+
+type Observer = fn(http::Response<Body>) -> http::Response<Body>;
+pub(super) type PeerClient = PeerStreamServiceClient<MapResponse<Channel, Observer>>;
 
 /// TCP connect timeout. Allows for SYN retransmissions after one and three seconds.
 const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -64,9 +72,7 @@ impl ConnectError {
 
 /// Connects to a peer. Uses HTTP/2 even if the server negotiates no ALPN protocol (`peering/T-1` in
 /// `docs/internals/peering-tests.md`).
-pub(crate) async fn connect(
-    target: &DialTarget,
-) -> Result<PeerStreamServiceClient<Channel>, ConnectError> {
+pub(crate) async fn connect(target: &DialTarget) -> Result<PeerClient, ConnectError> {
     let address: Str = target.address.as_str().into();
     let protocol_error = |error: &dyn std::error::Error| {
         let reason = error_chain(error);
@@ -97,7 +103,7 @@ pub(crate) async fn connect(
     });
     let channel =
         endpoint.connect_with_connector(connector).await.map_err(|e| protocol_error(&e))?;
-    Ok(PeerStreamServiceClient::new(channel)
+    Ok(PeerClient::new(MapResponse::new(channel, observe_response))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES))
 }

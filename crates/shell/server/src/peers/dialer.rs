@@ -14,17 +14,17 @@ use raft::rt::{self, channel::mpsc};
 use state::{Command, Store};
 use tokio_stream::{StreamExt, wrappers::ReceiverStream};
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status, Streaming, transport::Channel};
-use wire::peerstream::ReplicationMessage;
-use wire_grpc::PeerStreamServiceClient;
+use tonic::{Code, Status};
+use wire::peerstream::replication_message::Payload;
 
 use super::{
     PeeringManager,
-    channel::{self, DialTarget},
+    channel::{self, DialTarget, PeerClient},
     dial_order::{DialAddress, DialCursor, dial_order},
     gateways::through_gateway,
     probe::{wait_for_gateway, wait_until_unresponsive},
-    pump::{OUTBOUND_QUEUE_CAPACITY, Outbound, Pump, StreamEnd},
+    progress::Arrivals,
+    pump::{Inbound, OUTBOUND_QUEUE_CAPACITY, Outbound, Pump, StreamEnd},
     streams::{Control, DialFailure},
 };
 
@@ -74,6 +74,11 @@ impl DialConfig {
         let row = store.peering_by_id(id);
         row.and_then(|row| Self::from_row(store, &row))
             .or_else(|| state::peering_tombstones::get(store, id).and_then(Self::from_tombstone))
+    }
+
+    /// Returns `true` if the peering was established again since `earlier`.
+    pub(super) fn has_new_secret(&self, earlier: &Self) -> bool {
+        self.secret != earlier.secret
     }
 
     fn from_row(store: &Store, row: &StoredPeering) -> Option<Self> {
@@ -332,7 +337,7 @@ async fn open_stream(
 
 async fn open_stream_on_client(
     peerings: &PeeringManager,
-    mut client: PeerStreamServiceClient<Channel>,
+    mut client: PeerClient,
     dial: &DialConfig,
 ) -> Result<OpenStream, Status> {
     let stored = peerings.stored_services(&dial.partition, &dial.peer_name).await;
@@ -354,12 +359,19 @@ async fn open_stream_on_client(
     // `docs/internals/peering-tests.md`).
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
     let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
-    let open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;
+    let mut open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;
+    if let Some(Payload::Open(open)) = &mut open.payload
+        && let Some(id) = peerings.replica.consensus().identity().cluster_id
+    {
+        open.cluster_id = id.to_string();
+        open.leader_address = peerings.replica.options().advertise.to_string();
+    }
     outbound
         .try_send(Ok(open))
         .map_err(|_| Status::internal("the send queue is full before the first frame"))?;
     let requests = ReceiverStream::new(frames).filter_map(Result::ok);
-    let inbound = client.stream_resources(requests).await?.into_inner();
+    let response = client.stream_resources(requests).await?;
+    let inbound = Arrivals::of(response.extensions()).report_in(response.into_inner());
     Ok(OpenStream { link, inbound, outbound })
 }
 
@@ -388,7 +400,7 @@ async fn run_dialed_stream(
         peer_name: dial.peer_name.clone(),
         epoch,
         term,
-        inbound: Box::pin(inbound),
+        inbound,
         outbound: Some(outbound),
         changes,
         gateways: Default::default(),
@@ -426,7 +438,7 @@ async fn send_termination(
     let drained = async {
         // Read even if sending failed: an acceptor that has also deleted the peering reports that
         // and closes the stream.
-        while inbound.message().await?.is_some() {}
+        while inbound.try_next().await?.is_some() {}
         match is_sent {
             true => Ok(StreamEnd::Done { peer_notified: true }),
             false => Err(Status::unavailable(
@@ -445,12 +457,15 @@ async fn send_termination(
 /// Returns `true` if the status shows that the acceptor need not be notified of the deletion: it
 /// has already processed the deletion, has no such peering, or now peers with another cluster.
 fn is_deletion_acknowledged(status: &Status) -> bool {
-    matches!(status.code(), Code::Aborted | Code::InvalidArgument | Code::PermissionDenied)
+    matches!(
+        status.code(),
+        Code::Aborted | Code::InvalidArgument | Code::PermissionDenied | Code::AlreadyExists
+    )
 }
 
 /// A stream that the acceptor has accepted.
 struct OpenStream {
     link: Link,
-    inbound: Streaming<ReplicationMessage>,
+    inbound: Inbound,
     outbound: Outbound,
 }

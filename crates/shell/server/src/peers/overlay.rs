@@ -100,6 +100,15 @@ impl StreamOverlay {
             // A peering that is not active is never synced: the peer's exports may have changed
             // since the last contact.
             live.synced &= row.peering.state == PeeringState::Active;
+            let is_consul = |link: &LinkStatus| link.last_frame.is_some() && !link.supports_proofs;
+            if self.replica.is_leader()
+                && record.verified.is_none()
+                && !record.link.as_ref().is_some_and(is_consul)
+            {
+                let since = self.streams.observed_since(&row.peering.id);
+                live.unverified_since = since
+                    .map(|at| Timestamp::from_millis(at.saturating_add_signed(stream.wall_offset)));
+            }
             if row.peering.state == PeeringState::Failing && record.link.is_none() {
                 let no_contact = "no contact with the peer since the last leader election";
                 live.trouble.get_or_insert_with(|| no_contact.to_owned());
@@ -206,6 +215,7 @@ fn live_status(
             .or_else(|| link.and_then(rejected)),
         outage_started_at: record.down_since.map(wall),
         reconnects: record.established_streams.saturating_sub(1),
+        unverified_since: None,
     }
 }
 

@@ -32,6 +32,7 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     peerings.streams.retain(|_| false);
     loop {
         let store = peerings.replica.store();
+        start_observing(peerings, &store);
         if peerings.peering_enabled() {
             dial_peers(peerings, &store, &mut dialing, term);
         }
@@ -49,6 +50,16 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     }
 }
 
+/// Starts measuring the absence of the peers that were connected to an earlier leader.
+fn start_observing(peerings: &PeeringManager, store: &Store) {
+    let now = peerings.replica.clock().millis();
+    for row in store.all_peerings() {
+        if state::peering::has_ever_connected(store, &row.peering) {
+            peerings.streams.observe(&row.peering.id, peerings.term(), now);
+        }
+    }
+}
+
 fn dial_peers(
     peerings: &PeeringManager,
     store: &Store,
@@ -59,6 +70,10 @@ fn dial_peers(
     dialing.retain(|id, running| {
         if running.stop.is_cancelled() {
             return false;
+        }
+        // The acceptor retires the previous secret only when a stream presents the new one.
+        if desired.get(id).is_some_and(|dial| dial.has_new_secret(&running.dial)) {
+            peerings.streams.send_control(id, Control::Replaced);
         }
         // Keep a dial loop whose stream is running even if the peering row changed, because a new
         // stream would resend the same data. Restart a loop without a stream so that it uses the

@@ -11,10 +11,10 @@ use std::{
 
 use model::{Str, peering::Finding};
 use parking_lot::{Mutex, MutexGuard};
-use peering::{ConnectEvent, LinkStatus, StreamRecord};
+use peering::{ConnectEvent, LinkStatus, StreamRecord, takeover::Takeovers};
 use raft::rt::{
     self, Instant,
-    channel::{Notify, mpsc, watch},
+    channel::{Mutex as AsyncMutex, Notify, mpsc, watch},
 };
 use serde::{Deserialize, Serialize};
 
@@ -67,6 +67,10 @@ struct StreamEntry {
     changed_at: u64,
     /// Registry version at which the record's service lists last changed.
     lists_changed_at: u64,
+    /// The Raft term and the time from which `record` covers the peer.
+    observed_since: Option<(u64, u64)>,
+    /// Locked while a stream is being accepted, so that streams start in the order of admission.
+    takeovers: Arc<AsyncMutex<Takeovers>>,
 }
 
 impl StreamEntry {
@@ -269,6 +273,22 @@ impl StreamRegistry {
         self.entries().get(id).filter(|entry| entry.running.is_some())?.dialed.clone()
     }
 
+    /// Returns the time of the first call for this peer in the Raft term `term`.
+    pub(super) fn observe(&self, id: &Str, term: u64, now: u64) -> u64 {
+        let mut entries = self.entries();
+        let since = &mut entries.entry(id.clone()).or_default().observed_since;
+        since.take_if(|(earlier, _)| *earlier != term);
+        since.get_or_insert((term, now)).1
+    }
+
+    pub(super) fn observed_since(&self, id: &str) -> Option<u64> {
+        self.entries().get(id)?.observed_since.map(|(_, at)| at)
+    }
+
+    pub(super) fn takeovers(&self, id: &Str) -> Arc<AsyncMutex<Takeovers>> {
+        Arc::clone(&self.entries().entry(id.clone()).or_default().takeovers)
+    }
+
     /// Returns the total number of failed dial attempts.
     pub(crate) fn failed_dials(&self, id: &str) -> u64 {
         self.entries().get(id).map_or(0, |entry| entry.failed_dials)
@@ -320,6 +340,7 @@ impl StreamRegistry {
     pub(crate) fn reset_stream_record(&self, id: &str) {
         if let Some(entry) = self.entries().get_mut(id) {
             entry.record = StreamRecord::default();
+            entry.observed_since = None;
             entry.ignored_epoch = entry.running.as_ref().map(|(epoch, _)| *epoch);
             self.removed_at.store(self.notify_readers(), Ordering::Relaxed);
         }

@@ -97,6 +97,7 @@ impl SnapshotImport<'_> {
             establishment: secret(token.text(1)),
             active: secret(stream.text(1)),
             pending: secret(stream.text(2)),
+            dialer: None,
         };
         let index = self.store.index;
         self.write_at(index, |tx| {

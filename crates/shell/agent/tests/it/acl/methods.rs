@@ -62,7 +62,7 @@ impl Dialer {
 
     async fn open(&mut self, secret: &str) -> Result<(), Code> {
         let (peer_id, stream_secret_id) = (self.peer_id.clone(), secret.to_owned());
-        let payload = Some(Payload::Open(Open { peer_id, stream_secret_id, remote: None }));
+        let payload = Some(Payload::Open(Open { peer_id, stream_secret_id, ..Open::default() }));
         let request = self.request(stream::iter([ReplicationMessage { payload }]));
         self.client.stream_resources(request).await.map(drop).map_err(|status| status.code())
     }

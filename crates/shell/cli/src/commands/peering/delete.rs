@@ -39,14 +39,15 @@ impl Subcommand for Delete {
         // to catch typos. Lookup errors are ignored, because the ACL token may allow deleting but
         // not reading.
         let may_exist = !matches!(fetch_peering(&client, name).await, Ok(None));
-        client
+        let response = client
             .delete(&format!("/v1/peering/{name}"))
             .send_ok()
             .await
             .context(&format!("Error deleting peering for {name}"))?;
         let report = Report::text(format!(
             "Successfully submitted peering connection, {name}, for deletion"
-        ));
+        ))
+        .warnings(response.warnings());
         Ok(if may_exist {
             report
         } else {

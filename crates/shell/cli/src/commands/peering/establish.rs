@@ -108,13 +108,14 @@ impl Subcommand for Establish {
             body["Meta"] = json!(meta);
         }
         let client = call.client(&self.http)?;
-        client
+        let response = client
             .post("/v1/peering/establish")
             .json(&body)
             .send_ok()
             .await
             .context(&format!("Error establishing peering for {name}"))?;
         wait_for_stream(&client, name, partition).await;
-        Ok(Report::text(format!("Successfully established peering connection with {name}")))
+        Ok(Report::text(format!("Successfully established peering connection with {name}"))
+            .warnings(response.warnings()))
     }
 }

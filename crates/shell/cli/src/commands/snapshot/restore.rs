@@ -1,5 +1,7 @@
 //! `consul snapshot restore`.
 
+use model::peering::OMITTED_DIALERS_NOTICE;
+
 use super::{file_argument, source};
 use crate::client::Upload;
 use crate::client::flags::{ClientFlags, FlagGroups};
@@ -12,6 +14,7 @@ use crate::subcommand::{Invocation, PositionalArgs, Subcommand};
 pub(crate) struct Restore {
     http: ClientFlags,
     node_grace: String,
+    omits_dialers: bool,
 }
 
 impl Subcommand for Restore {
@@ -34,6 +37,9 @@ impl Subcommand for Restore {
             72h. Nodes whose agents have not joined by the end of this period are removed from \
             the catalog. Default: 24h.";
         set.string(&mut self.node_grace, "node-grace", doc);
+        let doc = "Leave out the peerings that this cluster would dial, and their imported \
+            services. Use this for a test restore while the original cluster is running.";
+        set.switch(&mut self.omits_dialers, "omit-dialing-peerings", doc);
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
@@ -42,15 +48,23 @@ impl Subcommand for Restore {
         let progress = call.environment.console.terminal.start("Uploading snapshot", size);
         let done_message = "The server is verifying and restoring the snapshot";
         let request = client.put("/v1/snapshot").query_if_set("node-grace", &self.node_grace);
+        let omit = if self.omits_dialers { "true" } else { "" };
+        let request = request.query_if_set("omit-dialing-peerings", omit);
         let request = request.upload(Upload { file, remaining: size, progress, done_message });
         let restored = request.send_ok().await.context("Error restoring snapshot")?;
+        let body = String::from_utf8_lossy(&restored.body);
+        if self.omits_dialers && !body.lines().any(|it| it.starts_with(OMITTED_DIALERS_NOTICE)) {
+            return Err(Failure::new(
+                "The snapshot was restored with its peerings, because an agent does not support \
+                 -omit-dialing-peerings; stop this cluster or isolate it from its peers",
+            ));
+        }
         let report = Report::text("Restored snapshot");
         // Prefer the warnings in the response body, because the headers carry only the first few.
         // Older agents send only the headers.
         if restored.body.is_empty() {
             return Ok(report.warnings(restored.warnings()));
         }
-        let body = String::from_utf8_lossy(&restored.body);
         let body = body.replace(|c: char| c.is_control() && c != '\n', "\u{fffd}");
         Ok(report.warnings(body.lines()))
     }

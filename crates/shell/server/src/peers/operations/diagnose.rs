@@ -120,7 +120,10 @@ async fn diagnose_peering(
         _ => Vec::new(),
     };
     let link = peerings.streams.record(&row.peering.id).and_then(|record| record.link);
+    let takeovers = peerings.streams.takeovers(&row.peering.id);
+    let competing_dialers = takeovers.lock().await.finding(peerings.replica.clock().millis());
     let observed = Observations {
+        competing_dialers,
         write_failure: peerings.replica.write_failure(),
         peer_cannot_write: link.is_some_and(|link| link.peer_cannot_write),
         is_dns_denied: params.is_dns_denied,

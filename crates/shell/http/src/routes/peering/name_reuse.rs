@@ -1,0 +1,70 @@
+//! Warnings about the access that comes with a peer's name. Exports and intentions refer to the
+//! name, so they apply to whichever cluster has it next. Only what the caller may read is listed.
+
+use model::{Str, Tenancy, intention::iter_intentions, tenancy::DEFAULT};
+use server::{ReadOptions, RpcQuery};
+use state::query;
+
+use crate::call::Call;
+
+/// Length after which further names are only counted, because the warning travels in a header.
+const MAX_LIST_BYTES: usize = 400;
+
+pub(super) async fn before_peering(call: &Call, partition: &Str, name: &Str) -> Vec<String> {
+    let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
+    let current = read(call, &query).await.filter(|row| row.peering.state.is_live());
+    // An existing peering keeps its spelling, which exports must match.
+    let name = current.as_ref().map_or(name, |row| &row.peering.name);
+    let mut warnings = Vec::new();
+    if let Some(row) = current.as_ref().filter(|row| row.is_dialer() || row.live.is_some()) {
+        let datacenter: String = row.peering.remote.datacenter.escape_default().take(64).collect();
+        let other = if row.is_dialer() { "generated" } else { "uses" };
+        warnings.push(format!(
+            "the cluster that {other} this token replaces the existing peer {name} (datacenter \"{datacenter}\", {})",
+            row.peering.state
+        ));
+    }
+    let grants = grants(call, partition, name).await;
+    warnings.extend(grants.map(|grants| format!("these already apply to peer {name}: {grants}")));
+    warnings
+}
+
+pub(super) async fn after_deletion(call: &Call, partition: &Str, name: &Str) -> Option<String> {
+    let grants = grants(call, partition, name).await?;
+    Some(format!("unless you remove them, these apply to the next peer named {name}: {grants}"))
+}
+
+async fn grants(call: &Call, partition: &Str, peer: &Str) -> Option<String> {
+    let query = query::ExportedToPeer { partition: partition.clone(), peer: peer.clone() };
+    let exports = read(call, &query).await;
+    let query =
+        query::IntentionList { tenancy: Tenancy::all_namespaces(partition), keep_groups: false };
+    let entries = read(call, &query).await;
+    let exports = exports.iter().map(|export| match &*export.namespace {
+        DEFAULT => export.service.to_string(),
+        namespace => format!("{namespace}/{}", export.service),
+    });
+    let intentions = iter_intentions(entries.iter().map(|entry| &**entry))
+        .filter(|intention| intention.source.peer.eq_ignore_ascii_case(peer))
+        .map(|intention| format!("{} => {}", intention.source.name, intention.entry.name));
+    let lists = [list("exports", exports), list("intentions", intentions)];
+    lists.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
+}
+
+fn list(kind: &str, names: impl Iterator<Item = String>) -> Option<String> {
+    let mut listed = Vec::new();
+    let mut bytes = 0;
+    let mut omitted = 0;
+    for name in names.map(|name| name.escape_default().to_string()) {
+        bytes += name.len() + ", ".len();
+        if bytes <= MAX_LIST_BYTES { listed.push(name) } else { omitted += 1 }
+    }
+    listed.extend((omitted > 0).then(|| format!("{omitted} more")));
+    (!listed.is_empty()).then(|| format!("{kind} {}", listed.join(", ")))
+}
+
+/// Returns an empty result on failure, because a warning must not fail or delay the request.
+async fn read<Q: RpcQuery<Output: Default>>(call: &Call, query: &Q) -> Q::Output {
+    let response = Box::pin(call.cluster().query(&call.caller, query, ReadOptions::STALE)).await;
+    response.map(|response| response.result.into_value()).unwrap_or_default()
+}
