@@ -137,6 +137,7 @@ commands! {
     NodeForceLeave since 4,
     NodesAwait since 6,
     PeeringRoute since 6,
+    PeeringDialer since 7,
 }
 
 impl Command {

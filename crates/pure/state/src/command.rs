@@ -11,7 +11,7 @@ use model::{
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
     mesh::config_graph::RouteVerdict,
-    peering::{PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
+    peering::{DialerCluster, PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
 };
 use serde::{Deserialize, Serialize};
@@ -276,6 +276,12 @@ pub enum Command {
         epoch: u64,
         /// New server addresses. An empty list is ignored.
         addresses: Vec<Str>,
+    },
+    /// Records the cluster that dials a peering. Replies `Bool(false)` if the peering has ended.
+    PeeringDialer {
+        /// Local peering ID.
+        id: Str,
+        dialer: DialerCluster,
     },
     /// Starts a new import epoch and replies `Index(epoch)`. Imports from earlier epochs are then
     /// rejected.

@@ -43,6 +43,7 @@ use xds::{
 };
 
 use self::{node::ConnectedProxy, stream::AdsStream};
+use crate::net::grpc::limits::CallPermit;
 use crate::{
     agent_tokens::AgentTokens,
     local::Local,
@@ -56,6 +57,8 @@ const TOKEN_KEY: &str = "x-consul-token";
 /// Maximum size of a request, in bytes. After a reconnection, a request lists every resource of
 /// its type.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
+/// Approximate memory that decoding adds to each resource name of a request, in bytes.
+const DECODED_NAME_BYTES: usize = 96;
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of streams from one address that have yet to send their first request. They are
 /// not authorized, and each may buffer a request.
@@ -160,10 +163,16 @@ impl AdsContext {
         let is_unauthenticated = !self.has_acls
             || token.is_none_or(|token| token.eq_ignore_ascii_case(ANONYMOUS_SECRET));
         let token = token.map(|token| Secret::new(token.into()));
-        let permit = self.opening.try_acquire(client.ip, MAX_OPENING_STREAMS).ok_or_else(|| {
+        let opening = self.opening.try_acquire(client.ip, MAX_OPENING_STREAMS).ok_or_else(|| {
             Status::resource_exhausted("too many xDS streams are being opened from this address")
         })?;
         let mut first = first_request(&mut requests).await?;
+        let permit = extensions.get::<Arc<CallPermit>>().cloned();
+        let permit = permit.ok_or_else(|| Status::internal("the call has no permit"))?;
+        let names = first.resource_names_subscribe.len()
+            + first.resource_names_unsubscribe.len()
+            + first.initial_resource_versions.len();
+        permit.charge(names * DECODED_NAME_BYTES);
         let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
             self.warn(&format!("xDS stream rejected: {}", status.message()))
         })?;
@@ -172,7 +181,7 @@ impl AdsContext {
             let credential = credential.map(|text| Secret::new(text.to_owned()));
             Box::pin(self.admit_anonymous(client.ip.to_canonical(), &proxy, credential)).await?;
         }
-        drop(permit);
+        drop(opening);
         if let ProxySource::Local(id) = &proxy.source {
             let mut changes = self.local.subscribe();
             let registered =
@@ -199,7 +208,8 @@ impl AdsContext {
             let counters =
                 || [all].into_iter().chain(is_unauthenticated.then_some(unauthenticated));
             counters().for_each(|counter| _ = counter.fetch_add(1, Relaxed));
-            let ended = context.stopping.run_until_cancelled(Box::pin(stream.run(first))).await;
+            let running = Box::pin(stream.run(first, &permit));
+            let ended = context.stopping.run_until_cancelled(running).await;
             counters().for_each(|counter| _ = counter.fetch_sub(1, Relaxed));
             if let Some(Some(status)) = &ended {
                 context.warn(&format!("xDS stream of proxy {id} ended: {}", status.message()));

@@ -299,6 +299,7 @@ pub(crate) fn commands() -> Vec<Command> {
             "service": {"Kind": "mesh-gateway", "ID": "edge-1", "Service": "edge", "Port": 8443},
         }}}),
         json!({"GatewayVerify": {"tenancy": tenancy(), "service": "edge", "node": "node-1", "id": "edge-2"}}),
+        json!({"PeeringDialer": {"id": "x", "dialer": {"id": "1f", "address": "10.0.0.2"}}}),
     ];
     samples.into_iter().map(|sample| command(&sample)).collect()
 }

@@ -21,6 +21,7 @@ use xds::{
 use super::{node::ConnectedProxy, rejections::InboundResources};
 use crate::{
     checks::Outcome,
+    net::grpc::limits::CallPermit,
     proxy_config::{ConfigWatch, Delivery},
 };
 
@@ -89,7 +90,11 @@ impl AdsStream {
         })
     }
 
-    pub(super) async fn run(mut self: Box<Self>, first: DeltaDiscoveryRequest) -> End {
+    pub(super) async fn run(
+        mut self: Box<Self>,
+        first: DeltaDiscoveryRequest,
+        permit: &CallPermit,
+    ) -> End {
         // No request is answered before the configuration is complete, because an empty response
         // would remove Envoy's listeners.
         let verdict = tokio::select! {
@@ -100,6 +105,7 @@ impl AdsStream {
             Ok(update) => {
                 self.apply(&update);
                 drop(update);
+                permit.mark_authorized();
                 self.metrics.measure("xds.server.streamStart", Instant::now() - self.opened_at);
                 tracing::debug!(proxy = %self.proxy, "xDS stream started");
                 match self.serve(first).await {
