@@ -40,7 +40,9 @@ use model::peering::PeeringEnabled;
 
 use crate::environment::Environment;
 use crate::error::ConfigError;
+use crate::fallback;
 use crate::read::{self, duration, is_enabled};
+use crate::setting::Setting;
 use crate::settings::Settings;
 use crate::support;
 use crate::template;
@@ -170,11 +172,12 @@ impl AgentConfig {
     /// # Errors
     /// Fails on the first invalid or unsupported setting.
     pub fn build(
-        settings: Settings,
+        mut settings: Settings,
         environment: &Environment,
     ) -> Result<(Self, Vec<Warning>), ConfigError> {
         tls::check_key_placement(&settings)?;
         let mut warnings = support::check(&settings)?;
+        warnings.extend(fallback::apply(&mut settings));
         read::check_durations_and_ports(&settings)?;
         let dev = settings.is_dev();
         let server = is_enabled(&settings, "server");
@@ -242,7 +245,7 @@ impl AgentConfig {
             audit: audit::build(&settings, &mut warnings)?,
             autopilot: autopilot::build(&settings, bootstrap_expect)?,
             gossip_keys: GossipKeys::build(&settings)?,
-            gossip: GossipConfig::build(&settings, server)?,
+            gossip: GossipConfig::build(&settings)?,
             join: JoinConfig::build(&resolved, &mut warnings)?,
             disable_remote_exec: is_enabled(&settings, "disable_remote_exec"),
             dns_max_stale: dns::max_stale(&settings)?,
@@ -261,6 +264,12 @@ impl AgentConfig {
     /// always keeps state in memory.
     pub fn state_dir(&self) -> Option<&Path> {
         self.data_dir.as_deref().filter(|_| !self.dev)
+    }
+
+    /// Returns the setting that determines the address at which peers dial this server.
+    pub fn peering_address_setting(&self) -> Option<&Setting> {
+        let mut keys = ["advertise_addr_wan", "advertise_addr", "bind_addr"].into_iter();
+        self.settings.get(keys.find(|key| self.settings.text(key).is_some())?)
     }
 
     /// Returns `true` if this server may elect itself leader (dev mode or bootstrap mode).

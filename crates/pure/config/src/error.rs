@@ -146,8 +146,6 @@ pub enum ConfigError {
     UnsupportedCaProvider(String),
     #[error("encrypt has invalid key: {0}")]
     Encrypt(model::keyring::KeyError),
-    #[error("advertise_reconnect_timeout can only be used on a client")]
-    AdvertiseReconnectTimeoutOnServer,
     /// An invalid audit sink.
     #[error("audit.sink {name:?}: {cause}")]
     AuditSink { name: String, cause: String },

@@ -38,7 +38,9 @@ impl FileDefinitions {
         })?;
         let mut read = Self {
             services: decode_all("services", &raw.services, |raw| {
-                decode_service(raw, agent_partition)
+                let service = decode_service(raw, agent_partition)?;
+                require_sidecar_port(&service, config)?;
+                Ok(service)
             })?,
             checks: decode_all("checks", &raw.checks, |raw| decode_check(raw, agent_partition))?,
             ..Self::default()
@@ -84,6 +86,17 @@ fn decode_service(raw: &Value, agent_partition: &str) -> Result<ServiceDefinitio
     service.partition = agent_partition.into();
     service.validate().map_err(to_single_line)?;
     Ok(service)
+}
+
+fn require_sidecar_port(service: &ServiceDefinition, config: &AgentConfig) -> Result<(), String> {
+    if config.ports.sidecar.is_none() && service.sidecar().is_some_and(|it| it.port == 0) {
+        return Err(
+            "no port provided for sidecar_service and auto-assignment disabled in config; \
+                    set its port, or ports.sidecar_min_port and ports.sidecar_max_port"
+                .to_owned(),
+        );
+    }
+    Ok(())
 }
 
 fn decode_check(raw: &Value, agent_partition: &str) -> Result<CheckDefinition, String> {
@@ -210,5 +223,14 @@ mod tests {
         assert!(
             read.warnings[0].to_string().ends_with("does not support control-plane-request-limit")
         );
+    }
+
+    #[test]
+    fn sidecar_needs_a_port_if_none_can_be_assigned() {
+        let hcl = "ports { sidecar_min_port = 0 sidecar_max_port = 0 }
+            service { name = \"web\" port = 80 connect { sidecar_service { PORT } } }";
+        read(&hcl.replace("PORT", "port = 81")).unwrap();
+        let error = read(&hcl.replace("PORT", "")).unwrap_err().to_string();
+        assert!(error.contains("ports.sidecar_min_port and ports.sidecar_max_port"), "{error}");
     }
 }

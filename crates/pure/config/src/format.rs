@@ -4,6 +4,9 @@ use syntax::text::{self, EncodingError};
 
 use crate::warning::Warning;
 
+/// Extensions of the other files that belong in a configuration directory.
+const EXPECTED_EXTENSIONS: [&str; 5] = [".pem", ".crt", ".cer", ".key", ".env"];
+
 /// Configuration file format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Format {
@@ -62,9 +65,13 @@ impl Format {
     }
 
     /// Returns the format of a file found in a configuration directory. An unknown extension yields
-    /// a warning rather than an error.
-    pub fn for_directory_entry(path: &str, forced: Option<Self>) -> Result<Self, Warning> {
-        Self::detect(path, forced).ok_or_else(|| Warning::SkippedFile { path: path.to_owned() })
+    /// a warning rather than an error, and a certificate, key or environment file yields `None`.
+    pub fn for_directory_entry(path: &str, forced: Option<Self>) -> Result<Option<Self>, Warning> {
+        let format = Self::detect(path, forced);
+        if format.is_none() && !EXPECTED_EXTENSIONS.iter().any(|it| has_extension(path, it)) {
+            return Err(Warning::SkippedFile { path: path.to_owned() });
+        }
+        Ok(format)
     }
 
     /// Parses the value of `-config-format`.
@@ -119,5 +126,12 @@ mod tests {
             Format::for_directory_entry("d/a.txt", None).unwrap_err().to_string(),
             "skipping file d/a.txt, extension must be .hcl or .json, or config format must be set"
         );
+    }
+
+    #[test]
+    fn certificates_and_environment_files_are_skipped_silently() {
+        for path in ["d/consul-agent-ca.pem", "d/tls.key", "d/consul.env"] {
+            assert_eq!(Format::for_directory_entry(path, None), Ok(None));
+        }
     }
 }

@@ -45,6 +45,7 @@ mod template;
 pub mod watch;
 
 mod address;
+mod fallback;
 mod read;
 mod support;
 

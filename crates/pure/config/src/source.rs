@@ -136,7 +136,7 @@ impl Reader {
                             self.settings.push(Setting { key, path, value, origin });
                         }
                         Err(mismatch) => self.problems.push(KeyProblem::WrongType {
-                            path,
+                            path: path + &mismatch.element,
                             expected: mismatch.expected,
                             found: mismatch.found,
                             position,

@@ -14,6 +14,8 @@ pub(crate) struct TypeMismatch {
     pub(crate) expected: &'static str,
     /// Actual type, with its indefinite article ("a number").
     pub(crate) found: &'static str,
+    /// Path of the offending element within the value, such as `.a` or `[1]`; empty for all of it.
+    pub(crate) element: String,
 }
 
 /// Coerces a value to `kind`.
@@ -22,7 +24,7 @@ pub(crate) struct TypeMismatch {
 /// produces for a block, is accepted for an object. If `unwrap` is `true`, such lists are also
 /// unwrapped inside the blocks of a `Kind::Blocks` value.
 pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, TypeMismatch> {
-    let mismatch = || TypeMismatch { expected: describe_kind(kind), found: describe_type(value) };
+    let mismatch = || find_mismatch(kind, value);
     match kind {
         Kind::Bool => to_bool(value).map(Value::Bool).ok_or_else(mismatch),
         Kind::Int | Kind::Port => to_int(value).map(Value::from).ok_or_else(mismatch),
@@ -36,6 +38,28 @@ pub(crate) fn decode(kind: Kind, value: &Value, unwrap: bool) -> Result<Value, T
         Kind::Any => Ok(value.clone()),
         Kind::Blocks => to_object_list(value, unwrap).ok_or_else(mismatch),
     }
+}
+
+/// Describes the first element of `value` that has the wrong type, or else `value` itself.
+fn find_mismatch(kind: Kind, value: &Value) -> TypeMismatch {
+    let require_string = |element: String, item: &Value| {
+        let found = describe_type(item);
+        (!item.is_string()).then_some(TypeMismatch { expected: "a string", found, element })
+    };
+    let in_element = match (kind, value) {
+        (Kind::StringMap, _) => as_object(value).and_then(|object| {
+            object.iter().find_map(|(name, item)| require_string(format!(".{name}"), item))
+        }),
+        (Kind::StringList, Value::Array(items)) => {
+            items.iter().enumerate().find_map(|(i, item)| require_string(format!("[{i}]"), item))
+        }
+        _ => None,
+    };
+    in_element.unwrap_or_else(|| TypeMismatch {
+        expected: describe_kind(kind),
+        found: describe_type(value),
+        element: String::new(),
+    })
 }
 
 /// Coerces a flag value or a default from the key table to `kind`.

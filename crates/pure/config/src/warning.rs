@@ -25,6 +25,8 @@ pub enum Warning {
     },
     /// A server that uses TLS for RPC, but with `missing` unset, cannot tell a server from others.
     UnverifiedServers { missing: &'static str },
+    /// A value that cannot be used. `reason` also says what applies instead.
+    ValueIgnored { key: &'static str, reason: String, origin: Origin },
     /// An obsolete key that has no effect.
     ObsoleteKey { key: &'static str },
     /// A Consul Enterprise key.
@@ -117,6 +119,7 @@ impl fmt::Display for Warning {
                 f,
                 "ui_config.dashboard_url_templates: {name:?} has no effect; the UI uses only \"service\", which must be an http or https URL"
             ),
+            Self::ValueIgnored { key, reason, origin } => write!(f, "{key} ({origin}) {reason}"),
             Self::ObsoleteKey { key } => {
                 write!(f, "config key \"{key}\" is deprecated and should be removed")
             }
@@ -173,7 +176,7 @@ impl fmt::Display for Warning {
             ),
             Self::BootstrapWithJoin => f.write_str(
                 "bootstrap and retry_join are both set: without data, this server starts a new \
-                 cluster and can never enter another; if the cluster has other servers, replace \
+                 cluster unless it finds a running one; if the cluster has other servers, replace \
                  bootstrap with bootstrap_expect",
             ),
             Self::ReadReplicaIgnored => f.write_str(

@@ -39,7 +39,8 @@ pub(crate) fn read(
         for name in list_file_names(environment, path)? {
             let path = format!("{}/{name}", path.trim_end_matches('/'));
             match Format::for_directory_entry(&path, forced_format) {
-                Ok(format) => files.push(read_file(environment, &path, format)?),
+                Ok(Some(format)) => files.push(read_file(environment, &path, format)?),
+                Ok(None) => {}
                 Err(warning) => warnings.push(warning),
             }
         }

@@ -30,17 +30,13 @@ impl AutoEncrypt {
             false if allow_tls => return Err(TlsSettingError::AllowTlsOnClient.into()),
             _ => {}
         }
-        let key = "auto_encrypt.ip_san";
-        let parse = |text: &str| {
-            let (value, choices) = (text.to_owned(), "a list of IP addresses");
-            text.parse().map_err(|_| ConfigError::InvalidChoice { key, value, choices })
-        };
+        let ip_san = settings.strings("auto_encrypt.ip_san");
         let dns_san = settings.strings("auto_encrypt.dns_san");
         Ok(Self {
             tls,
             allow_tls,
             dns_san: dns_san.into_iter().map(str::to_owned).collect(),
-            ip_san: settings.strings(key).into_iter().map(parse).collect::<Result<_, _>>()?,
+            ip_san: ip_san.into_iter().filter_map(|text| text.parse().ok()).collect(),
         })
     }
 }

@@ -46,7 +46,7 @@ impl RaftConfig {
         } else {
             BootstrapMode::Join
         };
-        if bootstrap && joins {
+        if is_enabled(settings, "bootstrap") && joins {
             warnings.push(Warning::BootstrapWithJoin);
         }
         if expect > 0 && expect.is_multiple_of(2) {

@@ -62,6 +62,8 @@ pub struct CheckSettings {
     /// `enable_local_script_checks`: allows script checks from files. Defaults to
     /// `enable_script_checks`.
     pub enable_local_scripts: bool,
+    /// `enable_agent_tls_for_checks`: checks use the agent's CA and certificate.
+    pub uses_agent_tls: bool,
 }
 
 impl Definitions {
@@ -102,6 +104,7 @@ impl CheckSettings {
             update_interval: duration(settings, "check_update_interval")?,
             enable_remote_scripts: remote,
             enable_local_scripts: settings.bool("enable_local_script_checks").unwrap_or(remote),
+            uses_agent_tls: is_enabled(settings, "enable_agent_tls_for_checks"),
         })
     }
 }

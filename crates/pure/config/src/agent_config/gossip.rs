@@ -7,7 +7,7 @@ use model::GossipKey;
 
 use crate::error::ConfigError;
 use crate::network::Network;
-use crate::read::{duration, duration_at_least, is_enabled, non_negative_int};
+use crate::read::{duration, is_enabled, non_negative_int};
 use crate::settings::Settings;
 
 /// Gossip keyring configuration.
@@ -54,17 +54,10 @@ impl GossipConfig {
     /// Replacement for a `reconnect_timeout` of zero, as in Consul.
     const DEFAULT_RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
 
-    pub(super) fn build(settings: &Settings, server: bool) -> Result<Self, ConfigError> {
-        let timer = |key| duration_at_least(settings, key, Duration::from_millis(1), "1ms");
+    pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
+        let timer = |key| duration(settings, key);
         let timeout = |key| duration(settings, key).map(|it| Some(it).filter(|it| !it.is_zero()));
-        let count = |key| match non_negative_int(settings, key)? {
-            0 => Err(ConfigError::InvalidChoice { key, value: "0".into(), choices: "at least 1" }),
-            count => Ok(count),
-        };
-        let advertise_reconnect_timeout = timeout("advertise_reconnect_timeout")?;
-        if server && advertise_reconnect_timeout.is_some() {
-            return Err(ConfigError::AdvertiseReconnectTimeoutOnServer);
-        }
+        let count = |key| non_negative_int(settings, key);
         Ok(Self {
             gossip_interval: timer("gossip_lan.gossip_interval")?,
             gossip_nodes: count("gossip_lan.gossip_nodes")?,
@@ -78,7 +71,7 @@ impl GossipConfig {
             wan_allowed_networks: allowed_networks(settings, "serf_wan_allowed_cidrs")?,
             reconnect_timeout: timeout("reconnect_timeout")?
                 .unwrap_or(Self::DEFAULT_RECONNECT_TIMEOUT),
-            advertise_reconnect_timeout,
+            advertise_reconnect_timeout: timeout("advertise_reconnect_timeout")?,
         })
     }
 }

@@ -46,9 +46,12 @@ pub(super) const KEYS: &[Key] = &[
         .default("false")
         .reloadable()
         .unimplemented("discarding check output"),
-    key("enable_agent_tls_for_checks", Bool, "Uses the agent's TLS certificate for health checks.")
-        .default("false")
-        .unimplemented("using the agent's TLS settings for health checks"),
+    key(
+        "enable_agent_tls_for_checks",
+        Bool,
+        "Makes health checks trust the CA of `tls.internal_rpc` and present its certificate.",
+    )
+    .default("false"),
     key(
         "enable_central_service_config",
         Bool,

@@ -182,3 +182,14 @@ proptest! {
         let _ = Source::parse("t", &text, Format::Json);
     }
 }
+
+#[test]
+fn type_error_names_the_element() {
+    for (text, expected) in [
+        (r#"{"node_meta": {"z": "", "a": null}}"#, "node_meta.a must be a string, not null"),
+        (r#"{"retry_join": ["a", 1]}"#, "retry_join[1] must be a string, not a number"),
+    ] {
+        let error = Source::parse("a.json", text, Format::Json).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}

@@ -95,7 +95,8 @@ fn read_directory(
     paths.sort();
     for path in paths {
         match Format::for_directory_entry(&path, forced) {
-            Ok(format) => files.push(read_file(path, format)?),
+            Ok(Some(format)) => files.push(read_file(path, format)?),
+            Ok(None) => {}
             Err(warning) => warnings.push(warning),
         }
     }

@@ -26,9 +26,7 @@ fn hardened_gossip_settings_are_accepted() {
 fn invalid_gossip_settings_are_rejected() {
     for (hcl, expected) in [
         (r#"serf_lan_allowed_cidrs = ["10.0.0/8"]"#, "serf_lan_allowed_cidrs must be a list of"),
-        (r#"gossip_lan { probe_interval = "0s" }"#, "cannot be less than: 1ms"),
-        ("gossip_lan { gossip_nodes = 0 }", "gossip_lan.gossip_nodes must be at least 1"),
-        (r#"server = true advertise_reconnect_timeout = "1h""#, "can only be used on a client"),
+        (r#"gossip_lan { probe_interval = "soon" }"#, "gossip_lan.probe_interval"),
     ] {
         let error = build(&["-data-dir", "/d"], hcl).unwrap_err().to_string();
         assert!(error.contains(expected), "{hcl}: {error}");

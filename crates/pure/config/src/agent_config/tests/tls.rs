@@ -212,7 +212,6 @@ fn auto_encrypt_replaces_the_certificate_but_not_the_ca() {
         ("auto_encrypt { allow_tls = true }", "only be used on a server"),
         ("server = true auto_encrypt { tls = true }", "only be used on a client"),
         ("server = true auto_encrypt { allow_tls = true }", "requires a server certificate"),
-        (r#"auto_encrypt { ip_san = ["x"] }"#, "auto_encrypt.ip_san"),
         (r#"http_config { block_endpoints = ["v1/acl"] }"#, "block_endpoints"),
         (r#"http_config { allow_write_http_from = ["10.0.0.0/33"] }"#, "allow_write_http_from"),
         (r#"unix_sockets { mode = "0680" }"#, "unix_sockets.mode"),

@@ -41,3 +41,33 @@ fn ignores_dashboard_that_is_unused_or_no_web_address() {
         assert_eq!(has_warning, !is_used, "{warnings:?}");
     }
 }
+
+#[test]
+fn unusable_values_fall_back_with_a_warning() {
+    let flags = ["-data-dir", "/d", "-server"];
+    let expected = build(&flags, "").unwrap().0;
+    for (hcl, key) in [
+        ("retry_max = -1", "retry_max"),
+        ("limits { rpc_max_burst = -1 }", "limits.rpc_max_burst"),
+        ("gossip_lan { gossip_nodes = 0 }", "gossip_lan.gossip_nodes"),
+        ("gossip_lan { suspicion_mult = -1 }", "gossip_lan.suspicion_mult"),
+        ("gossip_lan { retransmit_mult = 0 }", "gossip_lan.retransmit_mult"),
+        ("gossip_lan { gossip_interval = \"0s\" }", "gossip_lan.gossip_interval"),
+        ("gossip_lan { probe_interval = \"-1s\" }", "gossip_lan.probe_interval"),
+        ("gossip_lan { probe_timeout = \"0\" }", "gossip_lan.probe_timeout"),
+        ("auto_encrypt { ip_san = [\"x\"] }", "auto_encrypt.ip_san"),
+        ("advertise_reconnect_timeout = \"1h\"", "advertise_reconnect_timeout"),
+    ] {
+        let (config, warnings) = build(&flags, hcl).unwrap();
+        assert_eq!(AgentConfig { settings: expected.settings.clone(), ..config }, expected);
+        let start = format!("{key} (a.hcl line 1) ");
+        assert!(warnings.iter().any(|text| text.starts_with(&start)), "{hcl}: {warnings:?}");
+    }
+}
+
+#[test]
+fn expecting_one_server_is_not_mistaken_for_bootstrap() {
+    let hcl = "bootstrap_expect = 1 retry_join = [\"a\"]";
+    let (_, warnings) = build(&["-data-dir", "/d", "-server"], hcl).unwrap();
+    assert!(warnings.iter().all(|text| !text.contains("replace bootstrap")), "{warnings:?}");
+}
