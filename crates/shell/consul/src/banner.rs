@@ -14,7 +14,11 @@ pub(crate) fn print_help() {
 
 /// Prints a startup error and returns the exit code.
 pub(crate) fn print_failure(text: &str) -> i32 {
-    let _ = writeln!(std::io::stderr(), "==> {text}");
+    let mut text = format!("==> {text}\n");
+    if log_lines::is_journal(std::io::stderr()) {
+        text = log_lines::with_priority(tracing::Level::ERROR, &text);
+    }
+    let _ = std::io::stderr().write_all(text.as_bytes());
     1
 }
 

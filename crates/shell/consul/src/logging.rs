@@ -51,9 +51,8 @@ pub(crate) fn init(config: &LogConfig) -> Result<LogHandle, LogError> {
                 .map_err(|cause| LogError { path: file.path.display().to_string(), cause })?,
         ),
     };
-    let mut writers: Vec<Box<dyn io::Write + Send>> = vec![Box::new(io::stdout())];
-    writers.extend(file.map(|file| Box::new(file) as Box<dyn io::Write + Send>));
-    let output = OutputLayer::new(config.json, writers);
+    let file = file.map(|file| Box::new(file) as Box<dyn io::Write + Send>);
+    let output = OutputLayer::new(config.json, Vec::from_iter(file)).with_console(io::stdout());
     let (filter, handle) = reload::Layer::new(targets_for_level(config.level));
     let feed = LogFeed::default();
     let monitor = MonitorLayer(feed.clone()).with_filter(MonitorFilter(feed.clone()));

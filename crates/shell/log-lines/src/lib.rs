@@ -4,6 +4,7 @@
 //! A line renders as text or JSON. [`OutputLayer`] is the layer that writes lines to stdout and log
 //! files; the HTTP monitor endpoint streams the same lines.
 
+mod journal;
 mod line;
 mod module;
 
@@ -11,5 +12,6 @@ mod event;
 mod output;
 
 pub use event::line_from_event;
+pub use journal::{is_journal, with_priority};
 pub use line::Line;
 pub use output::OutputLayer;

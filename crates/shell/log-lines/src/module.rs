@@ -8,6 +8,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("agent", "agent"),
     ("consul", "agent"),
     ("http_api", "agent.http"),
+    ("serf::wan", "agent.serf.wan"),
     ("serf", "agent.serf.lan"),
     ("raft::clock", "agent.server"),
     ("raft", "agent.server.raft"),

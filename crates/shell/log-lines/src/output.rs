@@ -1,23 +1,37 @@
 //! The `tracing` layer that writes log lines.
 
-use std::{fmt, io::Write};
+use std::{fmt, io::Write, os::fd::AsFd};
 
 use parking_lot::Mutex;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::{Layer, layer::Context};
 
-use crate::line_from_event;
+use crate::{is_journal, line_from_event, with_priority};
 
 /// A layer that writes each event as one line to every writer.
 pub struct OutputLayer {
     json: bool,
-    writers: Mutex<Vec<Box<dyn Write + Send>>>,
+    outputs: Mutex<Vec<Output>>,
+}
+
+struct Output {
+    writer: Box<dyn Write + Send>,
+    is_journal: bool,
 }
 
 impl OutputLayer {
     /// Creates a layer that writes text lines, or JSON objects if `json` is set.
     pub fn new(json: bool, writers: Vec<Box<dyn Write + Send>>) -> Self {
-        Self { json, writers: Mutex::new(writers) }
+        let outputs = writers.into_iter().map(|writer| Output { writer, is_journal: false });
+        Self { json, outputs: Mutex::new(outputs.collect()) }
+    }
+
+    /// Adds stdout or stderr, whose lines carry their priority if it is the systemd journal.
+    #[must_use]
+    pub fn with_console(mut self, stream: impl Write + AsFd + Send + 'static) -> Self {
+        let is_journal = is_journal(&stream);
+        self.outputs.get_mut().insert(0, Output { writer: Box::new(stream), is_journal });
+        self
     }
 }
 
@@ -31,7 +45,9 @@ impl<S: Subscriber> Layer<S> for OutputLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let line = line_from_event(event);
         let line = if self.json { line.to_json() } else { line.to_text() };
-        for writer in self.writers.lock().iter_mut() {
+        for Output { writer, is_journal } in self.outputs.lock().iter_mut() {
+            let prefixed = is_journal.then(|| with_priority(*event.metadata().level(), &line));
+            let line = prefixed.as_ref().unwrap_or(&line);
             // Ignore write errors. A full disk or closed pipe must not stop the process, and there
             // is nowhere else to report the error.
             let _ = writer.write_all(line.as_bytes()).and_then(|()| writer.flush());

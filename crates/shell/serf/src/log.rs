@@ -9,13 +9,23 @@ use model::{
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use tracing::{debug, info, warn};
 
 const WINDOW: Duration = Duration::from_secs(10);
 const MAX_WARNINGS_PER_WINDOW: u32 = 10;
 
+/// Logs under the name of the pool. A `tracing` target must be a constant, hence the two calls.
+macro_rules! log {
+    ($level:ident, $is_wan:expr, $($message:tt)+) => {
+        if $is_wan {
+            tracing::$level!(target: "serf::wan", $($message)+);
+        } else {
+            tracing::$level!($($message)+);
+        }
+    };
+}
+
 /// Logs a change under the names that Consul uses, for which operators search.
-pub(crate) fn member_changed(old: Option<&Member>, new: &Member) {
+pub(crate) fn member_changed(is_wan: bool, old: Option<&Member>, new: &Member) {
     let event = match (old.map(|old| old.status), new.status) {
         (_, MemberStatus::Failed) => "EventMemberFailed",
         (_, MemberStatus::Left) => "EventMemberLeave",
@@ -23,11 +33,11 @@ pub(crate) fn member_changed(old: Option<&Member>, new: &Member) {
         (Some(status), _) if status == new.status => "EventMemberUpdate",
         _ => return,
     };
-    info!("serf: {event}: {} {}", escaped(&new.name), new.address.ip());
+    log!(info, is_wan, "serf: {event}: {} {}", escaped(&new.name), new.address.ip());
 }
 
-pub(crate) fn member_forgotten(name: &str) {
-    info!("serf: EventMemberReap: {}", escaped(name));
+pub(crate) fn member_forgotten(is_wan: bool, name: &str) {
+    log!(info, is_wan, "serf: EventMemberReap: {}", escaped(name));
 }
 
 /// Adapts a message of the protocol, which names the LAN pool's settings, to the WAN pool.
@@ -55,16 +65,18 @@ impl Warnings {
         drop(window);
         let text: String = text.to_string().chars().filter(|c| !c.is_control()).collect();
         let text = if self.is_wan { format!("(WAN) {}", reword_for_wan(&text)) } else { text };
-        match count < MAX_WARNINGS_PER_WINDOW {
-            true => warn!("memberlist: {text}"),
-            false => debug!("memberlist: {text}"),
+        if count < MAX_WARNINGS_PER_WINDOW {
+            log!(warn, self.is_wan, "memberlist: {text}");
+        } else {
+            log!(debug, self.is_wan, "memberlist: {text}");
         }
     }
 
     pub(crate) fn notice(&self, notice: &Notice) {
         match notice {
             Notice::Suspected { name } => {
-                info!("memberlist: suspecting that {} has failed: no ack received", escaped(name));
+                let text = format!("suspecting that {} has failed: no ack received", escaped(name));
+                log!(info, self.is_wan, "memberlist: {text}");
             }
             Notice::Refuted { accuser } => self.warn(format_args!(
                 "refuting a report by {accuser} that this agent has failed; this is normal after a \

@@ -228,12 +228,12 @@ impl Shared {
             Output::Member(member) => {
                 let members = Arc::make_mut(&mut state.members);
                 let old = members.insert(member.name.clone(), member.clone());
-                log::member_changed(old.as_deref(), &member);
+                log::member_changed(self.options.config.is_wan(), old.as_deref(), &member);
                 state.has_unpublished_changes = true;
             }
             Output::Forgotten(name) => {
                 Arc::make_mut(&mut state.members).remove(&name);
-                log::member_forgotten(&name);
+                log::member_forgotten(self.options.config.is_wan(), &name);
                 state.has_unpublished_changes = true;
             }
             Output::Event(event) => drop(self.events.send(event)),

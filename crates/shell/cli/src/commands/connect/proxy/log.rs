@@ -18,7 +18,7 @@ pub(super) fn init(level: &str, json: bool) -> Result<(), Failure> {
         LogLevel::Warn => LevelFilter::WARN,
         LogLevel::Error => LevelFilter::ERROR,
     };
-    let output = OutputLayer::new(json, vec![Box::new(io::stderr())]);
+    let output = OutputLayer::new(json, Vec::new()).with_console(io::stderr());
     tracing_subscriber::registry()
         .with(output.with_filter(level))
         .try_init()
