@@ -107,6 +107,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.code }}. Run consul doctor."
+      - alert: ConsulSyncBlocked
+        expr: consul_agent_sync_blocked > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} cannot sync {{ $labels.kind }} {{ $labels.id }}. Run consul doctor there."
       - alert: ConsulLimitReached
         expr: consul_doctor_findings{code=~"limits[.].+"} > 0
         for: 5m

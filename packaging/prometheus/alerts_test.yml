@@ -144,6 +144,18 @@ tests:
               summary: "s1 cannot write to its disk. Run consul doctor."
   - interval: 1m
     input_series:
+      - { series: 'consul_agent_sync_blocked{job="a", instance="c1", kind="service", id="web"}', values: 1+0x90 }
+      - { series: 'consul_agent_sync_blocked{job="a", instance="c2"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulSyncBlocked, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulSyncBlocked
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: c1, kind: service, id: web }
+            exp_annotations:
+              summary: "c1 cannot sync service web. Run consul doctor there."
+  - interval: 1m
+    input_series:
       - { series: 'consul_doctor_findings{job="a", instance="s1", code="disk.low"}', values: 1+0x90 }
       - { series: 'consul_doctor_findings{job="a", instance="s1", code="disk.not-checked"}', values: 1+0x90 }
       - { series: 'consul_doctor_findings{job="a", instance="s2", code="disk.low"}', values: 0+0x90 }

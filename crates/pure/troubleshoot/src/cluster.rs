@@ -11,6 +11,8 @@ mod clock;
 pub mod node;
 pub mod pool;
 mod quorum;
+pub mod stored_data;
+pub mod sync;
 pub mod tokens;
 mod versions;
 

@@ -52,6 +52,7 @@ pub use redirect::resolve as redirect_target;
 pub use runners::{Generation, Runners, Sink};
 pub use single_request::OutboundRequest;
 pub use thresholds::{Streak, Thresholds};
+pub use tls::AgentTls;
 pub use ttl::TtlClock;
 
 #[cfg(test)]

@@ -21,7 +21,10 @@ pub enum StartError {
         has: Vec<IpAddr>,
     },
     /// A port or socket cannot be bound.
-    #[error("failed to listen for {name} on {address}: {cause}; choose another with {setting}")]
+    #[error(
+        "failed to listen for {name} on {address}: {cause}{}",
+        bind_remedy(setting, address, cause)
+    )]
     Bind {
         /// The protocol of the listener.
         name: &'static str,
@@ -31,8 +34,9 @@ pub enum StartError {
     },
     /// A DNS port cannot be bound. `cause` includes the transport and the address.
     #[error(
-        "failed to listen for DNS: {cause}; choose another port with ports.dns, or -1 to \
-         disable DNS"
+        "failed to listen for DNS: {cause}; {}choose another port with ports.dns, or -1 to \
+         disable DNS",
+        capability_remedy(cause)
     )]
     BindDns { cause: io::Error },
     /// The DNS listener cannot be started.
@@ -112,6 +116,22 @@ pub enum StartError {
     Local(#[from] crate::local::OpenError),
 }
 
+fn bind_remedy(setting: &str, address: &str, cause: &io::Error) -> String {
+    if address.parse::<std::net::SocketAddr>().is_ok() {
+        return format!("; {}choose another with {setting}", capability_remedy(cause));
+    }
+    // The path of a Unix socket is set in `addresses`. A missing directory has its own remedy.
+    let separator = if cause.kind() == io::ErrorKind::NotFound { ", or" } else { ";" };
+    format!("{separator} choose another with {}", setting.replace("ports.", "addresses."))
+}
+
+fn capability_remedy(cause: &io::Error) -> &'static str {
+    if cause.kind() != io::ErrorKind::PermissionDenied {
+        return "";
+    }
+    "for a port below 1024, set AmbientCapabilities=CAP_NET_BIND_SERVICE in the systemd unit; otherwise "
+}
+
 fn format_addresses(addresses: &[IpAddr]) -> String {
     if addresses.is_empty() {
         return "none in that address family".to_owned();
@@ -122,4 +142,23 @@ fn format_addresses(addresses: &[IpAddr]) -> String {
         texts.push(format!("{} more", addresses.len() - MAX_LISTED_ADDRESSES));
     }
     texts.join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_denied_port_asks_for_the_capability() {
+        let asks = |error: StartError| error.to_string().contains("=CAP_NET_BIND_SERVICE");
+        let http = |address: &str| StartError::Bind {
+            name: "HTTP",
+            setting: "ports.http",
+            address: address.to_owned(),
+            cause: io::ErrorKind::PermissionDenied.into(),
+        };
+        assert!(asks(StartError::BindDns { cause: io::ErrorKind::PermissionDenied.into() }));
+        assert!(!asks(StartError::BindDns { cause: io::ErrorKind::AddrInUse.into() }));
+        assert!(asks(http("127.0.0.1:80")) && !asks(http("unix:///run/http.sock")));
+    }
 }

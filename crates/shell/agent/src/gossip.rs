@@ -119,14 +119,17 @@ impl LanPool {
         Ok(Self(shared))
     }
 
-    /// Starts `retry_join`, if it is configured.
-    pub(crate) fn start_joining(&self) {
+    /// Starts `retry_join`, if it is configured. `retry_max` does not apply to a server that
+    /// `leads_alone`, because its exit would stop a working cluster.
+    pub(crate) fn start_joining(&self, leads_alone: bool) {
         if self.0.join.targets.is_empty() {
             return;
         }
         let pool = self.clone();
         self.0.tasks.spawn(async move {
             let Shared { serf, name, join, stop_joining, retries_exhausted, .. } = &*pool.0;
+            let max_retries = if leads_alone { 0 } else { join.max_retries };
+            let join = &JoinConfig { max_retries, ..join.clone() };
             let attempt = || Box::pin(pool.join_targets());
             let retrying = retry_join::run(join, name, serf.members(), attempt);
             if stop_joining.run_until_cancelled(retrying).await.is_some() {

@@ -34,12 +34,13 @@ mod files;
 mod flush;
 mod health;
 mod maintenance;
-mod mesh_state;
 mod proxies;
 mod register;
 mod register_check;
 mod report;
+mod restart_state;
 
+mod blocked;
 mod open;
 mod run;
 mod sync;

@@ -1,6 +1,7 @@
 //! The data directory and the small files that the agent persists in it.
 
 pub(crate) mod data_dir;
+pub(crate) mod datacenter;
 pub(crate) mod keyrings;
 pub(crate) mod last_seen;
 pub(crate) mod node_id;

@@ -1,5 +1,6 @@
-//! Operating system queries: network interfaces, the file descriptor limit and the clock.
+//! Operating system queries: directories, network interfaces, the descriptor limit and the clock.
 
+pub(crate) mod directory;
 pub(crate) mod interfaces;
 pub(crate) mod open_files;
 pub(crate) mod wall_clock;

@@ -335,6 +335,12 @@ pub const GROUPS: &[Group] = &[
                 "Age of each server's state in milliseconds; reported only by the leader",
             )
             .with_labels(&["server"]),
+            gauge(
+                "agent.sync.blocked",
+                "1 for each service or check that the agent cannot write to the catalog; 0, without \
+                 labels, if there is none",
+            )
+            .with_labels(&["kind", "id"]),
             gauge("agent.disk.available_bytes", "Free space on the file system of `data_dir`"),
             gauge("agent.disk.total_bytes", "Size of the file system of `data_dir`"),
             gauge("agent.clock", "The agent's system clock, in seconds since the Unix epoch"),

@@ -113,6 +113,12 @@ fn keys_match(pair: &CertifiedKey) -> Option<bool> {
 }
 
 impl OperatorIdentity {
+    /// Returns `true` if the certificate predates X.509 version 3, so that no agent can verify it.
+    pub fn has_obsolete_version(&self) -> bool {
+        let certificate = self.certified.cert.first().and_then(|der| cert_info::parse(der).ok());
+        certificate.is_some_and(|it| it.version() != x509_parser::x509::X509Version::V3)
+    }
+
     /// Returns a resolver that presents this identity, as a server or a client.
     pub fn resolver(&self) -> Arc<SingleCertAndKey> {
         Arc::new(Arc::clone(&self.certified).into())
@@ -136,6 +142,10 @@ impl ClientCaBundle {
         self.certificates.extend_from_slice(&certificates);
         let (added, ignored) = self.roots.add_parsable_certificates(certificates);
         if added == 0 { Err(OperatorError::NoTrustAnchor) } else { Ok(ignored + malformed_blocks) }
+    }
+
+    pub fn certificates(&self) -> &[CertificateDer<'static>] {
+        &self.certificates
     }
 
     pub fn is_empty(&self) -> bool {

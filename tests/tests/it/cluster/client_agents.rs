@@ -217,6 +217,39 @@ fn syncs_with_registration_tokens_and_follows_the_down_policy() {
     assert_eq!(read_self(&dc, "c1").unwrap().status, 200, "extend-cache keeps the token");
 }
 
+#[test]
+fn failed_instance_leaves_the_catalog_after_its_token_is_deleted() {
+    let scratch = Scratch::new("revoked-registration").unwrap();
+    let hcl = format!(
+        "acl {{ enabled = true default_policy = \"deny\" \
+         tokens {{ initial_management = \"{ROOT}\" }} }}\n\
+         telemetry {{ prometheus_retention_time = \"1h\" disable_hostname = true }}\n"
+    );
+    let mut dc = define(&scratch, 1, &hcl);
+    dc.set_token(ROOT);
+    dc.launch_all();
+    let (accessor, web) = create_token(dc.leader(), "web", r#"service "web" { policy = "write" }"#);
+    let (_, node) = create_token(dc.leader(), "node", r#"node "c1" { policy = "write" }"#);
+    launch_client(&mut dc, "c1", &format!("acl {{ tokens {{ agent = \"{node}\" }} }}"));
+    let server = dc.leader();
+    let client = dc.agent("c1");
+    wait_for_rows(server, "/v1/health/node/c1", 1);
+    let body = json!({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}}).to_string();
+    assert_eq!(request_as(client, &web, "PUT", "/v1/agent/service/register", &body).status, 200);
+    wait_for_rows(server, "/v1/health/service/web?passing", 1);
+
+    server.request_json("DELETE", &format!("/v1/acl/token/{accessor}"), "").unwrap();
+    put(client, "/v1/agent/check/fail/service:web", &Value::Null);
+    wait_for_rows(server, "/v1/catalog/service/web", 0);
+    dc.wait("the gauge names the service", || {
+        let page = client.request("GET", "/v1/agent/metrics?format=prometheus", "")?.body;
+        let series = "consul_agent_sync_blocked{id=\"web\",kind=\"service\"} 1";
+        page.contains(series).then_some(()).ok_or(page)
+    });
+    let report = String::from_utf8(client.cli(&["doctor"]).unwrap().stdout).unwrap();
+    assert!(report.contains("c1 cannot sync check service:web, service web"), "{report}");
+}
+
 /// Covers cluster/C-22.
 #[test]
 fn works_in_a_partition_through_planned_stops_of_the_leader() {

@@ -9,7 +9,11 @@ const CAUSES: [(&str, &str); 7] = [
     ("node name \"", "its node name is in use; set another node_name"),
     ("node ID ", "its node ID is in use; was its data directory copied?"),
     ("wrong datacenter", "it names another datacenter"),
-    ("Permission denied", "its agent token lacks node:write on its node in this datacenter"),
+    (
+        "Permission denied",
+        "its agent token lacks node:write on its node in this datacenter and partition; if it sets \
+         partition, create that partition, and create the token with -partition",
+    ),
     ("ACL not found", "its agent token does not exist"),
     ("auto_encrypt.allow_tls", "the servers do not set auto_encrypt.allow_tls"),
     ("TLS handshake failed", "the TLS handshake fails; compare the tls.internal_rpc settings"),

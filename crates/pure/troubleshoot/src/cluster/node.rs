@@ -277,14 +277,14 @@ fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Findin
     findings.extend(facts.tokens.iter().filter_map(|(kind, it)| token_finding(node, kind, *it)));
     if facts.is_node_denied {
         let summary = format!("the agent token of {name} lacks node:write on {name}");
-        findings.push(
-            Finding::broken(TOKEN_DENIED, summary)
-                .detail("Changes to its node, and the status of its proxies, reach no server.")
-                .detail(format!(
-                    "Set acl.tokens.agent to a token with the node identity {name}:{}.",
-                    node.datacenter
-                )),
-        );
+        let mut finding = Finding::broken(TOKEN_DENIED, summary)
+            .detail("Changes to its node, and the status of its proxies, reach no server.")
+            .detail(format!(
+                "Set acl.tokens.agent to a token with the node identity {name}:{}.",
+                node.datacenter
+            ));
+        finding.details.extend(super::sync::partition_advice(&node.partition));
+        findings.push(finding);
     }
     if facts.is_dns_denied {
         let summary = format!("DNS on {name} finds no services: its token cannot read them");

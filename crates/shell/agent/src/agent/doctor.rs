@@ -7,6 +7,7 @@
 pub(crate) mod local;
 mod pool;
 mod remote;
+pub(super) mod stored_data;
 
 use std::{
     sync::{Arc, OnceLock, Weak},
@@ -42,6 +43,8 @@ pub(super) struct DoctorState {
     agent: OnceLock<Weak<Shared>>,
     /// Limits the threads that a hung file system can block to one.
     disk_permit: Arc<Semaphore>,
+    /// The datacenter in which a server's data was written.
+    stored_datacenter: OnceLock<String>,
     keys: pool::KeyCache,
     created: Instant,
     pub(super) auto_encrypt_error: Arc<Mutex<Option<String>>>,
@@ -52,6 +55,7 @@ impl DoctorState {
         Arc::new(Self {
             agent: OnceLock::new(),
             disk_permit: Arc::new(Semaphore::new(1)),
+            stored_datacenter: OnceLock::new(),
             keys: pool::KeyCache::default(),
             created: Instant::now(),
             auto_encrypt_error: Arc::default(),

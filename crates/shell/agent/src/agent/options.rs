@@ -7,7 +7,7 @@ use metrics::Metrics;
 use model::{Node, Str, release::COMPATIBLE_VERSION};
 use server::{Bootstrap, ClientOptions, ClusterLinks, RpcLimits, ServerOptions};
 
-use crate::{local, net::dns};
+use crate::{checks::AgentTls, local, net::dns, tls::rpc::RpcTls};
 
 pub(super) fn server_options(
     config: &AgentConfig,
@@ -96,11 +96,12 @@ pub(super) fn dns_settings(config: &AgentConfig) -> dns::Settings {
     }
 }
 
-pub(super) fn local_settings(config: &AgentConfig, node_id: &str) -> local::Settings {
+pub(super) fn local_settings(config: &AgentConfig, node_id: &str, tls: RpcTls) -> local::Settings {
     local::Settings {
         node: local_node(config, node_id),
         data_dir: config.data_dir.clone(),
         checks: config.checks.clone(),
+        agent_tls: config.checks.uses_agent_tls.then(|| AgentTls::new(move || tls.credentials())),
         sidecar_ports: config.ports.sidecar.clone(),
         expose_ports: config.ports.expose.clone(),
         central_config: config.central_service_config,

@@ -21,7 +21,7 @@ impl Agent {
         // Reading files blocks, so do it on a blocking thread.
         let loaded = tokio::task::spawn_blocking(move || {
             let (next, warnings) = load(&args)?;
-            let tls = TlsFiles::read(&next.tls)?;
+            let tls = TlsFiles::read(&next)?;
             Ok::<_, LoadError>((next, warnings, tls))
         });
         let (mut next, warnings, tls) = loaded.await.map_err(|_| LoadError::Stopping)??;

@@ -66,7 +66,7 @@ impl Agent {
         // Create the watcher before reading the TLS files, so that no change to them is missed.
         let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
         let definitions = FileDefinitions::read(&config)?;
-        let tls = TlsFiles::read(&config.tls)?;
+        let tls = TlsFiles::read(&config)?;
         let rpc_tls =
             RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
         let data_dir = config.data_dir.clone();
@@ -100,6 +100,7 @@ impl Agent {
             }
         };
         node.doctor.attach(&agent);
+        super::doctor::stored_data::check_at_startup(&agent);
         *agent.shared.data_dir.lock() = data_dir_lock;
         *agent.shared.socket_files.lock() = Some(socket_files);
         if let Err(error) = start_local_state(&agent, definitions).await {
@@ -118,16 +119,28 @@ impl Agent {
         background::spawn_coordinate_updates(&agent);
         background::spawn_proxy_reports(&agent);
         background::spawn_event_delivery(&agent);
-        agent.pool().start_joining();
+        agent.pool().start_joining(leads_alone(&agent));
         agent.spawn_metric_sinks();
         Ok((agent, api))
+    }
+}
+
+/// Returns `true` for a server that needs no other server to become the leader.
+fn leads_alone(agent: &Agent) -> bool {
+    let Some(server) = agent.server() else { return false };
+    let mut voters = server.local_status().cluster.servers;
+    voters.retain(|it| it.is_voter);
+    match voters.as_slice() {
+        [] => agent.startup_config().can_self_elect(),
+        [only] => *only.id == *agent.node_id(),
+        _ => false,
     }
 }
 
 /// Creates the components that depend on the cluster node, and starts DNS.
 fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError> {
     let Prepared { args, config, node_id, metrics, agent_tokens, dns, tls } = prepared;
-    let local = Local::open(local_settings(&config, &node_id))?;
+    let local = Local::open(local_settings(&config, &node_id, node.rpc_tls.clone()))?;
     let leaf_certs = LeafCertCache::new(node.cluster.clone(), &config);
     let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
     for warning in &tls.warnings {

@@ -32,7 +32,7 @@ pub(super) async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     options: &TlsOptions,
     alpn: &[&[u8]],
 ) -> Result<TlsStream<S>, String> {
-    let mut config = tls::client_config(options.skip_verify)?;
+    let mut config = tls::client_config(options)?;
     config.alpn_protocols = alpn.iter().map(|protocol| protocol.to_vec()).collect();
     let name = options.server_name.as_deref().unwrap_or_else(|| host_part(address)).to_owned();
     let server = ServerName::try_from(name.clone())
@@ -44,7 +44,7 @@ pub(super) async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     })
 }
 
-const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to the system trust store, or set tls_skip_verify";
+const UNKNOWN_AUTHORITY: &str = "invalid peer certificate: signed by unknown authority; add its CA to the system trust store, set enable_agent_tls_for_checks if it is the agent's CA, or set tls_skip_verify";
 
 /// Describes a handshake failure, unwrapping rustls's opaque certificate errors.
 fn describe_handshake_error(error: &io::Error) -> String {
@@ -58,6 +58,10 @@ fn describe_handshake_error(error: &io::Error) -> String {
         // The server presented a self-signed CA certificate, as made by `openssl req -x509`.
         Some(InvalidCertificate(Other(inner))) if inner.to_string() == "CaUsedAsEndEntity" => {
             UNKNOWN_AUTHORITY.to_owned()
+        }
+        Some(InvalidCertificate(Other(inner))) if inner.to_string() == "UnsupportedCertVersion" => {
+            "invalid peer certificate: not X.509 version 3; reissue it with a subjectAltName"
+                .to_owned()
         }
         Some(InvalidCertificate(Other(inner))) => format!("invalid peer certificate: {}", inner.0),
         _ => describe_io_error(error),

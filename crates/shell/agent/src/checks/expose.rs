@@ -78,7 +78,7 @@ mod tests {
     #[test]
     fn rerouting_replaces_only_the_host_and_port() {
         let probe = |key: &str, target: &str| {
-            Plan::from_definition(&definition(json!({key: target})), 100).unwrap().probe
+            Plan::from_definition(&definition(json!({key: target})), 100, None).unwrap().probe
         };
         for (key, direct, rerouted) in [
             ("HTTP", "http://u:p@app:81/a@b?c", "http://u:p@proxy:1/a@b?c"),

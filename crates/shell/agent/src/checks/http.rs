@@ -74,7 +74,7 @@ impl HttpProbe {
             header: handler.header.clone(),
             body: Secret::new(body),
             follow_redirects: true,
-            tls: TlsOptions { skip_verify: handler.skip_verify, server_name: None },
+            tls: TlsOptions { skip_verify: handler.skip_verify, ..TlsOptions::default() },
             max_output,
         }
     }

@@ -6,9 +6,17 @@ use model::agent::{CheckDefinition, CheckKind, SIDECAR_LISTENING_CHECK_NAME};
 use syntax::duration::GoDuration;
 
 use super::{
-    Outcome, Thresholds, docker::DockerProbe, grpc::GrpcProbe, h2ping::H2PingProbe,
-    http::HttpProbe, os_service::OsServiceProbe, script::ScriptProbe, tcp::TcpProbe,
-    tls::TlsOptions, udp::UdpProbe, url,
+    Outcome, Thresholds,
+    docker::DockerProbe,
+    grpc::GrpcProbe,
+    h2ping::H2PingProbe,
+    http::HttpProbe,
+    os_service::OsServiceProbe,
+    script::ScriptProbe,
+    tcp::TcpProbe,
+    tls::{AgentTls, TlsOptions},
+    udp::UdpProbe,
+    url,
 };
 
 /// Minimum interval between runs.
@@ -52,12 +60,17 @@ const SIDECAR_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 impl Plan {
     /// Builds the plan for a definition, or returns `None` for kinds without a probe (TTL, alias).
     /// Output is limited to `max_output` bytes or the definition's lower limit.
-    pub fn from_definition(definition: &CheckDefinition, max_output: usize) -> Option<Self> {
+    pub fn from_definition(
+        definition: &CheckDefinition,
+        max_output: usize,
+        agent_tls: Option<&AgentTls>,
+    ) -> Option<Self> {
         let max_output = output_limit(definition, max_output);
         let tls = TlsOptions {
             skip_verify: definition.tls_skip_verify,
             server_name: (!definition.tls_server_name.is_empty())
                 .then(|| definition.tls_server_name.clone()),
+            agent: agent_tls.cloned(),
         };
         let probe = match definition.kind()? {
             CheckKind::Ttl | CheckKind::Alias => return None,
@@ -164,7 +177,7 @@ mod tests {
     use super::*;
 
     fn plan(json: Value) -> Option<Plan> {
-        Plan::from_definition(&CheckDefinition::decode(&json).unwrap(), 4096)
+        Plan::from_definition(&CheckDefinition::decode(&json).unwrap(), 4096, None)
     }
 
     #[test]

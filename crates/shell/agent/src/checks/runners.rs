@@ -114,6 +114,7 @@ async fn run_periodically(
         false => random_stagger(plan.interval_after_failure.min(MAX_INITIAL_DELAY)),
     };
     let mut eager_until = Instant::now();
+    let mut needs_stagger = plan.starts_at_once;
     loop {
         if timeout(delay, wake.notified()).await.is_ok() {
             eager_until = Instant::now() + EAGER_PERIOD;
@@ -135,6 +136,10 @@ async fn run_periodically(
             _ if Instant::now() < eager_until => EAGER_INTERVAL,
             _ => plan.interval_after_failure,
         };
+        // Checks that were restored together would otherwise run together for good.
+        if std::mem::take(&mut needs_stagger) {
+            delay = random_stagger(delay);
+        }
     }
 }
 
@@ -159,7 +164,7 @@ mod tests {
     }
 
     fn plan(json: &Value) -> Plan {
-        Plan::from_definition(&CheckDefinition::decode(json).unwrap(), 100).unwrap()
+        Plan::from_definition(&CheckDefinition::decode(json).unwrap(), 100, None).unwrap()
     }
 
     /// Returns a check that fails without I/O, so that it runs on virtual time.

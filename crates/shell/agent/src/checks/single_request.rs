@@ -37,7 +37,7 @@ impl OutboundRequest {
         if let Some(credentials) = basic_credentials(&uri) {
             headers.entry(header::AUTHORIZATION).or_insert(credentials);
         }
-        let tls = TlsOptions { skip_verify: false, server_name: None };
+        let tls = TlsOptions::default();
         ProbeRequest { method, uri, headers, body }.send(&tls, proxy::from_env()).await
     }
 }

@@ -70,7 +70,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let server = tokio::spawn(async move { drop(listener.accept().await) });
-        let tls = Some(TlsOptions { skip_verify: true, server_name: None });
+        let tls = Some(TlsOptions { skip_verify: true, ..TlsOptions::default() });
         let outcome = run(&address, tls).await;
         assert_eq!(outcome.status, CheckStatus::Critical);
         assert!(outcome.output.starts_with(&format!("TLS handshake with {address}: ")));
@@ -80,7 +80,7 @@ mod tests {
     #[tokio::test]
     async fn untrusted_certificate_requires_skip_verify() {
         let address = crate::checks::test_tls::serve("").await;
-        let tls = |skip_verify| Some(TlsOptions { skip_verify, server_name: None });
+        let tls = |skip_verify| Some(TlsOptions { skip_verify, ..TlsOptions::default() });
         let expected = Outcome::passing(format!("TCP+TLS connect {address}: Success"));
         assert_eq!(run(&address, tls(true)).await, expected);
         assert_eq!(run(&address, tls(false)).await.status, CheckStatus::Critical);

@@ -1,45 +1,98 @@
 //! TLS client configuration for health checks.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    fmt,
+    sync::{Arc, OnceLock},
+};
 
 use model::Str;
-use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs};
+use pki::{ClientCaBundle, OperatorIdentity};
+use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs, pki_types::CertificateDer};
 
-/// TLS settings from a check definition.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// TLS settings of a check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct TlsOptions {
     /// Disables verification of the server's certificate.
     pub(super) skip_verify: bool,
     /// Overrides the host name for SNI and verification.
     pub(super) server_name: Option<Str>,
+    /// Set by `enable_agent_tls_for_checks`.
+    pub(super) agent: Option<AgentTls>,
 }
 
-/// Returns a TLS configuration that trusts the system CAs or, with `skip_verify`, any certificate.
+type Credentials = (Option<ClientCaBundle>, Option<OperatorIdentity>);
+
+/// The source of the agent's CAs and certificate. Each run reads it, because a reload and
+/// `auto_encrypt` replace them.
+#[derive(Clone)]
+pub struct AgentTls(Arc<dyn Fn() -> Credentials + Send + Sync>);
+
+impl AgentTls {
+    pub(crate) fn new(read: impl Fn() -> Credentials + Send + Sync + 'static) -> Self {
+        Self(Arc::new(read))
+    }
+}
+
+impl fmt::Debug for AgentTls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AgentTls")
+    }
+}
+
+impl PartialEq for AgentTls {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for AgentTls {}
+
+/// Returns a TLS configuration that trusts the system's and the agent's CAs or, with
+/// `skip_verify`, any certificate.
 ///
 /// # Errors
-/// Fails if the system CAs cannot be loaded.
-pub(super) fn client_config(skip_verify: bool) -> Result<ClientConfig, String> {
-    // The verifying configuration is cached, because loading the system CAs takes milliseconds.
-    static VERIFYING_CONFIG: OnceLock<ClientConfig> = OnceLock::new();
-    if let Some(config) = VERIFYING_CONFIG.get().filter(|_| !skip_verify) {
+/// Fails if there is no usable CA.
+pub(super) fn client_config(options: &TlsOptions) -> Result<ClientConfig, String> {
+    static DEFAULT_CONFIG: OnceLock<ClientConfig> = OnceLock::new();
+    let is_default = !options.skip_verify && options.agent.is_none();
+    if let Some(config) = DEFAULT_CONFIG.get().filter(|_| is_default) {
         return Ok(config.clone());
     }
+    let (authority, identity) = options.agent.as_ref().map(|it| it.0()).unwrap_or_default();
     let provider = Arc::new(aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
-    if skip_verify {
-        return Ok(pki::insecure::accept_any_server(builder).with_no_client_auth());
-    }
-    // This verifier also accepts a server certificate that is itself in the trust store.
-    let native = rustls_native_certs::load_native_certs();
-    let builder = pki::trust_certificates(builder, native.certs)
-        .map_err(|error| format!("cannot load the system certificate authorities: {error}"))?;
-    let mut config = builder.with_no_client_auth();
+    let builder = if options.skip_verify {
+        pki::insecure::accept_any_server(builder)
+    } else {
+        let mut trusted = system_authorities();
+        trusted.extend(authority.iter().flat_map(ClientCaBundle::certificates).cloned());
+        // This verifier also accepts a server certificate that is itself in the trust store.
+        pki::trust_certificates(builder, trusted)
+            .map_err(|error| format!("cannot load the system certificate authorities: {error}"))?
+    };
+    let mut config = match identity {
+        Some(identity) => builder.with_client_cert_resolver(identity.resolver()),
+        None => builder.with_no_client_auth(),
+    };
     // A resumed TLS session skips certificate verification, so a check would keep passing after the
     // certificate has expired.
     config.resumption = Resumption::disabled();
-    Ok(VERIFYING_CONFIG.get_or_init(|| config).clone())
+    Ok(if is_default { DEFAULT_CONFIG.get_or_init(|| config).clone() } else { config })
+}
+
+/// Returns the system's CAs. They are cached once found, because loading them takes milliseconds.
+fn system_authorities() -> Vec<CertificateDer<'static>> {
+    static CACHED: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
+    if CACHED.get().is_none() {
+        let loaded = rustls_native_certs::load_native_certs().certs;
+        if !loaded.is_empty() {
+            CACHED.get_or_init(|| loaded);
+        }
+    }
+    let borrow = |der: &'static CertificateDer<'static>| CertificateDer::from_slice(der);
+    CACHED.get().into_iter().flatten().map(borrow).collect()
 }
 
 #[cfg(test)]
@@ -48,7 +101,8 @@ mod tests {
 
     #[test]
     fn offers_no_cbc_cipher_suites() {
-        let config = client_config(true).unwrap();
+        let config =
+            client_config(&TlsOptions { skip_verify: true, ..TlsOptions::default() }).unwrap();
         let suites = &config.crypto_provider().cipher_suites;
         let names: Vec<String> =
             suites.iter().map(|suite| format!("{:?}", suite.suite())).collect();

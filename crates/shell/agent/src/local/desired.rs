@@ -46,9 +46,7 @@ impl Registry {
             row: Arc::clone(&entry.row),
             output_deferred: entry.output_deferred_until.is_some(),
         };
-        let services = self.services.iter().filter(|(id, _)| !self.withdrawn.contains(*id));
-        let services =
-            services.map(|(_, entry)| entry).filter(|entry| !has_reserved_service_id(&entry.row));
+        let services = self.services.values().filter(|entry| !has_reserved_service_id(&entry.row));
         let desired = DesiredState {
             node: Arc::clone(node),
             services: services.map(|entry| self.effective_service(entry)).collect(),

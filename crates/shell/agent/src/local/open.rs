@@ -6,10 +6,10 @@ use model::{CheckStatus, agent::ScopedId};
 
 use super::{
     Local, Settings, StoreError,
-    mesh_state::MeshState,
     registry::{NewCheck, ServiceEntry},
     registry_files::{LoadedRegistry, RegistryFiles},
     report::unix_now,
+    restart_state::RestartState,
     shared::{Disk, Shared},
     stored::{StoredCheck, StoredService},
     tag_override::TagOverrides,
@@ -39,7 +39,7 @@ impl Local {
         let mut disk = Disk { store, ttl_states, ..Disk::default() };
         let shared = Arc::new(Shared::new(settings));
         if let Some(data_dir) = &shared.settings.data_dir {
-            let saved = MeshState::load(data_dir, unix_now());
+            let saved = RestartState::load(data_dir, unix_now());
             shared.with_registry(|state| saved.restore(state, &mut disk));
         }
         shared.restore(&mut disk, services, checks);
@@ -86,7 +86,7 @@ impl Shared {
     }
 
     /// Converts a persisted check into a check to register. Its status is reset to critical,
-    /// because the current state of its target is unknown; `mesh_state` has the exception.
+    /// because the current state of its target is unknown; `restart_state` has the exception.
     pub(super) fn restore_check(&self, check: StoredCheck) -> NewCheck {
         let StoredCheck { mut row, definition, source, token } = check;
         row.node = self.node.node.clone();

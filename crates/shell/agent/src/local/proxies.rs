@@ -88,6 +88,7 @@ impl Local {
 
     pub(crate) fn withdrawn_proxy(&self, id: &ScopedId) -> Option<WithdrawnProxy> {
         self.shared.with_registry(|state| {
+            state.critical_problem(id)?;
             let row = state.proxy(id).filter(|_| state.withdrawn.contains(id))?;
             let is_sidecar = *row.kind == *CONNECT_PROXY;
             let service =
@@ -134,7 +135,6 @@ impl Registry {
     ) -> bool {
         let existing = self.problem_check(proxy).map(|entry| Arc::clone(&entry.row));
         let Some(Outcome { status, output }) = problem else {
-            self.withdrawn.remove(proxy);
             return existing.is_some() && self.remove_check(&problem_check_id(proxy), change_time);
         };
         let is_same = |row: &HealthCheck| *row.status == *status.as_str() && *row.output == *output;
@@ -161,18 +161,5 @@ impl Registry {
         let check = NewCheck { row, definition: None, source: Source::File, token: None };
         self.put_check(check, None, change_time);
         true
-    }
-
-    /// Takes a proxy out of the catalog, because ACLs keep its critical configuration check from
-    /// getting there. That happens on a client agent if the revoked token also registered the
-    /// proxy. The removal needs only the agent's `node:write`.
-    pub(super) fn withdraw_if_broken(&mut self, denied: &HealthCheck) {
-        let proxy = ScopedId::from_check_service(denied);
-        let is_broken =
-            self.critical_problem(&proxy).is_some_and(|it| it.row.check_id == denied.check_id);
-        if is_broken && self.withdrawn.insert(proxy.clone()) {
-            tracing::warn!(%proxy, "removing the proxy from the catalog, because ACLs block the sync of its failing check; register it again with a valid token");
-            self.bump_version();
-        }
     }
 }

@@ -161,9 +161,11 @@ impl Shared {
     /// Starts runners for these checks, replacing any with the same ID.
     pub(super) fn start_runners(self: &Arc<Self>, runners: Vec<PendingRunner>) {
         for PendingRunner { id, generation, definition, source, is_restored } in runners {
-            let Some(plan) =
-                Plan::from_definition(&definition, self.settings.checks.output_max_size)
-            else {
+            let Some(plan) = Plan::from_definition(
+                &definition,
+                self.settings.checks.output_max_size,
+                self.settings.agent_tls.as_ref(),
+            ) else {
                 self.runners.stop(&id);
                 continue;
             };

@@ -104,7 +104,7 @@ pub(super) struct Registry {
     pub(super) proxy_watchers: BTreeMap<ScopedId, watch::Sender<()>>,
     /// Fingerprint of the token with which each proxy last received its configuration.
     pub(super) proxy_tokens: BTreeMap<ScopedId, Str>,
-    /// Broken proxies that are kept out of the catalog.
+    /// Instances that are out of the catalog, because a failure of theirs could not be synced.
     pub(super) withdrawn: BTreeSet<ScopedId>,
     /// Incremented on every change that must be synced to the catalog.
     version: u64,

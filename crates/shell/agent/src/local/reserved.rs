@@ -37,7 +37,6 @@ impl Registry {
         let id = ScopedId::from_check_service(&check.row);
         let service = self.services.get(&id);
         !has_reserved_check_id(check)
-            && !self.withdrawn.contains(&id)
             && !service.is_some_and(|entry| has_reserved_service_id(&entry.row))
     }
 

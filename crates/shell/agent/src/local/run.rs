@@ -26,10 +26,10 @@ impl Local {
             () = keep_in_sync(self, &*catalog) => {}
             () = watch_central_config(self, &*catalog) => {}
             () = self.run_timers() => {}
-            () = self.keep_mesh_state_saved() => {}
+            () = self.keep_restart_state_saved() => {}
         }
         self.shared.runners.drain().await;
-        self.save_mesh_state().await;
+        self.save_restart_state().await;
     }
 
     /// Deletes persisted checks whose service was not restored.

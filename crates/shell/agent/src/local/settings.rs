@@ -5,6 +5,8 @@ use std::{fmt, ops::RangeInclusive, path::PathBuf};
 use config::CheckSettings;
 use model::Node;
 
+use crate::checks::AgentTls;
+
 /// Settings of the local registry, fixed when the registry is opened.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -15,6 +17,8 @@ pub struct Settings {
     pub data_dir: Option<PathBuf>,
     /// Script permissions and output limits for checks.
     pub checks: CheckSettings,
+    /// The agent's CAs and certificate, if checks use them.
+    pub agent_tls: Option<AgentTls>,
     /// Port range for sidecars registered without a port. `None` rejects such sidecars.
     pub sidecar_ports: Option<RangeInclusive<u16>>,
     /// Port range for the listeners of exposed checks. With `None`, no check is exposed.

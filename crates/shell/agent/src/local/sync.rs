@@ -7,10 +7,17 @@ use futures_util::{StreamExt, stream};
 use model::{HealthCheck, agent::ScopedId, catalog::Registration};
 use state::{ApplyError, Command};
 use tokio::time::{Instant, sleep, sleep_until};
+use troubleshoot::cluster::sync::{BlockedRow, Effect, partition_advice};
 
 use super::{
-    Author, Catalog, Local, Registrant, WriteError, central::desired_state, diff,
-    diff::node_command, registry::Registry, tag_override::TagOverrides, written::Written,
+    Author, Catalog, Local, Registrant, WriteError,
+    blocked::{Blocked, Fallback},
+    central::desired_state,
+    diff,
+    diff::node_command,
+    registry::Registry,
+    tag_override::TagOverrides,
+    written::Written,
 };
 
 /// Maximum interval between full syncs in a small cluster.
@@ -33,9 +40,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 struct Progress {
     is_node_registered: bool,
-    /// Commands that the catalog rejected or denied. They would fail again until the catalog
-    /// changes, so they are not retried before the next full sync.
-    rejected: Vec<(Command, Author)>,
+    /// Pending commands that the catalog rejected or denied. They would fail again until the
+    /// catalog changes, so they are not retried before the next full sync.
+    rejected: Vec<Blocked>,
     /// `true` if ACLs denied one of the `rejected` commands.
     is_blocked: bool,
     written: Written,
@@ -65,11 +72,14 @@ impl Progress {
                 "register it with a token, or for a configuration file set acl.tokens.config_file_service_registration"
             }
         };
-        self.warn(format!(
-            "sync of {} blocked by ACLs: {cause}; {fix}",
-            describe_command(&command)
-        ));
-        self.rejected.push((command, author));
+        let mut reason = format!("{cause}; {fix}");
+        if let (Author::Agent, Command::Register(registration)) = (&author, &command)
+            && let Some(advice) = partition_advice(&registration.node.partition)
+        {
+            reason = format!("{reason}. {advice}");
+        }
+        self.warn(format!("sync of {} blocked by ACLs: {reason}", describe_command(&command)));
+        self.rejected.push(Blocked { command, author, reason });
         self.is_blocked = true;
     }
 }
@@ -145,9 +155,13 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
 /// Logs once that the partition is missing, then waits until it exists.
 async fn wait_for_partition(local: &Local, catalog: &impl Catalog) {
     let partition = &local.shared.node.partition;
-    tracing::error!(
+    let reason = format!(
         "the agent's partition \"{partition}\" does not exist, so this node's services and checks cannot be synced to the catalog; create it (consul partition create -name {partition}), or change the partition setting and restart"
     );
+    tracing::error!("{reason}");
+    let id = local.shared.node.node.to_string();
+    let row = BlockedRow { kind: "node", id, reason, effect: Effect::Outdated };
+    local.shared.sync.set_blocked_rows(vec![row]);
     loop {
         sleep(PARTITION_POLL_INTERVAL).await;
         if catalog.has_partition() {
@@ -209,40 +223,34 @@ async fn sync_once(
     if plan.node.is_some() && (is_full || !is_hidden) {
         if register_node(local, catalog, progress).await? {
             tracing::info!(node = %node.node, "Synced node info");
-        } else if rows.node.is_some_and(|stored| !stored.id.is_empty() && stored.id != node.id) {
+        } else if rows
+            .node
+            .as_ref()
+            .is_some_and(|stored| !stored.id.is_empty() && stored.id != node.id)
+        {
             return Err(
                 format!("node name {:?} belongs to a node with another ID", node.node).into()
             );
         }
     }
     let mut commands = local.shared.with_registry(|state| {
-        let with_authors = |command| with_authors(command, state, &progress.written);
+        let with_authors =
+            |command| with_authors(command, state, &progress.written, catalog.has_acls());
         plan.commands.into_iter().flat_map(with_authors).collect::<Vec<_>>()
     });
-    commands.retain(|command| !progress.rejected.contains(command));
+    let is_same = |blocked: &Blocked, (command, author): &(Command, Author)| {
+        blocked.author == *author && blocked.command == *command
+    };
+    progress.rejected.retain(|blocked| {
+        blocked.author == Author::Agent || commands.iter().any(|it| is_same(blocked, it))
+    });
+    commands.retain(|it| !progress.rejected.iter().any(|blocked| is_same(blocked, it)));
     apply_commands(catalog, commands, progress).await?;
-    withdraw_broken_proxies(local, &progress.rejected);
+    let fallback =
+        Fallback { local, catalog, rows: &rows, written: &mut progress.written, is_full };
+    fallback.run(&progress.rejected).await?;
     confirm_tags(local, version, &progress.rejected).await;
     Ok(version)
-}
-
-/// Keeps a proxy from looking healthy because its failing check could not be written.
-fn withdraw_broken_proxies(local: &Local, rejected: &[(Command, Author)]) {
-    for (command, author) in rejected {
-        let (Command::Register(registration), Author::Registration(registrant)) = (command, author)
-        else {
-            continue;
-        };
-        local.shared.with_registry(|state| {
-            for check in &registration.checks {
-                // The proxy may since have been registered with another token.
-                let current = state.check_registrant(&ScopedId::from_check(check));
-                if current.as_ref() == Some(registrant) {
-                    state.withdraw_if_broken(check);
-                }
-            }
-        });
-    }
 }
 
 /// Registers the node, and returns `false` if ACLs deny that. The services can then still be
@@ -253,7 +261,7 @@ async fn register_node(
     catalog: &impl Catalog,
     progress: &mut Progress,
 ) -> Result<bool, SyncError> {
-    if progress.rejected.iter().any(|(_, author)| *author == Author::Agent) {
+    if progress.rejected.iter().any(|blocked| blocked.author == Author::Agent) {
         return Ok(false);
     }
     let node = &local.shared.node;
@@ -273,8 +281,14 @@ async fn register_node(
 }
 
 /// Pairs a command with its author. Checks of different registrants are split into separate
-/// commands. A row that was deregistered after the diff is dropped; the next sync covers it.
-fn with_authors(command: Command, state: &Registry, written: &Written) -> Vec<(Command, Author)> {
+/// commands. With ACLs, so are those of different services, because one denial fails a whole
+/// command. A row that was deregistered after the diff is dropped; the next sync covers it.
+fn with_authors(
+    command: Command,
+    state: &Registry,
+    written: &Written,
+    has_acls: bool,
+) -> Vec<(Command, Author)> {
     let Command::Register(mut registration) = command else {
         let author = Author::Removal(written.registrant_of_removal(&command));
         return vec![(command, author)];
@@ -290,7 +304,11 @@ fn with_authors(command: Command, state: &Registry, written: &Written) -> Vec<(C
         let Some(registrant) = state.check_registrant(&ScopedId::from_check(&check)) else {
             continue;
         };
-        match groups.iter_mut().find(|(other, _)| *other == registrant) {
+        let can_join = |other: &HealthCheck| !has_acls || other.service_name == check.service_name;
+        match groups
+            .iter_mut()
+            .find(|(other, checks)| *other == registrant && checks.iter().all(can_join))
+        {
             Some((_, checks)) => checks.push(check),
             None => groups.push((registrant, vec![check])),
         }
@@ -320,7 +338,7 @@ async fn apply_commands(
             }
             Ok(Err(WriteError::Rejected(rejection))) => {
                 tracing::warn!(error = %rejection, "the catalog rejected {}", describe_command(&command));
-                progress.rejected.push((command, author));
+                progress.rejected.push(Blocked { command, author, reason: rejection.to_string() });
             }
             Ok(Err(WriteError::Denied(cause))) => progress.record_denial(command, author, &cause),
             Ok(Ok(())) => {
@@ -340,8 +358,8 @@ async fn apply_commands(
 
 /// Marks the registrations up to `version` as synced and persists their tags. From then on, the
 /// catalog's tags take precedence for instances with `EnableTagOverride`.
-async fn confirm_tags(local: &Local, version: u64, rejected_commands: &[(Command, Author)]) {
-    let service = |(command, _): &(Command, Author)| match command {
+async fn confirm_tags(local: &Local, version: u64, rejected_commands: &[Blocked]) {
+    let service = |blocked: &Blocked| match &blocked.command {
         Command::Register(registration) => {
             registration.service.as_ref().map(ScopedId::from_service)
         }

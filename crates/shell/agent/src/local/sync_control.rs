@@ -10,6 +10,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::sync::CancellationToken;
+use troubleshoot::cluster::sync::BlockedRow;
 
 /// Cluster size up to which intervals are not scaled.
 const UNSCALED_MEMBERS: usize = 128;
@@ -24,6 +25,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub struct SyncControl {
     members: AtomicUsize,
+    blocked_rows: parking_lot::Mutex<Vec<BlockedRow>>,
     pub(super) full_sync_requested: Notify,
     /// `true` from a failed or overdue sync until the next successful one.
     pub(super) is_failing: watch::Sender<bool>,
@@ -35,6 +37,15 @@ pub struct SyncControl {
 impl SyncControl {
     pub fn set_cluster_size(&self, members: usize) {
         self.members.store(members, Ordering::Relaxed);
+    }
+
+    /// Returns the rows that the last sync could not write or remove.
+    pub(crate) fn blocked_rows(&self) -> Vec<BlockedRow> {
+        self.blocked_rows.lock().clone()
+    }
+
+    pub(super) fn set_blocked_rows(&self, rows: Vec<BlockedRow>) {
+        *self.blocked_rows.lock() = rows;
     }
 
     /// Schedules a full sync after a random delay, because every agent sees the same event.

@@ -33,7 +33,9 @@ pub(super) fn settings() -> Settings {
             update_interval: Duration::from_secs(300),
             enable_remote_scripts: false,
             enable_local_scripts: false,
+            uses_agent_tls: false,
         },
+        agent_tls: None,
         sidecar_ports: Some(21_000..=21_255),
         expose_ports: Some(21_500..=21_755),
         central_config: true,
@@ -54,6 +56,12 @@ pub(super) struct TestCatalog {
     pub(super) applied: AtomicUsize,
     /// Enables ACLs: only this token may write, and the agent may read nothing.
     pub(super) valid_token: Option<&'static str>,
+    /// Names of the services that the valid token may no longer write. The empty name is the node.
+    pub(super) revoked: Mutex<Vec<&'static str>>,
+    /// Grants the agent token `node:write`.
+    pub(super) agent_may_write: bool,
+    /// Grants the agent token `service:read`.
+    pub(super) agent_may_read: bool,
 }
 
 impl Default for TestCatalog {
@@ -65,11 +73,21 @@ impl Default for TestCatalog {
             remaining_failures: AtomicUsize::default(),
             applied: AtomicUsize::default(),
             valid_token: None,
+            revoked: Mutex::default(),
+            agent_may_write: false,
+            agent_may_read: false,
         }
     }
 }
 
 impl TestCatalog {
+    fn is_revoked(&self, command: &Command) -> bool {
+        let Command::Register(registration) = command else { return false };
+        let names = registration.checks.iter().map(|check| &check.service_name);
+        let mut names = names.chain(registration.service.iter().map(|row| &row.service));
+        names.any(|name| self.revoked.lock().unwrap().iter().any(|it| **it == **name))
+    }
+
     /// Returns the ID and status of each of the node's checks.
     pub(super) fn check_statuses(&self) -> Vec<(String, CheckStatus)> {
         let rows = self.node_rows("alpha-node");
@@ -115,10 +133,10 @@ impl TestCatalog {
 
 impl Catalog for TestCatalog {
     async fn node_rows(&self, node: &str) -> Result<CatalogRows, String> {
-        Ok(match self.has_acls() {
-            true => CatalogRows { is_partial: true, ..CatalogRows::default() },
-            false => self.node_rows(node),
-        })
+        if self.has_acls() && !self.agent_may_read {
+            return Ok(CatalogRows { is_partial: true, ..CatalogRows::default() });
+        }
+        Ok(self.node_rows(node))
     }
 
     async fn central_entries(
@@ -160,7 +178,9 @@ impl Catalog for TestCatalog {
             }
             Author::Agent | Author::Removal(None) => None,
         };
-        if self.has_acls() && token != self.valid_token {
+        let is_allowed = token == self.valid_token && !self.is_revoked(&command)
+            || self.agent_may_write && !matches!(author, Author::Registration(_));
+        if self.has_acls() && !is_allowed {
             return Ok(Err(WriteError::Denied("Permission denied".to_owned())));
         }
         let fails = |remaining_failures: usize| remaining_failures.checked_sub(1);

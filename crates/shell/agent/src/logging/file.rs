@@ -10,6 +10,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use crate::system::directory;
+
 /// A rotating log file, written by one thread at a time.
 #[derive(Debug)]
 pub struct LogFile {
@@ -30,7 +32,8 @@ impl LogFile {
     /// Opens the file for appending, creating it if needed.
     pub fn open(config: config::LogFile) -> io::Result<Self> {
         let file =
-            OpenOptions::new().create(true).append(true).mode(config.mode).open(&config.path)?;
+            OpenOptions::new().create(true).append(true).mode(config.mode).open(&config.path);
+        let file = file.map_err(|error| directory::explain_missing(&config.path, error))?;
         let metadata = file.metadata()?;
         // Not every file system records a creation time.
         let created_at = metadata.created().unwrap_or_else(|_| SystemTime::now());

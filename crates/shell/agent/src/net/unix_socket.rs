@@ -10,6 +10,8 @@ use config::UnixSockets;
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::UnixListener;
 
+use crate::system::directory;
+
 const BACKLOG: i32 = 1_024;
 
 /// Binds a Unix socket, replacing a stale socket file left by a crash.
@@ -20,7 +22,7 @@ pub(super) fn listen(path: &Path, settings: &UnixSockets) -> io::Result<UnixList
         fs::remove_file(path)?;
     }
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
-    socket.bind(&SockAddr::unix(path)?)?;
+    socket.bind(&SockAddr::unix(path)?).map_err(|error| directory::explain_missing(path, error))?;
     // The permissions are set before `listen`, so that no client can connect without them.
     if let Err(error) = set_permissions(path, settings) {
         // The original error is the one to report.

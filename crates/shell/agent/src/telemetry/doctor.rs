@@ -3,7 +3,7 @@
 use futures_util::future::BoxFuture;
 use model::Caller;
 use server::ServerHealth;
-use troubleshoot::cluster::{NO_TOLERANCE, node::GAUGE_CODES};
+use troubleshoot::cluster::{NO_TOLERANCE, node::GAUGE_CODES, stored_data};
 
 use super::gauges::Gauge;
 use crate::{
@@ -24,9 +24,16 @@ async fn collect(agent: &Agent) -> Vec<Gauge> {
         Gauge::new("agent.clock", local::clock_ms() / 1_000),
         Gauge::new("agent.gossip_keys", agent.pool().serf().key_count()),
     ];
-    gauges.extend(GAUGE_CODES.map(|code| {
+    gauges.extend(GAUGE_CODES.into_iter().chain(stored_data::GAUGE_CODES).map(|code| {
         let count = findings.iter().filter(|finding| finding.code == code).count();
         Gauge::new("doctor.findings", count).with_label("code", code)
+    }));
+    let blocked = agent.local().sync_control().blocked_rows();
+    gauges.extend(blocked.is_empty().then(|| Gauge::new("agent.sync.blocked", 0_u64)));
+    gauges.extend(blocked.iter().map(|row| {
+        Gauge::new("agent.sync.blocked", 1_u64)
+            .with_label("kind", row.kind)
+            .with_label("id", &row.id)
     }));
     if let Some(disk) = disk {
         gauges.push(Gauge::new("agent.disk.available_bytes", disk.available_bytes));

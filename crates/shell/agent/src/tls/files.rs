@@ -6,7 +6,9 @@ use std::{
     sync::Arc,
 };
 
-use config::{TlsAuthority, TlsConfig, TlsFile, TlsIdentity, TlsSection, TlsVersion};
+use config::{
+    AgentConfig, BootstrapMode, TlsAuthority, TlsFile, TlsIdentity, TlsSection, TlsVersion,
+};
 use pki::{
     ClientCaBundle, ListenerConfigs, ListenerSettings, OperatorChain, OperatorError,
     OperatorIdentity, PeeringCertificate, TlsError,
@@ -39,6 +41,11 @@ enum Cause {
     Empty,
     #[error("subdirectories are nested too deeply")]
     TooDeep,
+    #[error(
+        "other agents cannot verify this certificate, because it is not X.509 version 3; reissue \
+         it with consul tls cert create, or with a subjectAltName (openssl x509 -req -extfile)"
+    )]
+    ObsoleteVersion,
 }
 
 /// The certificates, keys and CAs loaded from the files named in the `tls` sections.
@@ -66,7 +73,8 @@ impl TlsFiles {
     ///
     /// # Errors
     /// Fails on the first missing or unreadable file, or mismatched certificate and key.
-    pub(crate) fn read(config: &TlsConfig) -> Result<Self, TlsFileError> {
+    pub(crate) fn read(agent: &AgentConfig) -> Result<Self, TlsFileError> {
+        let config = &agent.tls;
         let mut report = LoadReport::default();
         let mut read_listener = |section: &TlsSection| {
             let mut settings = read_section(section, &mut report)?;
@@ -75,6 +83,7 @@ impl TlsFiles {
         };
         let (grpc, https) = (read_listener(&config.grpc)?, read_listener(&config.https)?);
         let internal_rpc = read_section(&config.internal_rpc, &mut report)?;
+        check_rpc_version(agent, &internal_rpc, &mut report)?;
         let LoadReport { certificates, warnings } = report;
         Ok(Self { https, grpc, internal_rpc, certificates, warnings })
     }
@@ -87,6 +96,27 @@ impl TlsFiles {
     ) -> Result<ListenerConfigs, TlsError> {
         ListenerConfigs::new(&self.https, &self.grpc, certificate)
     }
+}
+
+/// Rejects a certificate with which a server could never reach a quorum. Other agents get a
+/// warning, because they work as long as no agent verifies them.
+fn check_rpc_version(
+    agent: &AgentConfig,
+    loaded: &ListenerSettings,
+    report: &mut LoadReport,
+) -> Result<(), TlsFileError> {
+    let tls = &agent.tls;
+    let is_obsolete = loaded.identity.as_ref().is_some_and(OperatorIdentity::has_obsolete_version);
+    let Some(files) = tls.internal_rpc.identity.as_ref().filter(|_| is_obsolete) else {
+        return Ok(());
+    };
+    if agent.server && tls.verify_outgoing && agent.raft.mode != BootstrapMode::Alone {
+        return Err(file_error(&files.certificate, Cause::ObsoleteVersion));
+    }
+    if tls.verify_outgoing || tls.internal_rpc.verify_incoming || tls.auto_encrypt.allow_tls {
+        report.warn(&files.certificate, &Cause::ObsoleteVersion.to_string());
+    }
+    Ok(())
 }
 
 fn read_section(
@@ -269,5 +299,21 @@ mod tests {
         let names: Vec<_> = paths.iter().filter_map(|path| path.file_name()).collect();
         assert_eq!(names, ["one.pem", "two.pem"]);
         assert!(!read_client_authority(&authority, &mut LoadReport::default()).unwrap().is_empty());
+    }
+
+    #[test]
+    fn version_1_certificate_stops_only_a_server_that_needs_other_servers() {
+        let pem = concat!(env!("CARGO_MANIFEST_DIR"), "/../pki/tests/data/version-1.pem");
+        let read = |servers: u32, verifies: bool| {
+            let hcl = format!(
+                "server = true bootstrap_expect = {servers} tls {{ defaults {{ ca_file = {pem:?} \
+                 cert_file = {pem:?} key_file = {pem:?} verify_outgoing = {verifies} }} }}"
+            );
+            let args = config::parse_args(&["-data-dir=/d", "-bind=127.0.0.1", "-hcl", &hcl]);
+            TlsFiles::read(&crate::load(&args.unwrap()).unwrap().0)
+        };
+        assert!(read(3, true).unwrap_err().to_string().contains("not X.509 version 3; reissue"));
+        assert!(read(1, true).unwrap().warnings[0].contains("not X.509 version 3"));
+        assert!(read(3, false).unwrap().warnings.is_empty());
     }
 }

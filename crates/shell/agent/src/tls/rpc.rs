@@ -69,6 +69,12 @@ impl RpcTls {
         self.handle.clone()
     }
 
+    /// Returns the operator's CAs and the agent's current certificate.
+    pub(crate) fn credentials(&self) -> (Option<pki::ClientCaBundle>, Option<OperatorIdentity>) {
+        let Inputs { settings, auto_identity, .. } = &*self.inputs.lock();
+        (settings.authority.clone(), auto_identity.clone().or_else(|| settings.identity.clone()))
+    }
+
     /// Checks that [`Self::reload`] would succeed.
     pub(crate) fn check(&self, config: &AgentConfig, files: &TlsFiles) -> Result<(), RpcTlsError> {
         let mut inputs = self.inputs.lock().clone();

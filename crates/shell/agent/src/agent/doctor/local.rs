@@ -118,6 +118,11 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     if let Some(server) = leader.filter(|_| agent.cluster().acls_enabled()) {
         findings.extend(token_findings(server, caller, now));
     }
+    if may_read {
+        let blocked = agent.local().sync_control().blocked_rows();
+        findings.extend(troubleshoot::cluster::sync::finding(&facts.name, &blocked));
+        findings.extend(super::stored_data::findings(agent));
+    }
     Inspection { disk: facts.disk.and_then(Result::ok), status, findings }
 }
 

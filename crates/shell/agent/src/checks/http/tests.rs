@@ -55,7 +55,7 @@ fn probe(url: String) -> HttpProbe {
         header: Secret::default(),
         body: Secret::default(),
         follow_redirects: true,
-        tls: TlsOptions { skip_verify: false, server_name: None },
+        tls: TlsOptions::default(),
         max_output: 4096,
     }
 }
@@ -236,6 +236,7 @@ async fn verifies_certificates_unless_skipped() {
     let tls = |skip_verify, name: Option<&str>| TlsOptions {
         skip_verify,
         server_name: name.map(Into::into),
+        agent: None,
     };
     let probe = |tls| HttpProbe { tls, ..probe(format!("https://{address}/")) };
     let expected = Outcome::passing(format!("HTTP GET https://{address}/: 200 OK Output: ok"));
@@ -310,7 +311,7 @@ async fn http2_authority_comes_from_host_header() {
     let header = BTreeMap::from([("Host".to_owned(), vec!["virtual.example".to_owned()])]);
     let probe = HttpProbe {
         header: Secret::new(header),
-        tls: TlsOptions { skip_verify: true, server_name: None },
+        tls: TlsOptions { skip_verify: true, ..TlsOptions::default() },
         ..probe(format!("https://me:secret@{address}/x"))
     };
     let outcome = run(&probe).await;

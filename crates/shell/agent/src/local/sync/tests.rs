@@ -1,5 +1,7 @@
 //! Anti-entropy tests against a real store, on virtual time.
 
+mod blocked;
+
 use std::sync::{Arc, atomic::Ordering};
 
 use model::{

@@ -1,7 +1,7 @@
 //! Tests of proxies' checks: their status across a restart, problems, and exposed checks.
 
 use super::*;
-use crate::local::{mesh_state::MeshState, report::unix_now};
+use crate::local::{report::unix_now, restart_state::RestartState};
 
 const SIDECAR: &str = "web-sidecar-proxy";
 
@@ -17,14 +17,14 @@ fn hanging_check(name: &str, listener: &TcpListener) -> Value {
 
 async fn restart(local: Local, dir: &TestDir) -> Local {
     local.shared.runners.drain().await;
-    local.save_mesh_state().await;
+    local.save_restart_state().await;
     let local = open(dir);
     assert!(local.register_file_definitions(Vec::new(), Vec::new()).await.is_empty());
     local
 }
 
 #[tokio::test]
-async fn only_checks_of_the_mesh_keep_their_status_and_run_at_once() {
+async fn checks_keep_their_status_over_a_short_restart_and_run_at_once() {
     let (dir, listener) = (TestDir::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
     let local = open(&dir);
     let sidecar = json!({"SidecarService": {}});
@@ -35,18 +35,20 @@ async fn only_checks_of_the_mesh_keep_their_status_and_run_at_once() {
     register(&local, job).await.unwrap();
     let plain = json!({"Name": "plain", "Check": hanging_check("plain", &listener)});
     register(&local, plain).await.unwrap();
+    let down = json!({"Name": "down", "Check": hanging_check("down", &listener)});
+    register(&local, down).await.unwrap();
     for check in ["web", "plain"] {
         local.update_check(DEFAULT, check, Outcome::passing("up"));
     }
     let local = restart(local, &dir).await;
     let checks = local.checks(DEFAULT);
     let alias = "service:web-sidecar-proxy:2";
-    let statuses = ["web", "ttl", alias, "plain"].map(|check| status(&checks, check).0);
-    assert_eq!(statuses, ["passing", "passing", "passing", "critical"]);
+    let statuses = ["web", "ttl", alias, "plain", "down"].map(|check| status(&checks, check).0);
+    assert_eq!(statuses, ["passing", "passing", "passing", "passing", "critical"]);
     with_timeout(listener.accept()).await.unwrap();
 
-    assert_ne!(MeshState::load(dir.path(), unix_now()), MeshState::default());
-    assert_eq!(MeshState::load(dir.path(), unix_now() + 600), MeshState::default());
+    assert_ne!(RestartState::load(dir.path(), unix_now()), RestartState::default());
+    assert_eq!(RestartState::load(dir.path(), unix_now() + 600), RestartState::default());
 }
 
 #[tokio::test]

@@ -1,15 +1,10 @@
-//! The part of the registry's runtime state that mesh traffic depends on, saved for a restart.
+//! The part of the registry's runtime state that traffic depends on, saved for a restart.
 //!
-//! Restored checks normally begin critical. Proxies keep running while their agent restarts, so
-//! that would take working instances away from their callers. The checks of proxies, of their
-//! services and of the node therefore keep their status over a short restart, and run at once.
+//! Restored checks would begin critical. Services and proxies keep running while their agent
+//! restarts, so that would take working instances away from their callers. Checks therefore keep
+//! their status over a short restart, and run at once.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fs, io,
-    path::Path,
-    time::Duration,
-};
+use std::{fs, io, path::Path, time::Duration};
 
 use model::{CheckStatus, Str, agent::ScopedId, catalog::ExposePath};
 use serde::{Deserialize, Serialize};
@@ -38,7 +33,7 @@ type Id = (Str, Str);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct MeshState {
+pub(super) struct RestartState {
     /// Checks that are not critical, with their status.
     statuses: Vec<(Id, Str)>,
     /// Proxies with the status and output of their configuration check. A proxy stays broken for
@@ -55,7 +50,7 @@ pub(super) struct MeshState {
 struct File {
     /// In Unix seconds.
     saved_at: i64,
-    state: MeshState,
+    state: RestartState,
 }
 
 fn to_id(id: &ScopedId) -> Id {
@@ -66,7 +61,7 @@ fn from_id((namespace, id): Id) -> ScopedId {
     ScopedId { namespace, id }
 }
 
-impl MeshState {
+impl RestartState {
     /// Reads the file, if there is a valid one. `now` is in Unix seconds.
     pub(super) fn load(data_dir: &Path, now: i64) -> Self {
         let path = data_dir.join(FILE_NAME);
@@ -80,7 +75,7 @@ impl MeshState {
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                tracing::warn!(%error, file = %path.display(), "ignoring unreadable file; the checks of proxies begin critical");
+                tracing::warn!(%error, file = %path.display(), "ignoring unreadable file; checks begin critical");
             }
         }
         Self::default()
@@ -106,30 +101,14 @@ impl MeshState {
     }
 
     fn capture(state: &Registry) -> Self {
-        let (mut this, mut services) = (Self::default(), BTreeSet::new());
-        let mut by_name: BTreeMap<(&Str, &Str), Vec<&ScopedId>> = BTreeMap::new();
-        for (id, entry) in &state.services {
-            by_name.entry((&id.namespace, &entry.row.service)).or_default().push(id);
-        }
-        for (id, entry) in &state.services {
-            if !is_proxy(&entry.row) && !entry.row.connect.native {
-                continue;
-            }
-            // Any instance of the destination may be the one that the proxy's alias check follows.
-            let destination = (&id.namespace, &entry.row.proxy.destination_service_name);
-            services.extend(by_name.remove(&destination).into_iter().flatten());
-            services.insert(id);
+        let mut this = Self::default();
+        for (id, _) in state.services.iter().filter(|(_, entry)| is_proxy(&entry.row)) {
             this.tokens.extend(state.proxy_tokens.get(id).map(|token| (to_id(id), token.clone())));
             if let Some(check) = state.problem_check(id) {
                 this.problems.push((to_id(id), check.row.status.clone(), check.row.output.clone()));
             }
         }
-        let node = ScopedId::in_default_namespace("");
-        if !services.is_empty() {
-            services.insert(&node);
-        }
-        for id in services.into_iter().filter_map(|id| state.by_service.get(id)).flatten() {
-            let Some(entry) = state.checks.get(id) else { continue };
+        for (id, entry) in &state.checks {
             if entry.definition.is_some() && *entry.row.status != *CheckStatus::Critical.as_str() {
                 this.statuses.push((to_id(id), entry.row.status.clone()));
             }
@@ -175,7 +154,7 @@ impl Local {
     }
 
     /// Keeps the file current, so that it also serves after a crash. Never returns.
-    pub(super) async fn keep_mesh_state_saved(&self) {
+    pub(super) async fn keep_restart_state_saved(&self) {
         if self.shared.settings.data_dir.is_none() {
             return std::future::pending().await;
         }
@@ -183,12 +162,12 @@ impl Local {
         let (mut saved, mut refresh_at, mut is_failing) = (None, Instant::now(), false);
         loop {
             changes.mark_unchanged();
-            let state = self.shared.with_registry(|state| MeshState::capture(state));
-            let needs_refresh = Instant::now() >= refresh_at && state != MeshState::default();
+            let state = self.shared.with_registry(|state| RestartState::capture(state));
+            let needs_refresh = Instant::now() >= refresh_at && state != RestartState::default();
             if saved.as_ref() != Some(&state) || needs_refresh {
-                let result = self.write_mesh_state(state.clone()).await;
+                let result = self.write_restart_state(state.clone()).await;
                 if let (Err(error), false) = (&result, is_failing) {
-                    tracing::warn!(%error, "failed to save the status of proxies' checks; after a restart they may begin with an outdated status");
+                    tracing::warn!(%error, "failed to save the status of checks; after a restart they may begin with an outdated status");
                 }
                 (saved, is_failing) = (Some(state), result.is_err());
                 refresh_at = Instant::now() + REFRESH_INTERVAL / 2;
@@ -199,14 +178,14 @@ impl Local {
     }
 
     /// Saves the state a last time, when the agent stops.
-    pub(super) async fn save_mesh_state(&self) {
-        let state = self.shared.with_registry(|state| MeshState::capture(state));
-        if let Err(error) = self.write_mesh_state(state).await {
-            tracing::warn!(%error, "failed to save the status of proxies' checks");
+    pub(super) async fn save_restart_state(&self) {
+        let state = self.shared.with_registry(|state| RestartState::capture(state));
+        if let Err(error) = self.write_restart_state(state).await {
+            tracing::warn!(%error, "failed to save the status of checks");
         }
     }
 
-    async fn write_mesh_state(&self, state: MeshState) -> Result<(), String> {
+    async fn write_restart_state(&self, state: RestartState) -> Result<(), String> {
         let Some(data_dir) = self.shared.settings.data_dir.clone() else { return Ok(()) };
         let written = self.run_change(move |_, _| Ok(state.write(&data_dir))).await;
         written.unwrap_or_else(|error| Err(error.to_string()))

@@ -1,0 +1,96 @@
+//! Reports the services and checks that an agent cannot write to the catalog.
+
+use syntax::shell::quoted;
+
+use super::{list_names, partition_flag};
+use crate::report::Finding;
+
+const BLOCKED: &str = "sync.blocked";
+
+/// A service or check whose write or removal the servers denied or rejected in the last sync.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BlockedRow {
+    /// `service` or `check`, or `node` if the agent's partition is missing.
+    pub kind: &'static str,
+    pub id: String,
+    /// The error and its remedy.
+    pub reason: String,
+    pub effect: Effect,
+}
+
+/// The consequence of a blocked row for the callers of its instance.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Effect {
+    /// The catalog lacks the latest change.
+    Outdated,
+    /// A check has failed, and the instance is not in the catalog.
+    Withdrawn,
+    /// A check has failed, and the agent token could not take the instance out of discovery.
+    FalselyHealthy,
+}
+
+pub fn finding(node: &str, rows: &[BlockedRow]) -> Option<Finding> {
+    if rows.is_empty() {
+        return None;
+    }
+    let names: Vec<String> = rows.iter().map(|row| format!("{} {}", row.kind, row.id)).collect();
+    let summary = format!("{node} cannot sync {} to the catalog", list_names(&names));
+    let mut finding = Finding::broken(BLOCKED, summary);
+    for (name, row) in names.iter().zip(rows) {
+        let effect = match row.effect {
+            Effect::Outdated => "",
+            Effect::Withdrawn => " After a failed check, the instance is out of the catalog.",
+            Effect::FalselyHealthy => {
+                " A check has failed, but the catalog may still say passing; set acl.tokens.agent \
+                 to a token with node:write on this node."
+            }
+        };
+        finding.details.push(format!("{name}: {}.{effect}", row.reason));
+    }
+    Some(finding)
+}
+
+/// Returns the further needs of an agent token outside the default partition.
+pub fn partition_advice(partition: &str) -> Option<String> {
+    let flag = partition_flag(partition);
+    let name = quoted(partition);
+    (!flag.is_empty()).then(|| {
+        format!(
+            "The partition must exist (consul partition create -name={name}), and the token must \
+             be created with{flag}."
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::node::{Configuration, NodeFacts, findings};
+
+    #[test]
+    fn names_every_row_with_its_remedy() {
+        assert!(finding("c1", &[]).is_none());
+        let row = |index| BlockedRow {
+            kind: "service",
+            id: format!("web{index}"),
+            reason: "register again".to_owned(),
+            effect: Effect::Outdated,
+        };
+        let finding = finding("c1", &Vec::from_iter((0..12).map(row))).unwrap();
+        assert!(finding.is_broken());
+        assert_eq!(finding.details[11], "service web11: register again.");
+    }
+
+    #[test]
+    fn denied_agent_token_names_the_partition() {
+        let details = |partition: &str| {
+            let configuration = Some(Configuration { is_node_denied: true, ..Default::default() });
+            let node =
+                NodeFacts { partition: partition.into(), configuration, ..Default::default() };
+            findings(&node)[0].details.concat()
+        };
+        assert!(!details("default").contains("partition"));
+        let text = details("finance");
+        assert!(text.contains("create -name=finance") && text.contains("-partition=finance"));
+    }
+}
