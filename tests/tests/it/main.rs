@@ -20,6 +20,7 @@ mod profiles;
 mod regexps;
 mod released;
 mod secrets;
+mod setup;
 mod snapshots;
 mod soak;
 mod storm;

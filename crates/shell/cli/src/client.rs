@@ -68,6 +68,19 @@ impl Client {
         self.options.token.is_some()
     }
 
+    /// Explains an empty list in `response`, if ACLs may be its cause.
+    pub(crate) fn acl_notice(&self, response: &Response) -> Option<&'static str> {
+        let is_filtered = response.header("x-consul-results-filtered-by-acls").is_some();
+        if self.has_token() {
+            return is_filtered.then_some("ACLs hide results that this token may not read.");
+        }
+        // The anonymous token is never told that a result was filtered.
+        (is_filtered || response.header("x-consul-default-acl-policy") == Some("deny")).then_some(
+            "No ACL token was sent, so ACLs may hide the results; set CONSUL_HTTP_TOKEN or use \
+             -token-file.",
+        )
+    }
+
     /// Closes the connection that is kept for the next request.
     pub(crate) fn disconnect(&self) {
         self.idle.take();

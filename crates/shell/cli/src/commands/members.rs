@@ -7,7 +7,7 @@ use serde::Deserialize;
 use syntax::pattern::Pattern;
 
 use crate::client::flags::{ClientFlags, FlagGroups};
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, Response};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::output::columns;
@@ -74,7 +74,12 @@ impl Subcommand for Members {
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let status = Pattern::new(&self.status).context("Failed to compile status regexp")?;
         let client = call.client(&self.http)?;
-        let mut members = self.fetch(&client).await.context("Error retrieving members")?;
+        let context = "Error retrieving members";
+        let response = self.fetch(&client).await.context(context)?;
+        let mut members: Vec<Member> = response.json().context(context)?;
+        if let Some(notice) = client.acl_notice(&response).filter(|_| members.is_empty()) {
+            return Ok(Report::silent().notice(notice).exit(2));
+        }
         for member in &mut members {
             member.fill_default_tags(self.segment == ALL_SEGMENTS);
         }
@@ -92,12 +97,12 @@ impl Subcommand for Members {
 }
 
 impl Members {
-    async fn fetch(&self, client: &Client) -> Result<Vec<Member>, ClientError> {
+    async fn fetch(&self, client: &Client) -> Result<Response, ClientError> {
         let mut request = client.get("/v1/agent/members").query("segment", &self.segment);
         if self.wan {
             request = request.query("wan", "1");
         }
-        request.query_if_set("filter", &self.filter).send_ok().await?.json()
+        request.query_if_set("filter", &self.filter).send_ok().await
     }
 }
 

@@ -61,6 +61,10 @@ impl Subcommand for Validate {
         warnings.extend(FileDefinitions::read(&agent).context(context)?.warnings);
         check_data_dir(&agent, call.environment).context(context)?;
         let report = if self.quiet { Report::silent() } else { success_report(&warnings) };
+        let only_joins = agent.server
+            && agent.raft.mode == config::BootstrapMode::Join
+            && !agent.raft.read_replica;
+        let report = if only_joins && !self.quiet { report.notice(JOIN_NOTICE) } else { report };
         // Only a notice, because the settings may be flags, or in a file that was not passed.
         Ok(match agent.server || agent.join.is_configured || self.quiet {
             true => report,
@@ -69,6 +73,9 @@ impl Subcommand for Validate {
     }
 }
 
+const JOIN_NOTICE: &str = "retry_join is set without bootstrap_expect: without data, this server \
+    elects no leader and waits for a running cluster. To form a cluster, set bootstrap_expect to \
+    the number of its servers.";
 const NO_ROLE_NOTICE: &str = "This configures a client agent without servers: set retry_join, or \
     set server = true.";
 

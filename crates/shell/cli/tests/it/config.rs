@@ -9,7 +9,16 @@ const INTENTION: &str = "Kind = \"service-intentions\"\nName = \"backend-service
                          Name = \"frontend-service\", Peer = \"cluster-02\", Action = \"allow\" } ]";
 
 fn write_intention(exports: MockResponse) -> Outcome {
-    let server = MockServer::start(vec![MockResponse::put("/v1/config", true), exports]);
+    write_intention_in("default", exports)
+}
+
+/// Writes the intention through an agent of `partition`.
+fn write_intention_in(partition: &str, exports: MockResponse) -> Outcome {
+    let stored = MockResponse::get(
+        "/v1/config/service-intentions/backend-service",
+        json!({"Kind": "service-intentions", "Name": "backend-service", "Partition": partition}),
+    );
+    let server = MockServer::start(vec![MockResponse::put("/v1/config", true), stored, exports]);
     CliRunner::against(&server).stdin(INTENTION).consul(&["config", "write", "-"])
 }
 
@@ -43,6 +52,18 @@ fn warns_if_intention_source_peer_lacks_export() {
     assert_eq!(write_intention(exports("backend-service", "cluster-03")), other_peer);
     let none = with_warning("config entry exported-services/default does not exist");
     assert_eq!(write_intention(MockResponse::new("GET", path, 404, "")), none);
+}
+
+#[test]
+fn export_warning_uses_the_partition_of_the_stored_intention() {
+    let write = |service: &str| {
+        let services = json!([{"Name": service, "Consumers": [{"Peer": "cluster-02"}]}]);
+        let entry = json!({"Kind": "exported-services", "Name": "finance", "Services": services});
+        let exports = MockResponse::get("/v1/config/exported-services/finance", entry);
+        write_intention_in("finance", exports).stderr
+    };
+    assert_eq!(write("backend-service"), "");
+    assert!(write("other").contains("exported-services/finance lists: other"));
 }
 
 #[test]

@@ -10,6 +10,8 @@ use crate::{
 };
 
 const LIMIT_SETTING: &str = "kv_max_value_size";
+const PEER_IGNORED: &str =
+    "KV is not shared with peers: the peer parameter is ignored, and the local store is used";
 
 /// `/v1/kv/KEY`: handles a request for a single key or a key prefix.
 pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
@@ -18,12 +20,14 @@ pub(super) async fn key(call: Call) -> Result<Reply, HttpError> {
     {
         return Ok(Reply::redirect(canonical_path));
     }
-    match call.method {
+    let names_peer = !call.params.get("peer").is_empty();
+    let reply = match call.method {
         Method::GET if call.params.has("keys") => list_keys(&call).await,
         Method::GET => get(&call).await,
         Method::PUT => put(call).await,
         _ => delete(&call).await,
-    }
+    }?;
+    Ok(if names_peer { reply.with_warning(PEER_IGNORED) } else { reply })
 }
 
 /// Returns `true` if data exists under a non-canonical path such as `a//b`. Earlier releases stored

@@ -40,9 +40,27 @@ pub(super) async fn generate_token(call: Call) -> Result<Reply, HttpError> {
         ));
     }
     request.partition = call.scope().partition_with_body(&request.partition)?;
-    let GeneratedToken { token, warnings } = call.operate(request).await?;
+    let origin = loopback_origin(&call).filter(|_| request.server_external_addresses.is_empty());
+    let GeneratedToken { token, mut warnings } = call.operate(request).await?;
+    if let Some((warning, origin)) = warnings.first_mut().zip(origin) {
+        warning.push_str(&origin);
+    }
     let reply = call.json(&PeeringTokenResponse { peering_token: token.expose().clone() })?;
     Ok(warnings.iter().fold(reply, |reply, warning| reply.with_warning(warning)))
+}
+
+/// Names the file that makes this server advertise a loopback address. It may override the file
+/// that the operator has edited.
+fn loopback_origin(call: &Call) -> Option<String> {
+    let config = call.api.agent().startup_config();
+    let address = config.cluster.advertise_wan;
+    let setting = config.peering_address_setting()?;
+    let is_from_file = matches!(setting.origin, config::Origin::Text { .. });
+    (config.server && address.is_loopback() && is_from_file).then(|| {
+        // The warning is a header, which holds only ASCII.
+        let origin = setting.origin.to_string();
+        format!(" ({} sets {} to {address})", origin.escape_default(), setting.path)
+    })
 }
 
 /// Reads `PeerName`, or its alias `Peer`, which some guides use.

@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use super::with_node_meta;
 use crate::client::flags::{ClientFlags, FlagGroups};
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, Response};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::input;
@@ -68,14 +68,14 @@ impl Subcommand for Nodes {
                 .context("Could not process filter argument")?;
         }
         let client = call.client(&self.http)?;
-        let nodes = self.fetch(&client).await.context(if self.service.is_empty() {
+        let (nodes, response) = self.fetch(&client).await.context(if self.service.is_empty() {
             "Error listing nodes"
         } else {
             "Error listing nodes for service"
         })?;
         if nodes.is_empty() {
             let text = "No nodes match the given query - try expanding your search.";
-            return Ok(Report::silent().notice(text));
+            return Ok(Report::silent().notice(client.acl_notice(&response).unwrap_or(text)));
         }
         Ok(Report::text(format_node_table(&nodes, self.detailed)))
     }
@@ -91,7 +91,7 @@ struct Instance {
 }
 
 impl Nodes {
-    async fn fetch(&self, client: &Client) -> Result<Vec<Node>, ClientError> {
+    async fn fetch(&self, client: &Client) -> Result<(Vec<Node>, Response), ClientError> {
         let path = match self.service.as_str() {
             "" => "/v1/catalog/nodes".to_owned(),
             service => format!("/v1/catalog/service/{service}"),
@@ -100,14 +100,14 @@ impl Nodes {
         let request = with_node_meta(request, &self.node_meta).query_if_set("filter", &self.filter);
         let response = request.send_ok().await?;
         if self.service.is_empty() {
-            return response.json();
+            return Ok((response.json()?, response));
         }
         let instances: Vec<Instance> = response.json()?;
         let node = |instance: Instance| Node {
             meta: instance.meta.unwrap_or_default().into(),
             ..instance.node
         };
-        Ok(instances.into_iter().map(node).collect())
+        Ok((instances.into_iter().map(node).collect(), response))
     }
 }
 

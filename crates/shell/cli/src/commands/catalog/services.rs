@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 
 use super::with_node_meta;
-use crate::client::Client;
 use crate::client::flags::{ClientFlags, FlagGroups};
+use crate::client::{Client, Response};
 use crate::goflag::FlagSet;
 use crate::help::HelpPage;
 use crate::output::columns;
@@ -47,10 +47,10 @@ impl Subcommand for Services {
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
         let client = call.client(&self.http)?;
-        let services = self.fetch(&client).await?;
+        let (services, response) = self.fetch(&client).await?;
         if services.is_empty() {
             let text = "No services match the given query - try expanding your search.";
-            return Ok(Report::silent().notice(text));
+            return Ok(Report::silent().notice(client.acl_notice(&response).unwrap_or(text)));
         }
         if !self.tags {
             return Ok(Report::lines(services.into_keys()));
@@ -79,22 +79,22 @@ struct Instance {
 }
 
 impl Services {
-    async fn fetch(&self, client: &Client) -> Result<TagsByName, Failure> {
+    async fn fetch(&self, client: &Client) -> Result<(TagsByName, Response), Failure> {
         if self.node.is_empty() {
             let request = client.get("/v1/catalog/services");
             let response = with_node_meta(request, &self.node_meta).send_ok().await;
             let context = "Error listing services";
-            return response.and_then(|response| response.json()).context(context);
+            return response.and_then(|response| Ok((response.json()?, response))).context(context);
         }
         let request = client.get(&format!("/v1/catalog/node/{}", self.node));
         let response = with_node_meta(request, &self.node_meta).send_ok().await;
-        let node: Option<NodeServices> = response
-            .and_then(|response| response.json())
+        let (node, response): (Option<NodeServices>, _) = response
+            .and_then(|response| Ok((response.json()?, response)))
             .context("Error listing services for node")?;
         let mut services = TagsByName::new();
         for instance in node.and_then(|node| node.services).unwrap_or_default().into_values() {
             services.entry(instance.service).or_default().extend(instance.tags.unwrap_or_default());
         }
-        Ok(services)
+        Ok((services, response))
     }
 }

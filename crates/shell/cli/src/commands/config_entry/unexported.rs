@@ -14,36 +14,21 @@ use crate::client::Client;
 /// Returns a warning for each source peer in the `written` intentions to which the destination
 /// service is not exported.
 ///
-/// `request_tenancy` supplies the partition and namespace if the entry omits them. If the exports
-/// cannot be read, no warnings are returned, because the write has already succeeded.
-pub(super) async fn export_warnings(
-    client: &Client,
-    written: &Value,
-    request_tenancy: Tenancy,
-) -> Vec<String> {
-    let Ok(mut entry) = ConfigEntry::decode(written) else { return Vec::new() };
-    if let Some(ServiceIntentions { tenancy, .. }) = ServiceIntentions::of(&entry) {
-        let or_default =
-            |value: &Str, fallback: Str| if value.is_empty() { fallback } else { value.clone() };
-        entry.set_tenancy(&Tenancy {
-            partition: or_default(tenancy.partition(), request_tenancy.partition),
-            namespace: or_default(tenancy.namespace(), request_tenancy.namespace),
-        });
-    }
-    let Some(intentions) = ServiceIntentions::of(&entry) else { return Vec::new() };
-    let peers: BTreeSet<&Str> = intentions
-        .sources
-        .iter()
-        .map(|source| &source.peer)
-        .filter(|peer| !peer.is_empty())
-        .collect();
-    if peers.is_empty() || &*intentions.name == "*" {
+/// If the entries cannot be read, no warnings are returned, because the write has already
+/// succeeded.
+pub(super) async fn export_warnings(client: &Client, written: &Value) -> Vec<String> {
+    let Ok(entry) = ConfigEntry::decode(written) else { return Vec::new() };
+    let Some(written) = ServiceIntentions::of(&entry) else { return Vec::new() };
+    let peers: BTreeSet<&Str> =
+        written.sources.iter().map(|source| &source.peer).filter(|peer| !peer.is_empty()).collect();
+    if peers.is_empty() || &*written.name == "*" {
         return Vec::new();
     }
-    let partition = intentions.tenancy.partition();
+    let Some(stored) = read_back(client, written).await else { return Vec::new() };
+    let Some(intentions) = ServiceIntentions::of(&stored) else { return Vec::new() };
     let request = client
-        .get(&format!("/v1/config/exported-services/{partition}"))
-        .override_query("partition", if &**partition == DEFAULT { "" } else { partition });
+        .get(&format!("/v1/config/exported-services/{}", intentions.tenancy.partition()))
+        .override_query("partition", written.tenancy.partition());
     let exports = match request.send_optional().await {
         Ok(Some(response)) => match response.json::<ConfigEntry>() {
             Ok(entry) => ExportedServices::of(&entry).cloned(),
@@ -55,6 +40,22 @@ pub(super) async fn export_warnings(
     let missing =
         peers.into_iter().filter(|peer| !is_exported_to(exports.as_ref(), intentions, peer));
     missing.map(|peer| export_warning(exports.as_ref(), intentions, peer)).collect()
+}
+
+/// Reads the stored entry, whose tenancy may have come from a flag, the token or the agent.
+async fn read_back(client: &Client, written: &ServiceIntentions) -> Option<ConfigEntry> {
+    let request = client
+        .get(&format!("/v1/config/service-intentions/{}", written.name))
+        .override_query("partition", written.tenancy.partition())
+        .override_query("ns", written.tenancy.namespace());
+    let mut stored: ConfigEntry = request.send_ok().await.ok()?.json().ok()?;
+    let or_default = |name: &Str| if name.is_empty() { DEFAULT.into() } else { name.clone() };
+    let tenancy = Tenancy {
+        partition: or_default(stored.tenancy().partition()),
+        namespace: or_default(stored.tenancy().namespace()),
+    };
+    stored.set_tenancy(&tenancy);
+    Some(stored)
 }
 
 fn is_exported_to(

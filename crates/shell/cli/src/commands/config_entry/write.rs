@@ -1,10 +1,7 @@
 //! `consul config write`.
 
-use model::{Str, Tenancy, tenancy::default_name};
-
 use super::entry::decode_file;
 use super::unexported;
-use crate::client::flag_or_env;
 use crate::client::flags::{ClientFlags, FlagGroups};
 use crate::flags::cas::CasFlags;
 use crate::goflag::FlagSet;
@@ -67,14 +64,7 @@ impl Subcommand for Write {
             Some(warning) => report.notice(format!("WARNING: {warning}")),
             None => report,
         };
-        let resolve_name = |flag, variable| {
-            flag_or_env(flag, call.environment, variable).map_or_else(default_name, Str::from)
-        };
-        let tenancy = Tenancy {
-            partition: resolve_name(&self.http.partition, "CONSUL_PARTITION"),
-            namespace: resolve_name(&self.http.namespace, "CONSUL_NAMESPACE"),
-        };
-        let unexported = unexported::export_warnings(&client, &entry.body, tenancy).await;
+        let unexported = unexported::export_warnings(&client, &entry.body).await;
         Ok(unexported.into_iter().fold(report, Report::notice))
     }
 }

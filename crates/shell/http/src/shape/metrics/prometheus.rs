@@ -4,7 +4,10 @@
 use std::fmt::Write;
 
 use agent::{Agent, Gauge, MetricNames, ProcessMetric};
-use metrics::{Kind, Reading};
+use metrics::{
+    Kind, Reading,
+    definitions::{GROUPS, MetricType},
+};
 
 use super::Labels;
 
@@ -30,6 +33,16 @@ fn render_metrics(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -
         page.write_header(name, "gauge");
         page.write_sample("", &labels.iter().cloned().collect(), value);
     }
+    // `increase` and `rate` miss the first event of a counter that does not start at 0.
+    let unused = GROUPS.iter().flat_map(|group| group.metrics).filter(|metric| {
+        metric.kind == MetricType::Counter
+            && metric.labels.is_empty()
+            && readings.iter().all(|reading| reading.series.name != metric.name)
+    });
+    for name in unused.filter_map(|metric| names.full_name(metric.name)) {
+        page.write_header(&name, "counter");
+        page.write_sample("", &Labels::new(), &0);
+    }
     for reading in readings {
         let Some(name) = names.full_name(reading.series.name) else { continue };
         let mut labels: Labels = reading.series.display_labels().into_iter().collect();
@@ -50,6 +63,11 @@ fn render_metrics(gauges: &[Gauge], readings: &[Reading], names: &MetricNames) -
         }
     }
     page.text
+}
+
+/// Escapes a label value. Any other escape sequence would make Prometheus reject the whole page.
+fn escape(value: &str) -> String {
+    value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 #[derive(Default)]
@@ -76,7 +94,7 @@ impl Exposition {
 
     fn write_sample(&mut self, suffix: &str, labels: &Labels, value: &dyn std::fmt::Display) {
         let pairs: Vec<String> =
-            labels.iter().map(|(name, value)| format!("{name}={value:?}")).collect();
+            labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escape(value))).collect();
         let labels =
             if pairs.is_empty() { String::new() } else { format!("{{{}}}", pairs.join(",")) };
         let _ = writeln!(self.text, "{}{suffix}{labels} {value}", self.current.1);
