@@ -13,6 +13,8 @@ mod default_intention;
 pub mod node;
 pub mod pool;
 mod quorum;
+pub mod stored_data;
+pub mod sync;
 pub mod tokens;
 mod versions;
 

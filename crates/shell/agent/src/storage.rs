@@ -2,6 +2,7 @@
 
 pub(crate) mod cluster_secret;
 pub(crate) mod data_dir;
+pub(crate) mod datacenter;
 pub(crate) mod keyrings;
 pub(crate) mod last_seen;
 pub(crate) mod node_id;

@@ -130,6 +130,11 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
             findings.extend(server.admission_findings());
         }
     }
+    if may_read {
+        let blocked = agent.local().sync_control().blocked_rows();
+        findings.extend(troubleshoot::cluster::sync::finding(&facts.name, &blocked));
+        findings.extend(super::stored_data::findings(agent));
+    }
     Inspection { disk: facts.disk.and_then(Result::ok), status, findings }
 }
 
