@@ -6,6 +6,7 @@
 //! - [`pattern`] and [`lazy_pattern`]: Go (RE2) regular expressions.
 //! - [`interpolation`]: HIL `${…}` templates.
 //! - [`duration`], [`gotime`], [`strconv`] and [`flags`]: counterparts of Go's standard library.
+//! - [`request_scanner`]: the unescaped characters that Go accepts in HTTP/1 request targets.
 //! - [`text`], [`json_escapes`], [`shell`] and [`spelling`]: encoding detection, JSON escape
 //!   repair, shell quoting and "did you mean" suggestions.
 //!
@@ -26,6 +27,7 @@ pub mod json_escapes;
 pub mod lazy_pattern;
 pub mod multierror;
 pub mod pattern;
+pub mod request_scanner;
 pub mod sanitize;
 pub mod shell;
 pub mod spelling;

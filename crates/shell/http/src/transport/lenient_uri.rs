@@ -5,8 +5,6 @@
 //! before the service is called. Neither hyper 1.12 nor http 1.5 has an option that relaxes this,
 //! so this adapter percent-encodes such bytes before hyper reads them.
 
-mod scanner;
-
 use std::{
     io::{Error, ErrorKind, IoSlice, Result},
     pin::Pin,
@@ -16,12 +14,11 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use percent_encoding::percent_encode_byte;
+use syntax::request_scanner::RequestScanner;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::{Sleep, sleep},
 };
-
-use self::scanner::RequestScanner;
 
 /// HTTP/1 connection adapter that percent-encodes request targets as they are read. Input is copied
 /// only if it contains a byte that needs escaping.

@@ -10,7 +10,7 @@ const MAX_LINE_BYTES: usize = 256;
 /// Tracks HTTP/1 message framing to find the start of each request. The scanner need not handle
 /// malformed input precisely, because hyper closes the connection on such input.
 #[derive(Debug, Default)]
-pub(super) struct RequestScanner {
+pub struct RequestScanner {
     state: ScanState,
     /// Buffered prefix of an incomplete line.
     line: Vec<u8>,
@@ -50,7 +50,7 @@ enum BodyLength {
 
 impl RequestScanner {
     /// Returns `true` while a request head is incomplete.
-    pub(super) const fn is_within_head(&self) -> bool {
+    pub const fn is_within_head(&self) -> bool {
         matches!(
             self.state,
             ScanState::Method | ScanState::Target | ScanState::Version | ScanState::Headers
@@ -58,7 +58,7 @@ impl RequestScanner {
     }
 
     /// Consumes `bytes` and returns the offsets of request-target bytes that need escaping.
-    pub(super) fn scan(&mut self, bytes: &[u8]) -> Vec<usize> {
+    pub fn scan(&mut self, bytes: &[u8]) -> Vec<usize> {
         let (mut escape_offsets, mut position) = (Vec::new(), 0);
         while let Some(rest) = bytes.get(position..).filter(|rest| !rest.is_empty()) {
             position += match self.state {
@@ -70,7 +70,14 @@ impl RequestScanner {
                     }
                     empty
                 }
-                ScanState::Method => self.skip_past(b' ', rest, ScanState::Target),
+                ScanState::Method => {
+                    let length = self.skip_past(b' ', rest, ScanState::Target);
+                    // This also stops at the preface of HTTP/2, whose last line is `SM`.
+                    if rest[..length].contains(&b'\n') {
+                        self.state = ScanState::Invalid;
+                    }
+                    length
+                }
                 ScanState::Target => {
                     let end = rest.iter().position(|byte| matches!(byte, b' ' | b'\n'));
                     let target = &rest[..end.unwrap_or(rest.len())];
@@ -118,7 +125,7 @@ impl RequestScanner {
             let capacity = MAX_LINE_BYTES - self.line.len();
             self.line.extend_from_slice(&fragment[..fragment.len().min(capacity)]);
             if end.is_some() {
-                let is_truncated = fragment.len() > capacity;
+                let is_truncated = fragment.len() >= capacity;
                 let line = std::mem::take(&mut self.line);
                 // Stop scanning if a truncated line affects framing, because it could yield the
                 // wrong body length.
