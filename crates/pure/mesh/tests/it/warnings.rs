@@ -38,6 +38,17 @@ fn config_entry_warns_of_ignored_settings() {
         ),
         ("mesh", tls("TLSv1_1"), "only Envoy applies TLS.Incoming,"),
         ("mesh", json!({"ValidateClusters": true}), "no proxy applies ValidateClusters"),
+        (
+            "service-defaults",
+            upstream("Limits", json!({"MaxPendingRequests": 0})),
+            "a 0 in UpstreamConfig.Overrides.Limits can",
+        ),
+        (
+            "service-resolver",
+            json!({"LoadBalancer": {"Policy": "ring_hash"}}),
+            "map a key to different instances",
+        ),
+        ("service-splitter", header("100%%"), ""),
         ("mesh", tls("TLSv1_2"), ""),
         ("service-splitter", header("web"), ""),
         ("service-resolver", failover(json!({"Peer": "east"})), ""),

@@ -16,9 +16,13 @@ enum Effect {
     ClosesBuiltIn,
     Ignored,
     NeedsEnvoy,
+    ZeroLimit,
+    HashesDiffer,
 }
 
-use Effect::{ClosesBuiltIn, ClosesListener, Ignored, NamesDatacenter, NeedsEnvoy};
+use Effect::{
+    ClosesBuiltIn, ClosesListener, HashesDiffer, Ignored, NamesDatacenter, NeedsEnvoy, ZeroLimit,
+};
 
 /// A setting by its dotted JSON path, and a test of its value. A path passes through lists, and `*`
 /// passes through the values of a map.
@@ -51,6 +55,8 @@ const SERVICE_DEFAULTS: &[Setting] = &[
     ("UpstreamConfig.Overrides.BalanceOutboundConnections", is_set, NeedsEnvoy),
     ("BalanceInboundConnections", is_set, NeedsEnvoy),
     ("Destination", is_set, NeedsEnvoy),
+    ("UpstreamConfig.Defaults.Limits", has_zero, ZeroLimit),
+    ("UpstreamConfig.Overrides.Limits", has_zero, ZeroLimit),
 ];
 const INTENTIONS: &[Setting] =
     &[("JWT", is_set, ClosesListener), ("Sources.Permissions.JWT", is_set, ClosesListener)];
@@ -60,6 +66,7 @@ const RESOLVER: &[Setting] = &[
     ("Failover.*.Targets.Datacenter", is_set, NamesDatacenter),
     ("Failover.*.Policy", orders_by_locality, Ignored),
     ("LoadBalancer.Policy", |name| name == "round_robin" || name == "least_request", NeedsEnvoy),
+    ("LoadBalancer.Policy", |name| name == "ring_hash" || name == "maglev", HashesDiffer),
 ];
 const ROUTER: &[Setting] = &[
     ("Routes.Destination.RequestHeaders", has_variable, NeedsEnvoy),
@@ -78,7 +85,15 @@ const MESH: &[Setting] = &[
 const TERMINATING_GATEWAY: &[Setting] = &[("Services.CAFile", is_set, ClosesBuiltIn)];
 
 impl Effect {
-    const ALL: [Self; 5] = [ClosesListener, NamesDatacenter, ClosesBuiltIn, Ignored, NeedsEnvoy];
+    const ALL: [Self; 7] = [
+        ClosesListener,
+        NamesDatacenter,
+        ClosesBuiltIn,
+        Ignored,
+        NeedsEnvoy,
+        ZeroLimit,
+        HashesDiffer,
+    ];
 
     fn describe(self, list: &str) -> String {
         match self {
@@ -95,6 +110,14 @@ impl Effect {
             }
             Ignored => format!("no proxy applies {list}"),
             NeedsEnvoy => format!("only Envoy applies {list}, and the built-in proxy does not"),
+            ZeroLimit => format!(
+                "a 0 in {list} can make Envoy refuse every call, and is no limit for the built-in \
+                 proxy, so remove it or raise it"
+            ),
+            HashesDiffer => format!(
+                "Envoy and the built-in proxy map a key to different instances under {list}, so \
+                 give all callers the same kind of proxy"
+            ),
         }
     }
 }
@@ -147,6 +170,10 @@ fn is_set(json: &Value) -> bool {
     }
 }
 
+fn has_zero(limits: &Value) -> bool {
+    any_at(limits, "*", |limit| limit.as_i64() == Some(0))
+}
+
 fn is_protective(extension: &Value) -> bool {
     serde_json::from_value::<EnvoyExtension>(extension.clone()).is_ok_and(|it| it.is_protective())
 }
@@ -168,6 +195,8 @@ fn orders_by_locality(policy: &Value) -> bool {
 
 /// Returns `true` if a header modifier has a value with one of Envoy's `%VARIABLE%`s.
 fn has_variable(modifiers: &Value) -> bool {
-    let is_variable = |value: &Value| value.as_str().is_some_and(|text| text.contains('%'));
+    let is_variable = |value: &Value| {
+        value.as_str().is_some_and(|text| text.split("%%").any(|it| it.contains('%')))
+    };
     any_at(modifiers, "Add.*", is_variable) || any_at(modifiers, "Set.*", is_variable)
 }
