@@ -146,7 +146,7 @@ fn built_in_sidecars_relay_other_protocols_until_a_permission_applies() {
     });
     call::wait_for_tcp(db, "db");
     let mut open = TcpConnection::open(db).unwrap();
-    assert_eq!(open.send("CONNECT db:443 HTTP/1.1\r").as_deref(), Ok("db"));
+    assert_eq!(open.send("PING\r").as_deref(), Ok("db"));
 
     let permissions = json!([{"Action": "deny", "HTTP": {"PathPrefix": "/admin"}}]);
     cluster.set_intentions("db", &json!([{"Name": "web", "Permissions": permissions}]));

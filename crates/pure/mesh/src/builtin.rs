@@ -11,6 +11,7 @@ use crate::plan::{
     ChainMatch, Cluster, Discovery, DownstreamTls, FilterChain, Forwarding, Http, Listener, Plan,
     ProxyKind, UpstreamTls,
 };
+use crate::request::HeaderEdits;
 
 pub const TRANSPARENT_PROXY: &str = "the built-in proxy ignores transparent mode, and serves only \
     the upstreams that have a port or a socket; list them, or use `consul connect envoy`";
@@ -136,7 +137,7 @@ fn ignored_http_settings(http: &Http) -> impl Iterator<Item = &'static str> {
     let has_variable = |headers: [&HeaderModifiers; 2]| {
         let mut values =
             headers.into_iter().flat_map(|all| all.add.values().chain(all.set.values()));
-        values.any(|value| value.contains('%'))
+        values.any(|value| HeaderEdits::literal(value).is_none())
     };
     let has_variables = http.virtual_hosts.iter().any(|host| {
         has_variable([&host.request_headers, &host.response_headers])
@@ -162,5 +163,9 @@ fn ignored_cluster_settings(cluster: &Cluster) -> impl Iterator<Item = String> {
         rest.max_ejection_percent = rest.max_ejection_percent.filter(|percent| *percent != 100);
         rest != PassiveHealthCheck::default()
     });
-    policy.into_iter().chain(has_check.then(|| "PassiveHealthCheck".to_owned()))
+    let has_zero = cluster.limits.as_ref().is_some_and(|it| {
+        [it.max_connections, it.max_pending_requests, it.max_concurrent_requests].contains(&Some(0))
+    });
+    let others = [has_check.then_some("PassiveHealthCheck"), has_zero.then_some("a limit of 0")];
+    policy.into_iter().chain(others.into_iter().flatten().map(str::to_owned))
 }

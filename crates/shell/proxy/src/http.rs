@@ -8,15 +8,22 @@
 //! request of an open connection. The decisions themselves are made by [`mesh::request`].
 //!
 //! The proxy follows Envoy, except where that would break calls that work over TCP: a request has
-//! no timeout unless its route sets one and keeps its HTTP version, upgrades are not limited to
-//! WebSocket, and [`opaque`] relays other protocols where no rule needs requests.
+//! no timeout unless its route sets one and keeps its HTTP version if the server accepts that,
+//! upgrades are not limited to WebSocket, and [`opaque`] relays other protocols where no rule needs
+//! requests.
 
 mod client;
+mod client_io;
 mod deadline;
 mod executor;
 mod opaque;
 mod reply;
 mod request_body;
+mod settings;
+
+mod server_io;
+
+mod multiplexed;
 
 mod pool;
 
@@ -30,16 +37,20 @@ use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration}
 
 use hyper::service::service_fn;
 use hyper_util::{rt::TokioIo, server::conn::auto};
-use mesh::request::MAX_HEAD_BYTES;
+use mesh::request::{MAX_HEAD_BYTES, Opening};
 use rustls::pki_types::CertificateDer;
 use tokio::time::sleep;
 
-use self::{client::Client, exchange::Session, executor::Executor, pool::STREAM_WINDOW};
+use self::{
+    client::Client, client_io::ClientIo, exchange::Session, executor::Executor,
+    multiplexed::STREAM_WINDOW,
+};
 pub(crate) use self::{opaque::Undetected, pool::Pool};
 use crate::{
     chain::ChainHandle,
     connection::{ConnectionContext, poll_when_woken},
     dialer::Dialer,
+    socket::ResetOnDrop,
     stream::Stream,
 };
 
@@ -90,11 +101,20 @@ pub(crate) async fn serve(stream: Stream, context: HttpContext) {
 async fn serve_requests(stream: Stream, session: &Arc<Session>) {
     let connections = &session.connections;
     let mut builder = auto::Builder::new(Executor::new(connections));
-    builder.http1().max_buf_size(MAX_HEAD_BYTES);
+    // With HTTP/1.0, closing marks the end of a message, so only a reset can signal a failure.
+    let is_http10 = Opening::is_http10(stream.peeked());
+    if is_http10 {
+        stream.enable_reset_on_drop();
+    }
+    builder.http1().max_buf_size(MAX_HEAD_BYTES).half_close(is_http10);
+    // Another proxy's connection carries the calls of many clients. h2's default limits on resets
+    // would end them all because one client cancels its own.
     builder
         .http2()
         .max_header_list_size(MAX_HEAD_BYTES as u32)
         .max_concurrent_streams(MAX_STREAMS)
+        .max_pending_accept_reset_streams(MAX_STREAMS as usize)
+        .max_local_error_reset_streams(None)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
     let handler = Arc::clone(session);
@@ -102,8 +122,8 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         let session = Arc::clone(&handler);
         async move { Ok::<_, Infallible>(session.respond(request).await) }
     });
-    let mut connection =
-        pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+    let io = TokioIo::new(ClientIo::new(stream));
+    let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
     let mut revoked = pin!(poll_when_woken(wait_for_revocation(session)));
     tokio::select! {
         biased;

@@ -91,6 +91,12 @@ impl Stream {
     pub(crate) fn peeked(&self) -> &[u8] {
         &self.unread
     }
+
+    /// Drops the first `length` peeked bytes, which the caller has forwarded.
+    pub(crate) fn consume_peeked(&mut self, length: usize) {
+        self.unread = self.unread.split_off(length);
+        self.traffic.received.add(length);
+    }
 }
 
 impl AsyncRead for Stream {

@@ -7,6 +7,8 @@ use http::{
     uri::{Authority, PathAndQuery},
 };
 
+use super::mask::{mask, unmask};
+
 /// Maximum size of a request's target and headers, in bytes. Equal to Envoy's default.
 pub const MAX_HEAD_BYTES: usize = 60 * 1024;
 /// Maximum number of header fields. Equal to Envoy's default.
@@ -30,7 +32,7 @@ pub enum Rejection {
     /// The target of a `CONNECT` or `OPTIONS *` request, which no route can match.
     #[error("the request's target is not a path")]
     NoPath,
-    #[error("the path contains escaped slashes, and is redirected to {0}")]
+    #[error("the path contains escaped slashes, and is redirected to {}", unmask(.0.as_str()))]
     Redirect(PathAndQuery),
 }
 
@@ -63,7 +65,7 @@ impl RequestSpec {
                 .map_err(|_| format!("invalid method {:?}; use one such as GET", self.method))?;
         }
         if !self.path.is_empty() {
-            let path = PathAndQuery::try_from(&*self.path).ok();
+            let path = PathAndQuery::try_from(mask(self.path.clone())).ok();
             head.uri =
                 path.filter(|_| self.path.starts_with('/')).map(Uri::from).ok_or_else(|| {
                     format!("invalid path {:?}; start it with / and percent-encode it", self.path)
@@ -94,10 +96,7 @@ pub fn sanitize(head: &mut Parts, is_tls: bool) -> Result<(), Rejection> {
         return Err(Rejection::NoPath);
     }
     let headers = &mut head.headers;
-    let mut codings = headers.get_all(TRANSFER_ENCODING).iter().map(HeaderValue::as_bytes);
-    if codings.next().is_some_and(|coding| !coding.eq_ignore_ascii_case(b"chunked"))
-        || codings.next().is_some()
-    {
+    if has_unknown_coding(headers) {
         return Err(Rejection::BadRequest("the only supported transfer coding is chunked"));
     }
     let upgrade = upgrade_protocol(head.version, headers);
@@ -122,6 +121,31 @@ pub fn sanitize(head: &mut Parts, is_tls: bool) -> Result<(), Rejection> {
     let scheme = HeaderValue::from_static(if is_https { "https" } else { "http" });
     headers.entry(FORWARDED_PROTO).or_insert(scheme);
     set_host(head)
+}
+
+/// Like [`sanitize`], for a request whose target is forwarded as it is, such as one to a forward
+/// proxy. Returns that target, and leaves `/` in its place, so no rule may depend on the path.
+///
+/// # Errors
+/// Fails if the request has no unambiguous host, or an unknown transfer coding.
+pub fn sanitize_as_root(head: &mut Parts, is_tls: bool) -> Result<Uri, Rejection> {
+    let target = std::mem::take(&mut head.uri);
+    let host = target.authority().and_then(|it| it.as_str().rsplit('@').next()?.parse().ok());
+    if let Some(host) = host {
+        head.headers.insert(HOST, host);
+    }
+    let method = std::mem::take(&mut head.method);
+    let result = sanitize(head, is_tls);
+    head.method = method;
+    result.map(|()| target)
+}
+
+/// Returns `true` if a message has a transfer coding besides one `chunked`, which the proxy could
+/// neither decode nor announce to the next hop.
+pub fn has_unknown_coding(headers: &HeaderMap) -> bool {
+    let mut codings = headers.get_all(TRANSFER_ENCODING).iter().map(HeaderValue::as_bytes);
+    codings.next().is_some_and(|coding| !coding.eq_ignore_ascii_case(b"chunked"))
+        || codings.next().is_some()
 }
 
 /// Removes the headers that describe one connection, including those that `Connection` names.
@@ -208,7 +232,7 @@ fn set_host(head: &mut Parts) -> Result<(), Rejection> {
         head.headers.entry(HOST).or_insert(HeaderValue::from_static("localhost"));
     }
     let mut hosts = head.headers.get_all(HOST).iter();
-    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_:".contains(byte);
+    let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b".-_:~%".contains(byte);
     match (hosts.next().map(HeaderValue::as_bytes), hosts.next()) {
         (Some(host), None) if host.iter().all(is_plain) => Ok(()),
         (Some(host), None) if !host.contains(&b'@') && Authority::try_from(host).is_ok() => Ok(()),
@@ -223,7 +247,7 @@ pub(super) fn with_query(mut path: String, query: Option<&str>) -> Result<PathAn
         path.push('?');
         path.push_str(query);
     }
-    PathAndQuery::try_from(path).map_err(|_| Rejection::BadRequest("invalid path"))
+    PathAndQuery::try_from(mask(path)).map_err(|_| Rejection::BadRequest("invalid path"))
 }
 
 /// Builds a canonical request from lines such as `GET /path` and `name: value`.

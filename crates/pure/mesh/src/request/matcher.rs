@@ -6,7 +6,7 @@ use http::{HeaderName, Method, header::HOST, request::Parts};
 use model::Str;
 use syntax::pattern::{Compiler, Dialect, Pattern};
 
-use super::head::FORWARDED_PROTO;
+use super::{head::FORWARDED_PROTO, mask::unmask};
 
 /// Maximum memory of the regular expressions of one intention or route, in bytes.
 const MAX_PATTERN_BYTES: usize = 8 << 20;
@@ -174,7 +174,7 @@ impl HeaderMatcher {
             Field::Target => head
                 .uri
                 .path_and_query()
-                .map(|target| self.text.matches(target.as_str().as_bytes())),
+                .map(|target| self.text.matches(unmask(target.as_str()).as_bytes())),
             Field::Absent => None,
             Field::Header(name) => {
                 let mut values = head.headers.get_all(name).iter().peekable();
@@ -203,7 +203,7 @@ pub(super) struct Conditions {
 impl Conditions {
     pub(super) fn matches(&self, head: &Parts) -> bool {
         self.has_method(&head.method)
-            && self.path.matches(head.uri.path().as_bytes())
+            && self.path.matches(unmask(head.uri.path()).as_bytes())
             && self.headers.iter().all(|header| header.matches(head))
     }
 

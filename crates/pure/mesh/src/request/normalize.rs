@@ -5,7 +5,10 @@ use std::borrow::Cow;
 use http::{HeaderName, request::Parts};
 use model::config_entry::RequestNormalization;
 
-use super::head::{Rejection, is_grpc, with_query};
+use super::{
+    head::{Rejection, is_grpc, with_query},
+    mask::unmask,
+};
 
 /// The expression with which Envoy makes the check of [`has_dot_segment`].
 pub const DOT_SEGMENT_PATTERN: &str = r".*/\.\.?;.*";
@@ -59,7 +62,7 @@ impl Normalizer {
     /// Fails if the settings reject or redirect the request, or if its path is invalid.
     pub fn apply(&self, head: &mut Parts) -> Result<(), Rejection> {
         self.apply_to_headers(head)?;
-        let mut path = Cow::Borrowed(head.uri.path());
+        let mut path = unmask(head.uri.path());
         let mut redirects = false;
         if self.escaped_slashes != EscapedSlashes::Keep
             && let Some(unescaped) = unescape_slashes(&path)

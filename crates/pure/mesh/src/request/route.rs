@@ -1,6 +1,7 @@
 //! Selection of a request's virtual host, route and cluster, and the changes that they make to it.
 
 use std::{
+    borrow::Cow,
     hash::{DefaultHasher, Hash, Hasher},
     net::IpAddr,
     time::Duration,
@@ -18,6 +19,7 @@ use model::{
 
 use super::{
     head::{Rejection, with_query},
+    mask::unmask,
     matcher::{Conditions, HeaderMatcher, TextMatcher, TextSpec, compiler},
     retry::RetryPolicy,
 };
@@ -174,9 +176,10 @@ impl CompiledRoute {
     /// Fails if the result is not a valid path.
     pub fn rewrite_path(&self, head: &mut Parts) -> Result<(), Rejection> {
         let Some((matched, replacement)) = &self.rewrite else { return Ok(()) };
-        let rest = head.uri.path().get(*matched..).unwrap_or_default();
+        let path = unmask(head.uri.path());
+        let rest = path.get(*matched..).unwrap_or_default();
         let target = with_query(format!("{replacement}{rest}"), head.uri.query())?;
-        if let Ok(original) = HeaderValue::try_from(head.uri.to_string()) {
+        if let Ok(original) = HeaderValue::from_str(&unmask(&head.uri.to_string())) {
             head.headers.insert(ORIGINAL_PATH, original);
         }
         head.uri = target.into();
@@ -220,10 +223,10 @@ impl CompiledRoute {
 }
 
 /// Returns the first value of a query parameter, without decoding it.
-fn parameter<'h>(head: &'h Parts, name: &str) -> Option<&'h str> {
+fn parameter<'h>(head: &'h Parts, name: &str) -> Option<Cow<'h, str>> {
     let mut pairs =
         head.uri.query()?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+    pairs.find(|(key, _)| unmask(key) == name).map(|(_, value)| unmask(value))
 }
 
 fn cookie<'h>(head: &'h Parts, name: &str) -> Option<&'h str> {
@@ -292,7 +295,8 @@ impl HeaderEdits {
     /// Compiles modifiers from the most to the least specific, which is Envoy's order.
     fn new(levels: [&HeaderModifiers; 3]) -> Self {
         let field = |(name, value): (&Str, &Str)| {
-            let value = HeaderValue::from_str(value).ok().filter(|value| !value.is_empty());
+            let text = Self::literal(value).unwrap_or_else(|| value.to_string());
+            let value = HeaderValue::try_from(text).ok().filter(|value| !value.is_empty());
             Self::modifiable(name).zip(value)
         };
         let mut edits = Vec::new();
@@ -302,6 +306,12 @@ impl HeaderEdits {
             edits.extend(set.iter().filter_map(field).map(|(name, to)| Edit::Set(name, to)));
         }
         Self(edits)
+    }
+
+    /// Returns the text that a value stands for in Envoy's syntax, where `%%` is a percent sign.
+    /// Returns `None` if another `%` may start a variable.
+    pub(crate) fn literal(value: &str) -> Option<String> {
+        value.split("%%").all(|part| !part.contains('%')).then(|| value.replace("%%", "%"))
     }
 
     /// Parses a header name, unless it is invalid or delimits or addresses the message.

@@ -1,17 +1,12 @@
 //! One request and its response, from the checks on the request to the head of the response.
 
-use std::{
-    future::poll_fn,
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    task::Poll,
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
 };
 
 use http::{
-    HeaderValue, Method, Request, Response, StatusCode, Version,
+    HeaderValue, Method, Request, Response, StatusCode, Uri, Version,
     header::{CONNECTION, CONTENT_LENGTH, EXPECT, SET_COOKIE, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
 };
@@ -20,13 +15,14 @@ use hyper::{
     body::{Body, Incoming},
     upgrade::OnUpgrade,
 };
-use mesh::request::{is_grpc, remove_hop_by_hop, sanitize};
+use mesh::request::{is_grpc, remove_hop_by_hop, sanitize, sanitize_as_root};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::{
     client::Client,
     deadline::Deadline,
+    opaque::may_relay,
     pool::Pool,
     reply::LocalReply,
     request_body::BodySource,
@@ -103,10 +99,14 @@ impl Session {
         if head.version != Version::HTTP_2 {
             self.has_served_http1.store(true, Relaxed);
         }
+        let mut is_body_abandoned = !body.is_end_stream();
         let chain = self.chain.current();
         let result = match chain.as_ref().and_then(|chain| Some((chain, chain.http.as_ref()?))) {
             Some((chain, rules)) => match self.admit(chain, rules, &mut head) {
-                Ok(()) => self.forward(rules, &mut head, body).await,
+                Ok(target) => {
+                    self.forward(rules, &mut head, target.as_deref(), body, &mut is_body_abandoned)
+                        .await
+                }
                 Err(reply) => Err(reply),
             },
             None => {
@@ -124,20 +124,36 @@ impl Session {
             drop(self.activity.begin());
             reply.to_response(is_grpc).map(|text| Either::Right(Full::new(text)))
         });
-        if self.is_closing.load(Relaxed) && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        // hyper closes a connection with an unread body, so the client must not reuse it.
+        let is_last =
+            self.is_closing.load(Relaxed) || is_body_abandoned && head.version != Version::HTTP_2;
+        if is_last && !opens_tunnel(&head.method, response.status()) {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response
     }
 
     /// Brings the request into the form in which it is forwarded, and authorizes that form.
+    ///
+    /// Returns the target if it is not a plain path, and no rule needs one. It is then forwarded
+    /// verbatim, so that the application can be a forward proxy.
     fn admit(
         &self,
         chain: &Arc<Chain>,
         rules: &HttpRules,
         head: &mut Parts,
-    ) -> Result<(), LocalReply> {
-        sanitize(head, rules.is_tls)?;
+    ) -> Result<Option<Box<Uri>>, LocalReply> {
+        let is_verbatim = head.version != Version::HTTP_2
+            && (head.method == Method::CONNECT
+                || head.uri.scheme().is_some()
+                || head.uri.path() == "*")
+            && may_relay(chain, &self.client.uri);
+        let target = if is_verbatim {
+            Some(Box::new(sanitize_as_root(head, rules.is_tls)?))
+        } else {
+            sanitize(head, rules.is_tls)?;
+            None
+        };
         if let Some(normalizer) = &rules.normalizer {
             normalizer.apply(head)?;
         }
@@ -145,19 +161,23 @@ impl Session {
             chain.stats.count_denial();
             self.connections.denials.warn(format_args!("{denial}"));
             LocalReply::Denied
-        })
+        })?;
+        Ok(target)
     }
 
+    /// Clears `is_body_abandoned` if the upstream has the whole body, or may still read the rest.
     async fn forward(
         &self,
         rules: &HttpRules,
         head: &mut Parts,
+        verbatim_target: Option<&Uri>,
         body: Incoming,
+        is_body_abandoned: &mut bool,
     ) -> Result<Response<ResponseBody>, LocalReply> {
         let in_progress = self.activity.begin();
         let upgrade = head.extensions.remove::<OnUpgrade>();
         let upgrade = upgrade
-            .filter(|_| head.headers.contains_key(UPGRADE))
+            .filter(|_| head.headers.contains_key(UPGRADE) || head.method == Method::CONNECT)
             .map(|upgrade| (upgrade, Box::new(head.clone())));
         self.client.forward_certificate(rules.client_cert_header, &mut head.headers);
         let route = rules.router.route(head).ok_or(LocalReply::NoRoute)?;
@@ -170,9 +190,11 @@ impl Session {
         let mut deadline = Deadline::new(route);
         let progress = deadline.as_ref().map(|deadline| Arc::clone(&deadline.progress));
         let capacity = if route.retry.max_retries > 0 { MAX_RETRY_BYTES } else { MAX_RESEND_BYTES };
+        let body = BodySource::new(body, capacity, progress);
         let delivery = Delivery {
             head,
-            body: BodySource::new(body, capacity, progress),
+            verbatim_target,
+            body: &body,
             route,
             cluster: &destination.cluster,
             hash: affinity.hash,
@@ -180,19 +202,18 @@ impl Session {
             pool: &self.pool,
             connections: &self.connections,
         };
-        let mut delivered = pin!(delivery.run());
-        let (mut response, lease) =
-            poll_fn(|cx| match (delivered.as_mut().poll(cx), &mut deadline) {
-                (Poll::Pending, Some(deadline)) => deadline.poll_expired(cx).map(Err),
-                (result, _) => result,
-            })
-            .await?;
+        let result = delivery.run(deadline.as_mut()).await;
+        let is_read_on = |(response, _): &(Response<_>, _)| {
+            response.status().is_success() && !closes_connection(response)
+        };
+        *is_body_abandoned = !body.has_ended() && !result.as_ref().is_ok_and(is_read_on);
+        let (mut response, lease) = result?;
 
         *response.version_mut() = Version::HTTP_11;
-        let is_upgraded = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        let is_upgraded = opens_tunnel(&head.method, response.status());
         let headers = response.headers_mut();
-        if !is_upgraded {
-            if headers.contains_key(TRANSFER_ENCODING) {
+        if !is_upgraded || head.method == Method::CONNECT {
+            if is_upgraded || headers.contains_key(TRANSFER_ENCODING) {
                 headers.remove(CONTENT_LENGTH);
             }
             remove_hop_by_hop(headers);
@@ -205,12 +226,25 @@ impl Session {
             let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress);
             return Ok(response.map(|body| Either::Left(forward(body))));
         }
-        let (downstream, head) = upgrade.ok_or(LocalReply::UnexpectedUpgrade)?;
+        let (downstream, head) = upgrade.ok_or(LocalReply::ProtocolError)?;
         let (upstream, idle_timeout) = (hyper::upgrade::on(&mut response), route.idle_timeout);
-        let tunnel = Tunnel { downstream, upstream, head: *head, idle_timeout, lease };
+        let is_verbatim = verbatim_target.is_some();
+        let tunnel = Tunnel { downstream, upstream, head: *head, is_verbatim, idle_timeout, lease };
         *self.tunnel.lock() = Some(Box::new(tunnel));
         Ok(response.map(|_| Either::Right(Full::default())))
     }
+}
+
+fn opens_tunnel(method: &Method, status: StatusCode) -> bool {
+    status == StatusCode::SWITCHING_PROTOCOLS || method == Method::CONNECT && status.is_success()
+}
+
+fn closes_connection(response: &Response<Incoming>) -> bool {
+    let option = response.headers().get(CONNECTION).map(HeaderValue::as_bytes);
+    option.map_or_else(
+        || response.version() == Version::HTTP_10,
+        |it| it.eq_ignore_ascii_case(b"close"),
+    )
 }
 
 /// Derives `Content-Length` from the body as hyper delimits it, so that the upstream cannot see the

@@ -1,8 +1,9 @@
 //! The executor of hyper's tasks.
 
+use hyper::rt::Executor as _;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::connection::ConnectionContext;
+use crate::{connection::ConnectionContext, dialer::ClusterPermit};
 
 /// Runs the tasks of one connection, so that shutdown can wait for them and end them.
 #[derive(Clone, Debug)]
@@ -15,6 +16,19 @@ impl Executor {
     pub(super) fn new(connections: &ConnectionContext) -> Self {
         let force_close = connections.force_close.child_token();
         Self { tasks: connections.tasks.clone(), force_close }
+    }
+
+    /// Runs a connection until it closes. Its errors also reach the requests that they affect.
+    pub(super) fn drive(
+        &self,
+        connection: impl Future<Output = hyper::Result<()>> + Send + 'static,
+        permit: Option<ClusterPermit>,
+    ) {
+        let connection = Box::pin(connection);
+        self.execute(async move {
+            let _ = connection.await;
+            drop(permit);
+        });
     }
 }
 

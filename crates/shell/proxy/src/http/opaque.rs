@@ -1,14 +1,17 @@
 //! Detection and relaying of connections that do not carry HTTP, where no rule needs requests.
 //!
-//! The side that speaks first decides, and not a timer, so a slow HTTP client is still served as
-//! HTTP. The upstream is dialed only for a client that stays silent, and that connection is dropped
-//! if a request arrives after all.
+//! Bytes decide, and never a timer, so a slow HTTP client is still served as HTTP. While the
+//! client's bytes leave the question open, the upstream gets its chance to answer them. It sees no
+//! header in that time, and its connection is dropped if a request arrives after all.
 
 use std::{io, time::Duration};
 
 use mesh::request::Opening;
 use model::Str;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    io::AsyncWriteExt,
+    time::{sleep, timeout},
+};
 
 use crate::{
     chain::{Chain, ChainHandle},
@@ -20,8 +23,8 @@ use crate::{
 
 /// Silence of a new client after which the upstream gets its chance to speak first.
 const SILENCE: Duration = Duration::from_millis(20);
-/// Time that a client has to finish a possible request line, and to send a request after the
-/// upstream proved unreachable.
+/// Time for which the start of a request line is withheld from the upstream, and that a client has
+/// to send a request after the upstream proved unreachable.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time that a denied client has to send a request. A silent one may be waiting for a greeting.
@@ -46,8 +49,7 @@ enum Detected {
 }
 
 impl Undetected<'_> {
-    /// Relays or denies the connection and returns `true`, unless it has to be served as HTTP. In
-    /// that case, none of its bytes is consumed.
+    /// Relays or denies the connection and returns `true`, unless it has to be served as HTTP.
     pub(crate) async fn relay_unless_http(self) -> bool {
         let Self { stream, uri, chain: mut handle, dialer, connections } = self;
         let Some(cluster) = relay_cluster(&handle, uri) else {
@@ -123,7 +125,7 @@ async fn deny_unless_http(
 
 /// Returns `true` if the client's bytes need no inspection, also after a change to TCP. An
 /// intention with permissions allows no connection, and none allows a mesh gateway's.
-fn may_relay(chain: &Chain, uri: &str) -> bool {
+pub(super) fn may_relay(chain: &Chain, uri: &str) -> bool {
     chain.http.as_ref().is_none_or(|rules| rules.opaque_cluster.is_some())
         && chain.config.authorization.as_ref().is_none_or(|intentions| {
             mesh::authorize(&intentions.rules, uri, &chain.trust, intentions.default).allowed
@@ -166,17 +168,69 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
     match opening {
         None => Detected::Unreachable,
         Some(Opening::Http) => Detected::Http,
-        Some(Opening::Other | Opening::Incomplete) => Detected::Other(upstream),
+        Some(Opening::Other) => Detected::Other(upstream),
+        Some(Opening::Incomplete) => {
+            if upstream.is_none() {
+                upstream = Box::pin(dialer.connect(cluster)).await.ok().map(Box::new);
+            }
+            let opening = match &mut upstream {
+                Some(upstream) => probe(client, &mut upstream.stream).await,
+                None => None,
+            };
+            match opening {
+                Some(Opening::Other) => Detected::Other(upstream),
+                None if !Opening::is_partial_request_line(client.peeked()) => Detected::Unreachable,
+                _ => Detected::Http,
+            }
+        }
     }
 }
 
-/// Reads until the client's protocol is known. A failed connection is left to the HTTP server.
+/// Copies the client's undecided bytes to the server until either side shows its protocol. They are
+/// consumed only if it is not HTTP. Returns `None` if the server fails.
+async fn probe(client: &mut Stream, server: &mut Stream) -> Option<Opening> {
+    // After a clean close, a server could take half a request line for a request.
+    server.enable_reset_on_drop();
+    let mut sent = 0;
+    let mut opening = Opening::Incomplete;
+    while opening == Opening::Incomplete {
+        server.write_all(client.peeked().get(sent..)?).await.ok()?;
+        server.flush().await.ok()?;
+        sent = client.peeked().len();
+        opening = tokio::select! {
+            biased;
+            read = server.peek_more() => {
+                let has_closed = !has_more(read)?;
+                if has_closed && Opening::is_partial_request_line(client.peeked()) {
+                    return None;
+                }
+                Opening::of_server(server.peeked())
+            }
+            read = client.peek_more() => match has_more(read) {
+                Some(true) => Opening::of_client(client.peeked()),
+                Some(false) => Opening::Other,
+                None => Opening::Http,
+            },
+        };
+    }
+    if opening == Opening::Other {
+        client.consume_peeked(sent);
+    }
+    Some(opening)
+}
+
+/// Reads while the client seems to send a request line. A failed connection is left to hyper.
 async fn classify(client: &mut Stream, mut read: io::Result<bool>) -> Opening {
     let complete = async {
         loop {
             match (has_more(read), Opening::of_client(client.peeked())) {
                 (None, _) => return Opening::Http,
-                (Some(true), Opening::Incomplete) => read = client.peek_more().await,
+                (Some(true), Opening::Incomplete)
+                    if Opening::is_partial_request_line(client.peeked()) =>
+                {
+                    read = client.peek_more().await;
+                }
+                (Some(false), Opening::Incomplete) => return Opening::Other,
                 (Some(_), opening) => return opening,
             }
         }

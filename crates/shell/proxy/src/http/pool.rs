@@ -2,6 +2,9 @@
 //!
 //! The endpoint is selected for each request, and only then is a connection looked up. A connection
 //! is therefore never used after its endpoint, certificate or roots have left the configuration.
+//!
+//! A request keeps its client's HTTP version, because an application may speak only that one,
+//! whatever its service declares. An endpoint that rejects it gets the declared version.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,34 +16,40 @@ use http::{Request, Response};
 use hyper::{
     body::Incoming,
     client::conn::{TrySendError, http1, http2},
-    rt::Executor as _,
 };
 use hyper_util::rt::TokioIo;
-use mesh::{plan::UpstreamTls, request::MAX_HEAD_BYTES};
+use mesh::{
+    plan::{Protocol, UpstreamTls},
+    request::MAX_HEAD_BYTES,
+};
 use model::config_entry::UpstreamLimits;
 use parking_lot::Mutex;
 use tokio::{
-    sync::{Notify, OnceCell},
+    sync::{Notify, OnceCell, watch},
     time::{Instant, sleep, timeout},
 };
 
-use super::{executor::Executor, request_body::RequestBody};
+use super::{
+    executor::Executor,
+    multiplexed::{MAX_STREAMS, Multiplexed},
+    request_body::RequestBody,
+    server_io::ServerIo,
+    settings::ServerProtocol,
+};
 use crate::{
     connection::ConnectionContext,
     dialer::{ClusterPermit, DialError, Dialer, Target, Upstream},
     stats::GaugeGuard,
 };
 
-/// Maximum size of the unforwarded part of one HTTP/2 body, in bytes.
-pub(super) const STREAM_WINDOW: u32 = 1 << 20;
-/// Maximum number of concurrent requests on an HTTP/2 connection. Further ones open another.
-const MAX_STREAMS: u32 = 100;
 /// Maximum number of idle HTTP/1 connections per endpoint.
 const MAX_IDLE: usize = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum idle time of a connection to an application that carries a request which cannot be
 /// repeated. It is below the keep-alive timeouts of servers, so the two never race.
 const MAX_IDLE_FOR_UNSAFE: Duration = Duration::from_secs(1);
+/// Time for which an endpoint gets only its declared HTTP version after it rejected the other.
+const REJECTION_TIME: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// Default for the requests that wait for a connection under `MaxConnections`, as in Envoy.
 const MAX_PENDING: u64 = 1_024;
@@ -60,24 +69,31 @@ pub(crate) struct Pool {
 struct Connections {
     /// Idle connections, oldest first.
     http1: VecDeque<(http1::SendRequest<RequestBody>, Instant)>,
-    http2: Vec<(Arc<Multiplexed>, Instant)>,
+    http2: Vec<(Arc<Shared>, Instant)>,
+    /// The end of the time in which only the declared HTTP version is used.
+    declared_until: Option<Instant>,
 }
 
 /// An HTTP/2 connection, or the attempt to open it that its first requests share. Every request
-/// holds one reference.
-type Multiplexed = OnceCell<Result<http2::SendRequest<RequestBody>, DialError>>;
+/// holds one reference. `None` if the endpoint is declared as HTTP/1 and has rejected HTTP/2.
+type Shared = OnceCell<Result<Option<Multiplexed>, DialError>>;
 
 /// The kind of connection that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Need {
-    Http1 {
+pub(super) struct Need {
+    pub(super) prefers_http2: bool,
+    pub(super) http1: Http1Need,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Http1Need {
+    Pooled {
         is_repeatable: bool,
     },
-    /// A new HTTP/1 connection, after a pooled one turned out to be closed.
-    NewHttp1,
-    /// A new HTTP/1 connection that does not return to the pool.
-    Upgrade,
-    Http2,
+    /// A new connection, after a pooled one turned out to be closed.
+    New,
+    /// A new connection that does not return to the pool, for a request that HTTP/2 cannot carry.
+    Dedicated,
 }
 
 /// The use of a connection for one request.
@@ -93,13 +109,18 @@ pub(super) struct Lease {
 
 #[derive(Debug)]
 enum Sender {
-    Http1(http1::SendRequest<RequestBody>),
-    /// The connection outlives hyper's task, so the lease holds its permit.
-    Upgrade {
+    /// With the server's protocol, if the connection is new.
+    Http1(http1::SendRequest<RequestBody>, Option<watch::Receiver<ServerProtocol>>),
+    /// The connection may outlive hyper's task, so the lease holds its permit.
+    Dedicated {
         sender: http1::SendRequest<RequestBody>,
         _permit: ClusterPermit,
     },
-    Http2(http2::SendRequest<RequestBody>, Arc<Multiplexed>),
+    Http2 {
+        sender: http2::SendRequest<RequestBody>,
+        shared: Arc<Shared>,
+        _stream: GaugeGuard,
+    },
 }
 
 impl Pool {
@@ -123,12 +144,12 @@ impl Pool {
     fn close_idle(&self, is_unwanted: impl Fn(&Target, Instant) -> bool) {
         let mut endpoints = self.endpoints.lock();
         let Some(endpoints) = &mut *endpoints else { return };
-        endpoints.retain(|target, Connections { http1, http2 }| {
+        endpoints.retain(|target, Connections { http1, http2, declared_until }| {
             http1.retain(|(sender, since)| !sender.is_closed() && !is_unwanted(target, *since));
             http2.retain(|(shared, since)| {
                 Arc::strong_count(shared) > 1 || !is_unwanted(target, *since)
             });
-            !http1.is_empty() || !http2.is_empty()
+            !http1.is_empty() || !http2.is_empty() || is_future(*declared_until)
         });
     }
 
@@ -177,18 +198,44 @@ impl Pool {
         target: &Target,
         need: Need,
     ) -> Result<(Sender, bool), DialError> {
-        if need == Need::Http2 {
+        while self.uses_http2(target, need) {
             let shared = self.multiplexed(target);
             let is_reused = shared.initialized();
-            let sender = shared.get_or_init(|| Box::pin(self.open_http2(dialer, target))).await;
-            return Ok((Sender::Http2(sender.clone()?, Arc::clone(&shared)), is_reused));
+            let opened = shared.get_or_init(|| Box::pin(self.open_http2(dialer, target))).await;
+            let Some(connection) = opened.as_ref().map_err(DialError::clone)? else { break };
+            // The server's limit may be below the number of requests that waited for it.
+            if let Some(_stream) = connection.reserve_stream() {
+                let sender = connection.sender.clone();
+                return Ok((Sender::Http2 { sender, shared, _stream }, is_reused));
+            }
         }
-        if let Need::Http1 { is_repeatable } = need
+        if let Http1Need::Pooled { is_repeatable } = need.http1
             && let Some(sender) = self.take_idle(target, is_repeatable)
         {
-            return Ok((Sender::Http1(sender), true));
+            return Ok((Sender::Http1(sender, None), true));
         }
-        Ok((Box::pin(self.open_http1(dialer, target, need == Need::Upgrade)).await?, false))
+        Ok((Box::pin(self.open_http1(dialer, target, need.http1)).await?, false))
+    }
+
+    fn uses_http2(&self, target: &Target, need: Need) -> bool {
+        let declared = declares_http2(target);
+        let declared_until = || self.endpoints.lock().as_ref()?.get(target)?.declared_until;
+        if need.http1 == Http1Need::Dedicated {
+            false
+        } else if need.prefers_http2 == declared || is_future(declared_until()) {
+            declared
+        } else {
+            need.prefers_http2
+        }
+    }
+
+    /// Records that the endpoint has rejected a version. If that is the declared one, it gets its
+    /// clients' versions again.
+    fn record_rejection(&self, target: &Target, is_http2: bool) {
+        if let Some(endpoints) = &mut *self.endpoints.lock() {
+            endpoints.entry(target.clone()).or_default().declared_until =
+                (is_http2 != declares_http2(target)).then(|| Instant::now() + REJECTION_TIME);
+        }
     }
 
     fn take_idle(
@@ -200,20 +247,24 @@ impl Pool {
         let idle = &mut endpoints.as_mut()?.get_mut(target)?.http1;
         let newest = idle.iter().rposition(|(sender, _)| sender.is_ready())?;
         let (sender, since) = idle.remove(newest)?;
-        let is_proxy = matches!(target.config().tls, Some(UpstreamTls::Mutual { .. }));
-        (is_repeatable || is_proxy || Instant::now() < since + MAX_IDLE_FOR_UNSAFE)
+        (is_repeatable || is_proxy(target) || Instant::now() < since + MAX_IDLE_FOR_UNSAFE)
             .then_some(sender)
     }
 
     /// Returns an HTTP/2 connection with capacity for one more request. It may not be open yet.
-    fn multiplexed(&self, target: &Target) -> Arc<Multiplexed> {
+    fn multiplexed(&self, target: &Target) -> Arc<Shared> {
         let mut endpoints = self.endpoints.lock();
         let Some(endpoints) = &mut *endpoints else { return Arc::default() };
         let all = &mut endpoints.entry(target.clone()).or_default().http2;
         all.retain(|(shared, _)| {
-            shared.get().is_none_or(|result| result.as_ref().is_ok_and(|open| !open.is_closed()))
+            shared
+                .get()
+                .is_none_or(|result| matches!(result, Ok(Some(it)) if !it.sender.is_closed()))
         });
-        let has_capacity = |shared: &Arc<_>| Arc::strong_count(shared) <= MAX_STREAMS as usize;
+        let has_capacity = |shared: &Arc<Shared>| match shared.get() {
+            Some(Ok(Some(connection))) => connection.has_capacity(),
+            _ => Arc::strong_count(shared) <= MAX_STREAMS as usize,
+        };
         if let Some((shared, since)) = all.iter_mut().find(|(shared, _)| has_capacity(shared)) {
             *since = Instant::now();
             return Arc::clone(shared);
@@ -227,17 +278,22 @@ impl Pool {
         &self,
         dialer: &Dialer,
         target: &Target,
-        is_upgrade: bool,
+        need: Http1Need,
     ) -> Result<Sender, DialError> {
         let Upstream { stream, permit, .. } = connect(dialer, target).await?;
-        let handshake =
-            http1::Builder::new().max_buf_size(MAX_HEAD_BYTES).handshake(TokioIo::new(stream));
-        let (sender, connection) = handshake.await.map_err(handshake_failure)?;
-        let (sender, permit) = match is_upgrade {
-            true => (Sender::Upgrade { sender, _permit: permit }, None),
-            false => (Sender::Http1(sender), Some(permit)),
+        let (io, protocol) = ServerIo::new(stream);
+        let handshake = http1::Builder::new()
+            .max_buf_size(MAX_HEAD_BYTES)
+            .allow_obsolete_multiline_headers_in_responses(true)
+            .handshake(TokioIo::new(io));
+        let (sender, connection) =
+            handshake.await.map_err(|error| DialError::Failed(error.to_string()))?;
+        let (sender, permit) = if need == Http1Need::Dedicated {
+            (Sender::Dedicated { sender, _permit: permit }, None)
+        } else {
+            (Sender::Http1(sender, Some(protocol)), Some(permit))
         };
-        self.drive(connection.with_upgrades(), permit);
+        Executor::new(&self.connections).drive(connection.with_upgrades(), permit);
         Ok(sender)
     }
 
@@ -245,31 +301,41 @@ impl Pool {
         &self,
         dialer: &Dialer,
         target: &Target,
-    ) -> Result<http2::SendRequest<RequestBody>, DialError> {
-        let Upstream { stream, permit, .. } = connect(dialer, target).await?;
-        // The window suffices for all streams, so a client that stops reading delays no other.
-        let handshake = http2::Builder::new(Executor::new(&self.connections))
-            .max_header_list_size(MAX_HEAD_BYTES as u32)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(MAX_STREAMS * STREAM_WINDOW)
-            .handshake(TokioIo::new(stream));
-        let (sender, connection) = handshake.await.map_err(handshake_failure)?;
-        self.drive(connection, Some(permit));
-        Ok(sender)
+    ) -> Result<Option<Multiplexed>, DialError> {
+        let upstream = connect(dialer, target).await?;
+        let shown = match Multiplexed::open(upstream, Executor::new(&self.connections)).await {
+            Ok(connection) => return Ok(Some(connection)),
+            Err(shown) => shown,
+        };
+        // Some applications reject HTTP/2 by closing. So does one that stops, which must get
+        // HTTP/2 again after its restart.
+        let has_answered = shown == ServerProtocol::Other;
+        if has_answered {
+            self.record_rejection(target, true);
+        }
+        if !declares_http2(target) && (has_answered || !is_proxy(target)) {
+            return Ok(None);
+        }
+        let reason = if has_answered {
+            "it does not speak HTTP/2; set the service's protocol to http or tcp"
+        } else {
+            "it closed the connection during the HTTP/2 handshake"
+        };
+        self.connections.failures.warn(format_args!("no response from {target}: {reason}"));
+        Err(DialError::Failed(reason.to_owned()))
     }
+}
 
-    /// Runs a connection until it closes. Its errors also reach the requests that they affect.
-    fn drive(
-        &self,
-        connection: impl Future<Output = hyper::Result<()>> + Send + 'static,
-        permit: Option<ClusterPermit>,
-    ) {
-        let connection = Box::pin(connection);
-        Executor::new(&self.connections).execute(async move {
-            let _ = connection.await;
-            drop(permit);
-        });
-    }
+fn declares_http2(target: &Target) -> bool {
+    matches!(target.config().protocol, Protocol::Http2 | Protocol::Grpc)
+}
+
+fn is_proxy(target: &Target) -> bool {
+    matches!(target.config().tls, Some(UpstreamTls::Mutual { .. }))
+}
+
+fn is_future(time: Option<Instant>) -> bool {
+    time.is_some_and(|time| Instant::now() < time)
 }
 
 /// Returns one of the cluster's limits. Zero means no limit.
@@ -286,26 +352,32 @@ async fn connect(dialer: &Dialer, target: &Target) -> Result<Upstream, DialError
     }
 }
 
-fn handshake_failure(error: hyper::Error) -> DialError {
-    DialError::Failed(error.to_string())
-}
-
 impl Lease {
+    pub(super) const fn is_http2(&self) -> bool {
+        matches!(self.sender, Sender::Http2 { .. })
+    }
+
+    /// Returns `true` if the server answered HTTP/1 with HTTP/2, and so has processed nothing.
+    pub(super) fn is_version_rejected(&self) -> bool {
+        let Sender::Http1(_, Some(protocol)) = &self.sender else { return false };
+        matches!(*protocol.borrow(), ServerProtocol::Http2 { .. })
+    }
+
     pub(super) async fn send(
         &mut self,
         request: Request<RequestBody>,
     ) -> Result<Response<Incoming>, TrySendError<Request<RequestBody>>> {
         match &mut self.sender {
-            Sender::Http1(sender) | Sender::Upgrade { sender, .. } => {
+            Sender::Http1(sender, _) | Sender::Dedicated { sender, .. } => {
                 sender.try_send_request(request).await
             }
-            Sender::Http2(sender, _) => sender.try_send_request(request).await,
+            Sender::Http2 { sender, .. } => sender.try_send_request(request).await,
         }
     }
 
     /// Makes the connection available again, after the whole response has been read.
     pub(super) fn release(self) {
-        let Self { pool, target, sender: Sender::Http1(sender), .. } = self else { return };
+        let Self { pool, target, sender: Sender::Http1(sender, _), .. } = self else { return };
         let has_waiters = target.stats().pending.get() > 0;
         if let Some(endpoints) = &mut *pool.endpoints.lock()
             && !sender.is_closed()
@@ -321,9 +393,13 @@ impl Lease {
         }
     }
 
-    /// Keeps further requests off the connection. Those in progress continue.
-    pub(super) fn retire(self) {
-        if let Sender::Http2(_, shared) = &self.sender
+    /// Keeps further requests off the connection, and off an HTTP version that its server rejects.
+    /// Those in progress continue.
+    pub(super) fn retire(&self) {
+        if self.is_version_rejected() {
+            self.pool.record_rejection(&self.target, false);
+        }
+        if let Sender::Http2 { shared, .. } = &self.sender
             && let Some(endpoints) = &mut *self.pool.endpoints.lock()
             && let Some(connections) = endpoints.get_mut(&self.target)
         {

@@ -6,7 +6,7 @@ use http::{
     HeaderValue, Response, StatusCode,
     header::{CONTENT_TYPE, LOCATION},
 };
-use mesh::request::Rejection;
+use mesh::request::{Rejection, unmask};
 
 use crate::dialer::DialError;
 
@@ -22,8 +22,8 @@ pub(super) enum LocalReply {
     ConnectFailure,
     Overflow,
     Reset,
-    /// The upstream switched protocols without being asked to.
-    UnexpectedUpgrade,
+    /// The upstream sent an invalid response, or switched protocols without being asked to.
+    ProtocolError,
     Timeout,
     /// The idle timeout expired while the client was sending the request.
     RequestStalled,
@@ -67,7 +67,7 @@ impl LocalReply {
             Self::ConnectFailure => (UNAVAILABLE, reset!("remote connection failure")),
             Self::Overflow => (UNAVAILABLE, reset!("overflow")),
             Self::Reset => (UNAVAILABLE, reset!("connection termination")),
-            Self::UnexpectedUpgrade => (StatusCode::BAD_GATEWAY, reset!("protocol error")),
+            Self::ProtocolError => (StatusCode::BAD_GATEWAY, reset!("protocol error")),
             Self::Timeout => (StatusCode::GATEWAY_TIMEOUT, "upstream request timeout"),
             Self::RequestStalled => (StatusCode::REQUEST_TIMEOUT, "stream timeout"),
         }
@@ -85,7 +85,7 @@ impl LocalReply {
             return response;
         }
         if let Self::Rejected(Rejection::Redirect(target)) = self
-            && let Ok(location) = HeaderValue::from_str(target.as_str())
+            && let Ok(location) = HeaderValue::from_str(&unmask(target.as_str()))
         {
             headers.insert(LOCATION, location);
         }

@@ -31,6 +31,7 @@ struct Recording {
     /// Bytes that may still be recorded. `None` once the body cannot be sent again.
     capacity: Option<usize>,
     has_ended: bool,
+    has_failed: bool,
     /// The attempt that may read, and its waker.
     attempt: u32,
     waker: Option<Waker>,
@@ -64,6 +65,7 @@ impl BodySource {
             trailers: None,
             capacity: Some(capacity),
             has_ended: false,
+            has_failed: false,
             attempt: 0,
             waker: None,
             progress,
@@ -72,6 +74,16 @@ impl BodySource {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.0.is_none()
+    }
+
+    /// Returns `true` once the client has sent the whole body.
+    pub(super) fn has_ended(&self) -> bool {
+        self.0.as_ref().is_none_or(|recording| recording.lock().has_ended)
+    }
+
+    /// Returns `true` if the client broke off the body, or framed it wrongly.
+    pub(super) fn has_failed(&self) -> bool {
+        self.0.as_ref().is_some_and(|recording| recording.lock().has_failed)
     }
 
     pub(super) fn body(&self) -> RequestBody {
@@ -121,6 +133,7 @@ impl Recording {
             }
             Some(Err(error)) => {
                 self.capacity = None;
+                self.has_failed = true;
                 return Poll::Ready(Some(Err(error)));
             }
             None => None,

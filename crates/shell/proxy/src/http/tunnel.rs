@@ -1,4 +1,4 @@
-//! Connections that an HTTP/1.1 upgrade has switched to another protocol, such as WebSocket.
+//! Connections that an upgrade or `CONNECT` has switched to another protocol, such as WebSocket.
 
 use std::time::Duration;
 
@@ -7,7 +7,9 @@ use hyper::upgrade::OnUpgrade;
 use hyper_util::{rt::TokioIo, server::conn::auto};
 use tokio::io::AsyncWriteExt;
 
-use super::{client::Client, pool::Lease};
+use super::{
+    client::Client, client_io::ClientIo, opaque::may_relay, pool::Lease, server_io::ServerIo,
+};
 use crate::{chain::ChainHandle, connection::ConnectionContext, stream::Stream};
 
 #[derive(Debug)]
@@ -16,6 +18,8 @@ pub(super) struct Tunnel {
     pub(super) upstream: OnUpgrade,
     /// The request as it was authorized. The tunnel lasts only while it remains allowed.
     pub(super) head: Parts,
+    /// Set if `head` lacks the real target, so that any rule about requests ends the tunnel.
+    pub(super) is_verbatim: bool,
     pub(super) idle_timeout: Option<Duration>,
     pub(super) lease: Lease,
 }
@@ -27,7 +31,7 @@ impl Tunnel {
         mut handle: ChainHandle,
         connections: &ConnectionContext,
     ) {
-        let Self { downstream, upstream, head, idle_timeout, lease: _lease } = self;
+        let Self { downstream, upstream, head, is_verbatim, idle_timeout, lease: _lease } = self;
         let Some((mut downstream, mut upstream)) = Box::pin(streams(downstream, upstream)).await
         else {
             return;
@@ -35,7 +39,8 @@ impl Tunnel {
         let revoked = async {
             loop {
                 if let Some(chain) = handle.configured()
-                    && client.authorize(&chain, &head).is_err()
+                    && (client.authorize(&chain, &head).is_err()
+                        || is_verbatim && !may_relay(&chain, &client.uri))
                 {
                     return client.report_revocation(&chain, connections);
                 }
@@ -48,10 +53,10 @@ impl Tunnel {
 
 /// Takes both streams back from hyper, and forwards the bytes that it has read ahead.
 async fn streams(downstream: OnUpgrade, upstream: OnUpgrade) -> Option<(Stream, Stream)> {
-    let client = auto::upgrade::downcast::<TokioIo<Stream>>(downstream.await.ok()?).ok()?;
-    let server = upstream.await.ok()?.downcast::<TokioIo<Stream>>().ok()?;
-    let (mut downstream, mut upstream) = (client.io.into_inner(), server.io.into_inner());
-    tokio::try_join!(downstream.write_all(&server.read_buf), upstream.write_all(&client.read_buf))
-        .ok()?;
+    let client = auto::upgrade::downcast::<TokioIo<ClientIo>>(downstream.await.ok()?).ok()?;
+    let server = upstream.await.ok()?.downcast::<TokioIo<ServerIo>>().ok()?;
+    let (mut downstream, early) = client.io.into_inner().into_upgraded(&client.read_buf);
+    let mut upstream = server.io.into_inner().stream;
+    tokio::try_join!(downstream.write_all(&server.read_buf), upstream.write_all(&early)).ok()?;
     Some((downstream, upstream))
 }

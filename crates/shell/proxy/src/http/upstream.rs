@@ -6,22 +6,28 @@
 //! * The endpoint is unreachable, and the cluster has another.
 //! * The upstream did not process the request, or it closed a pooled connection and the method is
 //!   idempotent.
-//! * The route's retry policy covers the outcome.
+//! * The route's retry policy covers the outcome. The retry prefers an endpoint not yet tried.
 
-use std::{error::Error, net::IpAddr, sync::Arc, time::Duration};
+use std::{
+    borrow::Cow, error::Error, future::poll_fn, net::IpAddr, pin::pin, sync::Arc, task::Poll,
+    time::Duration,
+};
 
 use http::{
-    HeaderValue, Request, Response, Uri, Version,
-    header::{CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},
+    HeaderValue, Method, Request, Response, Uri, Version,
+    header::{CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING, UPGRADE},
     request::Parts,
     uri::{Authority, Scheme},
 };
 use hyper::body::Incoming;
-use mesh::request::{CompiledRoute, FORWARDED_PROTO, Outcome};
+use mesh::request::{
+    CompiledRoute, FORWARDED_PROTO, Outcome, Rejection, escape_masks, has_unknown_coding,
+};
 use tokio::time::sleep;
 
 use super::{
-    pool::{Lease, Need, Pool},
+    deadline::Deadline,
+    pool::{Http1Need, Lease, Need, Pool},
     reply::LocalReply,
     request_body::{BodySource, RequestBody},
 };
@@ -40,7 +46,9 @@ const MAX_BACKOFF: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(super) struct Delivery<'d> {
     pub(super) head: &'d Parts,
-    pub(super) body: BodySource,
+    /// The target to send in place of the head's path.
+    pub(super) verbatim_target: Option<&'d Uri>,
+    pub(super) body: &'d BodySource,
     pub(super) route: &'d CompiledRoute,
     pub(super) cluster: &'d str,
     pub(super) hash: Option<u64>,
@@ -53,20 +61,60 @@ enum Failure {
     Dial(DialError),
     Refused,
     Reset,
+    InvalidResponse,
+    /// The client's own body failed, which says nothing about the upstream.
+    InvalidBody,
+}
+
+/// The endpoints that a request was meant for.
+#[derive(Default)]
+struct Attempts {
+    current: Option<Target>,
+    retried: Vec<Target>,
 }
 
 impl Delivery<'_> {
-    pub(super) async fn run(&self) -> Result<(Response<Incoming>, Lease), LocalReply> {
+    /// Obtains the head of the response. Like Envoy, counts one status for the cluster, whether
+    /// the upstream sent it or it stands for the upstream's failure.
+    pub(super) async fn run(
+        &self,
+        mut deadline: Option<&mut Deadline>,
+    ) -> Result<(Response<Incoming>, Lease), LocalReply> {
+        let mut attempts = Attempts::default();
+        let result = {
+            let mut sent = pin!(self.send_with_retries(&mut attempts));
+            poll_fn(|cx| match (sent.as_mut().poll(cx), &mut deadline) {
+                (Poll::Pending, Some(deadline)) => deadline.poll_expired(cx).map(Err),
+                (result, _) => result,
+            })
+            .await
+        };
+        let status = match &result {
+            Ok((response, _)) => Some(response.status()),
+            Err(reply) => Some(reply.status_and_text().0).filter(|it| it.is_server_error()),
+        };
+        let cluster = attempts.current.map(|target| target.cluster);
+        let cluster = cluster.or_else(|| self.dialer.clusters().get(self.cluster).cloned());
+        if let Some((cluster, status)) = cluster.zip(status) {
+            cluster.stats.count_response(status.as_u16());
+        }
+        result
+    }
+
+    async fn send_with_retries(
+        &self,
+        attempts: &mut Attempts,
+    ) -> Result<(Response<Incoming>, Lease), LocalReply> {
         let policy = &self.route.retry;
         let mut retries = 0;
         loop {
-            let result = self.attempt().await;
+            let result = self.attempt(attempts).await;
             let outcome = match &result {
                 Ok((response, _)) => Some(Outcome::Response(response.status(), response.headers())),
                 Err(Failure::Dial(DialError::Failed(_))) => Some(Outcome::ConnectFailure),
-                Err(Failure::Dial(_)) => None,
+                Err(Failure::Dial(_) | Failure::InvalidBody) => None,
                 Err(Failure::Refused) => Some(Outcome::RefusedStream),
-                Err(Failure::Reset) => Some(Outcome::Reset),
+                Err(Failure::Reset | Failure::InvalidResponse) => Some(Outcome::Reset),
             };
             let is_retried = retries < policy.max_retries
                 && outcome.is_some_and(|outcome| policy.covers(outcome))
@@ -75,62 +123,89 @@ impl Delivery<'_> {
                 return result.map_err(|failure| match failure {
                     Failure::Dial(error) => error.into(),
                     Failure::Refused | Failure::Reset => LocalReply::Reset,
+                    Failure::InvalidResponse => LocalReply::ProtocolError,
+                    Failure::InvalidBody => Rejection::BadRequest("invalid request body").into(),
                 });
             }
             drop(result);
+            let failed = attempts.current.clone().filter(|it| !attempts.retried.contains(it));
+            attempts.retried.extend(failed);
             let limit = BASE_BACKOFF.saturating_mul(2_u32.saturating_pow(retries)).min(MAX_BACKOFF);
             Box::pin(sleep(limit.mul_f64(rand::random()))).await;
             retries += 1;
         }
     }
 
-    async fn attempt(&self) -> Result<(Response<Incoming>, Lease), Failure> {
+    async fn attempt(
+        &self,
+        attempts: &mut Attempts,
+    ) -> Result<(Response<Incoming>, Lease), Failure> {
+        let failures = &self.connections.failures;
         let mut resends = 0;
         loop {
             let need = self.need(resends > 0);
-            let mut lease = self.lease(need).await.map_err(Failure::Dial)?;
-            let request = self.request(&lease.target, need);
-            let (is_unsent, error) = match lease.send(request).await {
-                Ok(response) => {
-                    lease.target.stats().count_response(response.status().as_u16());
-                    return Ok((response, lease));
+            let mut lease = self.lease(need, attempts).await.map_err(Failure::Dial)?;
+            let request = self.request(&lease.target, lease.is_http2());
+            let result = lease.send(request).await;
+            let target = &lease.target;
+            let (is_unsent, error) = match result {
+                Ok(response) if has_unknown_coding(response.headers()) => {
+                    failures.warn(format_args!(
+                        "invalid response from {target}: the only supported transfer coding is \
+                         chunked; use Content-Encoding for compression"
+                    ));
+                    return Err(Failure::InvalidResponse);
                 }
+                Ok(response) => return Ok((response, lease)),
+                Err(_) if self.body.has_failed() => return Err(Failure::InvalidBody),
                 Err(error) => (error.message().is_some(), error.into_error()),
             };
-            let is_unprocessed = is_unsent || is_refused(&error);
+            let is_unprocessed = is_unsent || is_refused(&error) || lease.is_version_rejected();
             let is_stale = lease.is_reused && is_disconnect(&error);
-            let may_resend = is_unprocessed || is_stale && self.head.method.is_idempotent();
-            if resends < MAX_RESENDS && may_resend && self.body.rewind() {
+            if is_unprocessed || is_stale && self.head.method.is_idempotent() {
                 lease.retire();
-                resends += 1;
-                continue;
+                if resends < MAX_RESENDS && self.body.rewind() {
+                    resends += 1;
+                    continue;
+                }
             }
-            // An error in the client's own body says nothing about the upstream.
-            if !error.is_user() {
-                let target = &lease.target;
-                let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
-                self.connections
-                    .failures
-                    .warn(format_args!("no response from {target}: {error}{cause}"));
-            }
-            return Err(if is_unprocessed { Failure::Refused } else { Failure::Reset });
+            let cause = error.source().map(|cause| format!(": {cause}")).unwrap_or_default();
+            failures.warn(format_args!("no response from {target}: {error}{cause}"));
+            return Err(if error.is_parse() {
+                Failure::InvalidResponse
+            } else if is_unprocessed {
+                Failure::Refused
+            } else {
+                Failure::Reset
+            });
         }
     }
 
+    /// Chooses an endpoint that is not `unreachable`. As in Envoy, a retry neither starts a
+    /// failover nor leaves the endpoint of its hash.
+    fn select(&self, unreachable: &[Target], retried: &[Target]) -> Result<Target, DialError> {
+        if let Some(hash) = self.hash {
+            return self.dialer.select_by_hash(self.cluster, hash, unreachable);
+        }
+        let target = self.dialer.select(self.cluster, unreachable)?;
+        if !retried.contains(&target) {
+            return Ok(target);
+        }
+        Ok(target.cluster.pick(None, &[unreachable, retried].concat(), false).unwrap_or(target))
+    }
+
     /// Obtains a connection, trying other endpoints if the first is unreachable.
-    async fn lease(&self, need: Need) -> Result<Lease, DialError> {
-        let select = |tried: &[Target]| match self.hash {
-            Some(hash) => self.dialer.select_by_hash(self.cluster, hash, tried),
-            None => self.dialer.select(self.cluster, tried),
-        };
-        let (mut target, mut tried) = (select(&[])?, Vec::new());
+    async fn lease(&self, need: Need, attempts: &mut Attempts) -> Result<Lease, DialError> {
+        let mut tried = Vec::new();
+        let mut target = self.select(&tried, &attempts.retried)?;
         loop {
+            attempts.current = Some(target.clone());
             let error = match self.pool.lease(self.dialer, &target, need).await {
                 Err(error @ DialError::Failed(_)) => error,
                 result => return result,
             };
             tried.push(target);
-            match select(&tried) {
+            match self.select(&tried, &attempts.retried) {
                 Ok(next) if tried.len() < self.connections.limits.max_dial_attempts => {
                     target = next;
                 }
@@ -139,34 +214,41 @@ impl Delivery<'_> {
         }
     }
 
-    /// Keeps the client's HTTP version, whatever protocol the service declares. Proxies accept both
-    /// versions, and an application may speak only the one that its clients use.
     fn need(&self, is_resend: bool) -> Need {
         let head = self.head;
-        if head.headers.contains_key(UPGRADE) {
-            Need::Upgrade
-        } else if head.version == Version::HTTP_2 {
-            Need::Http2
+        let http1 = if head.headers.contains_key(UPGRADE) || self.verbatim_target.is_some() {
+            Http1Need::Dedicated
         } else if is_resend {
-            Need::NewHttp1
+            Http1Need::New
         } else {
-            Need::Http1 { is_repeatable: head.method.is_idempotent() && self.body.is_empty() }
-        }
+            Http1Need::Pooled { is_repeatable: head.method.is_idempotent() && self.body.is_empty() }
+        };
+        Need { prefers_http2: head.version == Version::HTTP_2, http1 }
     }
 
-    fn request(&self, target: &Target, need: Need) -> Request<RequestBody> {
-        let (mut uri, mut headers) = (self.head.uri.clone(), self.head.headers.clone());
+    fn request(&self, target: &Target, is_http2: bool) -> Request<RequestBody> {
+        let mut uri = self.verbatim_target.unwrap_or(&self.head.uri).clone();
+        let mut headers = self.head.headers.clone();
+        if self.head.method == Method::CONNECT {
+            // A server that answers 200 to any method must not read requests from the tunnel.
+            headers.insert(CONNECTION, HeaderValue::from_static("close"));
+        }
         if self.route.rewrites_host
             && let Some(host) = target.host().filter(|host| host.parse::<IpAddr>().is_err())
             && let Ok(host) = HeaderValue::from_str(host)
         {
             headers.insert(HOST, host);
         }
-        if need == Need::Http2 {
+        if is_http2 {
             let is_https = headers.get(FORWARDED_PROTO).is_some_and(|proto| proto == "https");
             let host =
                 headers.remove(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
             let mut parts = uri.into_parts();
+            if let Some(Cow::Owned(escaped)) =
+                self.head.uri.path_and_query().map(|it| escape_masks(it.as_str()))
+            {
+                parts.path_and_query = escaped.parse().ok();
+            }
             parts.scheme = Some(if is_https { Scheme::HTTPS } else { Scheme::HTTP });
             parts.authority = host.or_else(|| Some(Authority::from_static("localhost")));
             // All three parts are set, so the fallback is never used.
@@ -176,8 +258,7 @@ impl Delivery<'_> {
             headers.insert(TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
         let mut request = Request::new(self.body.body());
-        *request.version_mut() =
-            if need == Need::Http2 { Version::HTTP_2 } else { Version::HTTP_11 };
+        *request.version_mut() = if is_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
         *request.method_mut() = self.head.method.clone();
         *request.uri_mut() = uri;
         *request.headers_mut() = headers;

@@ -225,13 +225,13 @@ async fn denial_applies_to_open_connections_streams_and_upgrades() {
     let mut proxy = HttpProxy::start(|plan| require_intention(plan, true)).await;
     let (mut idle, mut stream, mut socket) =
         (proxy.web().await, proxy.web().await, proxy.web().await);
-    socket.send(&format!("GET / HTTP/1.1\nhost: db\n{UPGRADE}\nearly")).await;
+    socket.send(&format!("GET / HTTP/1.1\nhost: db\n{UPGRADE}\nan <early>")).await;
     let mut socket_server = proxy.server().await;
     assert_eq!(header(&socket_server.head().await, "upgrade"), Some("websocket"));
     socket_server.send(&format!("HTTP/1.1 101 Switching Protocols\n{UPGRADE}\nhello")).await;
     assert!(socket.read_until("\n\nhello").await.starts_with("HTTP/1.1 101 "));
     socket.send(" late").await;
-    assert_eq!(socket_server.read_until("late").await, "early late");
+    assert_eq!(socket_server.read_until("late").await, "an <early> late");
 
     stream.get("/events", "").await;
     let mut stream_server = proxy.server().await;

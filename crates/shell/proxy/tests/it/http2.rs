@@ -4,7 +4,10 @@ use bytes::Bytes;
 use h2::{Reason, RecvStream, client::SendRequest, server::SendResponse};
 use http::{HeaderMap, Request, Response};
 use mesh::plan::Protocol;
-use tokio::sync::mpsc;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::mpsc,
+};
 
 use crate::{
     http_fixture::{HttpProxy, app_cluster, route},
@@ -14,6 +17,19 @@ use crate::{
 
 type Exchange = (Request<RecvStream>, SendResponse<Bytes>);
 
+// Frame types with their flags. `HEADERS` is a whole request.
+const HEADERS: [u8; 2] = [1, 5];
+const RST_STREAM: [u8; 2] = [3, 0];
+const SETTINGS: [u8; 2] = [4, 0];
+
+fn frame(kind: [u8; 2], stream: u32, payload: &[u8]) -> Vec<u8> {
+    [&[0, 0, payload.len() as u8][..], &kind, &stream.to_be_bytes(), payload].concat()
+}
+
+fn preface() -> Vec<u8> {
+    [&b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"[..], &frame(SETTINGS, 0, &[])].concat()
+}
+
 async fn client(proxy: &HttpProxy) -> SendRequest<Bytes> {
     let (sender, connection) = h2::client::handshake(connect(proxy.port).await).await.unwrap();
     tokio::spawn(connection);
@@ -22,8 +38,16 @@ async fn client(proxy: &HttpProxy) -> SendRequest<Bytes> {
 
 /// Accepts the proxy's next connection, and returns its requests.
 async fn server(proxy: &HttpProxy) -> mpsc::Receiver<Exchange> {
+    server_with_limit(proxy, u32::MAX).await
+}
+
+async fn server_with_limit(proxy: &HttpProxy, max_streams: u32) -> mpsc::Receiver<Exchange> {
     let (stream, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
-    let mut connection = h2::server::handshake(stream).await.unwrap();
+    let mut connection = h2::server::Builder::new()
+        .max_concurrent_streams(max_streams)
+        .handshake(stream)
+        .await
+        .unwrap();
     let (sender, receiver) = mpsc::channel(8);
     tokio::spawn(async move {
         while let Some(Ok(exchange)) = connection.accept().await {
@@ -105,4 +129,97 @@ async fn resends_refused_request_with_its_body() {
     assert_eq!(data(request.body_mut()).await, "body");
     responder.send_response(Response::new(()), true).unwrap();
     assert_eq!(with_timeout("a response", response).await.unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn burst_of_cancelled_calls_spares_the_connection() {
+    // HPACK's static entries for GET, http and /, and a literal authority.
+    const HEAD: &[u8] = b"\x82\x86\x84\x01\x02db";
+    let proxy = HttpProxy::start(|plan| route(plan).matching.path_prefix = "/last".into()).await;
+    let mut bytes = preface();
+    for stream in (1..200).step_by(2) {
+        bytes.extend(frame(HEADERS, stream, HEAD));
+        bytes.extend(frame(RST_STREAM, stream, &u32::from(Reason::CANCEL).to_be_bytes()));
+    }
+    bytes.extend(frame(HEADERS, 201, b"\x82\x86\x04\x05/last\x01\x02db"));
+    let mut client = connect(proxy.port).await;
+    client.write_all(&bytes).await.unwrap();
+    assert_eq!(next(&mut server(&proxy).await).await.0.uri(), "http://db/last");
+}
+
+#[tokio::test]
+async fn opens_another_connection_at_the_stream_limit_of_the_server() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    let mut client = client(&proxy).await;
+    let mut calls = Vec::new();
+    for _ in 0..6 {
+        client = client.ready().await.unwrap();
+        calls.push(client.send_request(grpc("/a"), false).unwrap());
+    }
+    let mut held = Vec::new();
+    for _ in 0..3 {
+        let mut requests = server_with_limit(&proxy, 2).await;
+        held.extend([next(&mut requests).await, next(&mut requests).await]);
+    }
+    for (_, responder) in &mut held {
+        responder.send_response(Response::new(()), true).unwrap();
+    }
+    for (response, _upload) in calls {
+        assert_eq!(with_timeout("a response", response).await.unwrap().status(), 200);
+    }
+}
+
+#[tokio::test]
+async fn application_that_rejects_http2_gets_http1() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    // Only an answer is remembered, because a server that stops also closes.
+    for rejection in [Some(""), Some("HTTP/1.1 505 X\n\n"), None] {
+        let request = Request::post("http://db/a?b").body(()).unwrap();
+        let (response, mut upload) = client(&proxy).await.send_request(request, false).unwrap();
+        upload.send_data("body".into(), true).unwrap();
+        if let Some(rejection) = rejection {
+            let mut server = proxy.server().await;
+            assert_eq!(server.head().await, "PRI * HTTP/2.0\n\n");
+            server.send(rejection).await;
+        }
+        let mut server = proxy.server().await;
+        let text = server.read_until("4\nbody\n0\n\n").await;
+        assert!(
+            text.starts_with("POST /a?b HTTP/1.1\n") && text.contains("\nhost: db\n"),
+            "{text}"
+        );
+        server.send("HTTP/1.1 201 X\nconnection: close\ncontent-length: 0\n\n").await;
+        assert_eq!(with_timeout("a response", response).await.unwrap().status(), 201);
+    }
+}
+
+#[tokio::test]
+async fn application_that_rejects_http1_gets_http2() {
+    let proxy = HttpProxy::start(|plan| app_cluster(plan).protocol = Protocol::Http2).await;
+    let mut client = proxy.client().await;
+    client.send("POST /a?b>1 HTTP/1.1\nhost: db\ncontent-length: 4\n\nbody").await;
+    let (stream, _) = with_timeout("a connection", proxy.app.accept()).await.unwrap();
+    assert!(h2::server::handshake(stream).await.is_err());
+    let (mut request, mut responder) = next(&mut server(&proxy).await).await;
+    assert_eq!(data(request.body_mut()).await, "body");
+    assert_eq!(request.uri(), "http://db/a?b%3E1");
+    responder.send_response(Response::new(()), true).unwrap();
+    assert_eq!(client.response().await, "200 ");
+}
+
+#[tokio::test]
+async fn resets_only_the_stream_whose_target_h2_cannot_represent() {
+    let proxy = HttpProxy::start(|_| {}).await;
+    let mut client = connect(proxy.port).await;
+    client.write_all(&preface()).await.unwrap();
+    for (stream, head) in
+        [(1, &b"\x82\x86\x04\x03/?<\x01\x02db"[..]), (3, b"\x82\x86\x84\x01\x05a%2Fb")]
+    {
+        client.write_all(&frame(HEADERS, stream, head)).await.unwrap();
+        let reset = frame(RST_STREAM, stream, &u32::from(Reason::PROTOCOL_ERROR).to_be_bytes());
+        let mut received = Vec::new();
+        while !received.ends_with(&reset) {
+            received.push(with_timeout("a reset", client.read_u8()).await.unwrap());
+        }
+    }
 }

@@ -11,7 +11,7 @@ use mesh::{
     },
 };
 use model::{config_entry::RequestNormalization, intention::Service};
-use proxy::{PlanOnlyAuthority, Proxy};
+use proxy::{Counters, PlanOnlyAuthority, Proxy};
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
@@ -34,6 +34,7 @@ pub(crate) struct HttpProxy {
     pub(crate) app: TcpListener,
     pub(crate) stop: Option<DropGuard>,
     pub(crate) task: JoinHandle<()>,
+    counters: Arc<Counters>,
     plan: Plan,
     updates: mpsc::Sender<Update>,
 }
@@ -133,9 +134,11 @@ impl HttpProxy {
             warnings: Vec::new(),
         };
         let ((updates, receiver), stop) = (mpsc::channel(1), CancellationToken::new());
-        let task = tokio::spawn(Proxy::new(receiver, PlanOnlyAuthority).run(stop.clone()));
+        let proxy = Proxy::new(receiver, PlanOnlyAuthority);
+        let counters = proxy.counters();
+        let task = tokio::spawn(proxy.run(stop.clone()));
         let mut proxy =
-            Self { port, home, app, stop: Some(stop.drop_guard()), task, plan, updates };
+            Self { port, home, app, stop: Some(stop.drop_guard()), task, counters, plan, updates };
         proxy.update(configure).await;
         proxy
     }
@@ -152,6 +155,18 @@ impl HttpProxy {
         {
             self.updates.send(update).await.unwrap();
         }
+    }
+
+    /// Sums `envoy_cluster_upstream_rq_xx` for the statuses that start with the digit `class`.
+    pub(crate) fn cluster_responses(&self, class: u8) -> u64 {
+        let label = format!("envoy_response_code_class=\"{class}\"");
+        let page = self.counters.prometheus();
+        page.lines()
+            .filter(|line| {
+                line.starts_with("envoy_cluster_upstream_rq_xx") && line.contains(&label)
+            })
+            .map(|line| line.rsplit_once(' ').unwrap().1.parse::<u64>().unwrap())
+            .sum()
     }
 
     pub(crate) async fn client(&self) -> Script<TcpStream> {
@@ -201,6 +216,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Script<S> {
     /// Waits for data, and returns `false` if the other end closes the connection instead.
     pub(crate) async fn has_data(&mut self) -> bool {
         with_timeout("data", self.0.fill_buf()).await.is_ok_and(|bytes| !bytes.is_empty())
+    }
+
+    /// Waits for the end of the connection, and returns `true` unless it is a clean one.
+    pub(crate) async fn is_reset(&mut self) -> bool {
+        with_timeout("the end", self.0.read_to_end(&mut Vec::new())).await.is_err()
     }
 
     /// Reads up to and including `end`.

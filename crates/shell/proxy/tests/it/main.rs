@@ -12,6 +12,7 @@ mod http1;
 mod http2;
 mod http_fixture;
 mod http_opaque;
+mod http_tolerance;
 mod sidecar;
 mod suspension;
 mod table;

@@ -1,0 +1,126 @@
+//! A client's connection, as hyper uses it.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use mesh::request::Masker;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    time::{Instant, Sleep, sleep},
+};
+
+use crate::{buffer::Buffer, socket::ResetOnDrop, stream::Stream};
+
+/// Silence after which a closing connection stops waiting for its client. Equal to Envoy's default.
+const LINGER_IDLE_TIME: Duration = Duration::from_secs(1);
+const MAX_LINGER_TIME: Duration = Duration::from_secs(30);
+
+/// Masks request targets for hyper, and closes in stages (RFC 9112, section 9.6): it ends its own
+/// half, and discards what the client still sends. Closing with unread data would reset the
+/// connection, and a client that is still uploading would lose the response.
+#[derive(Debug)]
+pub(super) struct ClientIo {
+    stream: Stream,
+    masker: Masker,
+    /// Masked bytes that hyper has yet to read.
+    masked: Bytes,
+    /// Set once the proxy's half is closed: the idle timer, and its latest deadline.
+    linger: Option<(Pin<Box<Sleep>>, Instant)>,
+}
+
+impl ClientIo {
+    pub(super) fn new(stream: Stream) -> Self {
+        Self { stream, masker: Masker::default(), masked: Bytes::new(), linger: None }
+    }
+
+    /// Returns the stream after an upgrade, and the original of the bytes that were read ahead.
+    pub(super) fn into_upgraded(self, unparsed: &[u8]) -> (Stream, Vec<u8>) {
+        (self.stream, self.masker.restore(&[unparsed, &self.masked].concat()))
+    }
+
+    /// Reads until the client closes its half or fails.
+    fn poll_discard(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut bytes = Buffer::acquire();
+        loop {
+            let mut read = ReadBuf::new(&mut bytes);
+            let result = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut read));
+            if result.is_err() || read.filled().is_empty() {
+                return Poll::Ready(());
+            }
+            if let Some((timer, latest)) = &mut self.linger {
+                let deadline = Instant::now() + LINGER_IDLE_TIME;
+                if deadline > *latest {
+                    return Poll::Ready(());
+                }
+                timer.as_mut().reset(deadline);
+            }
+        }
+    }
+}
+
+impl AsyncRead for ClientIo {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.masked.is_empty() {
+            let before = buffer.filled().len();
+            ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+            let Some(masked) = self.masker.mask(&buffer.filled()[before..]) else {
+                return Poll::Ready(Ok(()));
+            };
+            self.masked = masked.into();
+            buffer.set_filled(before);
+        }
+        let length = self.masked.len().min(buffer.remaining());
+        buffer.put_slice(&self.masked.split_to(length));
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for ClientIo {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.linger.is_none() && Pin::new(&mut self.stream).poll_shutdown(cx)?.is_ready() {
+            self.stream.disable_reset_on_drop();
+            let timer = Box::pin(sleep(LINGER_IDLE_TIME));
+            self.linger = Some((timer, Instant::now() + MAX_LINGER_TIME));
+        }
+        // Also while the response is unsent: some clients read only after they have sent it all.
+        let has_ended = self.poll_discard(cx).is_ready();
+        match &mut self.linger {
+            None => Poll::Pending,
+            Some(_) if has_ended => Poll::Ready(Ok(())),
+            Some((timer, _)) => timer.as_mut().poll(cx).map(Ok),
+        }
+    }
+}

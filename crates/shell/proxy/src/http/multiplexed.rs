@@ -1,0 +1,73 @@
+//! An HTTP/2 connection to an endpoint, which the requests of all clients share.
+
+use hyper::client::conn::http2;
+use hyper_util::rt::TokioIo;
+use mesh::request::MAX_HEAD_BYTES;
+use tokio::sync::watch;
+
+use super::{
+    executor::Executor, request_body::RequestBody, server_io::ServerIo, settings::ServerProtocol,
+};
+use crate::{
+    dialer::Upstream,
+    stats::{Gauge, GaugeGuard},
+};
+
+/// Maximum size of the unforwarded part of one HTTP/2 body, in bytes.
+pub(super) const STREAM_WINDOW: u32 = 1 << 20;
+/// Maximum number of concurrent requests on a connection, unless its server allows fewer.
+pub(super) const MAX_STREAMS: u32 = 100;
+/// Maximum number of cancelled streams whose late frames are ignored, instead of being errors.
+const MAX_CANCELLED_STREAMS: usize = 1_024;
+
+#[derive(Debug)]
+pub(super) struct Multiplexed {
+    pub(super) sender: http2::SendRequest<RequestBody>,
+    protocol: watch::Receiver<ServerProtocol>,
+    streams: Gauge,
+}
+
+impl Multiplexed {
+    /// Waits for the server's settings, so that no request goes to a server that cannot take it.
+    /// The error is what the server has shown instead.
+    pub(super) async fn open(
+        upstream: Upstream,
+        executor: Executor,
+    ) -> Result<Self, ServerProtocol> {
+        let (io, mut protocol) = ServerIo::new(upstream.stream);
+        // The window suffices for all streams, so a client that stops reading delays no other.
+        let handshake = http2::Builder::new(executor.clone())
+            .max_header_list_size(MAX_HEAD_BYTES as u32)
+            .initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(MAX_STREAMS * STREAM_WINDOW)
+            .max_concurrent_reset_streams(MAX_CANCELLED_STREAMS)
+            .max_local_error_reset_streams(None)
+            .handshake(TokioIo::new(io));
+        let (sender, connection) = handshake.await.map_err(|_| ServerProtocol::Unknown)?;
+        executor.drive(connection, Some(upstream.permit));
+        let known = protocol.wait_for(|it| *it != ServerProtocol::Unknown);
+        let known = known.await.map_or(ServerProtocol::Unknown, |it| *it);
+        match known {
+            ServerProtocol::Http2 { .. } => {
+                Ok(Self { sender, protocol, streams: Gauge::default() })
+            }
+            other => Err(other),
+        }
+    }
+
+    pub(super) fn has_capacity(&self) -> bool {
+        self.streams.get() < self.max_streams()
+    }
+
+    pub(super) fn reserve_stream(&self) -> Option<GaugeGuard> {
+        self.streams.acquire(Some(self.max_streams()))
+    }
+
+    /// If the server allows no stream, one request waits, instead of opening connections forever.
+    fn max_streams(&self) -> u64 {
+        match *self.protocol.borrow() {
+            ServerProtocol::Http2 { max_streams } => max_streams.clamp(1, MAX_STREAMS).into(),
+            ServerProtocol::Unknown | ServerProtocol::Other => 1,
+        }
+    }
+}
