@@ -16,6 +16,7 @@ mod builtin;
 mod consul;
 mod continuity;
 mod control_plane;
+mod differential;
 mod edge;
 mod faults;
 mod gateways;
