@@ -17,6 +17,7 @@ mod consul;
 mod continuity;
 mod control_plane;
 mod default_intention;
+mod differential;
 mod edge;
 mod faults;
 mod gateways;
