@@ -163,9 +163,12 @@ impl AdsContext {
         let is_unauthenticated = !self.has_acls
             || token.is_none_or(|token| token.eq_ignore_ascii_case(ANONYMOUS_SECRET));
         let token = token.map(|token| Secret::new(token.into()));
-        let opening = self.opening.try_acquire(client.ip, MAX_OPENING_STREAMS).ok_or_else(|| {
-            Status::resource_exhausted("too many xDS streams are being opened from this address")
-        })?;
+        let opening =
+            self.opening.try_acquire(client.ip, MAX_OPENING_STREAMS).ok_or_else(|| {
+                Status::resource_exhausted(
+                    "too many xDS streams are being opened from this address",
+                )
+            })?;
         let mut first = first_request(&mut requests).await?;
         let permit = extensions.get::<Arc<CallPermit>>().cloned();
         let permit = permit.ok_or_else(|| Status::internal("the call has no permit"))?;
