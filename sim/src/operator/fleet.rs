@@ -31,7 +31,7 @@ pub(super) struct Fleet {
     pub(super) stopped: BTreeMap<AgentId, u64>,
     /// Stopped servers that were forced to leave.
     pub(super) left: BTreeSet<AgentId>,
-    /// Servers with committed entries that a recovery may have dropped. Only these may need a reset.
+    /// Servers with committed entries that a recovery may have dropped. Only these are reset.
     pub(super) ahead: BTreeSet<AgentId>,
     pub(super) has_recovered: bool,
 }

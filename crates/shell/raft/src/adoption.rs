@@ -15,9 +15,10 @@ use openraft::{
 use crate::{
     identity::{ClusterId, ServerInfo},
     leadership::ClusterView,
-    lineage::{self, FOLLOWER_TERM_STEP, Recovery, TERM_STEP},
+    lineage::{self, FOLLOWER_TERM_STEP, TERM_STEP},
     log::LogStore,
     machine::StateMachine,
+    message::Recovery,
     rt,
     types::{Entry, LogId, TypeConfig, Vote, log_id},
 };

@@ -5,13 +5,12 @@
 //! itself therefore shows from which cluster it descends, until that entry is purged.
 
 use openraft::{EntryPayload, Raft, RaftLogReader, storage::RaftLogStorage};
-use serde::{Deserialize, Serialize};
 
 use crate::{
     identity::ClusterId,
     log::LogStore,
     machine::StateMachine,
-    stored::{StoredLogId, StoredServers},
+    message::Recovery,
     types::{LogId, TypeConfig},
 };
 
@@ -24,16 +23,6 @@ pub(crate) const TERM_STEP: u64 = 1_000_000;
 pub(crate) const FOLLOWER_TERM_STEP: u64 = TERM_STEP * 7 / 4;
 /// Maximum number of successive recoveries that a server can have missed.
 const MAX_RECOVERIES: usize = 16;
-
-/// One application of `peers.json`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Recovery {
-    /// The last entry that was taken over from the former cluster.
-    pub(crate) fork: StoredLogId,
-    pub(crate) servers: StoredServers,
-    /// `true` while no leader has appended an entry after it.
-    pub(crate) is_pending: bool,
-}
 
 /// Returns the recoveries that the log still holds, oldest first.
 pub(crate) async fn read(

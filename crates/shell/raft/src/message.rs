@@ -9,7 +9,6 @@ use serde_bytes::Bytes;
 
 use crate::{
     identity::ClusterId,
-    lineage::Recovery,
     stored::{StoredLogId, StoredServers, StoredVote},
     types::{EncodedCommand, Entry, LogId, TypeConfig, Vote, log_id},
 };
@@ -144,6 +143,16 @@ pub(crate) struct Candidacy {
     pub(crate) last: Option<StoredLogId>,
     /// `true` if the leader asked for this election, so that its lease does not apply.
     pub(crate) is_transfer: bool,
+}
+
+/// One application of `peers.json`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Recovery {
+    /// The last entry that was taken over from the former cluster.
+    pub(crate) fork: StoredLogId,
+    pub(crate) servers: StoredServers,
+    /// `true` while no leader has appended an entry after it.
+    pub(crate) is_pending: bool,
 }
 
 /// Part of a snapshot file. Chunks are sent one at a time, in order.

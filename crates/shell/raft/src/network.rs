@@ -18,9 +18,9 @@ use parking_lot::Mutex;
 use crate::{
     identity::ServerInfo,
     leadership::ClusterView,
-    lineage::Recovery,
     message::{
-        Append, Candidacy, Report, Request, RequestBody, Response, ResponseBody, SnapshotChunk,
+        Append, Candidacy, Recovery, Report, Request, RequestBody, Response, ResponseBody,
+        SnapshotChunk,
     },
     rt,
     snapshot::{SnapshotData, transfer::SnapshotSource},

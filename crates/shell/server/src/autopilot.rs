@@ -194,16 +194,17 @@ impl Autopilot {
                     tracing::info!(%id, %name, %address, "Updating server");
                     consensus.update_server(server.clone()).await
                 }
-                Admission::Reject(mut problem) => {
+                Admission::Reject(problem) => {
+                    let mut recovery = None;
                     if candidate.cluster_id.is_some() && candidate.cluster_id != local.cluster_id {
                         match Box::pin(consensus.offer_recovery(server)).await {
                             Ok(true) => continue,
                             Ok(false) => {}
-                            Err(reason) => problem = reason,
+                            Err(reason) => recovery = Some(reason),
                         }
                     }
                     if self.log.is_due(&problem) {
-                        tracing::error!("not adding Raft peer: {problem}");
+                        tracing::error!(recovery, "not adding Raft peer: {problem}");
                     }
                     Ok(())
                 }

@@ -8,7 +8,7 @@ mod decision;
 
 use std::{sync::Arc, time::Duration};
 
-use model::member::MemberStatus;
+use model::member::{MemberStatus, tag};
 use raft::{ClusterId, ServerInfo, rt};
 
 use crate::{
@@ -56,7 +56,11 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
     loop {
         let mut servers = other_servers(&members, &options.node_name);
         // The only server of a cluster is being replaced.
-        if elects_itself && matches!(&servers[..], [only] if only.status == MemberStatus::Failed) {
+        if elects_itself
+            && let [only] = &servers[..]
+            && only.status == MemberStatus::Failed
+            && only.tag(tag::BOOTSTRAP).is_some()
+        {
             servers.clear();
         }
         let responses = probe.ask_members(servers).await;

@@ -1,5 +1,5 @@
-//! Tells voters of a `peers.json` recovery that they have missed, while the recovered cluster has no
-//! leader and may need their votes. Once it has one, autopilot tells all other servers.
+//! Tells voters of a `peers.json` recovery that they have missed, while the recovered cluster has
+//! no leader and may need their votes. Once it has one, autopilot tells all other servers.
 
 use std::time::Duration;
 

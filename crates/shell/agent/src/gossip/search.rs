@@ -42,9 +42,7 @@ pub(super) async fn run(
 
 /// `errors` holds the failures to find more addresses.
 fn summarize(joins: Vec<Result<(), JoinError>>, mut errors: Vec<String>) -> JoinOutcome {
-    if joins.iter().any(Result::is_ok) {
-        return JoinOutcome::Complete;
-    }
+    let has_joined = joins.iter().any(Result::is_ok);
     for error in joins.into_iter().filter_map(Result::err) {
         match error {
             JoinError::Rejected(text) if text.contains(WRONG_DATACENTER) => {}
@@ -52,7 +50,7 @@ fn summarize(joins: Vec<Result<(), JoinError>>, mut errors: Vec<String>) -> Join
             _ => return JoinOutcome::Rejected(error.to_string()),
         }
     }
-    if errors.is_empty() {
+    if has_joined || errors.is_empty() {
         JoinOutcome::Complete
     } else {
         JoinOutcome::Unanswered(errors.join("; "))
@@ -68,8 +66,11 @@ mod tests {
         let rejected = |text: &str| Err(JoinError::Rejected(text.into()));
         let outcome = |joins| summarize(joins, vec!["no such host".into()]);
         assert_eq!(summarize(Vec::new(), Vec::new()), JoinOutcome::Complete);
-        assert_eq!(outcome(vec![rejected("name in use"), Ok(())]), JoinOutcome::Complete);
-        assert_eq!(outcome(vec![rejected("wrong key")]), JoinOutcome::Rejected("wrong key".into()));
+        assert_eq!(outcome(vec![Ok(())]), JoinOutcome::Complete);
+        assert_eq!(
+            outcome(vec![Ok(()), rejected("wrong key")]),
+            JoinOutcome::Rejected("wrong key".into())
+        );
         let foreign = rejected("Member 's1' part of wrong datacenter 'dc2'");
         assert_eq!(outcome(vec![foreign]), JoinOutcome::Unanswered("no such host".into()));
     }

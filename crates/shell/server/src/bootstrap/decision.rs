@@ -51,7 +51,7 @@ pub(super) fn decide(local: &Description, others: &[(Str, Option<Description>)])
         return Decision::Wait(Obstacle::NoResponse(name.clone()));
     }
     let candidates = [local].into_iter().chain(responses).filter(|server| !server.read_replica);
-    // Servers that would elect themselves form one cluster together, which then adds the others.
+    // Servers that would elect themselves agree on one of them, whose cluster admits the others.
     let founder = candidates.clone().find(|server| server.expect == Some(1));
     if let Some(founder) = founder.filter(|_| local.expect != Some(1)) {
         return Decision::Wait(Obstacle::Unconfirmed(founder.server.name.clone()));
@@ -81,7 +81,11 @@ pub(super) fn decide(local: &Description, others: &[(Str, Option<Description>)])
     }
     match candidates.into_iter().find(|server| server.proposal != proposal) {
         Some(other) => Decision::Wait(Obstacle::Unconfirmed(other.server.name.clone())),
-        None => Decision::Initialize(voters),
+        None => match voters.first().filter(|_| founder.is_some()) {
+            None => Decision::Initialize(voters),
+            Some(first) if *first == local.server => Decision::Initialize(vec![first.clone()]),
+            Some(first) => Decision::Wait(Obstacle::Unconfirmed(first.name.clone())),
+        },
     }
 }
 
@@ -159,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn server_that_would_elect_itself_yields_to_a_cluster_and_unites_with_its_like() {
+    fn server_that_would_elect_itself_yields_to_a_cluster_or_to_a_lower_raft_id() {
         let decision = |local, others: &[_]| decide(&local, &responses(others));
         let proposal = |numbers: &[u64]| {
             Decision::Propose(numbers.iter().map(|it| empty_server(*it).server).collect())
@@ -171,6 +175,10 @@ mod tests {
         assert_eq!(decision(expecting(1, 1), &[expecting(2, 1)]), proposal(&[1, 2]));
         let founding = Decision::Wait(Obstacle::Unconfirmed("s1".into()));
         assert_eq!(decision(expecting(2, 2), &[expecting(1, 1), expecting(3, 2)]), founding);
+        let both = Some(ClusterId::of(&[1, 2].map(|it| empty_server(it).server)));
+        let agreed = |number| Description { proposal: both, ..expecting(number, 1) };
+        assert_eq!(decision(agreed(2), &[agreed(1)]), founding);
+        assert_eq!(decision(agreed(1), &[agreed(2)]), Decision::Initialize(vec![agreed(1).server]));
     }
 
     proptest! {
