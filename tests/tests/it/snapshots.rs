@@ -79,6 +79,8 @@ fn warns_about_the_access_that_comes_with_a_peer_name() {
     let scratch = Scratch::new("peer-name").unwrap();
     let acceptor = Cluster::start(&scratch, &consul_binary(), "north", "to-south");
     let dialer = Cluster::start(&scratch, &consul_binary(), "south", "to-north");
+    run(&acceptor, "snapshot save ca.snap");
+    run(&dialer, "snapshot restore ca.snap");
     let generate = "peering generate-token -name to-south";
     assert!(!run(&acceptor, generate).contains("peer to-south"));
     peers::connect(&acceptor, &dialer);
@@ -96,7 +98,9 @@ fn warns_about_the_access_that_comes_with_a_peer_name() {
     scratch.write("token", &acceptor.generate_token()).unwrap();
     let establish = "peering establish -name to-north -peering-token @token";
     assert_prints(&dialer, establish, "replaces the existing peer to-north");
-    assert_prints(&acceptor, "peering delete -name to-south", grants);
+    acceptor.assert_synced();
+    let deleted = run(&acceptor, "peering delete -name to-south");
+    assert!(deleted.contains(grants) && deleted.contains("has the CA of"), "{deleted}");
 }
 
 /// Covers cluster/C-35.

@@ -75,7 +75,11 @@ impl Budget {
     /// Returns an empty reservation. If it is revoked, `revoked` is cancelled, and the caller must
     /// free what it holds without waiting for more input.
     pub fn reserve(&self, address: IpAddr, revoked: CancellationToken) -> Reservation {
-        let address = address.to_canonical();
+        let address = match address.to_canonical() {
+            // One host can use every address of its /64.
+            IpAddr::V6(ip) => IpAddr::V6((ip.to_bits() & (u128::MAX << 64)).into()),
+            ip => ip,
+        };
         let mut usage = self.0.lock();
         usage.last_id += 1;
         let id = usage.last_id;
@@ -156,5 +160,13 @@ mod tests {
         let _small = reserve(&budget, 1, 10);
         assert!(reserve(&budget, 1, usize::MAX).1.is_cancelled());
         assert_eq!(budget.used(), 10);
+    }
+
+    #[test]
+    fn ipv6_network_counts_as_one_address() {
+        let budget = Budget::default();
+        let _held = ["2001:db8::1", "2001:db8::2", "2001:db8:0:1::1"]
+            .map(|ip| budget.reserve(ip.parse().unwrap(), CancellationToken::new()));
+        assert_eq!(budget.0.lock().clients.len(), 2);
     }
 }

@@ -290,6 +290,12 @@ pub(crate) fn commands() -> Vec<Command> {
         json!({"PeeringRoute": {"id": "x", "route": {
             "ServerName": "server.dc2.peering.b.consul", "Addresses": ["10.0.0.2:8443"],
         }}}),
+    ];
+    samples.into_iter().chain(version_7_samples()).map(|sample| command(&sample)).collect()
+}
+
+fn version_7_samples() -> Vec<Value> {
+    vec![
         json!({"RouteVerdictPut": {
             "tenancy": tenancy(), "kind": "http-route", "name": "web", "cas": 7,
             "verdict": {"Rejected": {"reason": "InvalidDiscoveryChain", "message": "a cycle"}},
@@ -300,8 +306,7 @@ pub(crate) fn commands() -> Vec<Command> {
         }}}),
         json!({"GatewayVerify": {"tenancy": tenancy(), "service": "edge", "node": "node-1", "id": "edge-2"}}),
         json!({"PeeringDialer": {"id": "x", "dialer": {"id": "1f", "address": "10.0.0.2"}}}),
-    ];
-    samples.into_iter().map(|sample| command(&sample)).collect()
+    ]
 }
 
 pub(crate) fn command(sample: &Value) -> Command {

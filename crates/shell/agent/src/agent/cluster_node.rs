@@ -35,6 +35,8 @@ pub(super) struct ClusterNode {
     pub(super) doctor: Arc<DoctorState>,
     /// `None` on a client agent.
     pub(super) rpc_listener: Option<RpcListener>,
+    /// Memory for the unauthorized requests of the RPC and gRPC ports together.
+    pub(super) budget: Budget,
 }
 
 impl ClusterNode {
@@ -81,6 +83,7 @@ impl ClusterNode {
                 links,
                 doctor,
                 rpc_listener: None,
+                budget: Budget::default(),
             });
         };
         let server = match Server::open(server_options(config, node_id, &links, metrics)).await {
@@ -97,7 +100,7 @@ impl ClusterNode {
         let write_bytes = server.options().max_value_bytes.min(rpc::MAX_REQUEST_BYTES);
         let budget = Budget::new(MAX_UNAUTHORIZED_BYTES.max(2 * write_bytes));
         let acceptor =
-            rpc::Acceptor::with_budget(hello, rpc_tls.handle(), Arc::new(handler), budget);
+            rpc::Acceptor::with_budget(hello, rpc_tls.handle(), Arc::new(handler), budget.clone());
         let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
         let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
         Ok(Self {
@@ -110,6 +113,7 @@ impl ClusterNode {
             links,
             doctor,
             rpc_listener,
+            budget,
         })
     }
 

@@ -234,6 +234,7 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
         agent.server().map(server::Server::grpc_routes).unwrap_or_default().add_service(ads),
         Arc::clone(&agent.shared.tls),
         &shared.startup_config,
+        shared.node.budget.clone(),
         agent.shared.tasks.clone(),
         agent.stopping().clone(),
     );

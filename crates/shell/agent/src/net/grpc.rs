@@ -82,6 +82,7 @@ impl Grpc {
         routes: Routes,
         tls: Arc<ListenerTls>,
         config: &config::AgentConfig,
+        memory: Budget,
         tasks: TaskTracker,
         stopping: CancellationToken,
     ) -> Self {
@@ -89,7 +90,7 @@ impl Grpc {
         let (is_server, performance) = (config.server, &config.performance);
         let keepalive = [performance.grpc_keepalive_interval, performance.grpc_keepalive_timeout];
         let routes = routes.prepare();
-        let limits = Limits::new(open_files::limit(), Budget::default());
+        let limits = Limits::new(open_files::limit(), memory);
         let warnings = Arc::default();
         Self { routes, tls, is_server, handshakes, limits, warnings, keepalive, tasks, stopping }
     }

@@ -107,9 +107,9 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
     call.cluster().require_peering()?;
     let partition = call.partition()?;
     if call.method == Method::DELETE {
-        call.operate(DeletePeering { partition: partition.clone(), name: name.clone() }).await?;
-        let warning = name_reuse::after_deletion(&call, &partition, &name).await;
-        return Ok(warning.iter().fold(Reply::empty_ok(), |reply, text| reply.with_warning(text)));
+        let warnings = name_reuse::before_deletion(&call, &partition, &name).await;
+        call.operate(DeletePeering { partition, name }).await?;
+        return Ok(warnings.iter().fold(Reply::empty_ok(), |reply, text| reply.with_warning(text)));
     }
     let query = query::PeeringGet { partition, name: name.clone() };
     let (stored, meta) = read_from_leader(&call, &query).await?.into_parts();

@@ -29,9 +29,30 @@ pub(super) async fn before_peering(call: &Call, partition: &Str, name: &Str) -> 
     warnings
 }
 
-pub(super) async fn after_deletion(call: &Call, partition: &Str, name: &Str) -> Option<String> {
-    let grants = grants(call, partition, name).await?;
-    Some(format!("unless you remove them, these apply to the next peer named {name}: {grants}"))
+pub(super) async fn before_deletion(call: &Call, partition: &Str, name: &Str) -> Vec<String> {
+    let remaining = grants(call, partition, name).await.map(|grants| {
+        format!("unless you remove them, these apply to the next peer named {name}: {grants}")
+    });
+    let shared = shares_ca(call, partition, name).await.then(|| {
+        format!(
+            "{name} has the CA of this cluster or of another peer, and its services can now pass for that cluster's; block its network access, or peer again without exports"
+        )
+    });
+    remaining.into_iter().chain(shared).collect()
+}
+
+/// Returns `true` if a cluster in another datacenter has one of the peer's roots.
+async fn shares_ca(call: &Call, partition: &Str, name: &str) -> bool {
+    let rows = read(call, &query::PeeringList { partition: partition.clone() }).await;
+    let local = read(call, &query::CaRootsGet).await;
+    let peers = || rows.iter().map(|row| &row.peering);
+    let Some(peer) = peers().find(|peer| peer.name.eq_ignore_ascii_case(name)) else {
+        return false;
+    };
+    let others = peers().filter(|other| other.remote.datacenter != peer.remote.datacenter);
+    let local = local.iter().flat_map(|ca| &ca.roots).map(|root| &root.root_cert);
+    let mut roots = others.flat_map(|other| &other.peer_ca_pems).chain(local);
+    roots.any(|root| peer.peer_ca_pems.iter().any(|own| own.trim() == root.trim()))
 }
 
 async fn grants(call: &Call, partition: &Str, peer: &Str) -> Option<String> {
