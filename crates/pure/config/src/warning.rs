@@ -108,6 +108,11 @@ pub enum Warning {
     DashboardIgnored { name: String },
 }
 
+const NO_SERVER_CREDENTIAL: &str = "with ACLs, a new server with this configuration joins a running \
+    cluster only if its agent token has operator:write, or after `consul operator raft \
+    approve-peer`; set a server certificate, encrypt or acl.tokens.initial_management, or else \
+    disable_server_admission";
+
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -185,12 +190,7 @@ impl fmt::Display for Warning {
                 "read_replica has no effect: it applies only to a server that joins an existing \
                  cluster; set server and retry_join, and remove bootstrap",
             ),
-            Self::NoServerCredential => f.write_str(
-                "with ACLs, a new server with this configuration joins a running cluster only if \
-                 its agent token has operator:write, or after `consul operator raft \
-                 approve-peer`; set a server certificate, encrypt or \
-                 acl.tokens.initial_management, or else disable_server_admission",
-            ),
+            Self::NoServerCredential => f.write_str(NO_SERVER_CREDENTIAL),
             Self::UnprotectedApi { addresses, keys } => write!(
                 f,
                 "the HTTP API listens on {addresses} without access control: any client that \

@@ -18,6 +18,8 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{Key, Reader, keys::acl_key};
 
+pub use read::tokens_by_fingerprint;
+
 /// Query for all policies, sorted by name.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct PolicyList {

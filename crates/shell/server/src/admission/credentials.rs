@@ -67,7 +67,7 @@ impl Challenge {
             if options.acl.initial_management.as_ref().is_some_and(is_offered) {
                 return Some("the initial management token");
             }
-            let tokens = replica.store().acl_tokens_by_fingerprint(hint, MAX_ATTEMPTS);
+            let tokens = state::query::tokens_by_fingerprint(&replica.store(), hint, MAX_ATTEMPTS);
             let token = tokens.iter().find(|token| is_offered(&token.secret_id))?;
             is_operator(acl, &token.secret_id).then_some("a token with operator:write")
         })

@@ -132,13 +132,6 @@ impl Store {
         (*token.accessor_id == *accessor && !token.is_expired(now)).then(|| token.clone())
     }
 
-    /// Returns the tokens whose secret or accessor ID has a fingerprint that starts with `prefix`.
-    pub fn acl_tokens_by_fingerprint(&self, prefix: &str, limit: usize) -> Vec<Arc<Token>> {
-        let prefix = Key::with_partial(&[], prefix);
-        let rows = self.acl_token_ids.range(&prefix).take(limit);
-        rows.filter_map(|(_, row)| self.acl_tokens.get(&row.value)).cloned().collect()
-    }
-
     /// Returns `true` once the ACL system has been bootstrapped.
     pub fn acl_is_bootstrapped(&self) -> bool {
         self.acl_bootstrap_index().is_some()
@@ -154,6 +147,13 @@ impl Store {
         let keys = self.acl_token_ends.rows.values();
         keys.filter_map(|row| self.acl_tokens.get(&row.value)).map(Arc::as_ref)
     }
+}
+
+/// Returns the tokens whose secret or accessor ID has a fingerprint that starts with `prefix`.
+pub fn tokens_by_fingerprint(store: &Store, prefix: &str, limit: usize) -> Vec<Arc<Token>> {
+    let prefix = Key::with_partial(&[], prefix);
+    let rows = store.acl_token_ids.range(&prefix).take(limit);
+    rows.filter_map(|(_, row)| store.acl_tokens.get(&row.value)).cloned().collect()
 }
 
 fn has_service_identity(token: &Token, service: &str) -> bool {
