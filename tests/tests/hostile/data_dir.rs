@@ -40,7 +40,8 @@ fn rejects_second_agent_on_same_data_dir() {
     let data = subject.scratch.path("subject-data");
     let files_except_log = |data: &Path| {
         let mut files = read_dir_contents(data);
-        // The running agent may write to the Raft log at any time.
+        // The running agent may write to the Raft log and save check statuses at any time.
+        files.retain(|path, _| !path.to_string_lossy().contains("mesh-state"));
         files.retain(|path, _| !path.ends_with("raft.db") && !path.ends_with("raft.db.watermark"));
         files
     };

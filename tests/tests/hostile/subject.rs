@@ -154,7 +154,7 @@ fn seed_data(agent: &Agent) {
     let check = json!({ "TTL": "60m", "Status": "passing" });
     put("/v1/agent/service/register", json!({ "Name": "web", "Port": 9001, "Check": check }));
     // Report the check as passing explicitly. A reported TTL status survives a restart, whereas an
-    // initial `passing` status reverts to critical.
+    // initial `passing` status is saved with a delay.
     put("/v1/agent/check/pass/service:web", Value::Null);
     put(
         "/v1/catalog/register",
