@@ -24,7 +24,7 @@ impl DefaultPolicy {
         allows
     }
 
-    /// Applies the servers' default to an agent's policy. Only an explicit policy overrides a denial.
+    /// Applies the servers' default to an agent's policy. An explicit policy overrides it.
     #[must_use]
     pub const fn with_servers_default(self, servers_deny: bool) -> Self {
         match self {

@@ -239,7 +239,7 @@ impl AdsContext {
         proxy: &ConnectedProxy,
         credential: Option<Secret<String>>,
     ) -> Result<(), Status> {
-        if self.configs.xds_access().admits(client, &proxy.id, credential).await
+        if self.configs.xds_access().admits(client, &proxy.digest, credential).await
             || self.registered_address(&proxy.source).await == Some(client)
         {
             return Ok(());

@@ -8,7 +8,7 @@ use prost_types::value::Kind;
 use tonic::Status;
 use xds::{bootstrap::DRAIN_TIME_KEY, proto::Node};
 
-use crate::proxy_config::ProxySource;
+use crate::{proxy_config::ProxySource, xds_access::ProxyDigest};
 
 /// The oldest major and minor version of Envoy that has every field that is rendered. There is no
 /// upper limit, because Envoy keeps its v3 API compatible.
@@ -21,6 +21,7 @@ const ENVOY_DRAIN_SECONDS: u32 = 600;
 #[derive(Debug)]
 pub(super) struct ConnectedProxy {
     pub(super) id: ScopedId,
+    pub(super) digest: ProxyDigest,
     pub(super) source: ProxySource,
     pub(super) software: String,
     pub(super) drain_time: Duration,
@@ -69,7 +70,9 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     };
     let seconds = metadata(DRAIN_TIME_KEY).and_then(|text| text.parse().ok());
     let drain_time = Duration::from_secs(seconds.unwrap_or(ENVOY_DRAIN_SECONDS).into());
-    Ok(ConnectedProxy { id, source, software, drain_time })
+    let partition = if is_local { &*agent.partition } else { partition };
+    let digest = ProxyDigest::new(partition, node_name, &id);
+    Ok(ConnectedProxy { id, digest, source, software, drain_time })
 }
 
 #[cfg(test)]

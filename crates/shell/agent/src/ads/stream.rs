@@ -45,7 +45,7 @@ pub(super) struct AdsStream {
     session: Session,
     plan_warnings: Vec<String>,
     inbound: InboundResources,
-    /// `true` once Envoy has accepted all that inbound calls need, on this stream or an earlier one.
+    /// `true` once Envoy has accepted what inbound calls need, on this stream or an earlier one.
     has_synced: bool,
     drain_time: Duration,
     /// The renderer's last revocation when a drain was last reported.

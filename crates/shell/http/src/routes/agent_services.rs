@@ -78,8 +78,10 @@ pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
             }
         };
         if !woken {
-            let id = &call.path_suffix;
-            super::proxy_config::record_registration_read(&call, &service.kind, &namespace, id);
+            if !service.kind.is_empty() {
+                let id = &call.path_suffix;
+                super::proxy_config::record_registration_read(&call, local.node(), &namespace, id);
+            }
             let hash = service.content_hash.clone();
             return Ok(call.json(&service)?.with_header("x-consul-contenthash", &hash));
         }

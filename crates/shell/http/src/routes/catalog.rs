@@ -190,8 +190,12 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn node_services(call: Call) -> Result<Reply, HttpError> {
     let (found, meta) = read_node(&call, call.merges_central_config()).await?;
     // `consul connect envoy -node-name` selects its proxy with a filter.
-    if let Some([only]) = found.as_ref().map(|(_, services)| services.as_slice()) {
-        super::proxy_config::record_registration_read(&call, &only.kind, &only.namespace, &only.id);
+    if let Some((node, services)) = &found
+        && let [only] = services.as_slice()
+        && !only.kind.is_empty()
+        && !call.params.get("filter").is_empty()
+    {
+        super::proxy_config::record_registration_read(&call, node, &only.namespace, &only.id);
     }
     with_meta_headers(&call, call.json(&NodeServiceList::new(found))?, &meta).await
 }

@@ -5,6 +5,7 @@ use std::{convert::Infallible, time::Duration};
 use agent::{
     checks::Outcome,
     proxy_config::{ConfigWatch, Delivery, ProxySource},
+    xds_access::ProxyDigest,
 };
 use bytes::Bytes;
 use http::StatusCode;
@@ -16,7 +17,7 @@ use mesh::{
     planner::Implementation,
 };
 use model::{
-    Str, Tenancy,
+    Node, Str, Tenancy,
     acl::{
         Access::{Read, Write},
         Permission, Resource,
@@ -86,18 +87,26 @@ pub(super) async fn acknowledge(call: Call) -> Result<Reply, HttpError> {
 /// `GET /v1/agent/connect/xds-credential/ID`. Requires no permission: the credential shows only
 /// that its holder reaches this API, and ACLs still apply to the stream.
 pub(super) async fn xds_credential(call: Call) -> Result<Reply, HttpError> {
-    // A proxy in the catalog may be in another partition than the agent.
-    let id = ScopedId::new(&call.tenancy()?.namespace, &call.required_suffix("Missing proxy ID")?);
+    let tenancy = call.tenancy()?;
+    let id = ScopedId::new(&tenancy.namespace, &call.required_suffix("Missing proxy ID")?);
+    let own = call.api.agent().local().node();
+    let proxy = match call.params.get("node") {
+        "" => ProxyDigest::new(&own.partition, &own.node, &id),
+        node => ProxyDigest::new(&tenancy.partition, node, &id),
+    };
     let access = call.api.agent().proxy_configs().xds_access();
-    let credential = access.issue(call.address, &id).await.map_err(HttpError::internal)?;
+    let credential = access.issue(call.address, &proxy).await.map_err(HttpError::internal)?;
     call.json(&serde_json::json!({"Credential": credential.expose()}))
 }
 
-/// Lets the client open an xDS stream for a proxy whose registration it has read.
-pub(super) fn record_registration_read(call: &Call, kind: &str, namespace: &str, id: &str) {
-    if !kind.is_empty() && call.peer().is_empty() {
-        let access = call.api.agent().proxy_configs().xds_access();
-        access.record_reader(call.address, ScopedId::new(namespace, id));
+/// Lets the client open an xDS stream for a proxy whose registration it has read, provided that it
+/// could also have asked for a credential.
+pub(super) fn record_registration_read(call: &Call, node: &Node, namespace: &str, id: &str) {
+    let agent = call.api.agent();
+    let path = format!("/v1/agent/connect/xds-credential/{id}");
+    if node.peer_name.is_empty() && !agent.startup_config().http_access.blocks(path.as_bytes()) {
+        let proxy = ProxyDigest::new(&node.partition, &node.node, &ScopedId::new(namespace, id));
+        agent.proxy_configs().xds_access().record_reader(call.address, proxy);
     }
 }
 

@@ -102,8 +102,9 @@ pub(super) struct ClusterView {
     /// The value is `true` if the partition is marked for deletion.
     pub(super) partitions: BTreeMap<Str, bool>,
     pub(super) namespaces: BTreeSet<Str>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(super) denies_calls_by_default: bool,
+    /// `None` from a server of an earlier release, which must not lift a known denial.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) denies_calls_by_default: Option<bool>,
     pub(super) leader: Option<String>,
     pub(super) peering: bool,
 }

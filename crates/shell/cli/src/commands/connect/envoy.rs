@@ -196,7 +196,7 @@ impl Envoy {
         };
         let tenancy = self.tenancy(&registered, call);
         let bootstrap = Bootstrap {
-            credential: fetch_credential(&client, &tenancy, &proxy_id, call).await,
+            credential: fetch_credential(&client, &tenancy, &self.node_name, &proxy_id, call).await,
             drain_seconds: drain_seconds(&call.args, binary.is_some()),
             proxy_id,
             cluster,
@@ -311,6 +311,7 @@ async fn warn_if_token_is_needed(client: &Client, call: &mut Invocation<'_>) {
 async fn fetch_credential(
     client: &Client,
     tenancy: &Tenancy,
+    node: &str,
     proxy_id: &str,
     call: &mut Invocation<'_>,
 ) -> Option<Secret<String>> {
@@ -320,7 +321,7 @@ async fn fetch_credential(
         credential: String,
     }
     let request = client.get(&format!("/v1/agent/connect/xds-credential/{proxy_id}"));
-    let request = request.override_query("ns", &tenancy.namespace);
+    let request = request.override_query("ns", &tenancy.namespace).query_if_set("node", node);
     match request.fetch::<Issued>().await {
         Ok(issued) => Some(Secret::new(issued.credential)),
         // Consul and earlier releases have no credentials.

@@ -189,7 +189,7 @@ impl Source for ViewSource {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
             let tenancies = backend.query(&Caller::ANONYMOUS, &TenancyDigests, options).await?;
             let view = ClusterView {
-                denies_calls_by_default: backend.replica.options().denies_calls_by_default,
+                denies_calls_by_default: Some(backend.replica.options().denies_calls_by_default),
                 leader: backend.status.leader().map(|leader| leader.address),
                 peering: backend.peerings.peering_enabled(),
                 ..tenancies.result.into_value()

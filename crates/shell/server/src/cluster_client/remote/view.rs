@@ -162,9 +162,10 @@ impl View {
         self.is_lagging.store(meta.is_lagging(), Relaxed);
         if let Some(body) = body {
             let (view, position) = (decode::<ClusterView>(&body.0)?, (epoch, meta.covers));
-            let denies = view.denies_calls_by_default;
-            self.denies_calls_by_default
-                .send_if_modified(|known| std::mem::replace(known, denies) != denies);
+            if let Some(denies) = view.denies_calls_by_default {
+                self.denies_calls_by_default
+                    .send_if_modified(|known| std::mem::replace(known, denies) != denies);
+            }
             match &mut *self.latest.lock() {
                 Some(latest) if position < latest.position => latest.view.leader = view.leader,
                 latest => *latest = Some(Latest { view, position }),
