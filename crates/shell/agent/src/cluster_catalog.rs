@@ -8,7 +8,7 @@ use model::{
 };
 use parking_lot::Mutex;
 use server::{ClusterClient, ReadOptions, RpcError};
-use state::{ApplyError, Command, query};
+use state::{ApplyError, Command, gateway_verification::registered_gateways, query};
 
 use crate::{
     AgentTokens,
@@ -49,10 +49,16 @@ impl ClusterCatalog {
     ///
     /// A server's agent goes first, because it has already authorized the registration and needs no
     /// token while it leads. A client agent lends its own token only to its configuration files.
-    fn callers(&self, author: &Author) -> (Caller, Option<Caller>) {
+    fn callers(&self, command: &Command, author: &Author) -> (Caller, Option<Caller>) {
         let own = self.tokens.own_caller();
         match author {
             Author::Agent | Author::Removal(None) => (own, None),
+            // The leader decides from the registrant's permissions whether a mesh gateway is used.
+            Author::Registration(registrant)
+                if registrant.source == Source::Api && !registered_gateways(command).is_empty() =>
+            {
+                (self.registrant_caller(registrant), None)
+            }
             Author::Registration(registrant) if own != Caller::Agent => {
                 let may_borrow = registrant.source == Source::File && registrant.token.is_none();
                 (self.registrant_caller(registrant), may_borrow.then_some(own))
@@ -137,7 +143,7 @@ impl Catalog for ClusterCatalog {
     }
 
     async fn apply(&self, command: Command, author: &Author) -> Result<WriteResult, String> {
-        let (first, second) = self.callers(author);
+        let (first, second) = self.callers(&command, author);
         let second = second.filter(|second| self.has_acls() && *second != first);
         let retry = second.map(|caller| (caller, command.clone()));
         let mut result = self.cluster.command(&first, command).await;

@@ -45,6 +45,25 @@ async fn populated_cluster() -> (DefaultDenyCluster, String) {
     (fixture, service_token)
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn agent_of_a_server_lends_no_permission_to_a_registration() {
+    let (fixture, service_token) = populated_cluster().await;
+    let register = ("PUT", "/v1/agent/service/register");
+    let gateway = json!({"Kind": "mesh-gateway", "ID": "edge", "Name": "mine", "Port": 8443});
+    expect_status(&fixture, 200, register, gateway, Some(&service_token)).await;
+    let doctor = ("GET", "/v1/operator/doctor");
+    let report = expect_status(&fixture, 200, doctor, Value::Null, Some(MANAGEMENT_TOKEN)).await;
+    assert!(report.body.contains("catalog.unverified-gateway"), "{report:?}");
+
+    let rules = r#"service "PAYMENTS" { policy = "write" }"#;
+    let upper = fixture.create_token("upper", rules, json!({})).await;
+    let service = json!({"ID": "other", "Name": "PAYMENTS"});
+    expect_status(&fixture, 403, register, service, Some(&upper)).await;
+    let certificate = ("GET", "/v1/agent/connect/ca/leaf/PAYMENTS");
+    expect_status(&fixture, 403, certificate, Value::Null, Some(&upper)).await;
+    fixture.agent.shutdown().await;
+}
+
 /// Covers acl/A-31 in `docs/internals/acl-tests.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn cannot_modify_foreign_checks_indirectly() {
