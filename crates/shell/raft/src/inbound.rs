@@ -70,6 +70,7 @@ impl Inbound {
             lease: self.view.timers.lease(),
             max_version: self.view.max_apply_version,
             age: self.view.applied_age(),
+            is_stalled: self.log.stall().is_some(),
         };
         stored::encode(&Response { report, body })
     }

@@ -182,6 +182,9 @@ pub(crate) struct Report {
     pub(crate) max_version: u32,
     /// Age of the responder's applied state.
     pub(crate) age: Duration,
+    /// Set while the responder's disk is stalled, which does not keep it from accepting heartbeats.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_stalled: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -235,7 +235,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
                         follower.matched = follower.matched.max(last);
                     }
                     // A heartbeat says nothing about a failure to send the missing entries.
-                    if !is_heartbeat || request.prev_log_id >= request.leader_commit {
+                    let is_current = request.prev_log_id >= request.leader_commit;
+                    if !is_heartbeat || is_current && !report.is_stalled {
                         follower.error = None;
                     }
                 });

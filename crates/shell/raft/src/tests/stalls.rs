@@ -41,10 +41,13 @@ async fn leader_keeps_its_lease_if_all_disks_stall() {
     leadership.mark_unchanged();
     cluster.disks.values().for_each(|disk| disk.set_commit_delay(STALL));
     put(&leader, "key", 1).await.unwrap_err();
-    cluster.run_for(2_000).await;
+    cluster.run_for(4_000).await;
     assert!(!leadership.has_changed().unwrap());
-    let own = leader.replication().into_iter().find(|it| it.server == leader.identity().server);
-    assert!(own.unwrap().error.unwrap().contains("has not returned"));
+    for _ in 0..10 {
+        cluster.run_for(100).await;
+        let servers = leader.replication();
+        assert_eq!(servers.iter().filter(|it| it.error.is_some()).count(), 3, "{servers:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
