@@ -42,8 +42,11 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::sleep;
 
 use self::{
-    client::Client, client_io::ClientIo, exchange::Session, executor::Executor,
-    multiplexed::STREAM_WINDOW,
+    client::Client,
+    client_io::ClientIo,
+    exchange::Session,
+    executor::Executor,
+    multiplexed::{MAX_STREAM_ERRORS, STREAM_WINDOW},
 };
 pub(crate) use self::{opaque::Undetected, pool::Pool};
 use crate::{
@@ -114,7 +117,7 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
         .max_header_list_size(MAX_HEAD_BYTES as u32)
         .max_concurrent_streams(MAX_STREAMS)
         .max_pending_accept_reset_streams(MAX_STREAMS as usize)
-        .max_local_error_reset_streams(None)
+        .max_local_error_reset_streams(MAX_STREAM_ERRORS)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW);
     let handler = Arc::clone(session);

@@ -208,6 +208,9 @@ impl Session {
         };
         *is_body_abandoned = !body.has_ended() && !result.as_ref().is_ok_and(is_read_on);
         let (mut response, lease) = result?;
+        if head.method == Method::CONNECT && is_false_tunnel(&response) {
+            return Err(LocalReply::ProtocolError);
+        }
 
         *response.version_mut() = Version::HTTP_11;
         let is_upgraded = opens_tunnel(&head.method, response.status());
@@ -237,6 +240,14 @@ impl Session {
 
 fn opens_tunnel(method: &Method, status: StatusCode) -> bool {
     status == StatusCode::SWITCHING_PROTOCOLS || method == Method::CONNECT && status.is_success()
+}
+
+/// Returns `true` if a server has answered `CONNECT` like any other request, and awaits the next.
+/// In a tunnel, that request would keep the caller's own `x-forwarded-client-cert`.
+fn is_false_tunnel(response: &Response<Incoming>) -> bool {
+    let headers = response.headers();
+    let has_body = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
+    response.status().is_success() && has_body && !closes_connection(response)
 }
 
 fn closes_connection(response: &Response<Incoming>) -> bool {

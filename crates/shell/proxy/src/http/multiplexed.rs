@@ -1,9 +1,11 @@
 //! An HTTP/2 connection to an endpoint, which the requests of all clients share.
 
+use std::time::Duration;
+
 use hyper::client::conn::http2;
 use hyper_util::rt::TokioIo;
 use mesh::request::MAX_HEAD_BYTES;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
 use super::{
     executor::Executor, request_body::RequestBody, server_io::ServerIo, settings::ServerProtocol,
@@ -19,6 +21,12 @@ pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 pub(super) const MAX_STREAMS: u32 = 100;
 /// Maximum number of cancelled streams whose late frames are ignored, instead of being errors.
 const MAX_CANCELLED_STREAMS: usize = 1_024;
+/// Maximum number of stream errors in the life of a connection, in either direction. It bounds the
+/// resets that queue up for an endpoint or client that does not read.
+pub(super) const MAX_STREAM_ERRORS: usize = 100_000;
+/// Time that a server has to send its settings. The connect timeout would be too short: the kernel
+/// accepts a connection even while the application is busy.
+const SETTINGS_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub(super) struct Multiplexed {
@@ -41,12 +49,16 @@ impl Multiplexed {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(MAX_STREAMS * STREAM_WINDOW)
             .max_concurrent_reset_streams(MAX_CANCELLED_STREAMS)
-            .max_local_error_reset_streams(None)
+            .max_local_error_reset_streams(MAX_STREAM_ERRORS)
             .handshake(TokioIo::new(io));
         let (sender, connection) = handshake.await.map_err(|_| ServerProtocol::Unknown)?;
         executor.drive(connection, Some(upstream.permit));
         let known = protocol.wait_for(|it| *it != ServerProtocol::Unknown);
-        let known = known.await.map_or(ServerProtocol::Unknown, |it| *it);
+        let known = timeout(SETTINGS_TIMEOUT, known)
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .map_or(ServerProtocol::Unknown, |it| *it);
         match known {
             ServerProtocol::Http2 { .. } => {
                 Ok(Self { sender, protocol, streams: Gauge::default() })

@@ -319,7 +319,7 @@ impl Pool {
         let reason = if has_answered {
             "it does not speak HTTP/2; set the service's protocol to http or tcp"
         } else {
-            "it closed the connection during the HTTP/2 handshake"
+            "it closed the connection or stayed silent during the HTTP/2 handshake"
         };
         self.connections.failures.warn(format_args!("no response from {target}: {reason}"));
         Err(DialError::Failed(reason.to_owned()))

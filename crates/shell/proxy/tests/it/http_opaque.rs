@@ -217,3 +217,15 @@ async fn connect_opens_a_tunnel_until_a_rule_needs_requests() {
         assert_eq!([client.rest().await, server.rest().await], ["", ""]);
     }
 }
+
+#[tokio::test]
+async fn ordinary_response_to_connect_opens_no_tunnel() {
+    let proxy = HttpProxy::start(inbound).await;
+    let (mut client, _unused) = silent!(proxy.web());
+    client.send(CONNECT).await;
+    let mut server = proxy.server().await;
+    server.head().await;
+    server.respond(200, "").await;
+    assert!(client.response().await.starts_with("502 "));
+    assert_eq!(server.rest().await, "");
+}
