@@ -1,6 +1,6 @@
 //! Structured findings of a peering diagnosis. The `peering` crate renders them as text.
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::{Str, Timestamp};
 
@@ -23,18 +23,18 @@ pub enum Finding {
     #[serde(rename = "ClocksDiffer")]
     ClockSkew {
         address: Str,
-        #[serde(rename = "Begins")]
+        #[serde(rename = "Begins", deserialize_with = "buffered_timestamp")]
         not_before: Timestamp,
-        #[serde(rename = "Here")]
+        #[serde(rename = "Here", deserialize_with = "buffered_timestamp")]
         local_time: Timestamp,
     },
     /// The peer's certificate has expired according to the local clock.
     #[serde(rename = "CertificateEnded")]
     CertificateExpired {
         address: Str,
-        #[serde(rename = "Ended")]
+        #[serde(rename = "Ended", deserialize_with = "buffered_timestamp")]
         not_after: Timestamp,
-        #[serde(rename = "Here")]
+        #[serde(rename = "Here", deserialize_with = "buffered_timestamp")]
         local_time: Timestamp,
     },
     /// The server's certificate is not signed by the peer's CA roots.
@@ -196,4 +196,19 @@ pub struct FailingCheck {
     pub name: Str,
     /// First line of the most recent check output. Empty if there is none.
     pub output: String,
+}
+
+/// Reads either encoding of a timestamp. serde buffers the fields of an internally tagged enum, and
+/// then reports MessagePack as human-readable.
+fn buffered_timestamp<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Timestamp, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Encoded {
+        Nanoseconds(i64),
+        Text(Timestamp),
+    }
+    Ok(match Encoded::deserialize(deserializer)? {
+        Encoded::Nanoseconds(nanoseconds) => Timestamp(nanoseconds),
+        Encoded::Text(timestamp) => timestamp,
+    })
 }
