@@ -1,5 +1,7 @@
 //! AWS: the credential chain, request signing, and auto-join by EC2 or ECS tags.
 
+mod ca_bundle;
+mod credential_process;
 mod credentials;
 mod ec2;
 mod ecs;
@@ -25,14 +27,16 @@ pub(crate) async fn discover(
     let key = arguments.argument("tag_key").ok_or("tag_key is required")?;
     let tag = (key, arguments.argument("tag_value").unwrap_or_default());
     match arguments.argument("service").unwrap_or("ec2") {
-        "ec2" => {
-            let kind = ec2::AddressType::parse(arguments.argument("addr_type"))?;
-            ec2::discover(&Service::open("ec2", arguments, environment).await?, tag, kind).await
-        }
         "ecs" => {
             let service = Service::open("ecs", arguments, environment).await?;
             ecs::discover(&service, tag, arguments).await
         }
-        _ => Err("service must be ec2 or ecs".to_owned()),
+        name => {
+            if name != "ec2" {
+                tracing::warn!("discover-aws: service is not ec2 or ecs; using ec2");
+            }
+            let kind = ec2::AddressType::parse(arguments.argument("addr_type"));
+            ec2::discover(&Service::open("ec2", arguments, environment).await?, tag, kind).await
+        }
     }
 }

@@ -39,13 +39,19 @@ pub(crate) async fn discover(
         let request = Request::new(Method::GET, url)
             .header("accept", Some("application/json"))
             .header("authorization", access.authorization.as_deref());
-        let request = Request { tls: access.tls.clone(), proxy: Some(environment), ..request };
-        let body = request.send().await?.require_ok().map_err(|error| {
-            format!(
-                "error listing pods: {error}; check the selectors and the permission to list \
-                 pods in the namespace {namespace:?}"
-            )
-        })?;
+        let request = Request {
+            tls: access.tls.clone(),
+            server_name: access.server_name.as_deref(),
+            proxy: Some(environment),
+            ..request
+        };
+        let response = request.send().await?;
+        let advice = response.advice(&format!(
+            "check the selectors and the permission to list pods in the namespace {namespace:?}"
+        ));
+        let body = response
+            .require_ok()
+            .map_err(|error| format!("error listing pods: {error}; {advice}"))?;
         let list: Value = serde_json::from_str(&body).map_err(|_| "the pod list is not JSON")?;
         addresses.extend(items(&list["items"]).filter_map(|pod| address(pod, host_network)));
         match list["metadata"]["continue"].as_str() {

@@ -1,12 +1,13 @@
-//! One HTTP request on its own connection. Redirects are not followed, so credentials reach only
-//! the configured endpoint.
+//! One HTTP request, with a new connection for each attempt. Redirects are not followed, so
+//! credentials reach only the configured endpoint.
 
+use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use connector::proxy;
-use http::{HeaderValue, Method, Uri, header::HOST};
+use http::{HeaderValue, Method, Uri, header::HOST, header::RETRY_AFTER};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
@@ -22,6 +23,13 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 /// Maximum number of pages of one list, so that a repeating page token cannot loop forever.
 pub(crate) const MAX_PAGES: usize = 100;
+/// Attempts for a request that is throttled or meets a server error, as in the AWS SDKs.
+const MAX_ATTEMPTS: u32 = 3;
+const FIRST_BACKOFF: Duration = Duration::from_millis(500);
+const MAX_BACKOFF: Duration = Duration::from_secs(20);
+/// Parts of the error codes with which AWS reports throttling under status 400 or 403.
+const THROTTLING_CODES: [&str; 4] =
+    ["Throttl", "RequestLimitExceeded", "TooManyRequests", "SlowDown"];
 
 pub(crate) struct Request<'r> {
     pub(crate) method: Method,
@@ -30,6 +38,8 @@ pub(crate) struct Request<'r> {
     pub(crate) body: String,
     /// `None` trusts the system's CAs.
     pub(crate) tls: Option<Arc<ClientConfig>>,
+    /// Name to verify in the server's certificate, if it is not the URL's host.
+    pub(crate) server_name: Option<&'r str>,
     /// Source of `HTTPS_PROXY` and `NO_PROXY`; `None` for endpoints that are local to the host.
     pub(crate) proxy: Option<&'r Environment>,
     pub(crate) timeout: Duration,
@@ -38,9 +48,28 @@ pub(crate) struct Request<'r> {
 pub(crate) struct Response {
     pub(crate) status: u16,
     pub(crate) body: String,
+    retry_after: Option<Duration>,
 }
 
 impl Response {
+    /// Returns `true` for throttling and server errors, after which the same request may succeed.
+    fn is_transient(&self) -> bool {
+        match self.status {
+            429 | 500 | 502..=504 => true,
+            400 | 403 => THROTTLING_CODES.iter().any(|code| self.body.contains(code)),
+            _ => false,
+        }
+    }
+
+    /// Returns the advice for a failed request: `remedy`, unless the provider is at fault.
+    pub(crate) fn advice(&self, remedy: &str) -> String {
+        if self.is_transient() {
+            format!("the API was throttled or unavailable in {MAX_ATTEMPTS} attempts; try later")
+        } else {
+            remedy.to_owned()
+        }
+    }
+
     /// Returns the body if the status is 200.
     pub(crate) fn require_ok(self) -> Result<String, String> {
         match self.status {
@@ -64,7 +93,16 @@ pub(crate) fn system_roots() -> Vec<rustls::pki_types::CertificateDer<'static>> 
 impl Request<'_> {
     pub(crate) fn new(method: Method, url: impl Into<String>) -> Self {
         let (url, headers, body) = (url.into(), Vec::new(), String::new());
-        Self { method, url, headers, body, tls: None, proxy: None, timeout: DEFAULT_TIMEOUT }
+        Self {
+            method,
+            url,
+            headers,
+            body,
+            tls: None,
+            server_name: None,
+            proxy: None,
+            timeout: DEFAULT_TIMEOUT,
+        }
     }
 
     /// Adds a header, unless `value` is `None`.
@@ -73,8 +111,21 @@ impl Request<'_> {
         self
     }
 
-    /// Sends the request. Any response is `Ok`, whatever its status.
+    /// Sends the request, and repeats it after a transient error. The last response is `Ok`,
+    /// whatever its status.
     pub(crate) async fn send(self) -> Result<Response, String> {
+        for retry in 0..MAX_ATTEMPTS - 1 {
+            let response = self.send_once().await?;
+            if !response.is_transient() {
+                return Ok(response);
+            }
+            let random = RandomState::new().hash_one(retry);
+            tokio::time::sleep(backoff(retry, response.retry_after, random)).await;
+        }
+        self.send_once().await
+    }
+
+    async fn send_once(&self) -> Result<Response, String> {
         let uri: Uri = self.url.parse().map_err(|_| "the endpoint is not a valid URL")?;
         let host = uri.host().unwrap_or_default();
         let outcome = tokio::time::timeout(self.timeout, Box::pin(self.exchange(&uri))).await;
@@ -105,7 +156,8 @@ impl Request<'_> {
             Some(config) => Arc::clone(config),
             None => pki::https_client_config("", system_roots).map_err(|e| e.to_string())?,
         };
-        let name = ServerName::try_from(bare_host(uri).to_owned()).map_err(|e| e.to_string())?;
+        let name = self.server_name.unwrap_or_else(|| bare_host(uri));
+        let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string())?;
         let stream = TlsConnector::from(config).connect(name, stream).await;
         round_trip(stream.map_err(|error| error.to_string())?, request).await
     }
@@ -121,6 +173,13 @@ impl Request<'_> {
         }
         request.body(Full::from(self.body.clone())).map_err(|error| error.to_string())
     }
+}
+
+/// Returns the delay before a retry. The jitter separates agents that were started together.
+fn backoff(retry: u32, retry_after: Option<Duration>, random: u64) -> Duration {
+    let base = FIRST_BACKOFF * (1 << retry);
+    let jitter = base * (random % 100) as u32 / 100;
+    retry_after.unwrap_or(base).clamp(base, MAX_BACKOFF) + jitter
 }
 
 fn bare_host(uri: &Uri) -> &str {
@@ -142,9 +201,29 @@ where
     let exchange = async move {
         let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
         let status = response.status().as_u16();
+        let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        let retry_after = seconds.and_then(|text| text.parse().ok()).map(Duration::from_secs);
         let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
         let body = body.map_err(|error| format!("failed to read the response: {error}"))?;
-        Ok(Response { status, body: String::from_utf8_lossy(&body.to_bytes()).into_owned() })
+        let body = String::from_utf8_lossy(&body.to_bytes()).into_owned();
+        Ok(Response { status, body, retry_after })
     };
     tokio::join!(exchange, connection).0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backoff_doubles_and_follows_retry_after_up_to_a_limit() {
+        let millis = |retry, seconds: Option<u64>, random| {
+            backoff(retry, seconds.map(Duration::from_secs), random).as_millis()
+        };
+        assert_eq!(
+            [millis(0, None, 0), millis(1, None, 0), millis(1, None, 50)],
+            [500, 1000, 1500]
+        );
+        assert_eq!([0, 7, u64::MAX].map(|after| millis(0, Some(after), 0)), [500, 7000, 20_000]);
+    }
 }

@@ -25,7 +25,7 @@ pub async fn resolve_credentials(
         return credentials
             .map_err(|error| format!("failed to assume a role by web identity: {error}"));
     }
-    if let Some(credentials) = Profile::load(environment)?.credentials()? {
+    if let Some(credentials) = Profile::load(environment)?.credentials(environment).await? {
         return Ok(credentials);
     }
     let relative = environment.variable("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI");

@@ -14,12 +14,19 @@ pub(super) enum AddressType {
 }
 
 impl AddressType {
-    pub(super) fn parse(text: Option<&str>) -> Result<Self, String> {
+    /// Parses the argument. An unknown value selects the default, as in go-discover.
+    pub(super) fn parse(text: Option<&str>) -> Self {
         match text {
-            None | Some("private_v4") => Ok(Self::PrivateV4),
-            Some("public_v4") => Ok(Self::PublicV4),
-            Some("public_v6") => Ok(Self::PublicV6),
-            Some(_) => Err("addr_type must be private_v4, public_v4 or public_v6".to_owned()),
+            None | Some("private_v4") => Self::PrivateV4,
+            Some("public_v4") => Self::PublicV4,
+            Some("public_v6") => Self::PublicV6,
+            Some(_) => {
+                tracing::warn!(
+                    "discover-aws: addr_type is not private_v4, public_v4 or public_v6; using \
+                     private_v4"
+                );
+                Self::PrivateV4
+            }
         }
     }
 
@@ -53,10 +60,10 @@ pub(super) async fn discover(
         let response = service.post(&headers, body).await?;
         if response.status != 200 {
             return Err(format!(
-                "DescribeInstances failed with status {} ({}); check the credentials and their \
-                 ec2:DescribeInstances permission",
+                "DescribeInstances failed with status {} ({}); {}",
                 response.status,
-                error_code(&response.body).unwrap_or_else(|| "no error code".to_owned())
+                error_code(&response.body).unwrap_or_else(|| "no error code".to_owned()),
+                response.advice("check the credentials and their ec2:DescribeInstances permission")
             ));
         }
         let (page, next) = parse_page(&response.body, kind)?;

@@ -66,8 +66,9 @@ async fn call(service: &Service<'_>, action: &str, request: &Value) -> Result<Va
     let target = format!("AmazonEC2ContainerServiceV20141113.{action}");
     let headers = [("content-type", "application/x-amz-json-1.1"), ("x-amz-target", &target)];
     let response = service.post(&headers, request.to_string()).await?;
-    let body = response.require_ok().map_err(|error| {
-        format!("{action} failed: {error}; check the credentials and their ecs:{action} permission")
-    })?;
+    let advice =
+        response.advice(&format!("check the credentials and their ecs:{action} permission"));
+    let body =
+        response.require_ok().map_err(|error| format!("{action} failed: {error}; {advice}"))?;
     serde_json::from_str(&body).map_err(|_| format!("the response to {action} is not JSON"))
 }

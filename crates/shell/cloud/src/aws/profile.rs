@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use super::credential_process;
 use super::signature::Credentials;
 use crate::environment::Environment;
 
 /// Profile settings that select an unsupported credential source.
-const UNSUPPORTED_SETTINGS: [&str; 4] =
-    ["role_arn", "credential_process", "sso_session", "sso_start_url"];
+const UNSUPPORTED_SETTINGS: [&str; 3] = ["role_arn", "sso_session", "sso_start_url"];
 
 /// The profile selected by `AWS_PROFILE`.
 pub struct Profile {
@@ -44,13 +44,20 @@ impl Profile {
         self.settings.get("region").cloned()
     }
 
-    /// Returns the profile's static keys, or `None` if the next source in the credential chain
-    /// should be tried.
+    pub(super) fn ca_bundle(&self) -> Option<String> {
+        self.settings.get("ca_bundle").cloned()
+    }
+
+    /// Returns the profile's static keys or those of its `credential_process`, or `None` if the
+    /// next source in the credential chain should be tried.
     ///
     /// # Errors
     ///
     /// Fails if a named profile does not exist, or its credentials are incomplete or unsupported.
-    pub(super) fn credentials(&self) -> Result<Option<Credentials>, String> {
+    pub(super) async fn credentials(
+        &self,
+        environment: &Environment,
+    ) -> Result<Option<Credentials>, String> {
         let (name, value) = (&self.name, |setting: &str| self.settings.get(setting).cloned());
         match (value("aws_access_key_id"), value("aws_secret_access_key")) {
             (Some(key_id), Some(secret)) => {
@@ -71,6 +78,15 @@ impl Profile {
                 "{setting} in the AWS profile {name:?} is not supported; put its credentials into \
                  the environment with `aws configure export-credentials --format env`"
             ));
+        }
+        if let Some(command) = value("credential_process") {
+            let credentials = Box::pin(credential_process::run(&command, environment)).await;
+            return credentials.map(Some).map_err(|cause| {
+                format!(
+                    "credential_process in the AWS profile {name:?} failed: {cause}; run it as \
+                     this user to see its messages"
+                )
+            });
         }
         if self.settings.is_empty() && name != "default" {
             return Err(format!("the AWS profile {name:?} was not found; check AWS_PROFILE"));

@@ -10,6 +10,7 @@ use auth::{AwsSessionCredentials, aws_error_code};
 use http::{Method, Uri};
 use serde_json::Value;
 
+use super::ca_bundle;
 use super::signature::Credentials;
 use crate::environment::Environment;
 use crate::request::{Request, Response, encode};
@@ -44,7 +45,8 @@ pub(super) async fn from_web_identity(
     );
     let request = Request::new(Method::POST, format!("{}/", sts.trim_end_matches('/')))
         .header("content-type", Some("application/x-www-form-urlencoded"));
-    let response = Request { body, proxy: Some(environment), ..request }.send().await?;
+    let tls = ca_bundle::load(environment)?;
+    let response = Request { body, tls, proxy: Some(environment), ..request }.send().await?;
     let xml = &response.body;
     if response.status != 200 {
         let code = aws_error_code(xml).unwrap_or_else(|| "no error code".to_owned());
@@ -93,6 +95,7 @@ pub(super) async fn from_container(
         None => environment.variable("AWS_CONTAINER_AUTHORIZATION_TOKEN").map(str::to_owned),
     };
     let request = Request::new(Method::GET, url).header("authorization", token.as_deref());
+    let request = Request { tls: ca_bundle::load(environment)?, ..request };
     parse_credentials(&request.send().await?.require_ok()?)
 }
 

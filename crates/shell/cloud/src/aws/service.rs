@@ -6,6 +6,7 @@ use config::Discovery;
 use http::{Method, Uri};
 use syntax::gotime::GoTime;
 
+use super::ca_bundle;
 use super::credentials::resolve_credentials;
 use super::profile::Profile;
 use super::roles;
@@ -71,7 +72,8 @@ impl<'s> Service<'s> {
         let time = now.unwrap_or(GoTime::ZERO).rfc3339().replace(['-', ':'], "");
         let headers = signed_headers(&form, &self.credentials, &time);
         let request = Request::new(Method::POST, &self.url);
-        Request { headers, body, proxy: Some(self.environment), ..request }.send().await
+        let tls = ca_bundle::load(self.environment)?;
+        Request { headers, body, tls, proxy: Some(self.environment), ..request }.send().await
     }
 }
 

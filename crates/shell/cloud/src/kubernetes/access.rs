@@ -15,6 +15,8 @@ use crate::request::system_roots;
 
 pub(super) struct Access {
     pub(super) server: String,
+    /// The kubeconfig's `tls-server-name`.
+    pub(super) server_name: Option<String>,
     /// Value of the `Authorization` header.
     pub(super) authorization: Option<String>,
     /// `None` for an `http://` server.
@@ -48,7 +50,7 @@ impl Access {
         let read = |name| environment.read(environment.service_account.join(name));
         let authorization = Some(format!("Bearer {}", read("token")?.trim()));
         let tls = tls_config(Some(read("ca.crt")?), None, false)?;
-        Ok(Self { server, authorization, tls: Some(tls) })
+        Ok(Self { server, server_name: None, authorization, tls: Some(tls) })
     }
 
     /// Reads the current context. Relative paths start at `directory`.
@@ -93,7 +95,8 @@ impl Access {
             }
         };
         let authorization = token.map(|token| format!("Bearer {}", token.trim()));
-        Ok(Self { server, authorization, tls })
+        let server_name = cluster["tls-server-name"].as_str().filter(|name| !name.is_empty());
+        Ok(Self { server, server_name: server_name.map(str::to_owned), authorization, tls })
     }
 }
 

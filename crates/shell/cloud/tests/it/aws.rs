@@ -69,3 +69,69 @@ async fn lists_tagged_ecs_tasks() {
     assert_eq!(addresses.unwrap(), ["10.0.0.2"]);
     assert!(requests[1].contains(r#""family":"f""#), "{}", requests[1]);
 }
+
+#[tokio::test]
+async fn retries_a_throttled_request() {
+    let responses = [(503, "RequestLimitExceeded"), (200, &page("10.0.0.1", ""))];
+    let value = format!("provider=aws tag_key=role {KEYS}");
+    assert_eq!(Mock::bind().await.discover(&value, &responses).await.0.unwrap(), ["10.0.0.1"]);
+}
+
+#[tokio::test]
+async fn lasting_throttling_does_not_blame_the_credentials() {
+    let responses = [(400, r#"{"__type": "ThrottlingException"}"#); 4];
+    let value = format!("provider=aws service=ecs tag_key=role {KEYS}");
+    let (result, requests) = Mock::bind().await.discover(&value, &responses).await;
+    let error = result.unwrap_err();
+    assert!(error.contains("throttled") && !error.contains("credentials"), "{error}");
+    assert_eq!(requests.len(), 3);
+}
+
+#[tokio::test]
+async fn unknown_address_type_and_service_select_the_defaults() {
+    let value = format!("provider=aws addr_type=private service=vm tag_key=role {KEYS}");
+    let (addresses, _) = Mock::bind().await.discover(&value, &[(200, &page("10.0.0.1", ""))]).await;
+    assert_eq!(addresses.unwrap(), ["10.0.0.1"]);
+}
+
+#[tokio::test]
+async fn trusts_the_ca_bundle_of_the_variable_or_else_the_profile() {
+    let mut mock = Mock::bind().await;
+    let other = mock.enable_tls("127.0.0.1");
+    let trusted = mock.enable_tls("127.0.0.1");
+    let value = format!("provider=aws tag_key=a {KEYS} endpoint=https://127.0.0.1:{}", mock.port);
+    let responses = [(200, &*page("10.0.0.1", ""))];
+    mock.set_file("CA", &trusted);
+    mock.set_file("AWS_CONFIG_FILE", "[default]\nca_bundle = CA");
+    assert_eq!(mock.discover(&value, &responses).await.0.unwrap(), ["10.0.0.1"]);
+    for (bundle, is_trusted) in [(&*other, false), ("", false), (&*trusted, true)] {
+        mock.set_file("AWS_CA_BUNDLE", bundle);
+        let (result, requests) = mock.discover(&value, &responses).await;
+        assert_eq!((result.is_ok(), !requests.is_empty()), (is_trusted, is_trusted), "{result:?}");
+    }
+}
+
+#[tokio::test]
+async fn credential_process_supplies_the_keys_or_ends_the_chain() {
+    let mut mock = Mock::bind().await;
+    let value = "provider=aws region=eu-west-1 tag_key=role";
+    let keys = r#"{"Version":1,"AccessKeyId":"RUN","SecretAccessKey":"s3cr3t","SessionToken":"t"}"#;
+    let profile = format!("[default]\ncredential_process = echo '{keys}'");
+    mock.set_file("AWS_CONFIG_FILE", &profile);
+    let (addresses, requests) = mock.discover(value, &[(200, &page("10.0.0.1", ""))]).await;
+    assert_eq!(addresses.unwrap(), ["10.0.0.1"]);
+    assert!(requests[0].contains("Credential=RUN/") && requests[0].contains("security-token: t"));
+
+    for (profile, cause) in [
+        (format!("{profile}; exit 3"), "exit status: 3"),
+        (format!("{profile}; printf %70000s x"), "larger than 64 KiB"),
+        (profile.replace(":1,", ":2,"), "Version 1"),
+        (format!("{profile}\nrole_arn = other"), "role_arn"),
+    ] {
+        mock.set_file("AWS_CONFIG_FILE", &profile);
+        let (result, requests) = mock.discover(value, &[]).await;
+        let error = result.unwrap_err();
+        assert!(error.contains(cause) && !error.contains("s3cr3t"), "{error}");
+        assert!(requests.is_empty());
+    }
+}

@@ -1,8 +1,5 @@
 //! Tests `provider=k8s`.
 
-use std::sync::Arc;
-
-use rustls::pki_types::PrivateKeyDer;
 use serde_json::{Value, json};
 
 use crate::mock::Mock;
@@ -53,14 +50,8 @@ async fn lists_ready_pods_with_a_kubeconfig() {
 #[tokio::test]
 async fn service_account_token_goes_only_to_a_trusted_server() {
     let (mut mock, folder) = (Mock::bind().await, tempfile::tempdir().unwrap());
-    let generate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let (trusted, other) = (generate(), generate());
-    let key = PrivateKeyDer::Pkcs8(trusted.signing_key.serialize_der().into());
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = rustls::ServerConfig::builder_with_provider(provider);
-    let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
-    mock.tls =
-        Some(builder.with_single_cert(vec![trusted.cert.der().clone()], key).unwrap().into());
+    let other = mock.enable_tls("127.0.0.1");
+    let trusted = mock.enable_tls("127.0.0.1");
     mock.environment.service_account = folder.path().to_owned();
     mock.environment.variables.extend([
         ("KUBERNETES_SERVICE_HOST".into(), "127.0.0.1".into()),
@@ -69,12 +60,31 @@ async fn service_account_token_goes_only_to_a_trusted_server() {
     std::fs::write(folder.path().join("token"), "pod-token\n").unwrap();
     let list = json!({"items": [pod("10.0.0.1", "True", "")]}).to_string();
 
-    std::fs::write(folder.path().join("ca.crt"), other.cert.pem()).unwrap();
+    std::fs::write(folder.path().join("ca.crt"), other).unwrap();
     let (result, requests) = mock.discover("provider=k8s", &[(200, &list)]).await;
     assert!(result.is_err() && requests.is_empty(), "{result:?}");
 
-    std::fs::write(folder.path().join("ca.crt"), trusted.cert.pem()).unwrap();
+    std::fs::write(folder.path().join("ca.crt"), trusted).unwrap();
     let (addresses, requests) = mock.discover("provider=k8s", &[(200, &list)]).await;
     assert_eq!(addresses.unwrap(), ["10.0.0.1"]);
     assert!(requests[0].contains("Bearer pod-token\r\n"));
+}
+
+#[tokio::test]
+async fn verifies_the_tls_server_name_and_retries_throttling() {
+    let mut mock = Mock::bind().await;
+    let ca = mock.enable_tls("api.test");
+    mock.set_file("CA", &ca);
+    let list = json!({"items": [pod("10.0.0.1", "True", "")]}).to_string();
+    for (name, expected) in [("api.test", Some(vec!["10.0.0.1".to_owned()])), ("x.test", None)] {
+        let kubeconfig = format!(
+            "current-context: a\ncontexts:\n- {{name: a, context: {{cluster: c}}}}\n\
+             clusters:\n- name: c\n  cluster:\n    server: https://127.0.0.1:{}\n    \
+             certificate-authority: CA\n    tls-server-name: {name}\n",
+            mock.port
+        );
+        mock.set_file("KUBECONFIG", &kubeconfig);
+        let (addresses, _) = mock.discover("provider=k8s", &[(429, ""), (200, &list)]).await;
+        assert_eq!(addresses.ok(), expected, "{name}");
+    }
 }

@@ -5,14 +5,16 @@ use std::sync::Arc;
 
 use cloud::Environment;
 use config::Discovery;
+use rustls::pki_types::PrivateKeyDer;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 pub(crate) struct Mock {
     listener: TcpListener,
+    folder: tempfile::TempDir,
     pub(crate) port: u16,
-    pub(crate) tls: Option<Arc<rustls::ServerConfig>>,
+    tls: Option<Arc<rustls::ServerConfig>>,
     /// An environment in which every AWS endpoint is this mock.
     pub(crate) environment: Environment,
 }
@@ -26,8 +28,28 @@ impl Mock {
                 .map(|name| (name.into(), format!("http://127.0.0.1:{port}")))
                 .into();
         variables.insert("AWS_METADATA_SERVICE_TIMEOUT".into(), "60".into());
-        let environment = Environment { variables, ..Environment::default() };
-        Self { listener, port, tls: None, environment }
+        let folder = tempfile::tempdir().unwrap();
+        let directory = folder.path().to_owned();
+        let environment = Environment { variables, directory, ..Environment::default() };
+        Self { listener, folder, port, tls: None, environment }
+    }
+
+    /// Serves TLS with a new self-signed certificate for `name`, and returns that in PEM.
+    pub(crate) fn enable_tls(&mut self, name: &str) -> String {
+        let identity = rcgen::generate_simple_self_signed([name.to_owned()]).unwrap();
+        let key = PrivateKeyDer::Pkcs8(identity.signing_key.serialize_der().into());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let builder = rustls::ServerConfig::builder_with_provider(provider);
+        let builder = builder.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+        let config = builder.with_single_cert(vec![identity.cert.der().clone()], key).unwrap();
+        self.tls = Some(config.into());
+        identity.cert.pem()
+    }
+
+    /// Writes a file, and sets the environment variable `name` to its path.
+    pub(crate) fn set_file(&mut self, name: &str, text: &str) {
+        std::fs::write(self.folder.path().join(name), text).unwrap();
+        self.environment.variables.insert(name.into(), name.into());
     }
 
     /// Runs a discovery, and returns its result with the text of each request.
