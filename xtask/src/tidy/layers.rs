@@ -115,6 +115,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("consul", &["model", "config", "server", "agent", "http-api", "cli", "log-lines", "profiles"]),
     ("product-tests", &[]),
+    ("recordings", &[]),
     (
         "fuzz",
         &[

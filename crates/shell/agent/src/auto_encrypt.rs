@@ -39,3 +39,11 @@ async fn read_roots(
     let read = cluster.query(caller, &CaRootsGet, options).await?;
     Ok((read.result.into_value(), read.index))
 }
+
+#[test]
+fn signing_keeps_its_released_format() {
+    use crate::test_recordings::check_message;
+
+    check_message::<SignRequest>(rpc::AUTO_ENCRYPT_METHOD, "request");
+    check_message::<SignResponse>(rpc::AUTO_ENCRYPT_METHOD, "response");
+}

@@ -76,3 +76,6 @@ pub use system::interfaces::list_interfaces;
 pub use system::open_files::raise_open_file_limit;
 pub use telemetry::{Gauge, Labels, MetricNames, ProcessMetric, process_metrics};
 pub use tls::files::TlsFileError;
+
+#[cfg(test)]
+mod test_recordings;

@@ -222,6 +222,25 @@ mod tests {
         }
     }
 
+    #[test]
+    fn messages_keep_their_released_format() {
+        use recordings::{Format::MessagePack, check};
+
+        /// The recordings omit this first byte of each message.
+        const FORMAT: &[u8] = &[1];
+        fn write<T: Serialize>(message: T) -> Vec<u8> {
+            stored::encode(&message).strip_prefix(FORMAT).unwrap().to_vec()
+        }
+        check("raft.request", MessagePack, write::<Request<'_>>, |bytes| {
+            let bytes = [FORMAT, bytes].concat();
+            stored::decode(&bytes).map(write::<Request<'_>>).map_err(|error| error.to_string())
+        });
+        check("raft.response", MessagePack, write::<Response>, |bytes| {
+            let bytes = [FORMAT, bytes].concat();
+            stored::decode(&bytes).map(write::<Response>).map_err(|error| error.to_string())
+        });
+    }
+
     fn encode(request: &AppendEntriesRequest<TypeConfig>) -> Vec<u8> {
         let body = RequestBody::Append(Append::new(request));
         stored::encode(&Request {

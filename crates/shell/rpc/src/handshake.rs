@@ -145,6 +145,20 @@ mod tests {
     use super::*;
 
     #[test]
+    fn handshake_keeps_its_released_format() {
+        fn encode<T: Serialize>(message: T) -> Vec<u8> {
+            rmp_serde::to_vec_named(&message).unwrap()
+        }
+        fn check<T: Serialize + DeserializeOwned>(name: &str) {
+            recordings::check(name, recordings::Format::MessagePack, encode::<T>, |bytes| {
+                decode(bytes).map(encode::<T>).map_err(|error| error.to_string())
+            });
+        }
+        check::<Greeting>("handshake.request");
+        check::<Reply>("handshake.response");
+    }
+
+    #[test]
     fn negotiates_highest_shared_version() {
         let negotiate = |min_version, max_version| {
             let hello = Hello::default();

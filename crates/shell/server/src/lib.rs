@@ -116,4 +116,6 @@ mod membership_tests;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]
+mod test_recordings;
+#[cfg(test)]
 mod tests;

@@ -179,3 +179,6 @@ async fn restore(
         |caller, upload, params| async move { finisher.restore(&caller, upload, params).await };
     archives::serve_restore(&peer, body, begin, finish).await
 }
+
+#[cfg(test)]
+mod tests;

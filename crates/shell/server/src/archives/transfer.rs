@@ -227,3 +227,12 @@ where
 fn failed(error: RpcError) -> Result<Body, Rejection> {
     frames::message(&Err::<(), _>(error)).map(Body::from).map_err(Rejection::internal)
 }
+
+#[test]
+fn transfers_keep_their_released_format() {
+    use crate::test_recordings::{check_message, check_method};
+
+    check_method::<BeginSave, SaveHeader>(SAVE);
+    check_method::<BeginRestore, Restored>(RESTORE);
+    check_message::<RestoreOptions>(RESTORE, "options");
+}

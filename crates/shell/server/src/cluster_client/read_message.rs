@@ -138,3 +138,11 @@ impl<'de> Deserialize<'de> for Payload {
         serde_bytes::ByteBuf::deserialize(deserializer).map(|bytes| Self(bytes.into_vec().into()))
     }
 }
+
+#[test]
+fn reads_keep_their_released_format() {
+    use crate::test_recordings::{check_message, check_method};
+
+    check_method::<ReadRequest<Target>, ReadReply>(READ);
+    check_message::<ClusterView>(READ, "view");
+}

@@ -259,3 +259,10 @@ impl StreamMirror {
         Some(has_changed)
     }
 }
+
+#[test]
+fn status_keeps_its_released_format() {
+    use crate::test_recordings::check_method;
+
+    check_method::<StatusRequest, StatusReport>(STATUS_METHOD);
+}

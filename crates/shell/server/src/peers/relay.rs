@@ -125,6 +125,14 @@ pub(super) fn decode_frames(body: Body) -> Inbound {
         .boxed()
 }
 
+#[test]
+fn relayed_calls_keep_their_released_format() {
+    use crate::test_recordings::check_method;
+
+    assert_eq!((STREAM_METHOD, MESSAGE_TAG, STATUS_TAG), ("peering.stream", 0, 1));
+    check_method::<RelayedExchange, ExchangeOutcome>(EXCHANGE_METHOD);
+}
+
 #[cfg(test)]
 mod tests {
     use wire::peerstream::replication_message::Terminated;

@@ -125,3 +125,10 @@ async fn ask(agent: &Agent, caller: &Caller, node_id: &str, address: SocketAddr)
         },
     }
 }
+
+#[test]
+fn request_keeps_its_released_format() {
+    use crate::test_recordings::check_message;
+
+    check_message::<Request>(METHOD, "request");
+}

@@ -208,7 +208,7 @@ fn segment_removals_per_commit_are_bounded() {
     assert!(simulated.image().len() <= 3);
 }
 
-/// Builds the disk image of a legacy log (releases up to commit 3a3cf76) whose first entry has
+/// Builds the disk image of a legacy log (release 0.1.0) whose first entry has
 /// index 5.
 fn legacy_image() -> Image {
     let simulated = SimulatedDisk::default();

@@ -1,0 +1,34 @@
+//! Replays the recordings of the server's methods. Those with private messages are checked beside
+//! their types.
+
+use super::*;
+use crate::{
+    ClusterStatus, QueryResponse,
+    acl::TokenRules,
+    leader_request::{Forwarded, LeaderRequest, Served, TxnResponse},
+    read_barrier::ReadIndex,
+    test_recordings::{check_message, check_method},
+};
+
+#[test]
+fn writes_keep_their_released_format() {
+    check_method::<Forwarded<LeaderRequest>, Served>(SUBMIT);
+}
+
+#[test]
+fn results_keep_their_released_format() {
+    check_message::<QueryResponse>(cluster_client::READ, "result");
+    check_message::<TokenRules>(cluster_client::READ, "token");
+}
+
+#[test]
+fn other_methods_keep_their_released_format() {
+    assert_eq!(RAFT, "raft");
+    check_method::<ReadIndex, u64>(READ_INDEX);
+    check_method::<ReadTxn, TxnResponse>(READ_TXN);
+    check_method::<(), (ClusterStatus, u64)>(STATUS);
+    check_method::<(), u64>(READY);
+    check_method::<u64, ()>(archives::SETTLE);
+    check_method::<server_probe::Inquiry, server_probe::Description>(server_probe::DESCRIBE);
+    check_method::<proxy_status::Cursor, proxy_status::Changes>(proxy_status::CHANGES_METHOD);
+}
