@@ -1,6 +1,7 @@
 //! Upgrade tests: the current build opens data written by earlier releases without loss, and the
 //! peering resumes.
 
+mod cluster;
 mod difference;
 mod fixed_ports;
 mod growth;
@@ -20,6 +21,7 @@ use fixed_ports::{PortLock, Side};
 
 const FORMAT_1: &str = "1-3a3cf76";
 const FORMAT_2: &str = "2-c70ea10";
+const FORMAT_3: &str = "3-31a8f01";
 
 /// Maximum time for an agent to sync its services and fetch its proxy configurations.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,7 +32,7 @@ fn every_sample_has_a_test() {
     let dirs = entries.map(Result::unwrap).filter(|entry| entry.path().is_dir());
     let mut names: Vec<_> = dirs.map(|entry| entry.file_name()).collect();
     names.sort();
-    assert_eq!(names, [FORMAT_1, FORMAT_2]);
+    assert_eq!(names, [FORMAT_1, FORMAT_2, FORMAT_3]);
 }
 
 #[test]
@@ -80,15 +82,9 @@ fn restores_format_2_archive_with_locks_and_logins() {
     difference::remove_indexes(&mut sample.responses);
     port_lock.unpack(&scratch, &sample.dir, Side::A);
     std::fs::remove_dir_all(scratch.path("a-node-data/raft")).unwrap();
-    let mut a = sample.start_cluster(&port_lock, &scratch, Side::A);
+    let a = sample.start_cluster(&port_lock, &scratch, Side::A);
 
-    let bootstrap = json!({"BootstrapSecret": a.agent.token}).to_string();
-    let token = a.agent.token.take();
-    a.request_json("PUT", "/v1/acl/bootstrap", &bootstrap);
-    a.agent.token = token;
-    let archive = sample.dir.join("a.snap");
-    let restored = a.agent.cli(&["snapshot", "restore", archive.to_str().unwrap()]).unwrap();
-    assert!(restored.status.success(), "{restored:?}");
+    sample.restore(&a.agent);
 
     port_lock.unpack(&scratch, &sample.dir, Side::B);
     let b = sample.start_cluster(&port_lock, &scratch, Side::B);
@@ -111,6 +107,14 @@ fn assert_changes_replicate([a, b]: [&Cluster; 2], web_instance: &str) {
     b.register("shop", 80);
     b.export(&["shop"]);
     a.wait_for_imported("shop", "passing");
+}
+
+fn to_hcl(settings: &Value) -> String {
+    let line = |(key, value): (&String, &Value)| match value {
+        Value::Object(_) => format!("\n{key} {{{}\n}}", to_hcl(value)),
+        _ => format!("\n{key} = {value}"),
+    };
+    settings.as_object().into_iter().flatten().map(line).collect()
 }
 
 /// The sample data of one earlier release, read from a subdirectory of `tests/data/released`. The
@@ -137,15 +141,7 @@ impl ReleaseSample {
 
     /// Returns the settings with which the sample was recorded, as HCL.
     fn settings(&self, side: Side) -> String {
-        let mut hcl = String::new();
-        for (block, settings) in self.setup["config"][side.name()].as_object().into_iter().flatten()
-        {
-            let settings = settings.as_object().unwrap().iter();
-            let settings: Vec<_> =
-                settings.map(|(key, value)| format!("{key} = {value}")).collect();
-            hcl += &format!("\n{block} {{ {} }}", settings.join(" "));
-        }
-        hcl
+        to_hcl(&self.setup["config"][side.name()])
     }
 
     fn start_cluster(&self, port_lock: &PortLock, scratch: &Scratch, side: Side) -> Cluster {
@@ -154,6 +150,16 @@ impl ReleaseSample {
         let mut agent = Agent::start(scratch, spec).unwrap_or_else(|error| panic!("{error}"));
         agent.token = self.setup["token"][side.name()].as_str().map(str::to_owned);
         Cluster { agent, peer: side.peer_name() }
+    }
+
+    /// Restores the sample's archive into an empty cluster.
+    fn restore(&self, agent: &Agent) {
+        let secret = json!({"BootstrapSecret": agent.token}).to_string();
+        let reply = http::request(agent.spec.http_port, "PUT", "/v1/acl/bootstrap", &secret);
+        assert!(reply.as_ref().is_ok_and(|reply| reply.status == 200), "{reply:?}");
+        let archive = self.dir.join("a.snap");
+        let restored = agent.cli(&["snapshot", "restore", archive.to_str().unwrap()]).unwrap();
+        assert!(restored.status.success(), "{restored:?}");
     }
 
     /// Polls both clusters until the differences from the recorded responses equal `expected`.
@@ -166,16 +172,22 @@ impl ReleaseSample {
     }
 
     fn find_differences(&self, [a, b]: [&Cluster; 2]) -> Vec<String> {
+        self.compare(|name| if name == "a" { &a.agent } else { &b.agent })
+    }
+
+    /// Repeats each recorded request at the agent that `find_agent` returns for its recorded name.
+    fn compare<'a>(&self, find_agent: impl Fn(&str) -> &'a Agent) -> Vec<String> {
         let responses = self.responses.as_object().unwrap().iter();
         let differences = responses.filter_map(|(key, expected)| {
-            let (side, path) = key.split_once(' ').unwrap();
-            let agent = &if side == "a" { a } else { b }.agent;
+            let (name, path) = key.split_once(' ').unwrap();
+            let agent = find_agent(name);
             let token = agent.token.as_deref().filter(|_| !path.contains("token="));
             let response =
                 http::request_with_token(token, agent.spec.http_port, "GET", path, "").unwrap();
             // The recording stores an error response as its body text.
-            let actual =
+            let mut actual =
                 if response.status == 200 { response.json() } else { json!(response.body) };
+            difference::normalize_servers(&mut actual);
             first_difference(expected, &actual).map(|difference| format!("{key}{difference}"))
         });
         differences.collect()

@@ -34,6 +34,19 @@ pub(super) fn remove_indexes(value: &mut Value) {
     }
 }
 
+/// Sorts the lists of servers, and removes their fields that depend on the election.
+pub(super) fn normalize_servers(response: &mut Value) {
+    if let Some(Value::Array(addresses)) = response.get_mut("PeerServerAddresses") {
+        addresses.sort_by_key(Value::to_string);
+    }
+    if let Some(Value::Array(servers)) = response.get_mut("Servers") {
+        servers.sort_by_key(|server| server["Node"].to_string());
+        for server in servers.iter_mut().filter_map(Value::as_object_mut) {
+            server.retain(|key, _| key != "Leader" && key != "LastIndex");
+        }
+    }
+}
+
 fn first_object_difference(
     recorded: &Map<String, Value>,
     actual: &Map<String, Value>,
