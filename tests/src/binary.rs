@@ -23,6 +23,9 @@ pub const BINARY_ENV: &str = "CONSUL_BINARY";
 /// Environment variable that overrides the path of the failpoints binary.
 pub const FAILPOINTS_BINARY_ENV: &str = "CONSUL_FAILPOINTS_BINARY";
 
+/// Environment variable with the path of the last release's binary, for the upgrade test.
+pub const LAST_RELEASE_ENV: &str = "CONSUL_LAST_RELEASE";
+
 /// Returns the path of the binary, which is built at most once per test process. If the variant's
 /// environment variable is set, returns that path without building.
 pub fn path(build: Build) -> Result<PathBuf, String> {
@@ -49,7 +52,8 @@ pub fn build_for_distribution() -> Result<PathBuf, String> {
     cargo_build(&["--profile", "dist", "--features", "jemalloc"], "distributed")
 }
 
-fn path_from_env(variable: &str) -> Option<Result<PathBuf, String>> {
+/// Returns the absolute form of the path in `variable`, if that is set.
+pub fn path_from_env(variable: &str) -> Option<Result<PathBuf, String>> {
     let path = PathBuf::from(std::env::var_os(variable)?);
     Some(path.canonicalize().map_err(|e| format!("{variable}={}: {e}", path.display())))
 }

@@ -6,6 +6,7 @@ mod inventory;
 mod jobs;
 mod passed;
 mod pool;
+mod upgrade;
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -17,15 +18,16 @@ use crate::{arguments, step, tidy};
 use jobs::Selection;
 use pool::Outcome;
 
-const USAGE: &str = "cargo xtask test [--quick]";
+const USAGE: &str = "cargo xtask test [--quick | --upgrade]";
 
 const CLIPPY_ARGS: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
 
 /// Runs the CI checks, cheapest first, to fail fast.
 pub(crate) fn test(args: &[String]) -> Result<(), String> {
-    let quick = match arguments::parse(args, &["--quick"], USAGE)?.as_slice() {
+    let quick = match arguments::parse(args, &["--quick", "--upgrade"], USAGE)?.as_slice() {
         [] => false,
         [("--quick", None)] => true,
+        [("--upgrade", None)] => return upgrade::run(),
         [(name, _), ..] => return Err(arguments::unexpected_argument_error(name, USAGE)),
     };
     let start = Instant::now();

@@ -38,6 +38,9 @@ Usage: cargo xtask <command>
                Run the CI checks: fmt --check, tidy, linters, clippy, all tests, browser tests and
                published clients. --quick skips the linters, the slow suites, and
                test binaries that passed before and have not changed
+  test --upgrade
+               Upgrade two loaded, peered clusters from the last release, one agent at a time.
+               The release is built from git once, unless CONSUL_LAST_RELEASE names its binary
   lint         Lint JavaScript, Python, Go and shell (part of test)
   browser [scale]
                Test the web UI in a real browser (part of test), or measure it with large lists

@@ -25,6 +25,7 @@ mod snapshots;
 mod soak;
 mod storm;
 mod surface;
+mod upgrade;
 mod walkthrough;
 
 use std::path::PathBuf;

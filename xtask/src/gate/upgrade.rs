@@ -1,0 +1,95 @@
+//! `cargo xtask test --upgrade`: a rolling upgrade from the last release to this build.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use product_tests::binary::{self, BINARY_ENV, LAST_RELEASE_ENV};
+use product_tests::project::root;
+
+use super::build;
+use crate::step;
+
+/// The commit of the last release, 0.3.0.
+const LAST_RELEASE: &str = "31a8f0129867d1552d44668dfac26f9d0657cfb3";
+
+pub(super) fn run() -> Result<(), String> {
+    let old = binary::path_from_env(LAST_RELEASE_ENV).unwrap_or_else(|| {
+        step::run_timed("build the last release", || build_commit(&root(), LAST_RELEASE))
+    })?;
+    let artifacts = step::run_timed("build", || build::run(&root()))?;
+    let mut suites = artifacts.suites.iter();
+    let suite = suites.find(|suite| suite.package == "tests" && suite.target == "it");
+    let mut test = Command::new(&suite.ok_or("the end-to-end tests were not built")?.executable);
+    test.args(["--ignored", "--test-threads=1", "upgrade::loses_nothing"]);
+    test.env(LAST_RELEASE_ENV, old);
+    test.env(BINARY_ENV, binary::stash_binary(&artifacts.consul, "upgrade")?);
+    step::run_timed("rolling upgrade", || execute(&mut test))
+}
+
+/// Returns an unoptimized binary of `commit`, which is cached in `target/releases/`.
+fn build_commit(repository: &Path, commit: &str) -> Result<PathBuf, String> {
+    let cache = repository.join("target/releases").join(commit);
+    let binary = cache.join("consul");
+    if binary.is_file() {
+        return Ok(binary);
+    }
+    let failed = |error| format!("{}: {error}", cache.display());
+    let sources = cache.join("sources");
+    std::fs::create_dir_all(&sources).map_err(failed)?;
+    let archive = sources.join("sources.tar");
+    let mut git = Command::new("git");
+    git.args(["archive", "--output"]).arg(&archive).arg(commit).current_dir(repository);
+    execute(&mut git).map_err(|error| {
+        format!("{error}; run `git fetch --unshallow`, or set {LAST_RELEASE_ENV} to its binary")
+    })?;
+    execute(Command::new("tar").arg("-xf").arg(&archive).current_dir(&sources))?;
+    let build = ["build", "--locked", "--package", "consul", "--target-dir", "target"];
+    execute(step::cargo_command(&build).env("CARGO_INCREMENTAL", "0").current_dir(&sources))?;
+    std::fs::rename(sources.join("target/debug/consul"), &binary).map_err(failed)?;
+    std::fs::remove_dir_all(&sources).map_err(failed)?;
+    Ok(binary)
+}
+
+fn execute(command: &mut Command) -> Result<(), String> {
+    let status = command.status().map_err(|error| format!("cannot start {command:?}: {error}"))?;
+    if status.success() { Ok(()) } else { Err(format!("{command:?} failed ({status})")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use product_tests::scratch::Scratch;
+
+    use super::*;
+
+    #[test]
+    fn last_release_is_the_one_with_the_newest_data_sample() {
+        let entries = std::fs::read_dir(root().join("tests/data/released")).unwrap();
+        let names = entries.map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let samples = names.filter_map(|name| {
+            let (number, commit) = name.split_once('-')?;
+            Some((number.parse::<u32>().ok()?, commit.to_owned()))
+        });
+        assert!(LAST_RELEASE.starts_with(&samples.max().unwrap().1));
+    }
+
+    #[test]
+    fn builds_the_committed_sources_once() {
+        let scratch = Scratch::new("last-release").unwrap();
+        let package = "name = \"consul\"\nversion = \"0.0.0\"\n";
+        let targets = "[workspace]\n[[bin]]\nname = \"consul\"\npath = \"main.rs\"\n";
+        scratch.write("Cargo.toml", &format!("[package]\n{package}{targets}")).unwrap();
+        scratch.write("Cargo.lock", &format!("version = 4\n[[package]]\n{package}")).unwrap();
+        scratch.write("main.rs", "fn main() { std::process::exit(3) }").unwrap();
+        let mut git = Command::new("sh");
+        git.args(["-c", "git init -q && git add Cargo.* main.rs && git write-tree"]);
+        let tree = String::from_utf8(git.current_dir(scratch.dir()).output().unwrap().stdout);
+        let tree = tree.unwrap();
+        scratch.write("main.rs", "an edit that does not compile").unwrap();
+
+        let binary = build_commit(scratch.dir(), tree.trim()).unwrap();
+        assert_eq!(Command::new(&binary).status().unwrap().code(), Some(3));
+        assert!(build_commit(scratch.dir(), "absent").unwrap_err().contains(LAST_RELEASE_ENV));
+        std::fs::remove_dir_all(scratch.path(".git")).unwrap();
+        assert_eq!(build_commit(scratch.dir(), tree.trim()), Ok(binary));
+    }
+}
