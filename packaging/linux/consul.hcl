@@ -1,6 +1,6 @@
 # Agent configuration. Files in this directory are loaded in alphabetical order.
 # Reference: /usr/share/doc/proconsul/docs/reference/configuration.md
-# After a change:   consul validate /etc/consul.d && systemctl restart consul
+# After a change: sudo -u consul consul validate /etc/consul.d && sudo systemctl restart consul
 
 data_dir = "/opt/consul"
 

@@ -60,6 +60,65 @@ fn documented_configurations_enable_the_ui() {
 }
 
 #[test]
+fn deployment_guide_keeps_the_ui_and_prepares_client_agents_for_proxies() {
+    let configurations = read_configurations("docs/operations/deployment.md");
+    let [server, client] = &configurations[..] else { panic!("{configurations:?}") };
+    assert!(server.contains("ui_config { enabled = true }"));
+    for setting in ["ui_config { enabled = true }", "grpc = 8502", "\nleave_on_terminate = false"] {
+        assert!(client.contains(setting), "{setting}");
+    }
+}
+
+#[test]
+fn first_pages_write_one_file_so_that_none_overrides_a_later_page() {
+    let file = Regex::new(r"/etc/consul\.d/(\w+\.hcl)").unwrap();
+    for page in ["start/install.md", "start/two-machines.md", "operations/deployment.md"] {
+        let text = std::fs::read_to_string(root().join("docs").join(page)).unwrap();
+        let names: BTreeSet<_> = file.captures_iter(&text).map(|it| it[1].to_owned()).collect();
+        assert_eq!(Vec::from_iter(names), ["consul.hcl"], "{page}");
+    }
+}
+
+#[test]
+fn unit_fails_the_reload_of_an_invalid_configuration() {
+    let scratch = Scratch::new("reload").unwrap();
+    let unit = std::fs::read_to_string(root().join("packaging/linux/consul.service")).unwrap();
+    let first = unit.lines().find_map(|line| line.strip_prefix("ExecReload=")).unwrap();
+    let arguments = first.strip_prefix("/usr/bin/consul ").unwrap().replace("/etc/consul.d", ".");
+    for (text, is_valid) in [("data_dir = \"data\"", true), ("data_dir = {", false)] {
+        scratch.write("consul.hcl", text).unwrap();
+        let mut reload = agent::consul_command(&consul_binary());
+        let output = reload.args(arguments.split(' ')).current_dir(scratch.dir()).output().unwrap();
+        assert_eq!(output.status.success(), is_valid, "{output:?}");
+    }
+}
+
+#[test]
+fn reinstallation_over_server_data_reports_the_lost_configuration() {
+    // The script runs on paths in the scratch directory, and changes no user or package.
+    const STUBS: &str = r#"
+alias getent=: chown=: dpkg-divert=: systemctl=:
+install() { if [ "$1" = -d ]; then mkdir -p "$2"; else cp "$7" "$8"; fi; }
+"#;
+    let scratch = Scratch::new("postinst").unwrap();
+    for directory in ["etc/consul.d", "opt/consul/raft", "usr/share"] {
+        std::fs::create_dir_all(scratch.path(directory)).unwrap();
+    }
+    scratch.write("opt/consul/raft/raft.db", "").unwrap();
+    let samples = root().join("packaging/linux");
+    std::os::unix::fs::symlink(&samples, scratch.path("usr/share/proconsul")).unwrap();
+    let script = std::fs::read_to_string(root().join("packaging/debian/postinst")).unwrap();
+    let script = Regex::new("/(etc|opt|run|usr|var)/").unwrap().replace_all(&script, "$1/");
+    let file = scratch.write("postinst", &format!("{STUBS}{script}")).unwrap();
+    let mut shell = Command::new("sh");
+    let output = shell.arg(file).arg("configure").current_dir(scratch.dir()).output().unwrap();
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() && stderr.contains("configuration was lost"), "{stderr}");
+    let installed = std::fs::read_to_string(scratch.path("etc/consul.d/consul.hcl")).unwrap();
+    assert_eq!(installed, std::fs::read_to_string(samples.join("consul.hcl")).unwrap());
+}
+
+#[test]
 fn container_entrypoint_honors_consul_image_variables() {
     let scratch = Scratch::new("container").unwrap();
     let (data, config) = (scratch.path("data"), scratch.path("config"));

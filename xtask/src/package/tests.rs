@@ -81,6 +81,9 @@ fn deb_uses_consul_paths_and_root_ownership() {
         "Type=notify",
         "User=consul",
         "Group=consul",
+        "RestartSec=5",
+        "LogsDirectory=consul",
+        "RuntimeDirectory=consul",
         "EnvironmentFile=-/etc/consul.d/consul.env",
         "ExecStart=/usr/bin/consul agent -config-dir=/etc/consul.d/",
     ] {
