@@ -13,6 +13,7 @@ use super::{
     registry::{ChangeTime, NewCheck, Registry},
     registry_files::Change,
     report::RegistrySink,
+    restart_state::may_keep_status,
     shared::{Disk, Shared},
     stored::StoredCheck,
 };
@@ -142,14 +143,16 @@ impl Shared {
             let report = report.filter(|_| definition.as_ref().is_some_and(is_ttl));
             // A TTL check may have no report, or one that expired while no agent could take
             // another.
-            let has_own_status =
-                |d: &CheckDefinition| d.kind() != Some(model::agent::CheckKind::Alias);
-            let last_status = disk.last_statuses.remove(&id);
-            let last_status =
-                last_status.filter(|_| definition.as_ref().is_some_and(has_own_status));
+            let saved = disk.last_statuses.remove(&id).filter(|(_, since)| {
+                definition.as_ref().is_some_and(|it| may_keep_status(it, *since))
+            });
+            let (last_status, unconfirmed_since) = saved.unzip();
             let is_restored = last_status.is_some();
             let report = report.or_else(|| Some((last_status?, Str::default())));
             let generation = state.put_check(check, report, change_time);
+            if let Some(entry) = state.checks.get_mut(&id) {
+                entry.unconfirmed_since = unconfirmed_since;
+            }
             if let (Some(generation), Some(definition)) = (generation, definition) {
                 runners.push(PendingRunner { id, generation, definition, source, is_restored });
             }

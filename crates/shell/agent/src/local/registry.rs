@@ -59,6 +59,8 @@ pub(super) struct CheckEntry {
     /// Start of the check's current run of critical results. `None` if the last result was not
     /// critical or the check has no result yet.
     pub(super) critical_since: Option<Instant>,
+    /// Time of the first restart since which the status has had no result, in Unix seconds.
+    pub(super) unconfirmed_since: Option<i64>,
     /// Time until which syncing the new output is deferred.
     pub(super) output_deferred_until: Option<Instant>,
 }
@@ -250,6 +252,7 @@ impl Registry {
             token,
             generation: 0,
             critical_since: None,
+            unconfirmed_since: None,
             output_deferred_until: None,
         };
         // Compare the source too: a script may be allowed from a file but not from the API.
@@ -360,6 +363,7 @@ impl Registry {
         change_time: ChangeTime,
     ) -> Option<ScopedId> {
         let entry = self.checks.get_mut(id)?;
+        entry.unconfirmed_since = None;
         let same_status = *entry.row.status == *outcome.status.as_str();
         let is_critical = outcome.status == CheckStatus::Critical;
         // Checks start as critical, so log a first critical result even though the status is

@@ -4,9 +4,13 @@
 //! restarts, so that would take working instances away from their callers. Checks therefore keep
 //! their status over a short restart, and run at once.
 
-use std::{fs, io, path::Path, time::Duration};
+use std::{collections::BTreeMap, fs, io, path::Path, time::Duration};
 
-use model::{CheckStatus, Str, agent::ScopedId, catalog::ExposePath};
+use model::{
+    CheckStatus, Str,
+    agent::{CheckDefinition, CheckKind, ScopedId},
+    catalog::ExposePath,
+};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -36,6 +40,9 @@ type Id = (Str, Str);
 pub(super) struct RestartState {
     /// Checks that are not critical, with their status.
     statuses: Vec<(Id, Str)>,
+    /// Checks that have had no result since an earlier restart, with its time in Unix seconds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unconfirmed: Vec<(Id, i64)>,
     /// Proxies with the status and output of their configuration check. A proxy stays broken for
     /// any length of time, so these do not expire.
     problems: Vec<(Id, Str, Str)>,
@@ -51,6 +58,14 @@ struct File {
     /// In Unix seconds.
     saved_at: i64,
     state: RestartState,
+}
+
+/// Returns `true` if a check may keep a status that is unconfirmed `since` then. Without a limit,
+/// an agent that restarts in a loop would keep a failed instance passing.
+pub(super) fn may_keep_status(definition: &CheckDefinition, since: i64) -> bool {
+    let ttl = definition.ttl.to_std().unwrap_or_default().as_secs();
+    let max_age = i64::try_from(ttl).unwrap_or(i64::MAX).max(MAX_AGE_SECONDS);
+    definition.kind() != Some(CheckKind::Alias) && unix_now().saturating_sub(since) <= max_age
 }
 
 fn to_id(id: &ScopedId) -> Id {
@@ -85,7 +100,12 @@ impl RestartState {
     pub(super) fn restore(self, state: &mut Registry, disk: &mut Disk) {
         let is_known = |(_, status): &(Id, Str)| CheckStatus::parse(status).is_some();
         let statuses = self.statuses.into_iter().filter(is_known);
-        disk.last_statuses = statuses.map(|(check, status)| (from_id(check), status)).collect();
+        let unconfirmed = BTreeMap::from_iter(self.unconfirmed);
+        let with_time = |(check, status): (Id, Str)| {
+            let since = unconfirmed.get(&check).copied().unwrap_or_else(unix_now);
+            (from_id(check), (status, since))
+        };
+        disk.last_statuses = statuses.map(with_time).collect();
         let problem = |(proxy, status, output): (Id, Str, Str)| {
             let status = CheckStatus::parse(&status)?;
             Some((from_id(proxy), Outcome { status, output: output.to_string() }))
@@ -111,6 +131,7 @@ impl RestartState {
         for (id, entry) in &state.checks {
             if entry.definition.is_some() && *entry.row.status != *CheckStatus::Critical.as_str() {
                 this.statuses.push((to_id(id), entry.row.status.clone()));
+                this.unconfirmed.extend(entry.unconfirmed_since.map(|since| (to_id(id), since)));
             }
         }
         let exposed = state.exposed.iter().map(|(check, Exposure { proxy, host, path })| {

@@ -60,7 +60,8 @@ pub(super) struct Disk {
     /// Persisted checks whose service is not registered yet; a configuration file may define it.
     pub(super) orphaned_checks: Vec<StoredCheck>,
     /// Statuses from before a short restart, for checks that have not been re-registered yet.
-    pub(super) last_statuses: BTreeMap<ScopedId, Str>,
+    /// Each has the time since which it is unconfirmed, in Unix seconds.
+    pub(super) last_statuses: BTreeMap<ScopedId, (Str, i64)>,
     /// Problems of proxies from before the restart.
     pub(super) proxy_problems: Vec<(ScopedId, Outcome)>,
 }

@@ -245,10 +245,12 @@ async fn sync_once(
         blocked.author == Author::Agent || commands.iter().any(|it| is_same(blocked, it))
     });
     commands.retain(|it| !progress.rejected.iter().any(|blocked| is_same(blocked, it)));
-    apply_commands(catalog, commands, progress).await?;
+    // One command that keeps failing must not keep another instance passing.
+    let applied = apply_commands(catalog, commands, progress).await;
     let fallback =
         Fallback { local, catalog, rows: &rows, written: &mut progress.written, is_full };
     fallback.run(&progress.rejected).await?;
+    applied?;
     confirm_tags(local, version, &progress.rejected).await;
     Ok(version)
 }

@@ -11,6 +11,9 @@ use crate::{
     agent::doctor::local::{self, Inspection, TokenLookup},
 };
 
+/// Maximum number of series of `agent.sync.blocked`. `consul doctor` names the rest.
+const MAX_BLOCKED_SERIES: usize = 100;
+
 /// Erases the future's type: proving `Send` through it exceeds the compiler's recursion limit.
 pub(super) fn collect_doctor_gauges(agent: &Agent) -> BoxFuture<'_, Vec<Gauge>> {
     Box::pin(collect(agent))
@@ -30,7 +33,7 @@ async fn collect(agent: &Agent) -> Vec<Gauge> {
     }));
     let blocked = agent.local().sync_control().blocked_rows();
     gauges.extend(blocked.is_empty().then(|| Gauge::new("agent.sync.blocked", 0_u64)));
-    gauges.extend(blocked.iter().map(|row| {
+    gauges.extend(blocked.iter().take(MAX_BLOCKED_SERIES).map(|row| {
         Gauge::new("agent.sync.blocked", 1_u64)
             .with_label("kind", row.kind)
             .with_label("id", &row.id)

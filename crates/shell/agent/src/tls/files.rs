@@ -110,7 +110,7 @@ fn check_rpc_version(
     let Some(files) = tls.internal_rpc.identity.as_ref().filter(|_| is_obsolete) else {
         return Ok(());
     };
-    if agent.server && tls.verify_outgoing && agent.raft.mode != BootstrapMode::Alone {
+    if tls.verify_outgoing && matches!(agent.raft.mode, BootstrapMode::Expect(_)) {
         return Err(file_error(&files.certificate, Cause::ObsoleteVersion));
     }
     if tls.verify_outgoing || tls.internal_rpc.verify_incoming || tls.auto_encrypt.allow_tls {

@@ -52,6 +52,29 @@ async fn checks_keep_their_status_over_a_short_restart_and_run_at_once() {
 }
 
 #[tokio::test]
+async fn repeated_restarts_do_not_renew_an_unconfirmed_status() {
+    let dir = TestDir::new();
+    let local = open(&dir);
+    for (name, ttl) in [("dead", "5m"), ("alive", "5m"), ("slow", "1h")] {
+        let check = json!({"CheckID": name, "TTL": ttl, "Status": "passing"});
+        register(&local, json!({"Name": name, "Check": check})).await.unwrap();
+    }
+    let mut local = restart(local, &dir).await;
+    for _ in 0..2 {
+        local.shared.with_registry(|state| {
+            for entry in state.checks.values_mut() {
+                *entry.unconfirmed_since.as_mut().unwrap() -= 200;
+            }
+        });
+        local.update_check(DEFAULT, "alive", Outcome::passing("up"));
+        local = restart(local, &dir).await;
+    }
+    let checks = local.checks(DEFAULT);
+    let statuses = ["dead", "alive", "slow"].map(|check| status(&checks, check).0);
+    assert_eq!(statuses, ["critical", "passing", "passing"]);
+}
+
+#[tokio::test]
 async fn a_problem_outlasts_a_registration_and_a_restart() {
     let dir = TestDir::new();
     let local = open(&dir);
