@@ -23,7 +23,8 @@ pub(super) fn lose_quorum_and_recover(fleet: &mut Fleet) -> Result<bool, Violati
     }
     fleet.settle()?;
     order.sort_by_cached_key(|_| raft::rt::random());
-    let lost = order.split_off(order.len() / 2);
+    // With an odd number, the quorum may last until the first survivor stops for its file.
+    let lost = order.split_off(order.len().div_ceil(2));
     let listed = &order[..=below(order.len())];
     let with_file = &listed[..=below(listed.len())];
 
@@ -33,6 +34,8 @@ pub(super) fn lose_quorum_and_recover(fleet: &mut Fleet) -> Result<bool, Violati
     fleet.world.run_for(millis(0..150))?;
     lost.iter().for_each(|id| fleet.stop(*id));
     if lags {
+        // It may be catching up when it stops again, and must have stored what it reports.
+        fleet.world.agents[&listed[0]].machine.disk.set_commit_delay(Duration::ZERO);
         fleet.resume(listed[0])?;
     }
     fleet.world.run_for(DRAIN_TIME)?;
