@@ -45,6 +45,7 @@ pub(crate) struct ReadBarrier {
     quorum_reads: Batch,
     /// Set once the store has reached a leader's read index. Raft may learn only from a later
     /// heartbeat that it has caught up, and stale reads must not wait for an election until then.
+    /// Also set once the stored state has been served for the lack of a leader.
     has_confirmed: AtomicBool,
     started_at: rt::Instant,
 }
@@ -80,7 +81,14 @@ impl ReadBarrier {
             Consistency::Stale => {
                 let has_confirmed = self.has_confirmed.load(Ordering::Acquire);
                 let is_caught_up = has_confirmed || replica.consensus().is_caught_up();
-                (is_caught_up || self.has_only_stored_state()).then_some(Passed::Stale)
+                if !is_caught_up {
+                    if !self.has_only_stored_state() {
+                        return None;
+                    }
+                    // Stale reads must not fail again between an election and catching up.
+                    self.has_confirmed.store(true, Ordering::Release);
+                }
+                Some(Passed::Stale)
             }
             Consistency::Default => replica.consensus().has_lease().then_some(Passed::Leading),
             Consistency::Consistent => {

@@ -251,11 +251,7 @@ impl ServerAdmission {
                 Err(error) => self.warn(&format!("failed to enforce server admission: {error}")),
             }
         }
-        // A server that elected itself by accident must not capture those meant for the cluster.
-        let voters = self.replica.consensus().identity().voters.len();
-        let mut identities = responses.values().flatten().map(|it| &it.status.identity);
-        let has_rival =
-            identities.any(|it| self.is_foreign(it.cluster_id) && it.voters.len() >= voters);
+        let has_rival = self.has_rival(&members, &responses);
         let mut waiting = BTreeMap::new();
         for (address, name) in servers {
             let Some(Ok(response)) = responses.get(&address) else { continue };
@@ -278,6 +274,24 @@ impl ServerAdmission {
             }
         }
         *self.waiting.lock() = waiting;
+    }
+
+    /// Returns `true` if the pool has another cluster that is at least as large. A server that
+    /// elected itself by accident must not capture the empty servers that are meant for it.
+    fn has_rival(
+        &self,
+        members: &[(ServerInfo, Option<SocketAddr>)],
+        responses: &Responses,
+    ) -> bool {
+        let voters = self.replica.consensus().identity().voters.len();
+        // Servers of an older release do not name their cluster here.
+        let older = responses.iter().filter(|(address, response)| {
+            matches!(response, Err(Failure::OlderRelease))
+                && members.iter().all(|(_, member)| *member != Some(**address))
+        });
+        let mut identities = responses.values().flatten().map(|it| &it.status.identity);
+        older.count() >= voters
+            || identities.any(|it| self.is_foreign(it.cluster_id) && it.voters.len() >= voters)
     }
 
     /// Returns `true` if every member is ready to store the secret.

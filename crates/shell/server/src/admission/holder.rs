@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use model::Secret;
 use raft::{
-    RaftIdentity,
+    ClusterId, RaftIdentity,
     rt::{self, channel::Mutex},
 };
 use rpc::{Mac, Nonce};
@@ -45,6 +45,7 @@ pub(crate) struct Grant {
     pub(super) secret: ClusterSecret,
     /// The sender's Raft term.
     pub(super) term: u64,
+    pub(super) cluster: Option<ClusterId>,
 }
 
 #[derive(Debug)]
@@ -120,12 +121,13 @@ impl Holder {
         let value = self.secret().unwrap_or_else(generate);
         let secret = ClusterSecret { value, is_enforced: self.is_enforced() };
         self.install(&mut changes, &secret).await?;
-        Ok(Grant { secret, term })
+        Ok(Grant { secret, term, cluster: self.replica.consensus().identity().cluster_id })
     }
 
     /// Serves [`GRANT`]. The caller needs no proof: until this server enforces a secret, it also
     /// accepts Raft messages from any server.
-    pub(crate) async fn accept(&self, Grant { secret, term }: Grant) -> Result<(), RpcError> {
+    pub(crate) async fn accept(&self, grant: Grant) -> Result<(), RpcError> {
+        let Grant { secret, term, cluster } = grant;
         let digits = secret.value.expose();
         if digits.len() != SECRET_DIGITS || !digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Err(RpcError::InvalidRequest("the cluster secret is malformed".into()));
@@ -138,6 +140,11 @@ impl Holder {
                      raft/cluster-secret in its data_dir, and start it again"
                         .into(),
                 ));
+            }
+            let own_cluster = self.replica.consensus().identity().cluster_id;
+            if own_cluster.is_some() && own_cluster != cluster {
+                let cause = "the server has joined another cluster in the meantime";
+                return Err(RpcError::InvalidRequest(cause.into()));
             }
             // A deposed leader must not replace a secret that its successor is about to enforce.
             if !secret.is_enforced && term < changes.term.max(self.replica.consensus().stats().term)

@@ -196,7 +196,8 @@ async fn server_methods_reject_a_caller_without_the_secret() {
     for address in [0, 1].map(TestCluster::address) {
         let secret = ClusterSecret { value: value.clone(), is_enforced: true };
         let forwarder = Forwarder::new(links.clone(), SETTLE, Arc::default());
-        let granted = forwarder.call::<_, ()>(address, GRANT, &Grant { secret, term: 99 }).await;
+        let grant = Grant { secret, term: 99, cluster: None };
+        let granted = forwarder.call::<_, ()>(address, GRANT, &grant).await;
         assert!(format!("{granted:?}").contains("secret of another cluster"), "{granted:?}");
         for method in [
             crate::raft_transport::RAFT,
@@ -209,6 +210,21 @@ async fn server_methods_reject_a_caller_without_the_secret() {
             assert!(format!("{result:?}").contains("not admitted"), "{method}: {result:?}");
         }
         links.rpc.set_secret(&value, false);
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_accepts_no_secret_from_another_cluster_or_an_earlier_term() {
+    let cluster = TestCluster::start(1).await;
+    let own = cluster.replica(0).consensus().identity().cluster_id;
+    let forwarder = Forwarder::new(cluster.links(9, true), SETTLE, Arc::default());
+    let other = Some(raft::ClusterId::random());
+    for (term, id, is_accepted) in [(99, other, false), (0, own, false), (99, own, true)] {
+        let secret = ClusterSecret { value: Secret::new("0".repeat(64)), is_enforced: false };
+        let grant = Grant { secret, term, cluster: id };
+        let granted = forwarder.call::<_, ()>(TestCluster::address(0), GRANT, &grant).await;
+        assert_eq!(granted.is_ok(), is_accepted, "term {term}: {granted:?}");
     }
     cluster.shutdown().await;
 }
