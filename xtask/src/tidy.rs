@@ -21,6 +21,7 @@ mod paths;
 mod purity;
 mod sleeps;
 mod spawns;
+mod threat_model;
 mod traps;
 mod vocabulary;
 
@@ -65,6 +66,7 @@ pub(crate) fn run() -> Result<(), String> {
     findings.extend(paths::check(&files));
     findings.extend(links::check(&files, |path| root.join(path).exists()));
     findings.extend(differences::check(&files));
+    findings.extend(threat_model::check(&files));
     findings.extend(traps::check(&files));
     findings.extend(hostile::check(&files));
     findings.extend(citations::check(&files, citations::EXEMPT));
