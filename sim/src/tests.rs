@@ -53,7 +53,7 @@ fn cluster_survives_operator_actions() {
 #[test]
 fn planted_bugs_are_caught() {
     // The search starts at seeds whose faults are known to expose each bug.
-    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 1]) {
+    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 2]) {
         crate::catch(bug, check, first_seed).unwrap();
     }
 }
