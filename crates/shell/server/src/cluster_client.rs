@@ -309,7 +309,11 @@ impl ClusterClient {
     ///
     /// [`RpcError::PermissionDenied`] if the caller lacks a permission.
     pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
-        self.identify(caller)?.authorize(caller, required)
+        match &self.backend {
+            // A server's agent then acts with its own identity, so this check must be complete.
+            Backend::Local(local) => local.require(caller, required),
+            Backend::Remote(_) => self.identify(caller)?.authorize(caller, required),
+        }
     }
 
     /// Returns the current time on the clock used for [`crate::QueryResult::now`].

@@ -56,7 +56,7 @@ async fn cluster_with_db(servers: u8, configure: fn(&mut ServerOptions)) -> Test
 }
 
 async fn set_in_txn(cluster: &TestCluster, caller: &Caller, service: NodeService) -> bool {
-    let operations = vec![TxnOperation::Service(CatalogVerb::Set, "host".into(), service)];
+    let operations = vec![TxnOperation::Service(CatalogVerb::Set, "host".into(), service.into())];
     cluster.client(0).transact(caller, operations, Consistency::Default).await.unwrap().is_ok()
 }
 
@@ -190,7 +190,8 @@ async fn guards_can_be_turned_off() {
     .await;
     let upper = owner_of(&cluster, "DB", "").await;
     assert!(set_in_txn(&cluster, &upper, gateway("DB", 2)).await);
-    let earlier = vec![TxnOperation::Service(CatalogVerb::Set, "host".into(), gateway("edge", 3))];
+    let earlier =
+        vec![TxnOperation::Service(CatalogVerb::Set, "host".into(), gateway("edge", 3).into())];
     cluster.replica(0).command(Command::GatewayRegister(CatalogWrite::Txn(earlier))).await.unwrap();
     rt::sleep(SECOND).await;
     assert_eq!(gateway_ports(&cluster).await, [2, 3]);
