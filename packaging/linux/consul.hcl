@@ -21,7 +21,7 @@ data_dir = "/opt/consul"
 #datacenter = "dc1"
 
 # The address for traffic between agents, on ports 8300 to 8302; all interfaces by default. Without
-# tls.internal_rpc, any host that reaches port 8300 can act as a server.
+# ACLs or tls.internal_rpc, any host that reaches port 8300 can act as a server.
 #bind_addr = "10.9.0.1"
 
 # Cluster peering. Peers connect to port 8503, so set addresses.grpc_tls to an address that they can

@@ -20,7 +20,7 @@ use crate::consul_binary;
 use calls::Calls;
 use writes::Writes;
 
-/// The timers allow for unoptimized agents on a busy machine, so that no restart counts as a failure.
+/// Timers under which no restart counts as a failure, even on a busy machine.
 const SETTINGS: &str = r#"
 leave_on_terminate = false
 performance { raft_multiplier = 5  rpc_hold_timeout = "20s" }
