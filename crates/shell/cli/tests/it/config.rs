@@ -16,7 +16,10 @@ fn write_intention(exports: MockResponse) -> Outcome {
 fn write_intention_in(partition: &str, exports: MockResponse) -> Outcome {
     let stored = MockResponse::get(
         "/v1/config/service-intentions/backend-service",
-        json!({"Kind": "service-intentions", "Name": "backend-service", "Partition": partition}),
+        json!({
+            "Kind": "service-intentions", "Name": "backend-service", "Partition": partition,
+            "Sources": [],
+        }),
     );
     let server = MockServer::start(vec![MockResponse::put("/v1/config", true), stored, exports]);
     CliRunner::against(&server).stdin(INTENTION).consul(&["config", "write", "-"])

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    ConfigEntry, Str, Tenancy,
+    ConfigEntry, Str,
     config_entry::{EntryKind, ExportedServices, ServiceIntentions},
     tenancy::DEFAULT,
 };
@@ -48,14 +48,7 @@ async fn read_back(client: &Client, written: &ServiceIntentions) -> Option<Confi
         .get(&format!("/v1/config/service-intentions/{}", written.name))
         .override_query("partition", written.tenancy.partition())
         .override_query("ns", written.tenancy.namespace());
-    let mut stored: ConfigEntry = request.send_ok().await.ok()?.json().ok()?;
-    let or_default = |name: &Str| if name.is_empty() { DEFAULT.into() } else { name.clone() };
-    let tenancy = Tenancy {
-        partition: or_default(stored.tenancy().partition()),
-        namespace: or_default(stored.tenancy().namespace()),
-    };
-    stored.set_tenancy(&tenancy);
-    Some(stored)
+    request.send_ok().await.ok()?.json().ok()
 }
 
 fn is_exported_to(
