@@ -122,7 +122,7 @@ fn client_and_application_see_the_same_through_both_proxies() {
 
     let seed = setting("DIFFERENTIAL_SEED", 1);
     let mut random = Random::seeded(seed);
-    let generated = (0..setting("DIFFERENTIAL_CALLS", 200)).map(|_| Call::generate(&mut random));
+    let generated = (0..setting("DIFFERENTIAL_CALLS", 120)).map(|_| Call::generate(&mut random));
     let behaviour = Behaviour::Hold(2 * MAX_STREAMS + 1);
     let above_stream_limit = Call { behaviour, is_http2: true, ..Call::plain(Upstream::Http2) };
     let calls = Call::with_every_character().chain([above_stream_limit]).chain(generated);

@@ -25,7 +25,7 @@ use super::{
     opaque::may_relay,
     pool::Pool,
     reply::LocalReply,
-    request_body::BodySource,
+    request_body::{BodySource, MAX_RESEND_BYTES, MAX_RETRY_BYTES},
     response_body::{Activity, ForwardedBody, ResponseBody},
     tunnel::Tunnel,
     upstream::Delivery,
@@ -36,12 +36,6 @@ use crate::{
     dialer::Dialer,
     http_rules::HttpRules,
 };
-
-/// Maximum size of a request body that a route's retry policy can send again, in bytes. Equal to
-/// Envoy's buffer limit.
-const MAX_RETRY_BYTES: usize = 1 << 20;
-/// The same limit without a retry policy, for requests that meet a closing connection.
-const MAX_RESEND_BYTES: usize = 64 << 10;
 
 /// The state that the requests of one client connection share.
 #[derive(Debug)]

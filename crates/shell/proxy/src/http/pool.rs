@@ -74,6 +74,17 @@ struct Connections {
     declared_until: Option<Instant>,
 }
 
+impl Connections {
+    /// A rejection of HTTP/1 also holds while an HTTP/2 connection shows that the server has not
+    /// restarted, because trying again puts a request at risk.
+    fn needs_declared_version(&mut self) -> bool {
+        let is_open = |(shared, _): &(Arc<Shared>, _)| matches!(shared.get(), Some(Ok(Some(it))) if !it.sender.is_closed());
+        self.declared_until
+            .take_if(|end| *end <= Instant::now() && !self.http2.iter().any(is_open));
+        self.declared_until.is_some()
+    }
+}
+
 /// An HTTP/2 connection, or the attempt to open it that its first requests share. Every request
 /// holds one reference. `None` if the endpoint is declared as HTTP/1 and has rejected HTTP/2.
 type Shared = OnceCell<Result<Option<Multiplexed>, DialError>>;
@@ -144,12 +155,13 @@ impl Pool {
     fn close_idle(&self, is_unwanted: impl Fn(&Target, Instant) -> bool) {
         let mut endpoints = self.endpoints.lock();
         let Some(endpoints) = &mut *endpoints else { return };
-        endpoints.retain(|target, Connections { http1, http2, declared_until }| {
+        endpoints.retain(|target, connections| {
+            let Connections { http1, http2, .. } = connections;
             http1.retain(|(sender, since)| !sender.is_closed() && !is_unwanted(target, *since));
             http2.retain(|(shared, since)| {
                 Arc::strong_count(shared) > 1 || !is_unwanted(target, *since)
             });
-            !http1.is_empty() || !http2.is_empty() || is_future(*declared_until)
+            !http1.is_empty() || !http2.is_empty() || connections.needs_declared_version()
         });
     }
 
@@ -219,10 +231,14 @@ impl Pool {
 
     fn uses_http2(&self, target: &Target, need: Need) -> bool {
         let declared = declares_http2(target);
-        let declared_until = || self.endpoints.lock().as_ref()?.get(target)?.declared_until;
+        let needs_declared = || {
+            let mut endpoints = self.endpoints.lock();
+            let connections = endpoints.as_mut().and_then(|all| all.get_mut(target));
+            connections.is_some_and(Connections::needs_declared_version)
+        };
         if need.http1 == Http1Need::Dedicated {
             false
-        } else if need.prefers_http2 == declared || is_future(declared_until()) {
+        } else if need.prefers_http2 == declared || needs_declared() {
             declared
         } else {
             need.prefers_http2
@@ -334,10 +350,6 @@ fn is_proxy(target: &Target) -> bool {
     matches!(target.config().tls, Some(UpstreamTls::Mutual { .. }))
 }
 
-fn is_future(time: Option<Instant>) -> bool {
-    time.is_some_and(|time| Instant::now() < time)
-}
-
 /// Returns one of the cluster's limits. Zero means no limit.
 fn limit(target: &Target, field: fn(&UpstreamLimits) -> Option<i64>) -> Option<u64> {
     let max = field(target.config().limits.as_ref()?)?;
@@ -355,6 +367,13 @@ async fn connect(dialer: &Dialer, target: &Target) -> Result<Upstream, DialError
 impl Lease {
     pub(super) const fn is_http2(&self) -> bool {
         matches!(self.sender, Sender::Http2 { .. })
+    }
+
+    /// Returns `true` for a new HTTP/1 connection to an application that is declared as HTTP/2.
+    pub(super) fn may_reject_version(&self) -> bool {
+        matches!(self.sender, Sender::Http1(_, Some(_)))
+            && declares_http2(&self.target)
+            && !is_proxy(&self.target)
     }
 
     /// Returns `true` if the server answered HTTP/1 with HTTP/2, and so has processed nothing.

@@ -16,6 +16,11 @@ use super::deadline::Progress;
 
 pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
+/// Maximum size of a request body that a route's retry policy can send again, in bytes. Equal to
+/// Envoy's buffer limit.
+pub(super) const MAX_RETRY_BYTES: usize = 1 << 20;
+/// The same limit without a retry policy, for requests that meet a closing connection.
+pub(super) const MAX_RESEND_BYTES: usize = 64 << 10;
 /// Minimum size that a recorded chunk counts as, in bytes, because it retains a whole read buffer.
 const MIN_CHUNK_COST: usize = 4 * 1024;
 
@@ -74,6 +79,15 @@ impl BodySource {
 
     pub(super) const fn is_empty(&self) -> bool {
         self.0.is_none()
+    }
+
+    /// Raises the capacity to that of a retry policy, unless recording has begun.
+    pub(super) fn expect_resend(&self) {
+        let Some(recording) = &self.0 else { return };
+        let mut recording = recording.lock();
+        if recording.chunks.is_empty() && recording.capacity.is_some() {
+            recording.capacity = Some(MAX_RETRY_BYTES);
+        }
     }
 
     /// Returns `true` once the client has sent the whole body.

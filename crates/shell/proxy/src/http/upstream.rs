@@ -145,6 +145,9 @@ impl Delivery<'_> {
         loop {
             let need = self.need(resends > 0);
             let mut lease = self.lease(need, attempts).await.map_err(Failure::Dial)?;
+            if lease.may_reject_version() {
+                self.body.expect_resend();
+            }
             let request = self.request(&lease.target, lease.is_http2());
             let result = lease.send(request).await;
             let target = &lease.target;

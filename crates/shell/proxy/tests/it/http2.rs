@@ -223,3 +223,24 @@ async fn resets_only_the_stream_whose_target_h2_cannot_represent() {
         }
     }
 }
+
+#[tokio::test]
+async fn large_body_survives_a_late_rejection_of_http1() {
+    let proxy = HttpProxy::start(|plan| app_cluster(plan).protocol = Protocol::Http2).await;
+    let mut client = proxy.client().await;
+    let body = "x".repeat(99_999);
+    let request = format!("POST / HTTP/1.1\nhost: db\ncontent-length: 100000\n\n{body}!");
+    tokio::join!(client.send(&request), async {
+        let mut server = proxy.server().await;
+        server.read_until("!").await;
+        server.send(&String::from_utf8(frame(SETTINGS, 0, &[])).unwrap()).await;
+    });
+    let (mut request, _responder) = next(&mut server(&proxy).await).await;
+    let mut received = Vec::new();
+    while !received.ends_with(b"!") {
+        let chunk = data(request.body_mut()).await;
+        request.body_mut().flow_control().release_capacity(chunk.len()).unwrap();
+        received.extend_from_slice(&chunk);
+    }
+    assert_eq!(received.len(), 100_000);
+}
