@@ -109,6 +109,7 @@ impl Host {
 
     fn start_server(&mut self) {
         let Self { name, agent, .. } = *self;
+        let agent = agent.trim_matches(['[', ']']);
         let config = format!(
             r#"{FAST_TIMERS}
             server = true

@@ -9,6 +9,7 @@ use mesh::{
     released::ReleasedPlanQuery,
 };
 use model::{Tenancy, Timestamp, intention::Service, peering::StoredPeering};
+use serde_json::json;
 use state::query::{LeaderView, Query};
 
 use crate::{cluster::*, gateway_fixture::sidecar};
@@ -44,7 +45,7 @@ fn only_an_explicit_policy_overrides_the_servers_denial() {
         let authorization = plan.listeners[0].filter_chains[0].authorization.as_ref().unwrap();
         assert_eq!(authorization.default, expected);
         let released = ReleasedPlanQuery(query).run(&reader, &DenyingServer).unwrap();
-        assert_eq!(released.inbound.unwrap().default, expected);
+        assert_eq!(json!(released)["Inbound"]["Default"], json!(expected));
         let service = Service { name: "db".into(), tenancy: Tenancy::default() };
         let policy = CallersQuery { service, source: None }.run(&reader, &DenyingServer);
         let decision = policy.authorize("spiffe://home.consul/ns/default/dc/dc1/svc/web", default);
