@@ -130,6 +130,12 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
             let details = status.last_rejection.iter().map(|one| one.message.clone()).collect();
             return Finding { details, ..new(Status::Broken, "proxy.rejected", "cannot listen") };
         }
+        // The calls of an upstream fail without its listener, although the check only warns.
+        ConfigState::Rejected
+            if status.last_rejection.as_ref().is_some_and(|it| it.resource_type == "Listener") =>
+        {
+            new(Status::Broken, "proxy.rejected", "rejected its configuration")
+        }
         ConfigState::Rejected => new(severity, "proxy.rejected", "rejected its configuration"),
         ConfigState::Unresponsive => {
             new(Status::Broken, "proxy.unresponsive", "does not acknowledge its configuration")
