@@ -29,8 +29,8 @@ use crate::{
 };
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval on a follower that enforces the secret.
-const FOLLOWER_INTERVAL: Duration = Duration::from_secs(5);
+/// Interval on a follower, and while every known server enforces the secret.
+const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_CONCURRENT_CALLS: usize = 32;
 const MAX_LISTED_SERVERS: usize = 16;
@@ -214,9 +214,8 @@ impl ServerAdmission {
             members.mark_unchanged();
             let leader_changed = self.replica.leader_changed();
             let is_leader = self.replica.is_leader();
-            if is_leader || self.holder.is_enforced() {
-                Box::pin(self.round(is_leader)).await;
-            }
+            let has_work = is_leader || self.holder.is_enforced();
+            let is_settled = has_work && Box::pin(self.round(is_leader)).await;
             let is_alone = self.candidates().is_empty() && self.other_members().is_empty();
             rt::sleep(ROUND_INTERVAL).await;
             if !self.holder.is_enforced() {
@@ -226,12 +225,15 @@ impl ServerAdmission {
                 // Fails only when gossip has stopped.
                 drop(members.changed().await);
             } else if !self.replica.is_leader() {
-                drop(rt::timeout_at(rt::now() + FOLLOWER_INTERVAL, leader_changed).await);
+                drop(rt::timeout_at(rt::now() + IDLE_INTERVAL, leader_changed).await);
+            } else if is_leader && is_settled {
+                drop(rt::timeout_at(rt::now() + IDLE_INTERVAL, members.changed()).await);
             }
         }
     }
 
-    async fn round(&self, is_leader: bool) {
+    /// Returns `true` if every server that was asked enforces the secret.
+    async fn round(&self, is_leader: bool) -> bool {
         let members = self.other_members();
         let mut servers = if is_leader { self.candidates() } else { BTreeMap::new() };
         servers.extend(
@@ -247,7 +249,7 @@ impl ServerAdmission {
         let is_agreed = responded.any(|it| it.holds_secret && it.status.is_enforced);
         if !was_enforced && (is_ready || is_agreed) {
             match self.enforce(if is_agreed { &[] } else { &members }).await {
-                Ok(()) => return,
+                Ok(()) => return false,
                 Err(error) => self.warn(&format!("failed to enforce server admission: {error}")),
             }
         }
@@ -274,6 +276,8 @@ impl ServerAdmission {
             }
         }
         *self.waiting.lock() = waiting;
+        let is_settled = |it: &Response| it.holds_secret && it.status.is_enforced;
+        responses.values().all(|response| response.as_ref().is_ok_and(is_settled))
     }
 
     /// Returns `true` if the pool has another cluster that is at least as large. A server that
