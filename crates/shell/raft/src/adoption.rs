@@ -50,9 +50,9 @@ impl Adoption {
             ));
         }
         let position = self.raft.with_raft_state(|state| {
-            (state.log_ids.last().copied(), state.local_committed().copied())
+            (state.log_ids.last().copied(), state.local_committed().copied(), *state.vote_ref())
         });
-        let (last, committed) = position.await.map_err(failed)?;
+        let (last, committed, vote) = position.await.map_err(failed)?;
         let servers = missed.servers.clone().into_membership().map_err(failed)?;
         // Until the first election, a listed voter can still contribute its log.
         let is_candidate = missed.is_pending && servers.voter_ids().any(|id| id == local.raft_id);
@@ -63,7 +63,10 @@ impl Adoption {
         // A task of its own, so that a cancelled request does not stop between the steps.
         let task = rt::spawn(async move {
             let Some(_change) = self.view.cluster_id.begin_change(former) else { return Ok(()) };
-            self.log.save_cluster_id(cluster).await.map_err(failed)?;
+            // After a crash, the new ID must not be found with a vote of the former cluster.
+            let term = last.map_or(0, |id| id.leader_id.term) + FOLLOWER_TERM_STEP;
+            let raised = (term > vote.leader_id.term).then(|| Vote::new(term, OPERATOR));
+            self.log.save_cluster_id_with_vote(cluster, raised).await.map_err(failed)?;
             self.view.cluster_id.set(cluster);
             tracing::warn!(cluster_id = %cluster, "following the cluster that was recovered with peers.json");
             self.leave_former_terms(last, is_candidate.then_some(servers)).await
@@ -84,7 +87,7 @@ impl Adoption {
         if let (Some(servers), Some(previous)) = (servers, last) {
             let log_id = log_id(last_term + TERM_STEP, previous.index + 1);
             let request = AppendEntriesRequest {
-                vote: Vote::new_committed(log_id.leader_id.term, OPERATOR),
+                vote: Vote::new_committed(term, OPERATOR),
                 prev_log_id: last,
                 entries: vec![Entry { log_id, payload: EntryPayload::Membership(servers) }],
                 leader_commit: None,

@@ -160,7 +160,16 @@ impl LogStore {
     }
 
     pub(crate) async fn save_cluster_id(&self, id: ClusterId) -> io::Result<()> {
-        self.send_and_wait(|done| Job::SaveClusterId { id, done }).await
+        self.save_cluster_id_with_vote(id, None).await
+    }
+
+    /// Stores both in one commit.
+    pub(crate) async fn save_cluster_id_with_vote(
+        &self,
+        id: ClusterId,
+        vote: Option<Vote>,
+    ) -> io::Result<()> {
+        self.send_and_wait(|done| Job::SaveClusterId { id, vote, done }).await
     }
 
     /// Disables retries of failed commits, for shutdown.

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     error::OpenError,
     identity::ServerInfo,
-    lineage::TERM_STEP,
+    lineage::{TERM_STEP, lacks_recovery},
     log::DiskLog,
     snapshot::Snapshots,
     snapshot_file::sync_directory,
@@ -145,7 +145,11 @@ fn apply_peers(
     let is_applied = since.leader_id.term >= TERM_STEP
         && recovered.get_joint_config() == current.get_joint_config()
         && recovered.nodes().all(|(id, server)| current.get_node(id) == Some(server));
-    if !is_applied {
+    if lacks_recovery(term, last) && recovered.voter_ids().count() > 1 {
+        tracing::warn!(
+            "ignoring peers.json, because this server has just begun to follow a recovery on another server; if no leader is elected, list only this server"
+        );
+    } else if !is_applied {
         let last = last.unwrap_or(since);
         let log_id = log_id(last.leader_id.term + TERM_STEP, last.index + 1);
         let vote = Vote::new((log_id.leader_id.term + TERM_STEP).max(term + 1), log.server_id);

@@ -38,6 +38,7 @@ pub(super) enum Job {
     },
     SaveClusterId {
         id: ClusterId,
+        vote: Option<Vote>,
         done: CompletionSender,
     },
     /// Saves the committed log ID. The ID is only a hint, so this job does not wake the writer; the
@@ -242,7 +243,9 @@ impl Batch {
                 self.changes.push(Change::Set(MetadataKey::Vote, stored::encode(&vote)));
                 self.waiters.push(Waiter::Caller(done));
             }
-            Job::SaveClusterId { id, done } => {
+            Job::SaveClusterId { id, vote, done } => {
+                let vote = vote.map(|vote| stored::encode(&StoredVote::from(&vote)));
+                self.changes.extend(vote.map(|vote| Change::Set(MetadataKey::Vote, vote)));
                 self.changes.push(Change::Set(MetadataKey::ClusterId, stored::encode(&id)));
                 self.waiters.push(Waiter::Caller(done));
             }

@@ -108,3 +108,21 @@ async fn leader_cannot_overwrite_entries_that_a_follower_has_applied() {
     let kept = keys(&cluster.server(witness));
     assert!(kept.contains_key("latest") && !kept.contains_key("other"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn late_file_does_not_separate_a_server_that_has_yet_to_receive_the_recovery() {
+    let mut cluster = Cluster::of_three().await;
+    let all @ [first, second, late] = cluster.roles().await;
+    for number in [first, second] {
+        cluster.kill(number).await;
+        recover(&mut cluster, number, &all).await;
+    }
+    cluster.put("recovered").await;
+    cluster.run_for(1_000).await;
+    let leader = cluster.server(cluster.leader().await);
+    assert_eq!(leader.offer_recovery(&cluster.server(late).identity().server).await, Ok(true));
+    cluster.kill(late).await;
+    let restarted = recover(&mut cluster, late, &all).await;
+    assert_eq!(restarted.identity().cluster_id, leader.identity().cluster_id);
+    cluster.converge().await;
+}

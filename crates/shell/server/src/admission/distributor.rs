@@ -293,7 +293,11 @@ impl ServerAdmission {
             matches!(response, Err(Failure::OlderRelease))
                 && members.iter().all(|(_, member)| *member != Some(**address))
         });
-        let mut identities = responses.values().flatten().map(|it| &it.status.identity);
+        // A server that a recovery has left behind still counts this cluster's voters as its own.
+        let own = self.replica.consensus().identity().voters;
+        let is_own = |voter: &ServerInfo| own.iter().any(|it| it.raft_id == voter.raft_id);
+        let identities = responses.values().flatten().map(|it| &it.status.identity);
+        let mut identities = identities.filter(|it| !it.voters.iter().any(is_own));
         older.count() >= voters
             || identities.any(|it| self.is_foreign(it.cluster_id) && it.voters.len() >= voters)
     }

@@ -67,7 +67,14 @@ pub(super) fn admit(candidate: &Description, cluster: Cluster<'_>) -> Admission 
     }
     // A server that elected itself by accident must not capture the servers meant for the cluster.
     let voters = cluster.servers.iter().filter(|(_, is_voter)| *is_voter).count();
-    let is_rival = |it: &&Description| it.cluster_id != cluster.id && it.voters.len() >= voters;
+    // One that a recovery has left behind still counts this cluster's servers as its own.
+    let is_remnant = |it: &Description| {
+        !it.is_leader
+            && cluster.servers.iter().any(|(own, _)| it.configuration.contains(&own.raft_id))
+    };
+    let is_rival = |it: &&Description| {
+        it.cluster_id != cluster.id && it.voters.len() >= voters && !is_remnant(it)
+    };
     if let Some(rival) = cluster.responses.iter().find(is_rival).filter(|_| !candidate.has_log) {
         return Admission::Reject(format!(
             "server {:?} has no data and may be meant for the other cluster in this gossip pool, \
@@ -103,6 +110,24 @@ mod tests {
                 alive: &[],
             };
             assert_eq!(admit(&empty_server(4), cluster) == Admission::AddLearner, is_added);
+        }
+    }
+
+    #[test]
+    fn recovered_cluster_takes_empty_servers_unless_the_former_one_has_a_leader() {
+        let servers = [(member(1).server, true)];
+        for is_leader in [false, true] {
+            let voters = (1..=3).map(|number| member(number).server).collect();
+            let responses =
+                [Description { voters, configuration: vec![1, 2, 3], is_leader, ..member(2) }];
+            let cluster = Cluster {
+                id: Some(cluster_id(9)),
+                apply_version: 6,
+                servers: &servers,
+                responses: &responses,
+                alive: &[],
+            };
+            assert_eq!(admit(&empty_server(4), cluster) == Admission::AddLearner, !is_leader);
         }
     }
 
