@@ -36,7 +36,11 @@ fn released_servers_grow_into_clusters_that_outlive_them() {
         let autopilot = r#"{"ServerStabilizationTime": "1s", "LastContactThreshold": "2s"}"#;
         first.request_json("PUT", "/v1/operator/autopilot/configuration", autopilot).unwrap();
 
-        let hcl = format!("{FAST_TIMERS}{}", sample.settings(Side::A));
+        let mut hcl = format!("{FAST_TIMERS}{}", sample.settings(Side::A));
+        if let Some(token) = &first.token {
+            // With ACLs, a new server needs a credential to be admitted.
+            hcl += &format!("\nacl {{ tokens {{ agent = {token:?} }} }}");
+        }
         let mut datacenter = Datacenter::new(&scratch, &consul_binary(), "dc1", 0, &hcl);
         first.token.iter().for_each(|token| datacenter.set_token(token));
         datacenter.specs.insert(first.spec.node.clone(), first.spec.clone());
