@@ -112,6 +112,8 @@ const NO_SERVER_CREDENTIAL: &str = "with ACLs, a new server with this configurat
     cluster only if its agent token has operator:write, or after `consul operator raft \
     approve-peer`; set a server certificate, encrypt or acl.tokens.initial_management, or else \
     disable_server_admission";
+const REMOTE_SCRIPTS: &str = "using enable-script-checks without ACLs and without \
+    allow_write_http_from is DANGEROUS, use enable-local-script-checks instead";
 
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -207,10 +209,7 @@ impl fmt::Display for Warning {
                 "tls.internal_rpc.{missing} is not set, so a client agent could act as a server; \
                  set it once all agents use TLS"
             ),
-            Self::RemoteScripts => f.write_str(
-                "using enable-script-checks without ACLs and without allow_write_http_from is \
-                 DANGEROUS, use enable-local-script-checks instead",
-            ),
+            Self::RemoteScripts => f.write_str(REMOTE_SCRIPTS),
             Self::DeprecatedTlsVersion { old, new } => write!(
                 f,
                 "'tls_min_version' value '{old}' is deprecated, please specify '{new}' instead"
