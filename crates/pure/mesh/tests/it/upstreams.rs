@@ -71,6 +71,9 @@ fn external_service_is_reached_through_terminating_gateway() {
         "Kind": "service-resolver", "Name": "mail", "DefaultSubset": "v1",
         "Subsets": {"v1": {"Filter": "Service.Meta.version == v1"}},
     }));
+    assert_eq!(ports(&cluster, "mail:"), Err(UpstreamError::Unhealthy), "the subset is empty");
+    let instance = json!({"ID": "m", "Service": "mail", "Port": 25, "Meta": {"version": "v1"}});
+    cluster.register("node-3", &instance, "passing");
     assert_eq!(ports(&cluster, "mail:"), Ok(vec![8443]), "the gateway applies the filter");
     let name = "v1.mail.default.dc1.internal.home.consul";
     let id = "spiffe://home.consul/ns/default/dc/dc1/svc/mail";
