@@ -353,7 +353,11 @@ const SERVING: &str = "\0\0\0\0\x02\x08\x01";
 #[test]
 fn grpc_permissions_retries_and_limits_apply_across_a_sameness_group() {
     let scratch = Scratch::new("grpc-across-peers").unwrap();
-    let [east, west] = ["east", "west"].map(|name| ClusterSpec::new(name).start(&scratch));
+    let east = ClusterSpec::new("east").start(&scratch);
+    // The test of the guide, which may run at the same time, uses the default range.
+    let port = ports::free_port();
+    let hcl = format!("ports {{ expose_min_port = {port}  expose_max_port = {port} }}");
+    let west = ClusterSpec::new("west").with_hcl(&hcl).start(&scratch);
     mesh::peer(&west, &east);
     let backend = HttpBackend::start(SERVING);
     let check = json!({
