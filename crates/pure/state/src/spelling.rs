@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{
     CheckServiceNode, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
+    config_entry::{EntryKind, ServiceIntentions},
 };
 
 use crate::{
@@ -60,6 +61,11 @@ pub fn other_spellings(store: &Store, permission: &Permission, extent: Extent) -
             }
             let entry = |kind| store.config.get(&config_key(tenancy, kind, name));
             found.extend(SERVICE_KINDS.into_iter().filter_map(entry).map(|it| it.name().clone()));
+            // The lowercase spelling is exempt, or any service's owner could keep `web` from
+            // registering by writing an intention for `WEB`.
+            if is_instance && *fold_case(name) != **name {
+                found.extend(source_spellings(store, tenancy, name));
+            }
         }
         _ => {}
     }
@@ -73,6 +79,31 @@ fn registered_spellings<'s>(store: &'s Store, prefix: &'s Key) -> impl Iterator<
     let proxies = store.services_by_destination.range(prefix);
     let destinations = proxies.filter_map(move |(key, _)| mesh_destination(instance(key)?));
     named.map(|service| &service.service).chain(destinations)
+}
+
+/// Returns the spellings under which intentions name a local service as their source. A certificate
+/// in any spelling matches them, even if the service has no instance. Scans all config entries.
+fn source_spellings(store: &Store, tenancy: &Tenancy, name: &str) -> BTreeSet<Str> {
+    let folded = fold_case(name);
+    let selects = |explicit: &str, implied: &str, wanted: &str| {
+        let effective = if explicit.is_empty() { implied } else { explicit };
+        effective.eq_ignore_ascii_case(wanted)
+    };
+    let mut found = BTreeSet::new();
+    for row in store.config.rows.values() {
+        let Some(intentions) = ServiceIntentions::of(&row.value) else { continue };
+        let destination = row.value.tenancy();
+        for source in intentions.sources.iter().filter(|source| source.peer.is_empty()) {
+            // The members of a sameness group can change, so it counts for every tenancy.
+            let is_in_tenancy = !source.sameness_group.is_empty()
+                || (selects(&source.partition, destination.partition(), &tenancy.partition)
+                    && selects(&source.namespace, destination.namespace(), &tenancy.namespace));
+            if is_in_tenancy && fold_case(&source.name) == folded {
+                found.insert(source.name.clone());
+            }
+        }
+    }
+    found
 }
 
 /// Removes the instances that spell `name` differently, if any spells it exactly. A proxy counts

@@ -115,6 +115,26 @@ async fn write_needs_permission_on_the_stored_spelling() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn certificate_needs_permission_on_the_spelling_of_an_intention_source() {
+    let cluster = cluster_with_db(1, with_acls).await;
+    let client = cluster.client(0);
+    let sources = json!([
+        {"Name": "cron", "Action": "allow"},
+        {"Name": "WEB", "Action": "allow"},
+        {"Name": "api", "Peer": "east", "Action": "allow"},
+    ]);
+    let entry = json!({"Kind": "service-intentions", "Name": "db", "Sources": sources});
+    client.command(&root(), configure(&entry)).await.unwrap();
+    for (name, is_allowed) in [("CRON", false), ("cron", true), ("web", true), ("API", true)] {
+        let owner = owner_of(&cluster, name, "").await;
+        let service = Service { name: name.into(), tenancy: Tenancy::default() };
+        let required = Identity::Service(service).required_permission();
+        assert_eq!(client.require(&owner, &required).is_ok(), is_allowed, "{name}");
+    }
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn stored_mixture_keeps_its_calls_apart_and_is_reported() {
     let cluster = cluster_with_db(1, with_acls).await;
     let client = cluster.client(0);
