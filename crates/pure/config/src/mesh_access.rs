@@ -9,9 +9,9 @@ const CLIENT_FOLLOWS_SERVERS: &str = "acl.default_policy is \"allow\", but if th
     them, or set default_intention_policy = \"allow\"";
 const SERVER_DENIES_FOR_CLIENTS: &str = "default_intention_policy = \"deny\" also applies to the \
     proxies of client agents, unless they set default_intention_policy = \"allow\"";
-const XDS_NEEDS_CREDENTIAL: &str = "an Envoy on another machine gets xDS only with a credential \
-    or from its registered address; start it with this version's `consul connect envoy`, or list \
-    its network in xds.allowed_cidrs";
+const XDS_NEEDS_CREDENTIAL: &str = "an Envoy on another machine gets xDS only with an ACL token, \
+    with a credential or from its registered address; start it with this version's \
+    `consul connect envoy`, or list its network in xds.allowed_cidrs";
 
 impl AgentConfig {
     /// Returns `true` if this agent's own settings deny the calls that match no intention.
@@ -25,13 +25,17 @@ impl AgentConfig {
     /// Returns notices for `consul validate`. They are not warnings, because their effect depends
     /// on other machines.
     pub fn mesh_access_notices(&self) -> Vec<&'static str> {
-        if !self.connect.enabled || self.acls_deny_by_default() {
+        if !self.connect.enabled {
             return Vec::new();
         }
+        let acls_allow = !self.acls_deny_by_default();
         let is_implied = self.default_intention_policy.is_none();
         let notices = [
-            (!self.server && self.acl.enabled && is_implied, CLIENT_FOLLOWS_SERVERS),
-            (self.server && self.denies_calls_by_default(), SERVER_DENIES_FOR_CLIENTS),
+            (!self.server && self.acl.enabled && acls_allow && is_implied, CLIENT_FOLLOWS_SERVERS),
+            (
+                self.server && acls_allow && self.denies_calls_by_default(),
+                SERVER_DENIES_FOR_CLIENTS,
+            ),
             (
                 !self.connect.has_xds_networks()
                     && !self.remote_xds_addresses(&self.tls).is_empty(),
@@ -73,7 +77,8 @@ mod tests {
             (&[][..], None),
             (&[ACLS], Some(CLIENT_FOLLOWS_SERVERS)),
             (&[ACLS, r#"default_intention_policy = "allow""#], None),
-            (&[ACLS, GRPC, r#"acl { default_policy = "deny" }"#], None),
+            (&[ACLS, r#"acl { default_policy = "deny" }"#], None),
+            (&[ACLS, GRPC, r#"acl { default_policy = "deny" }"#], Some(XDS_NEEDS_CREDENTIAL)),
             (&["server = true", DENY], Some(SERVER_DENIES_FOR_CLIENTS)),
             (&[GRPC], Some(XDS_NEEDS_CREDENTIAL)),
             (&[GRPC, r#"xds { allowed_cidrs = ["10.0.0.0/8"] }"#], None),
