@@ -328,8 +328,9 @@ fn doctor_names_each_fault_of_a_cluster() {
     let mut cluster = spec.with_hcl(&hcl).start(&scratch);
     "dc-s1".clone_into(&mut cluster.node);
     for agent in cluster.datacenter.agents() {
-        report::wait_until_healthy(agent, "doctor").unwrap();
+        report::wait_until_healthy_except(agent, "doctor", &["admission.off"]).unwrap();
     }
+    diagnose(&cluster, &warning("admission.off", &["raft_max_apply_version"])).unwrap();
     let mut failures = Vec::new();
     let faults = [server_faults(), certificate_faults(), token_faults(), gossip_faults()];
     for fault in faults.into_iter().flatten() {
@@ -340,7 +341,9 @@ fn doctor_names_each_fault_of_a_cluster() {
         failures.extend(errors.map(|error| format!("{}: {error}", fault.name)));
         (fault.repair)(&mut cluster);
         mesh::wait("a write succeeds", || write(&cluster));
-        let healthy = report::wait_until_healthy(cluster.agent(), "doctor");
+        // The servers have no certificates, so this warning is permanent.
+        let healthy =
+            report::wait_until_healthy_except(cluster.agent(), "doctor", &["admission.gossip-key"]);
         if let Err(error) = healthy.and_then(|()| wait_for_gauges(&cluster, &fault, false)) {
             failures.push(format!("after the repair of {}: {error}", fault.name));
             break;

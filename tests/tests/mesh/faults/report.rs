@@ -143,9 +143,19 @@ pub(super) fn wait_for(agent: &Agent, command: &str, expected: &Expected) -> Res
 /// Waits until a command has no finding. `disk.low` is ignored, because the data directories are
 /// on the file system of the machine that runs the tests.
 pub(super) fn wait_until_healthy(agent: &Agent, command: &str) -> Result<(), String> {
+    wait_until_healthy_except(agent, command, &[])
+}
+
+/// Like [`wait_until_healthy`], but also ignores the findings with one of `codes`.
+pub(super) fn wait_until_healthy_except(
+    agent: &Agent,
+    command: &str,
+    codes: &[&str],
+) -> Result<(), String> {
     poll::until(STEP_TIMEOUT, || {
         let mut report = Report::run(agent, command, "")?;
         report.findings.retain(|finding| finding["Code"] != "disk.low");
+        report.findings.retain(|finding| codes.iter().all(|code| finding["Code"] != *code));
         report.expect_healthy()
     })
 }

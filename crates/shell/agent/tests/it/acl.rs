@@ -28,7 +28,8 @@ const ALL_RULES: &str = r#"
 async fn start_default_deny(granted_rules: &str) -> Agent {
     let (dns, grpc) = (free_port(), free_port());
     let acl = "acl { enabled = true default_policy = \"deny\" }";
-    let agent = start_with("dc1", &["-dns-port", &dns, "-grpc-port", &grpc, "-hcl", acl]).await;
+    let flags = ["-dns-port", &dns, "-grpc-port", &grpc, "-hcl", acl];
+    let agent = Box::pin(start_with("dc1", &flags)).await;
     // The leader creates the two built-in policies shortly after startup.
     let policies = query::PolicyList { tenancy: Tenancy::default() };
     let stored = || agent.server().unwrap().store().query(&policies);

@@ -92,7 +92,7 @@ fn group_without_subcommand_lists_subcommands() {
     assert!(stderr.ends_with("\n") && !stderr.ends_with("\n\n"), "{stderr:?}");
     let (exit, stdout, stderr) = run_consul(&["operator", "raft", "-h"]);
     assert_eq!((exit, stderr.as_str()), (0, ""));
-    assert!(stdout.contains("Subcommands:\n    list-peers    "), "{stdout}");
+    assert!(stdout.contains("Subcommands:\n    approve-peer    "), "{stdout}");
 }
 
 #[test]

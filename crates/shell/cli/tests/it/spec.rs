@@ -94,7 +94,7 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     (
         "connect redirect-traffic",
         "CM",
-        "node-name consul-dns-ip consul-dns-port proxy-uid proxy-id proxy-inbound-port proxy-outbound-port exclude-inbound-port exclude-outbound-port exclude-outbound-cidr exclude-uid netns",
+        "node-name consul-dns-ip consul-dns-port proxy-uid proxy-id proxy-inbound-port proxy-outbound-port exclude-inbound-port exclude-outbound-port exclude-outbound-cidr exclude-uid exclude-ipv6 netns",
     ),
     (
         "connect proxy",

@@ -156,7 +156,8 @@ async fn garbage_and_idle_connections_do_not_block_a_join() {
         udp.send_to(packet, a.address).await.unwrap();
     }
     let mut idle = Vec::new();
-    for _ in 0..20 {
+    // More than the listener serves at once.
+    for _ in 0..200 {
         idle.push(TcpStream::connect(a.address).await.unwrap());
     }
     let (mut oversized, mut response) = (idle.pop().unwrap(), Vec::new());

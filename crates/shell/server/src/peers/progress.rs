@@ -64,7 +64,8 @@ impl Arrivals {
             let has_bytes = self.0.swap(false, Relaxed);
             if next.is_ready() {
                 due_at = None;
-            } else if has_bytes && rt::now() >= *due_at.get_or_insert(rt::now() + INTERVAL) {
+            } else if has_bytes && rt::now() >= *due_at.get_or_insert_with(|| rt::now() + INTERVAL)
+            {
                 due_at = Some(rt::now() + INTERVAL);
                 let payload = Some(Payload::Progress(Progress {}));
                 return Poll::Ready(Some(Ok(ReplicationMessage { payload })));
