@@ -164,6 +164,8 @@ fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
     });
     let before = west_envoy.stat("tcp.mesh_gateway_remote_peering_servers", ".downstream_cx_total");
     mesh::peer(&east, &west);
+    // A stream that opens before Envoy has its route is direct at first, and then moves.
+    wait_for_doctor(&west, "east", "OK", "");
     let after = west_envoy.stat("tcp.mesh_gateway_remote_peering_servers", ".downstream_cx_total");
     assert!(after.unwrap() >= before.unwrap() + 2);
     wait_for_replication(&west, &east, "cache");
