@@ -165,7 +165,7 @@ fn no_call_fails_across_rotations_an_election_and_restarts() {
     west.wait_for("/v1/peering/east", |peering| peering["State"] == "ACTIVE");
     assert_no_failures("a restart of the importer's server");
 
-    // Envoy ends the connections of a replaced listener only after ten minutes.
+    // Envoy ends the connections of a replaced listener only after its drain time.
     let all: Vec<_> = running(&exported).chain(&gateways).chain(running(&callers)).collect();
     assert_eq!(listener_updates(&all), before);
     all.iter().for_each(|proxy| proxy.assert_no_rejections());

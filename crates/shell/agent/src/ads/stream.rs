@@ -299,7 +299,7 @@ impl AdsStream {
                 if outcome.status != CheckStatus::Critical {
                     let is_answered = self.session.is_subscribed(ResourceType::Listener)
                         && ResourceType::ALL.into_iter().all(|kind| self.session.is_settled(kind));
-                    // What is still unanswered may be the cause of the critical status.
+                    // A resource without an ACK or NACK may be the cause of the critical status.
                     if !is_answered && self.watch.is_critical() {
                         return;
                     }

@@ -20,7 +20,7 @@ pub(super) enum Statement {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Choice<'a> {
     Follow(&'a ClusterInfo),
-    /// Nothing changes for now.
+    /// Keeps the current cluster ID until the next round.
     Wait,
     /// Other clusters are present, and only a join can select one.
     Stranded,
