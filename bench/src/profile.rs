@@ -77,9 +77,10 @@ fn run_perf_script(file: &Path) -> Result<String, String> {
         .stderr(Stdio::null())
         .output()
         .map_err(|e| format!("cannot start perf: {e}"))?;
-    match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(format!("perf script cannot read {}", file.display())),
+    if output.status.success() {
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    } else {
+        Err(format!("perf script cannot read {}", file.display()))
     }
 }
 

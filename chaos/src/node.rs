@@ -105,9 +105,10 @@ impl Node {
 
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.is_server() {
-            true => write!(f, "{}-s{}", self.cluster, self.number),
-            false => write!(f, "{}-c1", self.cluster),
+        if self.is_server() {
+            write!(f, "{}-s{}", self.cluster, self.number)
+        } else {
+            write!(f, "{}-c1", self.cluster)
         }
     }
 }

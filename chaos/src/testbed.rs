@@ -99,9 +99,10 @@ fn blocked_pairs(faults: &[Fault]) -> impl Iterator<Item = (Node, Node)> {
 fn render_config(node: Node, data_dir: &Path) -> String {
     let (cluster, address, data_dir) = (node.cluster, node.address(), data_dir.display());
     let servers = cluster.servers().map(|server| server.address().to_string());
-    let role = match node.is_server() {
-        true => "server = true\nbootstrap_expect = 3\nports { grpc_tls = 8503 }",
-        false => "server = false",
+    let role = if node.is_server() {
+        "server = true\nbootstrap_expect = 3\nports { grpc_tls = 8503 }"
+    } else {
+        "server = false"
     };
     format!(
         r#"{role}

@@ -154,9 +154,10 @@ impl Machine {
             session_ttl_min: sessions::TTL,
             denies_calls_by_default: false,
             cluster_id: Some(peering::cluster_id(id.cluster)),
-            ca: match is_peered {
-                true => peering::ca_settings(id.cluster, self.epoch),
-                false => CaSettings::default(),
+            ca: if is_peered {
+                peering::ca_settings(id.cluster, self.epoch)
+            } else {
+                CaSettings::default()
             },
             acl: Default::default(),
             // Short, so that a server can be removed, added and promoted within one run.

@@ -208,9 +208,10 @@ impl Faults {
             }
             Fault::FullDisk if target.is_server => {
                 let disk = &agent.machine.disk;
-                match one_in(2) {
-                    true => disk.set_full(),
-                    false => disk.set_capacity(Some(disk.used_bytes())),
+                if one_in(2) {
+                    disk.set_full()
+                } else {
+                    disk.set_capacity(Some(disk.used_bytes()))
                 }
                 agent.machine.is_disk_full.store(true, Ordering::Relaxed);
                 self.schedule(duration, Action::FreeSpace(target));
@@ -277,9 +278,10 @@ impl Faults {
                 }
             }
             Action::CutPower(id, duration) => {
-                match world.agents[&id].has_lost_power() {
-                    true => world.history.note("power failures during a write", id),
-                    false => world.agents[&id].machine.disk.crash(),
+                if world.agents[&id].has_lost_power() {
+                    world.history.note("power failures during a write", id)
+                } else {
+                    world.agents[&id].machine.disk.crash()
                 }
                 agent_mut(world, id).kill();
                 world.network.reset(id.ip());

@@ -21,11 +21,13 @@ struct Options {
 }
 
 fn main() -> ExitCode {
-    let outcome =
-        parse(std::env::args().skip(1)).and_then(|options| match options.checks_planted {
-            true => catch_planted(options.seed.unwrap_or(1)),
-            false => run_seeds(options),
-        });
+    let outcome = parse(std::env::args().skip(1)).and_then(|options| {
+        if options.checks_planted {
+            catch_planted(options.seed.unwrap_or(1))
+        } else {
+            run_seeds(options)
+        }
+    });
     outcome.map_or_else(
         |message| {
             eprintln!("{message}");

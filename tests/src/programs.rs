@@ -148,9 +148,10 @@ pub(crate) fn find_or_unpack_alone(
         let _ = std::fs::remove_dir_all(&root);
         std::fs::rename(&staging, &root).map_err(io_error)?;
     }
-    match program.is_file() {
-        true => Ok(Program { program, library_dir: None }),
-        false => Err(format!("the Debian package does not contain {name}")),
+    if program.is_file() {
+        Ok(Program { program, library_dir: None })
+    } else {
+        Err(format!("the Debian package does not contain {name}"))
     }
 }
 

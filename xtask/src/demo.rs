@@ -92,11 +92,10 @@ fn prepare(options: &Options) -> Result<Settings, String> {
 /// while it runs.
 pub(crate) fn current_program() -> Result<PathBuf, String> {
     let running = PathBuf::from(format!("/proc/{}/exe", std::process::id()));
-    match running.exists() {
-        true => Ok(running),
-        false => {
-            std::env::current_exe().map_err(|e| format!("cannot locate the xtask executable: {e}"))
-        }
+    if running.exists() {
+        Ok(running)
+    } else {
+        std::env::current_exe().map_err(|e| format!("cannot locate the xtask executable: {e}"))
     }
 }
 

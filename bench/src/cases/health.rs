@@ -79,9 +79,10 @@ impl Reader {
 /// Parses a plain or gzipped response and checks the instance count.
 fn expect_instances(body: &[u8]) -> Result<(), String> {
     let mut text = Vec::new();
-    let read = match body.starts_with(&[0x1f, 0x8b]) {
-        true => GzDecoder::new(body).read_to_end(&mut text),
-        false => text.write(body),
+    let read = if body.starts_with(&[0x1f, 0x8b]) {
+        GzDecoder::new(body).read_to_end(&mut text)
+    } else {
+        text.write(body)
     };
     read.map_err(|e| format!("{PATH}: {e}"))?;
     let json: Value = serde_json::from_slice(&text).map_err(|e| e.to_string())?;

@@ -47,9 +47,10 @@ pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measuremen
 }
 
 pub(super) async fn current_index(server: &Server) -> Result<u64, String> {
-    match server.is_baseline() {
-        true => Ok(0),
-        false => Ok(server.request_json("GET", "/v1/kv/first", "").await?.index),
+    if server.is_baseline() {
+        Ok(0)
+    } else {
+        Ok(server.request_json("GET", "/v1/kv/first", "").await?.index)
     }
 }
 
@@ -139,15 +140,16 @@ pub(super) struct KvReader {
 impl KvReader {
     pub(super) fn new(writer: &KvWriter, is_baseline: bool) -> Self {
         let (path, value) = writer.last_write();
-        match is_baseline {
-            true => Self {
+        if is_baseline {
+            Self {
                 request: baseline::fixed_request(baseline::KV_RESPONSE_BYTES),
                 expected_value: Vec::new(),
-            },
-            false => Self {
+            }
+        } else {
+            Self {
                 request: encode_request("GET", &path, ""),
                 expected_value: STANDARD.encode(value).into_bytes(),
-            },
+            }
         }
     }
 }

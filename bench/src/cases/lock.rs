@@ -83,8 +83,9 @@ async fn send_lock_op(connection: &mut Connection, verb: &str, id: &str) -> Resu
         .exchange_with_timeout(&encode_request("PUT", &format!("{LOCK_PATH}?{verb}={id}"), ""))
         .await?;
     reply.ensure_success()?;
-    match reply.body.starts_with(b"true") {
-        true => Ok(()),
-        false => Err(format!("lock operation failed: {verb}")),
+    if reply.body.starts_with(b"true") {
+        Ok(())
+    } else {
+        Err(format!("lock operation failed: {verb}"))
     }
 }

@@ -215,11 +215,10 @@ async fn wait_for_change(
         expect_rows("the blocking query's response", &json, INSTANCES)?;
         let changed = |row: &Value| row["Service"]["Meta"]["change"].as_str() == Some(expected);
         if json.as_array().is_some_and(|rows| rows.iter().any(changed)) {
-            return match new_index > index {
-                true => Ok(now),
-                false => {
-                    Err(format!("the change has index {new_index}, which is not above {index}"))
-                }
+            return if new_index > index {
+                Ok(now)
+            } else {
+                Err(format!("the change has index {new_index}, which is not above {index}"))
             };
         }
         index = new_index;

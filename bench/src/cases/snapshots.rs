@@ -26,9 +26,10 @@ const FREQUENT_SNAPSHOTS: &str = "raft_snapshot_interval = \"1s\"\nraft_snapshot
 const SNAPSHOTS: usize = 4;
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
-    let (instances, keys) = match harness.is_smoke_test() {
-        true => (SMOKE_TEST_COUNT, SMOKE_TEST_COUNT),
-        false => (SERVICES * INSTANCES * harness.size(), KEYS * harness.size()),
+    let (instances, keys) = if harness.is_smoke_test() {
+        (SMOKE_TEST_COUNT, SMOKE_TEST_COUNT)
+    } else {
+        (SERVICES * INSTANCES * harness.size(), KEYS * harness.size())
     };
     let services: Vec<String> =
         (0..instances / INSTANCES).map(|number| format!("web-{number}")).collect();

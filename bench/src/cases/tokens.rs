@@ -154,9 +154,10 @@ impl Job for Reader {
 
     fn check(&mut self, reply: &HttpResponse<'_>) -> Result<(), String> {
         reply.ensure_success()?;
-        match reply.body.len() == self.length {
-            true => Ok(()),
-            false => Err(format!("received {} bytes, expected {}", reply.body.len(), self.length)),
+        if reply.body.len() == self.length {
+            Ok(())
+        } else {
+            Err(format!("received {} bytes, expected {}", reply.body.len(), self.length))
         }
     }
 }

@@ -182,9 +182,10 @@ impl DevAgent {
                 };
                 let compressed = parts.headers.contains_key("content-encoding");
                 let is_complete = body.size_hint().exact().is_some() && !compressed;
-                let bytes = match is_complete {
-                    true => body.collect().await.expect("the body is readable").to_bytes(),
-                    false => Bytes::new(),
+                let bytes = if is_complete {
+                    body.collect().await.expect("the body is readable").to_bytes()
+                } else {
+                    Bytes::new()
                 };
                 let content_type = if is_complete { text("content-type") } else { String::new() };
                 (parts.status, content_type, text("location"), bytes)

@@ -145,9 +145,10 @@ impl HttpCall {
 
     fn to_request(&self, is_http2: bool) -> Result<Request<Full<Bytes>>, String> {
         let mut request = Request::builder().method(self.method.as_str());
-        request = match is_http2 {
-            true => request.uri(format!("http://{}{}", self.host, self.path)),
-            false => request.uri(&self.path).header("host", &self.host),
+        request = if is_http2 {
+            request.uri(format!("http://{}{}", self.host, self.path))
+        } else {
+            request.uri(&self.path).header("host", &self.host)
         };
         for (name, value) in &self.headers {
             request = request.header(name, value);

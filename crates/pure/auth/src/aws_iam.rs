@@ -219,9 +219,10 @@ impl AwsIamSettings {
             [only] => only.split([',', ' ']).next().unwrap_or_default(),
             _ => "",
         };
-        match signed.split(';').any(|name| name.eq_ignore_ascii_case(SERVER_ID_HEADER)) {
-            true => Ok(()),
-            false => Err(format!("the header {SERVER_ID_HEADER} is not signed")),
+        if signed.split(';').any(|name| name.eq_ignore_ascii_case(SERVER_ID_HEADER)) {
+            Ok(())
+        } else {
+            Err(format!("the header {SERVER_ID_HEADER} is not signed"))
         }
     }
 

@@ -45,10 +45,7 @@ fn apply_rule(
     let name = |is_valid: fn(&str) -> bool| -> Result<Str, String> {
         let name = interpolate(&rule.bind_name, &caller.values)
             .map_err(|reason| format!("error interpreting template: {reason}"))?;
-        match is_valid(&name) {
-            true => Ok(name.into()),
-            false => Err(format!("invalid bind name: {name:?}")),
-        }
+        if is_valid(&name) { Ok(name.into()) } else { Err(format!("invalid bind name: {name:?}")) }
     };
     let link = |name| Link { id: "".into(), name };
     match &*rule.bind_type {

@@ -16,9 +16,10 @@ pub(super) fn interpolate(text: &str, values: &BTreeMap<String, String>) -> Resu
 fn lowercase_without_ascii_folding(value: &str) -> String {
     let mut lower = String::with_capacity(value.len());
     for c in value.chars() {
-        match !c.is_ascii() && c.to_lowercase().any(|part| part.is_ascii()) {
-            true => lower.push(c),
-            false => lower.extend(c.to_lowercase()),
+        if !c.is_ascii() && c.to_lowercase().any(|part| part.is_ascii()) {
+            lower.push(c)
+        } else {
+            lower.extend(c.to_lowercase())
         }
     }
     lower

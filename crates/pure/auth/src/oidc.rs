@@ -271,9 +271,10 @@ impl OidcSettings {
         self.id_token_settings.check_claims(jwt, now).map_err(InvalidObject)?;
         check_audience(&jwt.claims, std::slice::from_ref(&self.client_id), true)
             .map_err(InvalidObject)?;
-        match jwt.claims["nonce"].as_str() == Some(&*self.nonce(state)) {
-            true => Ok(()),
-            false => InvalidObject::err("Invalid ID token nonce."),
+        if jwt.claims["nonce"].as_str() == Some(&*self.nonce(state)) {
+            Ok(())
+        } else {
+            InvalidObject::err("Invalid ID token nonce.")
         }
     }
 

@@ -74,9 +74,8 @@ pub(crate) fn select_advertise_addr(
     is_ipv4: bool,
     interfaces: &[Interface],
 ) -> Option<AdvertiseSelection<'_>> {
-    let is_preferred = |iface: &&Interface| match is_ipv4 {
-        true => iface.network().is_private(),
-        false => !iface.network().is_special(),
+    let is_preferred = |iface: &&Interface| {
+        if is_ipv4 { iface.network().is_private() } else { !iface.network().is_special() }
     };
     let family: Vec<&Interface> =
         interfaces.iter().filter(|iface| iface.ip.is_ipv4() == is_ipv4 && iface.flags.up).collect();

@@ -155,10 +155,8 @@ impl Truncator<'_> {
             self.draft.answers.iter().filter(&mut should_keep).cloned().collect();
         let additionals = reachable_glue(&answers, &self.draft.additionals);
         // A negative answer needs its SOA; otherwise the authority section is optional.
-        let authorities = match self.draft.answers.is_empty() {
-            true => self.draft.authorities.clone(),
-            false => Vec::new(),
-        };
+        let authorities =
+            if self.draft.answers.is_empty() { self.draft.authorities.clone() } else { Vec::new() };
         let Draft { rcode, authoritative, client_specific, .. } = *self.draft;
         let hint = None;
         Draft { rcode, authoritative, answers, authorities, additionals, client_specific, hint }

@@ -110,9 +110,10 @@ impl Trust {
             service: service.clone(),
         };
         let names: Vec<Caller> = peerings.map(to_caller).collect();
-        match names.is_empty() {
-            false => Ok(names),
-            true => Err(IdentityError::UnknownTrustDomain { trust_domain: host, partition }),
+        if names.is_empty() {
+            Err(IdentityError::UnknownTrustDomain { trust_domain: host, partition })
+        } else {
+            Ok(names)
         }
     }
 

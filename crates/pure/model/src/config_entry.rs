@@ -210,9 +210,10 @@ impl ConfigEntry {
 
     /// Assigns the request's tenancy. Partition-wide kinds go in the partition's default namespace.
     pub fn set_tenancy(&mut self, tenancy: &Tenancy) {
-        let entry_tenancy = match Self::is_shared_kind(self.kind()) {
-            true => EntryTenancy::from_tenancy(&Tenancy::of_partition(&tenancy.partition)),
-            false => EntryTenancy::from_tenancy(tenancy),
+        let entry_tenancy = if Self::is_shared_kind(self.kind()) {
+            EntryTenancy::from_tenancy(&Tenancy::of_partition(&tenancy.partition))
+        } else {
+            EntryTenancy::from_tenancy(tenancy)
         };
         *self.tenancy_mut() = entry_tenancy;
     }

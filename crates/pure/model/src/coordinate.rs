@@ -35,9 +35,10 @@ struct GoFloat(f64);
 impl Serialize for GoFloat {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_whole = self.0.fract() == 0.0 && self.0.abs() < 1e15;
-        match serializer.is_human_readable() && is_whole {
-            true => serializer.serialize_i64(self.0 as i64),
-            false => serializer.serialize_f64(self.0),
+        if serializer.is_human_readable() && is_whole {
+            serializer.serialize_i64(self.0 as i64)
+        } else {
+            serializer.serialize_f64(self.0)
         }
     }
 }

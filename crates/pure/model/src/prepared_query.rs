@@ -164,9 +164,10 @@ impl PreparedQuery {
     /// Returns a copy with the token redacted.
     #[must_use]
     pub fn redacted(&self) -> Self {
-        let token = match self.token.expose().is_empty() {
-            true => self.token.clone(),
-            false => Secret::new(REDACTED.to_owned()),
+        let token = if self.token.expose().is_empty() {
+            self.token.clone()
+        } else {
+            Secret::new(REDACTED.to_owned())
         };
         Self { token, ..self.clone() }
     }

@@ -130,10 +130,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         addresses::add_findings(&reader, input, &mut found);
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.firm.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
-        match found.firm.iter().all(is_informational) {
-            true => Verdict::Ok,
-            false => Verdict::Impaired,
-        }
+        if found.firm.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
     });
     let live = input.row.live.as_ref();
     let broken_since = live.and_then(|live| live.outage_started_at);

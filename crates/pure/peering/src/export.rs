@@ -140,9 +140,12 @@ impl ProxyPlan<'_> {
         let bare = bare_name(self.service);
         let proxy = proxy_name(bare);
         // If the endpoint has no service ID, the name is used without an `-instance-N` suffix.
-        let numbered = |name: &str| match endpoint.service.id.is_empty() {
-            true => name.to_owned(),
-            false => format!("{name}-instance-{index}"),
+        let numbered = |name: &str| {
+            if endpoint.service.id.is_empty() {
+                name.to_owned()
+            } else {
+                format!("{name}-instance-{index}")
+            }
         };
         let name = self.service_name();
         let service = NodeService {

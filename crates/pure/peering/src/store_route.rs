@@ -142,9 +142,10 @@ impl Export<'_> {
 
     fn instances(self, name: &QualifiedName, subset: &Subset) -> TargetInstances {
         let terminating_gateways = terminating_gateways(self.reader, self.partition, name);
-        let terminated = match terminating_gateways.is_empty() {
-            true => Vec::new(),
-            false => in_subset(self.reader.exported_instances(self.partition, name), subset),
+        let terminated = if terminating_gateways.is_empty() {
+            Vec::new()
+        } else {
+            in_subset(self.reader.exported_instances(self.partition, name), subset)
         };
         TargetInstances {
             sidecars: in_subset(self.reader.sidecars(self.partition, name), subset),

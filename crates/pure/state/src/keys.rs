@@ -26,9 +26,10 @@ use crate::Key;
 
 /// Lowercases a name for use in a key.
 pub(crate) fn fold_case(name: &str) -> Cow<'_, str> {
-    match name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
-        true => name.into(),
-        false => name.to_lowercase().into(),
+    if name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
+        name.into()
+    } else {
+        name.to_lowercase().into()
     }
 }
 

@@ -92,11 +92,13 @@ pub fn describe_error(error: &Error) -> String {
     match error {
         // Pass through only "missing field" messages. Other messages may quote input values, which
         // may be secrets.
-        Error::Syntax(text) | Error::Uncategorized(text) => match text.starts_with("missing field")
-        {
-            true => text.clone(),
-            false => "a field has an invalid value".to_owned(),
-        },
+        Error::Syntax(text) | Error::Uncategorized(text) => {
+            if text.starts_with("missing field") {
+                text.clone()
+            } else {
+                "a field has an invalid value".to_owned()
+            }
+        }
         other => other.to_string(),
     }
 }

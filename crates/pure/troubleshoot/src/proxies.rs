@@ -95,9 +95,10 @@ impl ProxyReport {
             Some(reported) => reported.is_expired.then_some(Silence::Expired),
             None => Some(Silence::NotReported),
         };
-        let service = match &*row.kind == CONNECT_PROXY {
-            true => &row.proxy.destination_service_name,
-            false => &row.service,
+        let service = if &*row.kind == CONNECT_PROXY {
+            &row.proxy.destination_service_name
+        } else {
+            &row.service
         };
         Self {
             node: instance.node.node.clone(),

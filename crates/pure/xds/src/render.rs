@@ -97,9 +97,10 @@ impl Renderer {
             self.plan = Some(Arc::clone(plan));
             self.inputs.denies_all = false;
         }
-        match update.plan.is_some() || has_other_leaves {
-            true => self.render_all(),
-            false => self.render_parts(update),
+        if update.plan.is_some() || has_other_leaves {
+            self.render_all()
+        } else {
+            self.render_parts(update)
         }
     }
 

@@ -52,8 +52,9 @@ async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         tracer.trail.push(source::at_peer(request))?;
         return tracer.check_destination(&request.destination).await;
     }
-    match request.uses_dns {
-        true => Box::pin(dns::trace(tracer)).await,
-        false => Box::pin(sidecar::trace(tracer)).await,
+    if request.uses_dns {
+        Box::pin(dns::trace(tracer)).await
+    } else {
+        Box::pin(sidecar::trace(tracer)).await
     }
 }

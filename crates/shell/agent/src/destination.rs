@@ -26,9 +26,10 @@ pub async fn diagnose(
 ) -> Vec<Finding> {
     let peer = peer.unwrap_or_default().into();
     let subject = Subject { source: source.clone(), destination: destination.clone(), peer };
-    let findings = match subject.peer.is_empty() {
-        true => Box::pin(diagnose_locally(agent, caller, &subject)).await,
-        false => Box::pin(ask_peer(agent, caller, &subject)).await,
+    let findings = if subject.peer.is_empty() {
+        Box::pin(diagnose_locally(agent, caller, &subject)).await
+    } else {
+        Box::pin(ask_peer(agent, caller, &subject)).await
     };
     findings.unwrap_or_else(|error| vec![describe_failure(&error, &subject)])
 }

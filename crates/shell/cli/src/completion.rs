@@ -33,9 +33,10 @@ pub(crate) fn complete_from_env(environment: &Environment) -> Option<Vec<String>
 /// names.
 fn candidates(input: &str) -> Vec<String> {
     let mut words: Vec<String> = input.split_whitespace().skip(1).map(str::to_owned).collect();
-    let current = match input.ends_with(char::is_whitespace) {
-        false => words.pop().unwrap_or_default(),
-        true => String::new(),
+    let current = if input.ends_with(char::is_whitespace) {
+        String::new()
+    } else {
+        words.pop().unwrap_or_default()
     };
     let names = |names: Vec<&str>| -> Vec<String> {
         names.into_iter().filter(|name| name.starts_with(&current)).map(str::to_owned).collect()

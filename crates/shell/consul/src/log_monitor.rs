@@ -33,9 +33,10 @@ impl<S> Filter<S> for MonitorFilter {
     fn callsite_enabled(&self, metadata: &'static Metadata<'static>) -> Interest {
         // Returning `never` is safe, because the feed rebuilds tracing's interest cache whenever a
         // subscriber is added or removed.
-        match is_enabled(metadata.target(), *metadata.level(), self.0.max_level()) {
-            true => Interest::sometimes(),
-            false => Interest::never(),
+        if is_enabled(metadata.target(), *metadata.level(), self.0.max_level()) {
+            Interest::sometimes()
+        } else {
+            Interest::never()
         }
     }
 

@@ -175,9 +175,10 @@ impl HttpApi {
             token.secret
         });
         let cluster = self.agent().cluster();
-        let caller = match cluster.acls_enabled() {
-            true => self.agent().agent_tokens().caller(token),
-            false => Caller::Client(token),
+        let caller = if cluster.acls_enabled() {
+            self.agent().agent_tokens().caller(token)
+        } else {
+            Caller::Client(token)
         };
         // A server that knows the token needs no help from the cluster to resolve it.
         let is_resolved = !cluster.acls_enabled()

@@ -24,9 +24,10 @@ enum DnsAccess {
 /// Adds the agent's own settings. An empty `name` selects all peerings of the partition.
 pub(crate) async fn request(agent: &Agent, partition: Str, name: Str) -> DiagnosePeerings {
     let config = agent.config();
-    let dns = match config.listeners.dns.is_empty() {
-        true => DnsAccess::Allowed,
-        false => dns_access(agent, &partition).await,
+    let dns = if config.listeners.dns.is_empty() {
+        DnsAccess::Allowed
+    } else {
+        dns_access(agent, &partition).await
     };
     DiagnosePeerings {
         is_dns_denied: dns != DnsAccess::Allowed,
@@ -53,8 +54,9 @@ async fn dns_access(agent: &Agent, partition: &str) -> DnsAccess {
         return DnsAccess::Allowed;
     }
     let (resource, tenancy) = (Resource::Service, Tenancy::all_namespaces(partition));
-    match token.allows(&Permission { resource, access: Access::Read, names: Names::Any, tenancy }) {
-        true => DnsAccess::Restricted,
-        false => DnsAccess::None,
+    if token.allows(&Permission { resource, access: Access::Read, names: Names::Any, tenancy }) {
+        DnsAccess::Restricted
+    } else {
+        DnsAccess::None
     }
 }

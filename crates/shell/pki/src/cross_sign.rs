@@ -74,9 +74,10 @@ pub(crate) fn cross_sign(
     let signed = params.signed_by(&key, &issuer)?;
     // Verifiers compare names byte for byte when they build a chain, so the copied subject must
     // have exactly the original encoding.
-    match cert_info::parse(signed.der())?.subject().as_raw() == root.subject().as_raw() {
-        true => Ok(signed.pem()),
-        false => Err(SignError::Subject),
+    if cert_info::parse(signed.der())?.subject().as_raw() == root.subject().as_raw() {
+        Ok(signed.pem())
+    } else {
+        Err(SignError::Subject)
     }
 }
 

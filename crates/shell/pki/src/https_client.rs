@@ -15,9 +15,10 @@ pub fn https_client_config(
     ca_pem: &str,
     system_roots: impl FnOnce() -> Vec<CertificateDer<'static>>,
 ) -> Result<Arc<ClientConfig>, Error> {
-    let certificates = match ca_pem.is_empty() {
-        true => system_roots(),
-        false => pem::parse_blocks(ca_pem).map(|block| block.contents.into()).collect(),
+    let certificates = if ca_pem.is_empty() {
+        system_roots()
+    } else {
+        pem::parse_blocks(ca_pem).map(|block| block.contents.into()).collect()
     };
     let builder = ClientConfig::builder_with_provider(Arc::new(provider()))
         .with_safe_default_protocol_versions()?;

@@ -256,9 +256,10 @@ pub fn issue_service_leaf(
 
 pub(crate) fn check_trust_domain(root: &CaRoot, host: &str) -> Result<(), IssueError> {
     let expected = trust_domain(&root.external_trust_domain);
-    match host.eq_ignore_ascii_case(&expected) {
-        true => Ok(()),
-        false => Err(IssueError::TrustDomain { requested: host.to_owned(), expected }),
+    if host.eq_ignore_ascii_case(&expected) {
+        Ok(())
+    } else {
+        Err(IssueError::TrustDomain { requested: host.to_owned(), expected })
     }
 }
 

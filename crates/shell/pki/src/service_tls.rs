@@ -392,9 +392,10 @@ impl ServerCertVerifier for UpstreamVerifier {
         let is_expected = |id: &Str| {
             split_spiffe_uri(id).is_some_and(|(h, p)| h.eq_ignore_ascii_case(host) && is_same(p))
         };
-        match host.eq_ignore_ascii_case(&self.trust_domain) && self.ids.iter().any(is_expected) {
-            true => Ok(ServerCertVerified::assertion()),
-            false => Err(rejection_error(PeerCertRejection::UnexpectedIdentity(uri))),
+        if host.eq_ignore_ascii_case(&self.trust_domain) && self.ids.iter().any(is_expected) {
+            Ok(ServerCertVerified::assertion())
+        } else {
+            Err(rejection_error(PeerCertRejection::UnexpectedIdentity(uri)))
         }
     }
 

@@ -121,9 +121,10 @@ impl Cluster {
         if let Some(Err(reason)) = self.tls.as_ref().map(ClientTls::config) {
             return reason;
         }
-        match endpoints.is_some_and(|endpoints| endpoints.endpoints.is_empty()) {
-            true => UpstreamError::NoInstance.to_string(),
-            false => "none of its instances is reachable".to_owned(),
+        if endpoints.is_some_and(|endpoints| endpoints.endpoints.is_empty()) {
+            UpstreamError::NoInstance.to_string()
+        } else {
+            "none of its instances is reachable".to_owned()
         }
     }
 }

@@ -182,9 +182,12 @@ fn unavailable_reason<'c>(
     cluster: &Arc<Cluster>,
     members: impl Iterator<Item = &'c Arc<Cluster>>,
 ) -> String {
-    let reasons = members.map(|member| match Arc::ptr_eq(member, cluster) {
-        true => member.unavailable_reason(),
-        false => format!("{}: {}", member.config.description, member.unavailable_reason()),
+    let reasons = members.map(|member| {
+        if Arc::ptr_eq(member, cluster) {
+            member.unavailable_reason()
+        } else {
+            format!("{}: {}", member.config.description, member.unavailable_reason())
+        }
     });
     reasons.collect::<Vec<_>>().join("; ")
 }

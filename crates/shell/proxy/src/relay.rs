@@ -108,9 +108,10 @@ pub(crate) async fn relay(
     });
     let Some((error, downstream_failed)) = failure.await else { return Ok(()) };
     let rest = async {
-        match downstream_failed {
-            true => to_upstream.deliver_remaining(downstream, upstream, progress).await,
-            false => to_downstream.deliver_remaining(upstream, downstream, progress).await,
+        if downstream_failed {
+            to_upstream.deliver_remaining(downstream, upstream, progress).await
+        } else {
+            to_downstream.deliver_remaining(upstream, downstream, progress).await
         }
     };
     let _ = timeout(limits.linger_timeout, rest).await;

@@ -189,9 +189,10 @@ impl Server {
     async fn set_up(&self, incoming: Incoming, key: ChainKey) -> Result<Downstream, SetupFailure> {
         let Incoming { mut socket, table, stats, .. } = incoming;
         let needs_hello = table.borrow().needs_server_name();
-        let hello = match needs_hello {
-            true => ClientHello::read(&mut socket).await?,
-            false => ClientHello::default(),
+        let hello = if needs_hello {
+            ClientHello::read(&mut socket).await?
+        } else {
+            ClientHello::default()
         };
         let key = ChainKey { server_name: hello.server_name, ..key };
         let found = table.borrow().find(&key).cloned();

@@ -252,9 +252,10 @@ impl Inbound {
             last_log_id: candidacy.last.map(Into::into),
             leadership_transfer: is_transfer,
         };
-        let response = match is_pre_vote {
-            true => self.raft.pre_vote(request).await,
-            false => self.raft.vote(request).await,
+        let response = if is_pre_vote {
+            self.raft.pre_vote(request).await
+        } else {
+            self.raft.vote(request).await
         };
         let response = response.map_err(stopped)?;
         // A leader counts itself in the quorum for its lease, so that must end before it votes.

@@ -350,11 +350,12 @@ impl ClusterView {
         let heard = state.last_heard.filter(|(vote, at)| {
             vote.leader_id.term >= state.term && now < *at + self.timers.leader_timeout()
         });
-        let leader = match is_leader {
-            true => Some(&self.local),
-            false => heard.and_then(|(vote, _)| {
+        let leader = if is_leader {
+            Some(&self.local)
+        } else {
+            heard.and_then(|(vote, _)| {
                 state.membership.membership().get_node(&vote.leader_id.voted_for)
-            }),
+            })
         };
         let Some((leadership_sender, leader_sender)) = &state.senders else { return };
         if leader_sender.borrow().as_ref() != leader {

@@ -81,11 +81,12 @@ impl Configurator {
         let (mut followers, now) = (self.view.followers(), self.view.now());
         let statuses = self.servers().into_iter().map(|(server, is_voter)| {
             let follower = followers.remove(&server.raft_id).unwrap_or_default();
-            let contact = match server.raft_id == self.view.local.raft_id {
-                true => Some((Duration::ZERO, self.view.max_apply_version)),
-                false => follower.last_report.map(|(at, report)| {
+            let contact = if server.raft_id == self.view.local.raft_id {
+                Some((Duration::ZERO, self.view.max_apply_version))
+            } else {
+                follower.last_report.map(|(at, report)| {
                     (now.saturating_sub(at).saturating_add(report.age), report.max_version)
-                }),
+                })
             };
             let last = matched.get(&server.raft_id).copied().flatten();
             ReplicationStatus {

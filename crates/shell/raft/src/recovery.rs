@@ -174,9 +174,12 @@ fn current_servers(
         *server.node_id == *local_node_id
             || (is_voter(server.raft_id) && membership.nodes().any(is_successor))
     };
-    let servers = membership.nodes().filter_map(|(id, server)| match *id == local_raft_id {
-        true => Some(ServerInfo { node_id: local_node_id.into(), ..server.clone() }),
-        false => (!is_replaced(server)).then(|| server.clone()),
+    let servers = membership.nodes().filter_map(|(id, server)| {
+        if *id == local_raft_id {
+            Some(ServerInfo { node_id: local_node_id.into(), ..server.clone() })
+        } else {
+            (!is_replaced(server)).then(|| server.clone())
+        }
     });
     servers.map(|server| (server.clone(), is_voter(server.raft_id))).collect()
 }

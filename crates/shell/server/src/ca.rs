@@ -239,14 +239,13 @@ impl CaManager {
         let before = store.ca_state().and_then(|ca| ca.active_root().map(|root| root.id.clone()));
         let roots = ca.roots.len();
         let written = self.replica.commit(request, Command::CaReplace { ca, index }).await;
-        match written.map_err(|error| explain_too_large(error, roots))?.is_success() {
-            true => {
-                if let Some(root) = root.filter(|root| before.as_ref() != Some(root)) {
-                    tracing::info!(target: "server", "rotated the CA root to {root}; notifying peers");
-                }
-                Ok(())
+        if written.map_err(|error| explain_too_large(error, roots))?.is_success() {
+            if let Some(root) = root.filter(|root| before.as_ref() != Some(root)) {
+                tracing::info!(target: "server", "rotated the CA root to {root}; notifying peers");
             }
-            false => Err(RpcError::Conflict("the CA was modified concurrently; try again".into())),
+            Ok(())
+        } else {
+            Err(RpcError::Conflict("the CA was modified concurrently; try again".into()))
         }
     }
 

@@ -191,9 +191,10 @@ impl Membership {
 }
 
 pub(crate) fn serf_health_check(node: &Str, is_alive: bool) -> HealthCheck {
-    let (status, output) = match is_alive {
-        true => (CheckStatus::Passing, ALIVE_OUTPUT),
-        false => (CheckStatus::Critical, FAILED_OUTPUT),
+    let (status, output) = if is_alive {
+        (CheckStatus::Passing, ALIVE_OUTPUT)
+    } else {
+        (CheckStatus::Critical, FAILED_OUTPUT)
     };
     HealthCheck {
         name: SERF_HEALTH_NAME.into(),

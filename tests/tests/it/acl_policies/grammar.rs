@@ -68,9 +68,10 @@ struct Generator<'r> {
 pub(super) fn random_policy(random: &mut Random) -> String {
     let mut generator = Generator { random, tokens: Vec::new() };
     let items = generator.random_items(true);
-    match generator.one_in(2) {
-        true => generator.emit_json_object(&items),
-        false => generator.emit_hcl_items(&items),
+    if generator.one_in(2) {
+        generator.emit_json_object(&items)
+    } else {
+        generator.emit_hcl_items(&items)
     }
     if generator.one_in(5) {
         generator.mutate();
@@ -109,9 +110,10 @@ impl Generator<'_> {
             return Item(vec![keyword], self.random_level());
         }
         let is_block = is_top_level && self.one_in(25);
-        let resource = match is_block {
-            true => self.pick(&["namespace", "partition"]),
-            false => self.pick_biased(LABELED_RESOURCES, UNUSUAL_RESOURCES, 15),
+        let resource = if is_block {
+            self.pick(&["namespace", "partition"])
+        } else {
+            self.pick_biased(LABELED_RESOURCES, UNUSUAL_RESOURCES, 15)
         };
         let mut keys = vec![format!("{resource}{}", self.pick(&["", "_prefix"]))];
         let labels =
@@ -171,9 +173,10 @@ impl Generator<'_> {
                     _ => (&["{"][..], &["}"][..]),
                 };
                 self.push(opening);
-                match labels.is_empty() {
-                    true => self.emit_hcl_items(items),
-                    false => self.emit_hcl_item(labels, value, false),
+                if labels.is_empty() {
+                    self.emit_hcl_items(items)
+                } else {
+                    self.emit_hcl_item(labels, value, false)
                 }
                 self.push(closing);
             }

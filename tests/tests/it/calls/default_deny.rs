@@ -260,11 +260,14 @@ fn sidecar_suspends_without_permission_and_survives_token_rotation() {
     let rules = r#"service "web" { policy = "write" } service_prefix "" { policy = "read" }"#;
     alpha.create_token_with_rules("no-nodes", rules);
     alpha.modify_token("PUT", &web_token, &json!({"Policies": [{"Name": "no-nodes"}]}));
-    let check_instances_filtered = || match call_upstream(upstream_port).is_err()
-        && web.log().contains("its instances are filtered by ACLs")
-    {
-        true => Ok(()),
-        false => Err(web.log()),
+    let check_instances_filtered = || {
+        if call_upstream(upstream_port).is_err()
+            && web.log().contains("its instances are filtered by ACLs")
+        {
+            Ok(())
+        } else {
+            Err(web.log())
+        }
     };
     poll::until(WAIT_TIMEOUT, check_instances_filtered).unwrap();
 }

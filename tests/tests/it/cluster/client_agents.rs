@@ -271,9 +271,10 @@ fn works_in_a_partition_through_planned_stops_of_the_leader() {
         let client = dc.agent("c1");
         thread::scope(|scope| {
             let stopping = scope.spawn(|| {
-                match leaves {
-                    true => drop(put(&leader, "/v1/agent/leave", &Value::Null)),
-                    false => leader.process.send_signal("TERM").unwrap(),
+                if leaves {
+                    drop(put(&leader, "/v1/agent/leave", &Value::Null))
+                } else {
+                    leader.process.send_signal("TERM").unwrap()
                 }
                 leader.process.wait(WAIT_TIMEOUT).unwrap()
             });

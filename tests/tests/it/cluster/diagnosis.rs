@@ -24,9 +24,10 @@ fn codes(report: &Value) -> Vec<&str> {
 fn wait_for_codes(dc: &Datacenter, exit: i32, expected: &[&str]) -> Value {
     dc.wait(&format!("the doctor reports {expected:?}"), || {
         let (code, report) = diagnose(dc)?;
-        match codes(&report) == expected && code == Some(exit) {
-            true => Ok(report),
-            false => Err(report.to_string()),
+        if codes(&report) == expected && code == Some(exit) {
+            Ok(report)
+        } else {
+            Err(report.to_string())
         }
     })
 }

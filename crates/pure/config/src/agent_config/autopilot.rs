@@ -18,9 +18,10 @@ pub(super) fn build(
         cleanup_dead_servers: is_enabled(settings, "autopilot.cleanup_dead_servers"),
         last_contact_threshold: go_duration("autopilot.last_contact_threshold")?,
         max_trailing_logs: non_negative_int(settings, "autopilot.max_trailing_logs")?,
-        min_quorum: match settings.is_explicit("autopilot.min_quorum") {
-            true => non_negative_int(settings, "autopilot.min_quorum")?,
-            false => bootstrap_expect.into(),
+        min_quorum: if settings.is_explicit("autopilot.min_quorum") {
+            non_negative_int(settings, "autopilot.min_quorum")?
+        } else {
+            bootstrap_expect.into()
         },
         server_stabilization_time: go_duration("autopilot.server_stabilization_time")?,
         redundancy_zone_tag: text("autopilot.redundancy_zone_tag"),

@@ -174,8 +174,9 @@ fn service_ttl(settings: &Settings) -> Result<BTreeMap<String, Duration>, Config
 pub(super) fn max_stale(settings: &Settings) -> Result<Option<Duration>, ConfigError> {
     const UNLIMITED: Duration = Duration::from_secs(365 * 24 * 3_600);
     let limit = duration(settings, "dns_config.max_stale")?;
-    Ok(match is_enabled(settings, "dns_config.allow_stale") {
-        true => Some(limit).filter(|limit| !limit.is_zero() && *limit < UNLIMITED),
-        false => Some(Duration::ZERO),
+    Ok(if is_enabled(settings, "dns_config.allow_stale") {
+        Some(limit).filter(|limit| !limit.is_zero() && *limit < UNLIMITED)
+    } else {
+        Some(Duration::ZERO)
     })
 }

@@ -166,9 +166,10 @@ impl Pool {
         }
         let left: BTreeSet<&str> = state.left.into_iter().collect();
         for (name, time) in state.intent_times.into_iter().filter(|r| r.0.len() <= MAX_NAME_LEN) {
-            let (kind, time) = match left.contains(name) {
-                true => (IntentKind::Leave, time.saturating_add(1)),
-                false => (IntentKind::Join, time),
+            let (kind, time) = if left.contains(name) {
+                (IntentKind::Leave, time.saturating_add(1))
+            } else {
+                (IntentKind::Join, time)
             };
             // Intents about unknown members are not held: the member list of this exchange has
             // been merged, so they concern members that are gone.

@@ -178,9 +178,10 @@ impl KeyReport {
             if !response.message.is_empty() {
                 report.messages.insert(name.clone(), response.message.clone());
             }
-            match response.succeeded {
-                true => succeeded.push((name, response)),
-                false => report.failures += 1,
+            if response.succeeded {
+                succeeded.push((name, response))
+            } else {
+                report.failures += 1;
             }
         }
         for key in succeeded.iter().flat_map(|(_, response)| &response.keys) {

@@ -238,9 +238,10 @@ impl<'r> Builder<'r> {
 
     /// Returns the treatment of the header by a proxy that forwards requests to an application.
     pub(super) fn client_cert_header(&self) -> ClientCertHeader {
-        match self.mesh_http().is_some_and(|http| http.sanitize_x_forwarded_client_cert) {
-            true => ClientCertHeader::Sanitize,
-            false => ClientCertHeader::AppendForward,
+        if self.mesh_http().is_some_and(|http| http.sanitize_x_forwarded_client_cert) {
+            ClientCertHeader::Sanitize
+        } else {
+            ClientCertHeader::AppendForward
         }
     }
 

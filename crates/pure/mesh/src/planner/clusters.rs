@@ -138,12 +138,11 @@ impl Builder<'_> {
             return NamedCluster::unavailable(cluster_name, &description, error);
         }
         let (namespace, name) = (namespace.clone(), name.clone());
-        let query = match gateway_mode == "local" && self.check_local_gateway(partition) {
-            true => EndpointsQuery::LocalGateways { scope, namespace, name },
-            false => {
-                let filter = Str::default();
-                EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
-            }
+        let query = if gateway_mode == "local" && self.check_local_gateway(partition) {
+            EndpointsQuery::LocalGateways { scope, namespace, name }
+        } else {
+            let filter = Str::default();
+            EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
         };
         let tls = UpstreamTls::Mutual {
             identity: identity.clone(),

@@ -53,12 +53,11 @@ fn add_path(
         && builder.plan.clusters.get(LOCAL_APP).is_some_and(|cluster| {
             is_http2 == matches!(cluster.protocol, Protocol::Http2 | Protocol::Grpc)
         });
-    let cluster = match is_local_app {
-        true => LOCAL_APP.into(),
-        false => {
-            let cluster = application(builder, proxy, local_path_port, protocol);
-            builder.add_cluster(&format!("exposed_cluster_{local_path_port}"), cluster)
-        }
+    let cluster = if is_local_app {
+        LOCAL_APP.into()
+    } else {
+        let cluster = application(builder, proxy, local_path_port, protocol);
+        builder.add_cluster(&format!("exposed_cluster_{local_path_port}"), cluster)
     };
     let mut route = Route::to_cluster(cluster);
     route.matching.path_exact = path.clone();

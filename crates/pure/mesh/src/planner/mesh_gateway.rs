@@ -188,9 +188,10 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
         for instance in builder.reader.imported_mesh_instances(&scope) {
             let meta = instance.connect.peer_meta.as_ref();
             let Some(sni) = meta.and_then(|meta| meta.sni.first()) else { continue };
-            let name = match instance.connect.native {
-                true => instance.service.clone(),
-                false => instance.proxy.destination_service_name.clone(),
+            let name = if instance.connect.native {
+                instance.service.clone()
+            } else {
+                instance.proxy.destination_service_name.clone()
             };
             let sni = sni.to_ascii_lowercase();
             if sni.ends_with(&suffix) && gateway::is_exact_server_name(&sni) {

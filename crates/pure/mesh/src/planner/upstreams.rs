@@ -217,9 +217,10 @@ impl<'u> Destination<'u> {
         };
         let service = ServiceId { tenancy: self.tenancy.clone(), name: name.clone() };
         builder.compile(&service, overrides).map_err(|error| {
-            let effect = match builder.is_built_in_sidecar {
-                true => "is called without its router, splitter and resolver",
-                false => "cannot be called",
+            let effect = if builder.is_built_in_sidecar {
+                "is called without its router, splitter and resolver"
+            } else {
+                "cannot be called"
             };
             builder.warn(format!("upstream {:?} {effect}: {error}", self.id));
             UpstreamError::InvalidChain
@@ -245,12 +246,13 @@ impl<'u> Destination<'u> {
         let (query, plan) = (&self.upstream.destination_name, &builder.plan);
         let datacenter = or(&self.upstream.datacenter, &plan.datacenter);
         let name = format!("{query}.default.{datacenter}.query.{}", plan.trust.local.trust_domain);
-        let targets = match self.is_in_other_datacenter(builder) {
-            true => Err(UpstreamError::OtherDatacenter),
-            false => builder
+        let targets = if self.is_in_other_datacenter(builder) {
+            Err(UpstreamError::OtherDatacenter)
+        } else {
+            builder
                 .reader
                 .prepared_query_targets(&self.tenancy.partition, query)
-                .map_err(|_| UpstreamError::UnknownQuery),
+                .map_err(|_| UpstreamError::UnknownQuery)
         };
         let clusters: Vec<NamedCluster> = match targets {
             Ok(targets) => targets.into_iter().map(|it| self.query_target(builder, it)).collect(),

@@ -67,9 +67,8 @@ impl TextMatcher {
             Self::Any => true,
             Self::Regex(pattern) => str::from_utf8(value).is_ok_and(|text| pattern.is_match(text)),
             Self::Literal { position, text, ignore_case } => {
-                let equals = |part: &[u8]| match ignore_case {
-                    true => part.eq_ignore_ascii_case(text),
-                    false => *part == **text,
+                let equals = |part: &[u8]| {
+                    if ignore_case { part.eq_ignore_ascii_case(text) } else { *part == **text }
                 };
                 let mut parts = value.windows(text.len());
                 match position {

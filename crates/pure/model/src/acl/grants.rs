@@ -137,9 +137,10 @@ fn merge_duplicates<T, K: Ord>(entries: &mut Vec<T>, parts: impl Fn(&mut T) -> (
             }
             Entry::Occupied(position) => {
                 let (_, existing) = parts(&mut merged[*position.get()]);
-                match existing.is_empty() || datacenters.is_empty() {
-                    true => existing.clear(),
-                    false => existing.append(datacenters),
+                if existing.is_empty() || datacenters.is_empty() {
+                    existing.clear()
+                } else {
+                    existing.append(datacenters)
                 }
             }
         }

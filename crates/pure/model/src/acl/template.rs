@@ -143,11 +143,12 @@ impl Template {
             }
             VariableKind::Gateway => return Ok(()),
         };
-        match is_valid_identity_name(name) {
-            true => Ok(()),
-            false => Err(format!(
+        if is_valid_identity_name(name) {
+            Ok(())
+        } else {
+            Err(format!(
                 "{kind} identity {name:?} has an invalid name. Only lowercase alphanumeric characters, '-' and '_' are allowed"
-            )),
+            ))
         }
     }
 }

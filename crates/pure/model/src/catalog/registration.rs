@@ -130,9 +130,8 @@ impl Registration {
 /// Returns an error message if `id` is neither empty nor a UUID.
 fn uuid_problem(id: &str) -> Option<&'static str> {
     const HYPHEN_OFFSETS: [usize; 4] = [8, 13, 18, 23];
-    let is_valid = |(index, byte): (usize, u8)| match HYPHEN_OFFSETS.contains(&index) {
-        true => byte == b'-',
-        false => byte.is_ascii_hexdigit(),
+    let is_valid = |(index, byte): (usize, u8)| {
+        if HYPHEN_OFFSETS.contains(&index) { byte == b'-' } else { byte.is_ascii_hexdigit() }
     };
     match id.len() {
         0 => None,

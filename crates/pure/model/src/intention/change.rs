@@ -103,9 +103,10 @@ impl IntentionChange {
                 let id = &source.legacy_id;
                 let stored =
                     with_id(id).ok_or_else(|| IntentionError::UpdateNotFound(id.clone()))?;
-                match stored.destination() == *destination {
-                    true => Ok(destination.clone()),
-                    false => Err(IntentionError::DestinationChanged),
+                if stored.destination() == *destination {
+                    Ok(destination.clone())
+                } else {
+                    Err(IntentionError::DestinationChanged)
                 }
             }
             Self::DeleteById { id, .. } => {

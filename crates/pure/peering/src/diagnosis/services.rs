@@ -161,9 +161,10 @@ fn summarize_unhealthy_service(
 
 pub(super) fn instance_address(CheckServiceNode { node, service, .. }: &CheckServiceNode) -> Str {
     let host = if service.address.is_empty() { &node.address } else { &service.address };
-    match host.contains(':') {
-        true => format!("[{host}]:{}", service.port).into(),
-        false => format!("{host}:{}", service.port).into(),
+    if host.contains(':') {
+        format!("[{host}]:{}", service.port).into()
+    } else {
+        format!("{host}:{}", service.port).into()
     }
 }
 
@@ -217,9 +218,10 @@ fn find_denied_exports(
     let peering = &input.row.peering;
     let (partition, datacenter) = (&*peering.partition, &Str::from(input.local_name));
     let has_gateways = !reader.mesh_gateways(partition).is_empty();
-    let is_callable = |service: &&QualifiedName| match has_gateways {
-        true => is_mesh_service(reader, partition, service),
-        false => {
+    let is_callable = |service: &&QualifiedName| {
+        if has_gateways {
+            is_mesh_service(reader, partition, service)
+        } else {
             let export = Export { reader, datacenter, partition, service };
             !export.route(false).direct_endpoints.is_empty()
         }

@@ -25,9 +25,10 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         }
         let (scope, tags) = (scope.clone(), Vec::new());
         let query = ServiceQuery { scope, namespace, name, connect: false, tags };
-        match reader.query(&query).is_empty() {
-            true => not_imported.push(shown),
-            false => outside_mesh.push(shown),
+        if reader.query(&query).is_empty() {
+            not_imported.push(shown)
+        } else {
+            outside_mesh.push(shown)
         }
     }
     if !outside_mesh.is_empty() {
@@ -52,9 +53,10 @@ fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<Qua
                 && &*upstream.destination_type != "prepared_query"
         });
         for upstream in upstreams {
-            let namespace = match upstream.destination_namespace.is_empty() {
-                true => sidecar.service.namespace.clone(),
-                false => upstream.destination_namespace.clone(),
+            let namespace = if upstream.destination_namespace.is_empty() {
+                sidecar.service.namespace.clone()
+            } else {
+                upstream.destination_namespace.clone()
             };
             let service = QualifiedName { namespace, name: upstream.destination_name.clone() };
             if upstream.destination_peer.is_empty() {

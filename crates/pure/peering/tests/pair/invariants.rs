@@ -317,8 +317,9 @@ fn limited_by_sidecars(
     let best = sidecars.iter().map(CheckServiceNode::status).min().unwrap();
     let best = best.min(CheckStatus::Critical);
     let own = check.as_ref().map(|(_, status)| CheckStatus::parse(status).unwrap());
-    match best > own.unwrap_or(CheckStatus::Passing) {
-        true => Some((format!("{id}:overall-check"), best.as_str().to_owned())),
-        false => check,
+    if best > own.unwrap_or(CheckStatus::Passing) {
+        Some((format!("{id}:overall-check"), best.as_str().to_owned()))
+    } else {
+        check
     }
 }

@@ -166,9 +166,10 @@ impl SnapshotImport<'_> {
 fn decode_row<T: DeserializeOwned>(fields_json: serde_json::Value) -> Result<T, String> {
     serde_json::from_value(fields_json).map_err(|error| {
         let text = error.to_string();
-        match text.starts_with("missing field") {
-            true => text,
-            false => "a field has an invalid value".to_owned(),
+        if text.starts_with("missing field") {
+            text
+        } else {
+            "a field has an invalid value".to_owned()
         }
     })
 }

@@ -78,9 +78,10 @@ pub(super) fn delete(
     partition: &str,
     id: &model::Str,
 ) -> Result<Reply, ApplyError> {
-    match remove_prepared_query(tx, &query_key(partition, id)) {
-        true => Ok(Reply::Done),
-        false => Err(ApplyError::UnknownPreparedQuery(id.clone())),
+    if remove_prepared_query(tx, &query_key(partition, id)) {
+        Ok(Reply::Done)
+    } else {
+        Err(ApplyError::UnknownPreparedQuery(id.clone()))
     }
 }
 

@@ -227,9 +227,10 @@ pub(super) fn entry_service_id(entry: &ConfigEntry) -> ServiceId {
 pub(super) fn referenced_services(entry: &ConfigEntry) -> Vec<ServiceId> {
     let id = entry_service_id(entry);
     let is_exact = &*id.name != ANY_SERVICE && &*id.tenancy.namespace != ALL_NAMESPACES;
-    match SERVICE_ENTRY_KINDS.contains(&entry.kind()) && is_exact {
-        true => vec![id],
-        false => linked_services(entry),
+    if SERVICE_ENTRY_KINDS.contains(&entry.kind()) && is_exact {
+        vec![id]
+    } else {
+        linked_services(entry)
     }
 }
 

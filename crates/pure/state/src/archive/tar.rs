@@ -50,9 +50,10 @@ pub(super) fn skip(from: &mut impl Read, size: u64) -> io::Result<()> {
 }
 
 fn copy_exactly(from: &mut impl Read, bytes: u64, to: &mut dyn Write) -> io::Result<()> {
-    match io::copy(&mut from.take(bytes), to)? == bytes {
-        true => Ok(()),
-        false => Err(io::ErrorKind::UnexpectedEof.into()),
+    if io::copy(&mut from.take(bytes), to)? == bytes {
+        Ok(())
+    } else {
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 

@@ -106,9 +106,10 @@ impl Members {
                 line.split_once(char::is_whitespace)
                     .is_some_and(|(listed, of)| listed == hex && of.trim() == name)
             });
-            match matches {
-                true => Ok(size),
-                false => Err(ArchiveError::Damaged(format!("{name} does not match its checksum"))),
+            if matches {
+                Ok(size)
+            } else {
+                Err(ArchiveError::Damaged(format!("{name} does not match its checksum")))
             }
         };
         verified_size(META_FILE)?;

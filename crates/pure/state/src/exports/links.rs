@@ -69,9 +69,10 @@ pub(super) fn entries_referencing<'s>(
     service: &QualifiedName,
 ) -> Vec<&'s ConfigEntry> {
     let id = service_id(partition, service);
-    let mut entries = match store.config_index.is_current(&store.config) {
-        true => store.config_index.entries_referencing(kind, &id),
-        false => store.config.entries_referencing(kind, &id),
+    let mut entries = if store.config_index.is_current(&store.config) {
+        store.config_index.entries_referencing(kind, &id)
+    } else {
+        store.config.entries_referencing(kind, &id)
     };
     entries.retain(|entry| **entry.tenancy().partition() == *partition);
     entries

@@ -171,14 +171,15 @@ pub(super) fn session_destroy_permission(tenancy: &Tenancy, id: &str, store: &St
 /// Requires `query:write` on the query's name. An unnamed query requires no permission, because
 /// knowing its ID is sufficient.
 pub(super) fn query_write_permission(query: &PreparedQuery) -> Required {
-    match query.is_named() {
-        true => Permission::named(
+    if query.is_named() {
+        Permission::named(
             Resource::Query,
             Write,
             &Tenancy::of_partition(&query.partition),
             &query.name,
-        ),
-        false => Required::Nothing,
+        )
+    } else {
+        Required::Nothing
     }
 }
 

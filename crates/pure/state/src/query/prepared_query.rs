@@ -132,9 +132,10 @@ impl AclFilter<'_> {
 
     /// Hides the query's token from callers without `acl:write`.
     fn redact_query(&self, query: Arc<PreparedQuery>) -> Arc<PreparedQuery> {
-        match query.token.expose().is_empty() || self.can_manage_query(&query) {
-            true => query,
-            false => Arc::new(query.redacted()),
+        if query.token.expose().is_empty() || self.can_manage_query(&query) {
+            query
+        } else {
+            Arc::new(query.redacted())
         }
     }
 }
@@ -191,10 +192,7 @@ impl Reader<'_> {
             }
         };
         let query = read_prepared_query(self, partition, &id)?;
-        match query.is_template() {
-            true => Ok(Arc::new(query.render(name)?)),
-            false => Ok(query),
-        }
+        if query.is_template() { Ok(Arc::new(query.render(name)?)) } else { Ok(query) }
     }
 }
 

@@ -87,9 +87,10 @@ impl AclVisible for TxnResult {
             Self::Service(row) => row.is_visible_to(authorizer),
             Self::Check(row) => {
                 let scope = scope(&row.partition, &row.peer_name);
-                match row.service_id.is_empty() {
-                    true => authorizer.can_read_node(&scope, &row.node),
-                    false => is_check_service_visible(row, &scope, authorizer),
+                if row.service_id.is_empty() {
+                    authorizer.can_read_node(&scope, &row.node)
+                } else {
+                    is_check_service_visible(row, &scope, authorizer)
                 }
             }
         }

@@ -80,9 +80,10 @@ impl Document {
 /// # Errors
 /// Fails on a syntax error that makes the document ambiguous.
 pub fn parse(text: &str) -> Result<Document, HclError> {
-    match text.trim_start().starts_with('{') {
-        true => lenient_json::parse(text),
-        false => native::parse(&text.replace("\r\n", "\n")),
+    if text.trim_start().starts_with('{') {
+        lenient_json::parse(text)
+    } else {
+        native::parse(&text.replace("\r\n", "\n"))
     }
 }
 

@@ -108,9 +108,10 @@ impl<'t, 'n> Parser<'t, 'n> {
             return Ok(value);
         }
         let is_identifier_char = |ch: char| ch.is_alphanumeric() || "._-".contains(ch);
-        let end = match self.rest.starts_with(|ch: char| ch.is_ascii_digit()) {
-            true => self.rest.find(|ch: char| !ch.is_ascii_digit()),
-            false => self.rest.find(|ch: char| !is_identifier_char(ch)),
+        let end = if self.rest.starts_with(|ch: char| ch.is_ascii_digit()) {
+            self.rest.find(|ch: char| !ch.is_ascii_digit())
+        } else {
+            self.rest.find(|ch: char| !is_identifier_char(ch))
         };
         let (word, rest) = self.rest.split_at(end.unwrap_or(self.rest.len()));
         if word.is_empty() {

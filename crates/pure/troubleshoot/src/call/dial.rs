@@ -148,10 +148,13 @@ impl Dials<'_> {
         let peer = &*target.peer;
         let owner = if self.is_local_gateway { "" } else { peer };
         let at = format!("{subject} at {address}");
-        let unreachable = |code: &str, reason: &str| match self.is_misexported(address) {
-            true => self.loopback(address).detail(format!("From node {from}: {reason}.")),
-            false => Finding::broken(code, format!("node {from} cannot connect to {at}: {reason}"))
-                .actor(owner),
+        let unreachable = |code: &str, reason: &str| {
+            if self.is_misexported(address) {
+                self.loopback(address).detail(format!("From node {from}: {reason}."))
+            } else {
+                Finding::broken(code, format!("node {from} cannot connect to {at}: {reason}"))
+                    .actor(owner)
+            }
         };
         let finding = match outcome {
             Outcome::Unreachable(reason) => unreachable("reach.failed", reason).detail(
@@ -199,9 +202,10 @@ impl Dials<'_> {
         };
         // A stopped proxy stays healthy in a catalog that its servers cannot write.
         let is_unreachable = matches!(outcome, Outcome::Unreachable(_) | Outcome::TimedOut);
-        match is_unreachable && !self.is_local_gateway && !self.is_misexported(address) {
-            true => Verdict::symptom(finding),
-            false => Verdict::Final(finding),
+        if is_unreachable && !self.is_local_gateway && !self.is_misexported(address) {
+            Verdict::symptom(finding)
+        } else {
+            Verdict::Final(finding)
         }
     }
 
@@ -263,9 +267,10 @@ impl Dials<'_> {
     }
 
     fn subject(&self) -> String {
-        match self.is_local_gateway {
-            true => "the local mesh gateway".to_owned(),
-            false => self.target.to_string(),
+        if self.is_local_gateway {
+            "the local mesh gateway".to_owned()
+        } else {
+            self.target.to_string()
         }
     }
 }

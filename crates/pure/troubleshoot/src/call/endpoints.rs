@@ -90,9 +90,10 @@ pub fn usable(member: &Member, endpoints: &Endpoints) -> Finding {
         let summary = format!("{description} is imported, through local mesh gateways ({count})");
         return Finding::ok("local-gateway", summary);
     }
-    match member.target.as_ref().is_none_or(Target::is_local) {
-        true => Finding::ok("endpoints", format!("{description} has endpoints ({count})")),
-        false => Finding::ok("import", format!("{description} is imported ({count})")),
+    if member.target.as_ref().is_none_or(Target::is_local) {
+        Finding::ok("endpoints", format!("{description} has endpoints ({count})"))
+    } else {
+        Finding::ok("import", format!("{description} is imported ({count})"))
     }
 }
 

@@ -156,14 +156,15 @@ pub fn only_target<'t>(
 /// Reports a member that failover passes over, or could not use if it had to.
 pub fn failover_warning(member: &Member, active: &Member, is_standby: bool, why: &str) -> Finding {
     let (member, active) = (&member.cluster.description, &active.cluster.description);
-    match is_standby {
-        true => Finding::warning(
+    if is_standby {
+        Finding::warning(
             "route.failover-unusable",
             format!("calls could not fail over to {member}: {why}"),
-        ),
-        false => Finding::warning(
+        )
+    } else {
+        Finding::warning(
             "route.failed-over",
             format!("calls fail over to {active}, because {member} cannot be called: {why}"),
-        ),
+        )
     }
 }

@@ -296,9 +296,10 @@ impl<'f> UpstreamFacts<'f> {
 pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
     let (peer, Service { name, .. }) = (&imported.peer, &imported.service);
     let is_imported = nearby.exporters.iter().any(|other| other.eq_ignore_ascii_case(peer));
-    let summary = match is_imported {
-        true => format!("{name} is imported from {peer}: set destination_peer"),
-        false => format!("the upstream {name} does not name peer {peer}: set destination_peer"),
+    let summary = if is_imported {
+        format!("{name} is imported from {peer}: set destination_peer")
+    } else {
+        format!("the upstream {name} does not name peer {peer}: set destination_peer")
     };
     let finding = Finding::broken("upstream.peer-omitted", summary).detail(format!(
         "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, and \

@@ -49,10 +49,8 @@ impl Vantage<'_> {
         names.truncate(MAX_LISTED);
         let summary =
             format!("the network from node{plural} {}{more} was not tested", names.join(", "));
-        let flag = match request.uses_dns {
-            true => "-dns".to_owned(),
-            false => format!("-node={}", quoted(first)),
-        };
+        let flag =
+            if request.uses_dns { "-dns".to_owned() } else { format!("-node={}", quoted(first)) };
         let finding = Finding::unknown("reach.other-node", summary).detail(format!(
             "The connections were made from node {}, which a firewall may treat differently. Run \
              the command on node {first} to test from there.",

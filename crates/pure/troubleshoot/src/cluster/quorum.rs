@@ -38,9 +38,10 @@ impl Reference<'_> {
 
     fn leader(&self) -> Option<&str> {
         let followed = || self.view.servers.iter().find(|server| server.is_leader);
-        match self.view.is_leader {
-            true => Some(self.source.name.as_str()),
-            false => followed().map(|server| server.name.as_str()),
+        if self.view.is_leader {
+            Some(self.source.name.as_str())
+        } else {
+            followed().map(|server| server.name.as_str())
         }
     }
 }

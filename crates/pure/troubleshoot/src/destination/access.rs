@@ -41,12 +41,13 @@ fn evaluate(
     let all = rules_for(reader, destination);
     let allows_by_default = decide(&[], source, default).allowed;
     let Some(rule) = decide(&all, source, default).rule.and_then(|index| all.get(index)) else {
-        return match allows_by_default {
-            true => Access { verdict: Verdict::AllowedByDefault, evidence: Vec::new() },
-            false => Access {
+        return if allows_by_default {
+            Access { verdict: Verdict::AllowedByDefault, evidence: Vec::new() }
+        } else {
+            Access {
                 verdict: Verdict::DeniedByDefault,
                 evidence: near_misses(reader, source, destination),
-            },
+            }
         };
     };
     let permissions = &rule.source.permissions;
@@ -119,8 +120,9 @@ fn describe_permission(permission: &IntentionPermission) -> String {
         conditions.extend(http.header.iter().map(|header| format!("header {}", header.name)));
     }
     let effect = if permission.action == Some(Action::Allow) { "Allows" } else { "Denies" };
-    match conditions.is_empty() {
-        true => format!("{effect} every request."),
-        false => format!("{effect} requests with {}", conditions.join(", ")),
+    if conditions.is_empty() {
+        format!("{effect} every request.")
+    } else {
+        format!("{effect} requests with {}", conditions.join(", "))
     }
 }

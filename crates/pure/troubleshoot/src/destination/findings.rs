@@ -216,11 +216,10 @@ impl View<'_> {
             }
             Verdict::DeniedByDefault => (
                 Finding::broken("intention.missing", format!("no intention allows {call}")),
-                match self.crosses_peering() {
-                    true => {
-                        "An intention matches a peer's service only if its Peer names the peer."
-                    }
-                    false => "The default policy denies calls that no intention matches.",
+                if self.crosses_peering() {
+                    "An intention matches a peer's service only if its Peer names the peer."
+                } else {
+                    "The default policy denies calls that no intention matches."
                 },
             ),
             Verdict::Denied => (

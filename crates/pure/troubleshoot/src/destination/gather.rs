@@ -108,9 +108,10 @@ impl DestinationQuery {
         if !is_exported {
             return facts;
         }
-        let gateways = match !peer.is_empty() && is_mesh_service(reader, partition, &name) {
-            true => reader.mesh_gateways(partition),
-            false => Vec::new(),
+        let gateways = if !peer.is_empty() && is_mesh_service(reader, partition, &name) {
+            reader.mesh_gateways(partition)
+        } else {
+            Vec::new()
         };
         let servers = (!peer.is_empty()).then(|| ServerMachines::read(reader.store()));
         let servers = servers.as_ref();
@@ -131,9 +132,10 @@ impl DestinationQuery {
             }
             .diagnose()
         };
-        facts.gateways = match self.may_read_all(reader, &gateways) {
-            true => Paths::sample(gateways.iter().map(diagnose).collect()),
-            false => Paths { is_hidden: true, ..Paths::default() },
+        facts.gateways = if self.may_read_all(reader, &gateways) {
+            Paths::sample(gateways.iter().map(diagnose).collect())
+        } else {
+            Paths { is_hidden: true, ..Paths::default() }
         };
         if let Some(chain) = export_chain(reader, partition, &name, &self.datacenter) {
             let (start, resolvers) = (chain.nodes.get(&chain.start_node), used_resolvers(&chain));
@@ -261,9 +263,12 @@ impl DestinationQuery {
         let has_sidecars = !sidecars.is_empty();
         let sidecars = sidecars.iter().filter(|row| is_selected(row) && row.service.port != 0);
         let mut paths: Vec<Path> = sidecars
-            .map(|proxy| match proxy.service.kind.is_empty() {
-                true => rows(PathKind::Native, proxy, Some(proxy)).diagnose(),
-                false => rows(PathKind::Sidecar, proxy, applications.behind(proxy)).diagnose(),
+            .map(|proxy| {
+                if proxy.service.kind.is_empty() {
+                    rows(PathKind::Native, proxy, Some(proxy)).diagnose()
+                } else {
+                    rows(PathKind::Sidecar, proxy, applications.behind(proxy)).diagnose()
+                }
             })
             .collect();
         let best = instances.iter().filter(|row| is_selected(row)).min_by_key(|row| row.status());

@@ -53,9 +53,10 @@ impl<'r> Rows<'r> {
         let is_in_service = self.gets_calls(self.proxy)
             && (self.kind != PathKind::TerminatingGateway
                 || self.application.is_none_or(|it| self.gets_calls(it)));
-        let found = match is_in_service {
-            true => self.loopback().or_else(|| self.application_fault()).or_else(|| self.status()),
-            false => Some(self.exclusion()),
+        let found = if is_in_service {
+            self.loopback().or_else(|| self.application_fault()).or_else(|| self.status())
+        } else {
+            Some(self.exclusion())
         };
         let found = found.or_else(|| self.bound_to_loopback());
         let found = found.or_else(|| self.config_warning()).or_else(|| self.doubt());
@@ -80,9 +81,10 @@ impl<'r> Rows<'r> {
 
     /// Returns the best status that keeps calls from `row`.
     fn failing_status(self, row: &CheckServiceNode) -> CheckStatus {
-        match self.only_passing || row.service.weights.warning == 0 {
-            true => CheckStatus::Warning,
-            false => CheckStatus::Critical,
+        if self.only_passing || row.service.weights.warning == 0 {
+            CheckStatus::Warning
+        } else {
+            CheckStatus::Critical
         }
     }
 

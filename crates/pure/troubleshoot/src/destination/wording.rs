@@ -48,9 +48,10 @@ impl PathKind {
 /// Returns a finding with the status `Broken`, or `Unknown` for a doubt.
 pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Finding {
     let (code, summary, advice) = words(path, fault, owner.label);
-    let mut finding = match fault.is_doubt() {
-        true => Finding::unknown(code, summary),
-        false => Finding::broken(code, summary),
+    let mut finding = if fault.is_doubt() {
+        Finding::unknown(code, summary)
+    } else {
+        Finding::broken(code, summary)
     };
     finding.details.extend(path.internal.iter().flat_map(|it| it.evidence.iter().cloned()));
     finding.details.push(advice);

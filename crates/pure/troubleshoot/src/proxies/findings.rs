@@ -94,12 +94,11 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     let Facts { subject, start_arguments, .. } = facts;
     let program = if status.is_built_in() { "proxy" } else { "envoy" };
     let start = format!("Start it on that node: consul connect {program} {start_arguments}");
-    let options = match status.is_built_in() {
-        true => "With ACLs, add -token-file: the token needs service:write on its service.",
-        false => {
-            "Add -grpc-addr unless the agent's gRPC port is 8502. With ACLs, add -token-file: the \
+    let options = if status.is_built_in() {
+        "With ACLs, add -token-file: the token needs service:write on its service."
+    } else {
+        "Add -grpc-addr unless the agent's gRPC port is 8502. With ACLs, add -token-file: the \
              token needs service:write on its service."
-        }
     };
     let severity = if status.problem_is_critical { Status::Broken } else { Status::Warning };
     let new =

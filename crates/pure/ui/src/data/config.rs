@@ -175,9 +175,10 @@ impl ConfigDocument {
 
 /// Returns the tenancy in which entries of `kind` are stored for a page in `tenancy`.
 pub(super) fn tenancy_of_kind(tenancy: &Tenancy, kind: &str) -> Tenancy {
-    match ConfigEntry::is_shared_kind(kind) {
-        true => Tenancy::of_partition(&tenancy.partition),
-        false => tenancy.clone(),
+    if ConfigEntry::is_shared_kind(kind) {
+        Tenancy::of_partition(&tenancy.partition)
+    } else {
+        tenancy.clone()
     }
 }
 

@@ -104,9 +104,10 @@ fn find<'o>(
     name: &Str,
     others: impl IntoIterator<Item = &'o Str>,
 ) -> Option<Hit> {
-    let matched = match list.matches_text(name) {
-        true => "".into(),
-        false => others.into_iter().find(|text| list.matches_text(text))?.clone(),
+    let matched = if list.matches_text(name) {
+        "".into()
+    } else {
+        others.into_iter().find(|text| list.matches_text(text))?.clone()
     };
     Some(Hit { kind, name: name.clone(), peer: "".into(), matched, status: None })
 }

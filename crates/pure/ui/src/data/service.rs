@@ -40,15 +40,17 @@ impl Service {
             tags: Vec::new(),
         };
         let instances = reader.query(&query);
-        let exported_to = match location.peer.is_empty() {
-            true => export_consumers(reader, &location.tenancy).remove(name).unwrap_or_default(),
-            false => BTreeSet::new(),
+        let exported_to = if location.peer.is_empty() {
+            export_consumers(reader, &location.tenancy).remove(name).unwrap_or_default()
+        } else {
+            BTreeSet::new()
         };
         let destination =
             IntentionService { name: name.clone(), tenancy: location.tenancy.clone() };
-        let callers = match location.peer.is_empty() {
-            true => Callers::read(reader, &destination),
-            false => Callers::default(),
+        let callers = if location.peer.is_empty() {
+            Callers::read(reader, &destination)
+        } else {
+            Callers::default()
         };
         let query = mesh_endpoints_query(location.scope(), &location.tenancy.namespace, name);
         let mut sidecars = reader.query(&query);

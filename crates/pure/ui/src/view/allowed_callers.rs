@@ -36,15 +36,14 @@ impl AllowedCallers {
             names.collect()
         };
         let by_default = context.shell.intention_policy.allows_peers;
-        match callers.wildcard().map_or(by_default, |effect| effect == Effect::Allow) {
-            true => Self::AllExcept(names_without(Effect::Allow)),
-            false => {
-                let mut names: Vec<String> = names_without(Effect::Deny);
-                if by_default && !callers.covers_all_namespaces {
-                    names.push("services outside the default namespace".to_owned());
-                }
-                Self::Only(names)
+        if callers.wildcard().map_or(by_default, |effect| effect == Effect::Allow) {
+            Self::AllExcept(names_without(Effect::Allow))
+        } else {
+            let mut names: Vec<String> = names_without(Effect::Deny);
+            if by_default && !callers.covers_all_namespaces {
+                names.push("services outside the default namespace".to_owned());
             }
+            Self::Only(names)
         }
     }
 

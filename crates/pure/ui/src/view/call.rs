@@ -49,9 +49,10 @@ impl<'a> View<'a> {
                 || !draft.source_namespace.is_empty(),
             has_partitions: tenancies.partitions.len() > 1 || !draft.partition.is_empty(),
             result: draft.is_complete().then(|| ReportPanel::new(context, ReportKind::Call)),
-            commands: match draft.is_complete() {
-                true => Commands::new(command(context, draft)),
-                false => Commands::default(),
+            commands: if draft.is_complete() {
+                Commands::new(command(context, draft))
+            } else {
+                Commands::default()
             },
         }
     }

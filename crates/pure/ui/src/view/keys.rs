@@ -95,8 +95,8 @@ impl<'a> View<'a> {
             let missing_permission = keys.missing_to_delete.as_deref().map(str::to_owned);
             Button::dialog("Delete folder", href, missing_permission)
         });
-        let commands = match editor.is_empty() {
-            true => kv_commands(
+        let commands = if editor.is_empty() {
+            kv_commands(
                 folder,
                 [format!("consul kv get{} -keys {}", context.flags(), quoted(folder))],
             )
@@ -104,8 +104,9 @@ impl<'a> View<'a> {
                 context,
                 &context
                     .api_path(&format!("/v1/kv/{}?keys&separator=/", url::encode_api_path(folder))),
-            ),
-            false => Commands::default(),
+            )
+        } else {
+            Commands::default()
         };
         let page_path = context.data.page.path();
         let page_path = page_path.split('?').next().unwrap_or_default();

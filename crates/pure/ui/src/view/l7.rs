@@ -99,9 +99,10 @@ fn provider_condition(provider: &JwtProvider) -> String {
     let claims = provider.verify_claims.iter();
     let claims: Vec<String> =
         claims.map(|claim| format!("{} = \"{}\"", claim.path.join("."), claim.value)).collect();
-    match claims.is_empty() {
-        true => provider.name.to_string(),
-        false => format!("{} ({})", provider.name, claims.join(", ")),
+    if claims.is_empty() {
+        provider.name.to_string()
+    } else {
+        format!("{} ({})", provider.name, claims.join(", "))
     }
 }
 

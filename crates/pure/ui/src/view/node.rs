@@ -85,13 +85,14 @@ impl<'a> View<'a> {
         let mut instances: Vec<_> = node.services.iter().map(|service| row(service)).collect();
         instances.sort_by_key(|(_, mark, _)| mark.tone.sort_key());
         let name = &node.node.node;
-        let commands = match location.peer.is_empty() {
-            true => Commands::new(format!(
+        let commands = if location.peer.is_empty() {
+            Commands::new(format!(
                 "consul catalog services -node={}{}",
                 quoted(name),
                 context.flags()
-            )),
-            false => Commands::default(),
+            ))
+        } else {
+            Commands::default()
         };
         let peer_query = match &*location.peer {
             "" => String::new(),

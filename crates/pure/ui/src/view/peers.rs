@@ -124,10 +124,10 @@ pub(super) fn menu(context: &RenderContext<'_>, peer: &PeerRow, label_id: String
     if peer.state == PeeringState::Deleting {
         return menu;
     }
-    let menu = match peer.is_dialer {
-        true => menu,
-        false => menu
-            .with_dialog("Regenerate token", dialog_url(Dialog::Generate { name: name.clone() })),
+    let menu = if peer.is_dialer {
+        menu
+    } else {
+        menu.with_dialog("Regenerate token", dialog_url(Dialog::Generate { name: name.clone() }))
     };
     menu.with_delete(dialog_url(Dialog::Delete(name.clone())))
 }

@@ -97,13 +97,14 @@ impl<'a> View<'a> {
                 (peer_query, format!("{}.service.{peer}.peer.consul", service.name))
             }
         };
-        let commands = match location.peer.is_empty() {
-            true => Commands::new(format!(
+        let commands = if location.peer.is_empty() {
+            Commands::new(format!(
                 "consul catalog nodes -service={}{}",
                 quoted(&service.name),
                 context.partition_flag()
-            )),
-            false => Commands::default(),
+            ))
+        } else {
+            Commands::default()
         };
         Self {
             context,

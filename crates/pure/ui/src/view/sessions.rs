@@ -204,9 +204,10 @@ fn consequences(row: &SessionRow) -> Vec<String> {
     let (session, keys) = (&*row.session, key_count(row.lock_count));
     let mut consequences = Vec::new();
     if row.lock_count > 0 || row.may_hide_locks {
-        let hidden = match row.may_hide_locks {
-            true => ", and any locked keys that your token cannot read",
-            false => "",
+        let hidden = if row.may_hide_locks {
+            ", and any locked keys that your token cannot read"
+        } else {
+            ""
         };
         consequences.push(match session.behavior {
             Behavior::Release => format!("This unlocks {keys}{hidden}."),

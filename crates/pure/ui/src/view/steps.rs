@@ -38,9 +38,10 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
         href,
     };
     let is_token_used = row.state != PeeringState::Pending;
-    let connect = match is_token_used {
-        true => step("Connect", DONE_BADGE, "The token was used", String::new()),
-        false => step("Connect", NEXT_STEP_BADGE, "The token has not been used yet", String::new()),
+    let connect = if is_token_used {
+        step("Connect", DONE_BADGE, "The token was used", String::new())
+    } else {
+        step("Connect", NEXT_STEP_BADGE, "The token has not been used yet", String::new())
     };
     let stream = match row.state {
         PeeringState::Active => {

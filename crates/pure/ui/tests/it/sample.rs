@@ -269,9 +269,10 @@ impl SampleCluster {
         let row = StoredPeering { peering: peering.unwrap(), manual_addresses: vec![], live: None };
         let secret = Secret::new("secret".to_owned());
         let peering = row;
-        self.apply(match addresses.is_empty() {
-            true => Command::PeeringGenerate { peering, establishment: secret },
-            false => Command::PeeringEstablish { peering, active: secret },
+        self.apply(if addresses.is_empty() {
+            Command::PeeringGenerate { peering, establishment: secret }
+        } else {
+            Command::PeeringEstablish { peering, active: secret }
         });
         let query = query::PeeringGet { partition: "default".into(), name: name.into() };
         match self.store.query(&query) {

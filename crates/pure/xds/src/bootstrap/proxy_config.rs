@@ -85,9 +85,10 @@ impl ProxyConfig {
         let text = self.text(key)?.unwrap_or_default();
         let values: Vec<Value> = serde_json::from_str(&format!("[{text}]"))
             .map_err(|error| BootstrapError::new(key, format!("is not valid JSON: {error}")))?;
-        match values.iter().all(Value::is_object) {
-            true => Ok(values),
-            false => Err(BootstrapError::new(key, "must hold JSON objects, without a list around")),
+        if values.iter().all(Value::is_object) {
+            Ok(values)
+        } else {
+            Err(BootstrapError::new(key, "must hold JSON objects, without a list around"))
         }
     }
 

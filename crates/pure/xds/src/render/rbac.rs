@@ -138,9 +138,12 @@ pub(super) fn rules(
         }
         seen.insert(pattern.clone());
         // An earlier pattern that overlaps an exact one covers it.
-        let exceptions = || match pattern.is_exact() {
-            true => Vec::new(),
-            false => restricted.iter().copied().filter(|other| other.overlaps(pattern)).collect(),
+        let exceptions = || {
+            if pattern.is_exact() {
+                Vec::new()
+            } else {
+                restricted.iter().copied().filter(|other| other.overlaps(pattern)).collect()
+            }
         };
         let mut grant = Grant::Nothing;
         match verdict {

@@ -285,9 +285,10 @@ fn hash_policy(policy: &HashPolicy) -> Result<proto::HashPolicy, String> {
         "cookie" if is_valid => {
             let cookie = policy.cookie_config.clone().unwrap_or_default();
             // Envoy sets a cookie only if there is a TTL, and a session cookie if that is zero.
-            let ttl = match cookie.session {
-                true => Some(Duration::ZERO),
-                false => cookie.ttl.to_std().filter(|ttl| !ttl.is_zero()),
+            let ttl = if cookie.session {
+                Some(Duration::ZERO)
+            } else {
+                cookie.ttl.to_std().filter(|ttl| !ttl.is_zero())
             };
             let (ttl, path) = (ttl.map(proto::duration), cookie.path.to_string());
             message.cookie = Some(proto::HashCookie { name, ttl, path });

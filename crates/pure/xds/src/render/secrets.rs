@@ -56,9 +56,10 @@ impl Secrets {
         for peer in peers.collect::<BTreeSet<_>>() {
             let Some(bundle) = plan.trust.upstream_bundle(peer) else { continue };
             let Some(roots) = concatenate(&valid_roots(bundle, output)) else { continue };
-            let name = match peer.is_empty() {
-                true => Str::from("roots/local"),
-                false => format!("roots/peer/{peer}").into(),
+            let name = if peer.is_empty() {
+                Str::from("roots/local")
+            } else {
+                format!("roots/peer/{peer}").into()
             };
             let context =
                 CertificateValidationContext { trusted_ca: Some(roots), ..Default::default() };

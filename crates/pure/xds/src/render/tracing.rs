@@ -173,8 +173,9 @@ fn metadata_tag(source: Metadata) -> Result<proto::MetadataTag, String> {
 }
 
 fn required(text: String) -> Result<String, String> {
-    match text.is_empty() || text.contains(char::is_control) {
-        true => Err(format!("{text:?} is empty or has a control character")),
-        false => Ok(text),
+    if text.is_empty() || text.contains(char::is_control) {
+        Err(format!("{text:?} is empty or has a control character"))
+    } else {
+        Ok(text)
     }
 }

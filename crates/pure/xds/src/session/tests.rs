@@ -217,9 +217,10 @@ fn members_are_added_before_an_aggregate_cluster_and_removed_after_it() {
         assert_eq!(pair.take_log(), ["Cluster +member"]);
         pair.advance(USERS_TIMEOUT / 2);
         assert_eq!(pair.take_log(), [""; 0]);
-        match is_answered {
-            true => drop(pair.answer_one()),
-            false => pair.advance(USERS_TIMEOUT / 2),
+        if is_answered {
+            drop(pair.answer_one())
+        } else {
+            pair.advance(USERS_TIMEOUT / 2)
         }
         assert!(pair.take_log().contains(&"Cluster +a".to_owned()), "{is_answered}");
         pair.answer_all();
@@ -277,9 +278,10 @@ fn a_listener_does_not_overtake_a_coalescing_extension() {
         pair.set(Extension, "a", Some(3));
         pair.set(Listener, "a", Some(2));
         assert_eq!(pair.take_log(), [""; 0]);
-        match is_answered {
-            true => _ = pair.answer_one(),
-            false => pair.advance(Duration::from_secs(1)),
+        if is_answered {
+            _ = pair.answer_one();
+        } else {
+            pair.advance(Duration::from_secs(1))
         }
         assert_eq!(pair.take_log(), ["Extension +a", "Listener +a", "Route +a"]);
     }

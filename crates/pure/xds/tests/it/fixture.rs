@@ -165,9 +165,10 @@ pub(crate) fn rbac(renderer: &Renderer) -> proto::Rbac {
     let [name] = names[..] else { panic!("{names:?}") };
     let extension: proto::TypedExtensionConfig = decode(renderer, ResourceType::Extension, name);
     let config = extension.typed_config.as_ref();
-    match name.starts_with("intentions/http/") {
-        true => unpack::<proto::HttpRbac>(config).shadow_rules.unwrap(),
-        false => unpack::<proto::NetworkRbac>(config).rules.unwrap(),
+    if name.starts_with("intentions/http/") {
+        unpack::<proto::HttpRbac>(config).shadow_rules.unwrap()
+    } else {
+        unpack::<proto::NetworkRbac>(config).rules.unwrap()
     }
 }
 

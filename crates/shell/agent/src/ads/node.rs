@@ -60,13 +60,14 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     // Consul's bootstrap says `default` if no partition was named.
     let is_local = node_name.eq_ignore_ascii_case(&agent.node)
         && (partition == &*agent.partition || metadata("node_name").is_none());
-    let source = match is_local {
-        true => ProxySource::Local(id.clone()),
-        false => ProxySource::Other(Box::new(ProxyRef::Registered {
+    let source = if is_local {
+        ProxySource::Local(id.clone())
+    } else {
+        ProxySource::Other(Box::new(ProxyRef::Registered {
             tenancy: Tenancy { partition: partition.into(), namespace: id.namespace.clone() },
             node: Str::from(node_name),
             id: id.id.clone(),
-        })),
+        }))
     };
     let seconds = metadata(DRAIN_TIME_KEY).and_then(|text| text.parse().ok());
     let drain_time = Duration::from_secs(seconds.unwrap_or(ENVOY_DRAIN_SECONDS).into());

@@ -328,8 +328,5 @@ impl AdsStream {
 
 /// Waits until the client disconnects or, if `is_blocked`, has read the waiting response.
 async fn writable(responses: &Sender<Box<DeltaDiscoveryResponse>>, is_blocked: bool) {
-    match is_blocked {
-        true => drop(responses.reserve().await),
-        false => responses.closed().await,
-    }
+    if is_blocked { drop(responses.reserve().await) } else { responses.closed().await }
 }

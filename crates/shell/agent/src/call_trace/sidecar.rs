@@ -92,9 +92,10 @@ async fn trace_sidecar(
     let destination = &tracer.request.destination;
     let (status, mut findings) = (sidecar.status.as_ref(), sidecar.findings.clone());
     // A proxy that runs and has never connected does not follow its registration.
-    let plan = match status.is_some_and(|status| status.state == ConfigState::NeverConnected) {
-        true => None,
-        false => plan(tracer, sidecar, &mut findings).await?,
+    let plan = if status.is_some_and(|status| status.state == ConfigState::NeverConnected) {
+        None
+    } else {
+        plan(tracer, sidecar, &mut findings).await?
     };
     let Some(plan) = plan else {
         tracer.trail.extend(findings)?;
@@ -182,10 +183,8 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
     let may_be_filtered = tracer.was_filtered
         || ((proxies.is_empty() || tracer.caller.token().is_none())
             && !(tracer.may_read(&sidecar) && tracer.may_read_nodes(&source)));
-    let local_names = match instances.is_empty() {
-        true => tracer.nearby(&source).await?.local_names,
-        false => Vec::new(),
-    };
+    let local_names =
+        if instances.is_empty() { tracer.nearby(&source).await?.local_names } else { Vec::new() };
     let has_unregistered_proxy =
         tracer.agent.proxy_configs().has_unregistered_proxy(&request.source);
     let facts =
@@ -278,9 +277,10 @@ fn running<'r>(
     };
     let findings = facts.judge(findings);
     let (tenancy, id) = (source.service.tenancy, id.clone());
-    let proxy = match is_own {
-        true => ProxyRef::local(node, &row.service, Vec::new()),
-        false => ProxyRef::Registered { tenancy, node: node.node.clone(), id },
+    let proxy = if is_own {
+        ProxyRef::local(node, &row.service, Vec::new())
+    } else {
+        ProxyRef::Registered { tenancy, node: node.node.clone(), id }
     };
     Running { row, proxy, status, findings }
 }
@@ -292,9 +292,10 @@ async fn plan(
     findings: &mut Vec<Finding>,
 ) -> Result<Option<Plan>, Stopped> {
     let source = tracer.request.source_target();
-    let implementation = match sidecar.status.as_ref().is_some_and(ProxyStatus::is_built_in) {
-        true => Implementation::BuiltIn,
-        false => Implementation::Envoy,
+    let implementation = if sidecar.status.as_ref().is_some_and(ProxyStatus::is_built_in) {
+        Implementation::BuiltIn
+    } else {
+        Implementation::Envoy
     };
     let query = tracer.agent.proxy_configs().plan_query(sidecar.proxy.clone());
     let finding = match tracer.read(&PlanQuery { implementation, ..query }).await? {

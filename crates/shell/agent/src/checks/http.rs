@@ -82,9 +82,10 @@ impl HttpProbe {
     /// Sends the request and maps the response to an outcome.
     pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let method = if self.method.is_empty() { "GET" } else { &self.method };
-        let display_url = match self.has_secret_url {
-            true => redact_to_host(&self.url),
-            false => redact_password(&self.url),
+        let display_url = if self.has_secret_url {
+            redact_to_host(&self.url)
+        } else {
+            redact_password(&self.url)
         };
         let failed = |error: String| {
             let (first, rest) = method.split_at(method.ceil_char_boundary(1));

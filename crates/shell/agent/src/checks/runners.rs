@@ -109,9 +109,10 @@ async fn run_periodically(
     wake: &Notify,
 ) {
     let mut streak = Streak::new(plan.thresholds);
-    let mut delay = match plan.starts_at_once {
-        true => Duration::ZERO,
-        false => random_stagger(plan.interval_after_failure.min(MAX_INITIAL_DELAY)),
+    let mut delay = if plan.starts_at_once {
+        Duration::ZERO
+    } else {
+        random_stagger(plan.interval_after_failure.min(MAX_INITIAL_DELAY))
     };
     let mut eager_until = Instant::now();
     let mut needs_stagger = plan.starts_at_once;

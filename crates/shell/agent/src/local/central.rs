@@ -48,9 +48,10 @@ pub(super) async fn desired_state(
     let shared = &local.shared;
     loop {
         let partitions = partitions(local);
-        let entries = match partitions.is_empty() {
-            true => None,
-            false => Some(catalog.central_entries(&partitions, 0).await?.1),
+        let entries = if partitions.is_empty() {
+            None
+        } else {
+            Some(catalog.central_entries(&partitions, 0).await?.1)
         };
         let desired = shared.with_registry(|state| {
             // Another proxy may have been registered during the read.
@@ -82,9 +83,10 @@ pub(super) async fn watch_central_config(local: &Local, catalog: &impl Catalog) 
             (watched, last_index) = (partitions, 0);
         }
         let update = async {
-            match watched.is_empty() {
-                true => std::future::pending().await,
-                false => catalog.central_entries(&watched, last_index).await,
+            if watched.is_empty() {
+                std::future::pending().await
+            } else {
+                catalog.central_entries(&watched, last_index).await
             }
         };
         tokio::select! {
@@ -102,8 +104,9 @@ pub(super) async fn watch_central_config(local: &Local, catalog: &impl Catalog) 
 }
 
 fn partitions(local: &Local) -> BTreeSet<Str> {
-    match local.shared.settings.central_config {
-        true => local.shared.with_registry(|state| state.proxy_partitions()),
-        false => BTreeSet::new(),
+    if local.shared.settings.central_config {
+        local.shared.with_registry(|state| state.proxy_partitions())
+    } else {
+        BTreeSet::new()
     }
 }

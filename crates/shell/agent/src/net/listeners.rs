@@ -148,9 +148,10 @@ fn bind_wan(config: &AgentConfig) -> Option<(AsyncUdpSocket, TcpListener)> {
         "WAN gossip is disabled: cannot bind {address}: {error}; set ports.serf_wan to a free \
          port, or to -1"
     );
-    match config.settings.is_explicit("ports.serf_wan") {
-        true => tracing::warn!("{text}"),
-        false => tracing::info!("{text}"),
+    if config.settings.is_explicit("ports.serf_wan") {
+        tracing::warn!("{text}")
+    } else {
+        tracing::info!("{text}")
     }
     None
 }

@@ -114,9 +114,10 @@ impl Assembly {
     fn delay_outages(&mut self, changed: &mut BTreeSet<FeedId>, now: Instant) {
         changed.retain(|id| {
             let is_delayed = self.is_export_outage(*id);
-            match is_delayed {
-                true => _ = self.delayed.entry(*id).or_insert(now + OUTAGE_DELAY),
-                false => _ = self.delayed.remove(id),
+            if is_delayed {
+                _ = self.delayed.entry(*id).or_insert(now + OUTAGE_DELAY);
+            } else {
+                _ = self.delayed.remove(id);
             }
             !is_delayed
         });

@@ -152,9 +152,10 @@ impl Feed {
             return;
         }
         for inbox in subscribers.values() {
-            match is_failing {
-                true => inbox.failing.lock().insert(self.id),
-                false => inbox.failing.lock().remove(&self.id),
+            if is_failing {
+                inbox.failing.lock().insert(self.id)
+            } else {
+                inbox.failing.lock().remove(&self.id)
             };
             inbox.wake.notify_one();
         }

@@ -132,12 +132,13 @@ impl Subcommand for Debug {
             .context(&format!("{context}: could not create output directory {name}"))?;
         let version = agent_self["Config"]["Version"].as_str().unwrap_or_default().to_owned();
         let output_path = if self.archive { format!("{name}.tar.gz") } else { name };
-        let archive = match self.archive {
-            true => Some(
+        let archive = if self.archive {
+            Some(
                 dir.create_archive_file()
                     .context(&format!("{context}: could not create {output_path}"))?,
-            ),
-            false => None,
+            )
+        } else {
+            None
         };
         call.print(&Report::text("==> Starting debugger and capturing static information..."));
         for (target, value) in [
@@ -216,9 +217,10 @@ impl Debug {
         let end = Instant::now() + duration;
         let profiles = async {
             let period = self.interval.to_std().unwrap_or(Duration::MAX);
-            match self.is_selected(PROFILES_TARGET) {
-                true => profiles::capture(client, dir, period, duration).await,
-                false => Ok(()),
+            if self.is_selected(PROFILES_TARGET) {
+                profiles::capture(client, dir, period, duration).await
+            } else {
+                Ok(())
             }
         };
         let metrics = self.capture_metrics(client, dir, end);

@@ -67,9 +67,10 @@ impl Subcommand for Doctor {
         };
         let response = client.get("/v1/operator/doctor").send_ok().await.map_err(failed)?;
         let diagnosis: ClusterReport = response.json().map_err(failed)?;
-        let report = match is_json {
-            true => Report::json(&response.value().map_err(failed)?, Layout::Compact),
-            false => Report::text(format_report(&diagnosis)),
+        let report = if is_json {
+            Report::json(&response.value().map_err(failed)?, Layout::Compact)
+        } else {
+            Report::text(format_report(&diagnosis))
         };
         Ok(report.exit(diagnosis.status.exit_code()))
     }

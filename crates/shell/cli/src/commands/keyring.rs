@@ -149,9 +149,10 @@ impl Keyring {
 impl PoolKeyring {
     fn to_text(&self, all_keys: bool) -> String {
         let mut lines = vec![String::new()];
-        lines.push(match self.is_wan {
-            true => "WAN:".to_owned(),
-            false => format!("{} (LAN):", self.datacenter),
+        lines.push(if self.is_wan {
+            "WAN:".to_owned()
+        } else {
+            format!("{} (LAN):", self.datacenter)
         });
         let messages = self.messages.iter().flatten();
         lines.extend(messages.map(|(node, message)| format!("  ===> {node}: {message}")));

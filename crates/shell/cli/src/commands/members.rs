@@ -89,9 +89,10 @@ impl Subcommand for Members {
         }
         members.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
         let table = if self.detailed { detailed_table(&members) } else { standard_table(&members) };
-        Ok(match members.iter().any(|member| member.is_standby() && member.status() == "alive") {
-            true => Report::text(table).notice(STANDBY_NOTICE),
-            false => Report::text(table),
+        Ok(if members.iter().any(|member| member.is_standby() && member.status() == "alive") {
+            Report::text(table).notice(STANDBY_NOTICE)
+        } else {
+            Report::text(table)
         })
     }
 }

@@ -68,9 +68,10 @@ impl Subcommand for Validate {
             && !agent.raft.read_replica;
         let report = if only_joins && !self.quiet { report.notice(JOIN_NOTICE) } else { report };
         // Only a notice, because the settings may be flags, or in a file that was not passed.
-        Ok(match agent.server || agent.join.is_configured || self.quiet {
-            true => report,
-            false => report.notice(NO_ROLE_NOTICE),
+        Ok(if agent.server || agent.join.is_configured || self.quiet {
+            report
+        } else {
+            report.notice(NO_ROLE_NOTICE)
         })
     }
 }

@@ -24,16 +24,15 @@ pub(crate) fn install(environment: &Environment, binary: &Path) -> Result<Report
     let shell_files = shell_files(environment, binary)?;
     for shell_file in &shell_files {
         let old = read(shell_file)?;
-        let new = match shell_file.is_dedicated {
-            true => shell_file.text.clone().into_bytes(),
-            false => {
-                let mut contents = strip_completion_lines(&old);
-                if contents.last().is_some_and(|last| *last != b'\n') {
-                    contents.push(b'\n');
-                }
-                contents.extend_from_slice(shell_file.text.as_bytes());
-                contents
+        let new = if shell_file.is_dedicated {
+            shell_file.text.clone().into_bytes()
+        } else {
+            let mut contents = strip_completion_lines(&old);
+            if contents.last().is_some_and(|last| *last != b'\n') {
+                contents.push(b'\n');
             }
+            contents.extend_from_slice(shell_file.text.as_bytes());
+            contents
         };
         // Leave a startup file unchanged if it already contains the completion line.
         let has_line = old

@@ -70,9 +70,10 @@ impl PrivateFile {
         let stdout_metadata = stdout.metadata()?;
         let is_stdout =
             (stdout_metadata.dev(), stdout_metadata.ino()) == (target.dev(), target.ino());
-        let file = match is_stdout {
-            true => stdout,
-            false => OpenOptions::new().write(true).append(target.is_file()).open(path)?,
+        let file = if is_stdout {
+            stdout
+        } else {
+            OpenOptions::new().write(true).append(target.is_file()).open(path)?
         };
         Ok(Self { file, rename: None, is_stdout })
     }

@@ -88,11 +88,10 @@ impl Access {
             return Err(text.to_owned());
         }
         let skip_verify = cluster["insecure-skip-tls-verify"].as_bool() == Some(true);
-        let tls = match server.starts_with("http://") {
-            true => None,
-            false => {
-                Some(tls_config(pem(cluster, "certificate-authority")?, identity, skip_verify)?)
-            }
+        let tls = if server.starts_with("http://") {
+            None
+        } else {
+            Some(tls_config(pem(cluster, "certificate-authority")?, identity, skip_verify)?)
         };
         let authorization = token.map(|token| format!("Bearer {}", token.trim()));
         let server_name = cluster["tls-server-name"].as_str().filter(|name| !name.is_empty());

@@ -104,9 +104,10 @@ impl Call {
     where
         MergeCentralConfig<Q>: RpcQuery<Output = Q::Output>,
     {
-        match self.merges_central_config() {
-            true => self.read_cacheable(&MergeCentralConfig(query)).await,
-            false => self.read_cacheable(&query).await,
+        if self.merges_central_config() {
+            self.read_cacheable(&MergeCentralConfig(query)).await
+        } else {
+            self.read_cacheable(&query).await
         }
     }
 

@@ -103,9 +103,10 @@ impl ReadRequest {
         let applies = !max_stale.is_zero()
             && ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| path.starts_with(prefix))
             && !MODES.iter().any(|mode| params.has(mode));
-        match applies {
-            true => Self { consistency: Consistency::Stale, max_stale: Some(max_stale), ..self },
-            false => self,
+        if applies {
+            Self { consistency: Consistency::Stale, max_stale: Some(max_stale), ..self }
+        } else {
+            self
         }
     }
 
@@ -152,9 +153,10 @@ pub(crate) fn require_datacenter(params: &Params, datacenter: &str) -> Result<()
 
 /// Rejects a datacenter name other than the local one. An empty name means the local one.
 pub(crate) fn require_local_datacenter(requested: &str, local: &str) -> Result<(), HttpError> {
-    match requested.is_empty() || requested.eq_ignore_ascii_case(local) {
-        true => Ok(()),
-        false => Err(HttpError::internal("No path to datacenter")),
+    if requested.is_empty() || requested.eq_ignore_ascii_case(local) {
+        Ok(())
+    } else {
+        Err(HttpError::internal("No path to datacenter"))
     }
 }
 

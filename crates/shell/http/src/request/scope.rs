@@ -244,9 +244,10 @@ impl ScopeResolver<'_> {
         if is_peer_read || self.agent.cluster().has_namespace(&tenancy) {
             return Ok(tenancy);
         }
-        let partition_flag = match model::Partition::is_builtin(partition) {
-            true => String::new(),
-            false => format!(" -partition {partition}"),
+        let partition_flag = if model::Partition::is_builtin(partition) {
+            String::new()
+        } else {
+            format!(" -partition {partition}")
         };
         let namespace = model::sanitize_name(namespace);
         Err(source.bad_request(&format!(

@@ -39,9 +39,10 @@ use crate::{
 /// Rejects the request if ACLs are disabled or it addresses another datacenter.
 pub(super) fn require_acls_enabled(call: &Call) -> Result<(), HttpError> {
     // Use the startup configuration, because `acl.enabled` cannot be reloaded.
-    match call.api.agent().startup_config().acl.enabled {
-        true => call.require_datacenter(),
-        false => Err(HttpError::new(StatusCode::UNAUTHORIZED, "ACL support disabled")),
+    if call.api.agent().startup_config().acl.enabled {
+        call.require_datacenter()
+    } else {
+        Err(HttpError::new(StatusCode::UNAUTHORIZED, "ACL support disabled"))
     }
 }
 

@@ -210,9 +210,10 @@ async fn read_node(
         namespace,
         node: call.required_suffix(MISSING_NODE_MESSAGE)?,
     };
-    let read = match merge {
-        true => call.read_with_consistency(&query::MergeCentralConfig(query)).await?,
-        false => call.read_with_consistency(&query).await?,
+    let read = if merge {
+        call.read_with_consistency(&query::MergeCentralConfig(query)).await?
+    } else {
+        call.read_with_consistency(&query).await?
     };
     let (found, meta) = read.into_parts();
     let found = match found {

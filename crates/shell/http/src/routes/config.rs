@@ -31,12 +31,13 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
         _ => decode_error(&error),
     })?;
     let entry_tenancy = entry.tenancy();
-    let tenancy = match ConfigEntry::is_shared_kind(entry.kind()) {
-        true => partition_wide_tenancy(&call, &entry)?,
-        false => call.scope().tenancy_with_body(&[BodyTenancy::new(
+    let tenancy = if ConfigEntry::is_shared_kind(entry.kind()) {
+        partition_wide_tenancy(&call, &entry)?
+    } else {
+        call.scope().tenancy_with_body(&[BodyTenancy::new(
             entry_tenancy.partition(),
             entry_tenancy.namespace(),
-        )])?,
+        )])?
     };
     entry.set_tenancy(&tenancy);
     entry.normalize().map_err(|error| HttpError::internal(error.to_string()))?;
@@ -73,9 +74,10 @@ fn partition_wide_tenancy(call: &Call, entry: &ConfigEntry) -> Result<Tenancy, H
 
 /// Returns the tenancy in which to look up an entry of this kind.
 fn tenancy_for_kind(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
-    match ConfigEntry::is_shared_kind(kind) {
-        true => Ok(Tenancy::of_partition(&call.partition()?)),
-        false => call.tenancy(),
+    if ConfigEntry::is_shared_kind(kind) {
+        Ok(Tenancy::of_partition(&call.partition()?))
+    } else {
+        call.tenancy()
     }
 }
 
@@ -125,9 +127,10 @@ async fn list(call: &Call, kind: Str) -> Result<Reply, HttpError> {
 
 fn list_tenancy(call: &Call, kind: &str) -> Result<Tenancy, HttpError> {
     let tenancy = call.scope().tenancy_for_list()?;
-    Ok(match ConfigEntry::is_shared_kind(kind) {
-        true => Tenancy::of_partition(&tenancy.partition),
-        false => tenancy,
+    Ok(if ConfigEntry::is_shared_kind(kind) {
+        Tenancy::of_partition(&tenancy.partition)
+    } else {
+        tenancy
     })
 }
 

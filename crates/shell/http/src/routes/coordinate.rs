@@ -47,10 +47,8 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
     };
     let (rows, meta) = call.read(&query).await?.into_parts();
     let rows = filter_by_segment(&call, rows);
-    let reply = match rows.is_empty() {
-        true => Reply::from_status(StatusCode::NOT_FOUND),
-        false => call.json(&rows)?,
-    };
+    let reply =
+        if rows.is_empty() { Reply::from_status(StatusCode::NOT_FOUND) } else { call.json(&rows)? };
     Ok(reply.with_meta(&meta))
 }
 
@@ -66,9 +64,10 @@ pub(super) async fn update(call: Call) -> Result<Reply, HttpError> {
 }
 
 fn require_coordinates(call: &Call) -> Result<(), HttpError> {
-    match call.api.agent().startup_config().coordinates {
-        true => Ok(()),
-        false => Err(HttpError::new(StatusCode::UNAUTHORIZED, "Coordinate support disabled")),
+    if call.api.agent().startup_config().coordinates {
+        Ok(())
+    } else {
+        Err(HttpError::new(StatusCode::UNAUTHORIZED, "Coordinate support disabled"))
     }
 }
 

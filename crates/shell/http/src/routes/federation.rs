@@ -43,9 +43,10 @@ pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
     let name = call.required_suffix("Missing datacenter name")?;
     let (state, meta) = local_state(&call).await?;
-    let reply = match name.eq_ignore_ascii_case(call.datacenter()) {
-        true => call.json(&json!({"State": state}))?,
-        false => Reply::from_status(StatusCode::NOT_FOUND),
+    let reply = if name.eq_ignore_ascii_case(call.datacenter()) {
+        call.json(&json!({"State": state}))?
+    } else {
+        Reply::from_status(StatusCode::NOT_FOUND)
     };
     Ok(reply.with_meta(&meta))
 }

@@ -70,23 +70,19 @@ pub(super) async fn match_intentions(call: Call) -> Result<Reply, HttpError> {
     }
     let partition = require_single_partition(&services)?;
     let key = ("match", by_source, &services);
-    let (entries, meta) = match by_source {
-        true => {
-            let query = query::IntentionList {
-                tenancy: Tenancy::all_namespaces(&partition),
-                keep_groups: false,
-            };
-            read_matches(&call, &query, key).await?
-        }
-        false => {
-            let query = query::IntentionsTo { services: services.clone() };
-            read_matches(&call, &query, key).await?
-        }
+    let (entries, meta) = if by_source {
+        let query = query::IntentionList {
+            tenancy: Tenancy::all_namespaces(&partition),
+            keep_groups: false,
+        };
+        read_matches(&call, &query, key).await?
+    } else {
+        let query = query::IntentionsTo { services: services.clone() };
+        read_matches(&call, &query, key).await?
     };
     let matches = |service: &Service| -> Vec<Intention> {
-        let is_match = |item: &intention::Intention<'_>| match by_source {
-            true => item.matches_source(service),
-            false => item.matches_destination(service),
+        let is_match = |item: &intention::Intention<'_>| {
+            if by_source { item.matches_source(service) } else { item.matches_destination(service) }
         };
         let all = iter_intentions(entries.iter().map(|entry| &**entry));
         sort_intentions(all.filter(is_match)).iter().map(Intention::from).collect()
@@ -130,9 +126,10 @@ pub(super) async fn check(call: Call) -> Result<Reply, HttpError> {
         Some(head) => callers.decide_request(&source, head, default_policy(&call)),
         None => callers.decide(&source, default_policy(&call)),
     };
-    call.json(&match call.flag_param("explain")? {
-        true => IntentionCheckResponse::with_explanation(decision, &source, &callers),
-        false => IntentionCheckResponse::new(&decision),
+    call.json(&if call.flag_param("explain")? {
+        IntentionCheckResponse::with_explanation(decision, &source, &callers)
+    } else {
+        IntentionCheckResponse::new(&decision)
     })
 }
 
@@ -168,9 +165,10 @@ async fn read_matches<Q: RpcQuery>(
     query: &Q,
     cache_key: impl Hash,
 ) -> Result<(Q::Output, Meta), HttpError> {
-    let read = match call.read_options()?.cached {
-        true => call.read_cached(query, cache_key).await?,
-        false => call.read_with_consistency(query).await?,
+    let read = if call.read_options()?.cached {
+        call.read_cached(query, cache_key).await?
+    } else {
+        call.read_with_consistency(query).await?
     };
     Ok(read.into_parts())
 }

@@ -36,9 +36,10 @@ pub(super) async fn keyring(call: Call) -> Result<Reply, HttpError> {
         member.status != MemberStatus::Left
             && member.tags.get(tag::DATACENTER) != Some(call.datacenter())
     };
-    Ok(match call.api.agent().wan_pool().other_members().iter().any(is_remote) {
-        true => reply.with_warning(OTHER_DATACENTERS),
-        false => reply,
+    Ok(if call.api.agent().wan_pool().other_members().iter().any(is_remote) {
+        reply.with_warning(OTHER_DATACENTERS)
+    } else {
+        reply
     })
 }
 

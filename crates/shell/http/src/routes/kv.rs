@@ -54,9 +54,10 @@ async fn get(call: &Call) -> Result<Reply, HttpError> {
     if call.params.has("recurse") {
         let query = query::KvList { tenancy, prefix: call.path_suffix.as_str().into() };
         let (entries, meta) = call.read(&query).await?.into_parts();
-        let reply = match entries.is_empty() {
-            true => Reply::from_status(StatusCode::NOT_FOUND),
-            false => call.json(&entries)?,
+        let reply = if entries.is_empty() {
+            Reply::from_status(StatusCode::NOT_FOUND)
+        } else {
+            call.json(&entries)?
         };
         return Ok(reply.with_meta(&meta));
     }

@@ -80,9 +80,10 @@ pub(super) async fn join(call: Call) -> Result<Reply, HttpError> {
         Some(_) => Box::pin(agent.wan_pool().join(target)).await,
         None => Box::pin(agent.pool().join(target)).await.map(|()| false),
     };
-    Ok(match joined_wan.map_err(|error| HttpError::internal(error.to_string()))? {
-        true => Reply::empty_ok().with_warning(WanPool::MEMBERSHIP_ONLY),
-        false => Reply::empty_ok(),
+    Ok(if joined_wan.map_err(|error| HttpError::internal(error.to_string()))? {
+        Reply::empty_ok().with_warning(WanPool::MEMBERSHIP_ONLY)
+    } else {
+        Reply::empty_ok()
     })
 }
 

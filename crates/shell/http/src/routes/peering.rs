@@ -115,9 +115,10 @@ pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
     let (stored, meta) = read_from_leader(&call, &query).await?.into_parts();
     match stored {
         Some(stored) => {
-            let reply = match call.params.has(DETAILS_PARAM) {
-                true => call.json(&PeeringDetails::new(&stored, meta.now))?,
-                false => call.json(&stored.peering)?,
+            let reply = if call.params.has(DETAILS_PARAM) {
+                call.json(&PeeringDetails::new(&stored, meta.now))?
+            } else {
+                call.json(&stored.peering)?
             };
             let reply = reply.with_meta(&meta);
             let reply = with_full_peering_headers(reply, &stored, meta.now);

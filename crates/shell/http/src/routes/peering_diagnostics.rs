@@ -18,9 +18,10 @@ pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     let diagnosis =
         diagnoses.pop().ok_or_else(|| HttpError::internal("the leader returned no diagnosis"))?;
     let is_unknown = |finding: &Finding| matches!(finding, Finding::ExportedToUnknownPeer { exported, .. } if exported.is_empty());
-    match diagnosis.findings.iter().any(is_unknown) {
-        true => Err(HttpError::not_found(format!("{name}: {}", diagnosis.summary))),
-        false => call.json(&diagnosis),
+    if diagnosis.findings.iter().any(is_unknown) {
+        Err(HttpError::not_found(format!("{name}: {}", diagnosis.summary)))
+    } else {
+        call.json(&diagnosis)
     }
 }
 
@@ -29,8 +30,9 @@ pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn retry(call: Call) -> Result<Reply, HttpError> {
     let name = call.required_suffix("Must specify a name to retry.")?;
     let request = RetryPeering { partition: call.partition()?, name: name.clone() };
-    match call.operate(request).await? {
-        true => Ok(Reply::empty_ok()),
-        false => Err(HttpError::not_found(format!("Peering not found for {name:?}"))),
+    if call.operate(request).await? {
+        Ok(Reply::empty_ok())
+    } else {
+        Err(HttpError::not_found(format!("Peering not found for {name:?}")))
     }
 }

@@ -60,9 +60,10 @@ pub(super) async fn by_id_or_name(call: Call) -> Result<Reply, HttpError> {
     let id = call.path_suffix.as_str().into();
     match call.method {
         Method::PUT => {
-            let body = match call.body_bytes()?.is_empty() {
-                true => PreparedQuery { partition: call.partition()?, ..PreparedQuery::default() },
-                false => decode_query(&call)?,
+            let body = if call.body_bytes()?.is_empty() {
+                PreparedQuery { partition: call.partition()?, ..PreparedQuery::default() }
+            } else {
+                decode_query(&call)?
             };
             call.operate(SetPreparedQuery(PreparedQuery { id, ..body })).await?;
             Ok(Reply::empty_ok())
@@ -134,9 +135,10 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
     meta.cached = cached;
     let reply =
         call.json(&ExecuteResponse::new(&executed, call.datacenter(), &meta))?.with_meta(&meta);
-    match executed.scope.is_local() {
-        true => Ok(reply),
-        false => call.with_peer_meta_for(&executed.scope, reply, &meta).await,
+    if executed.scope.is_local() {
+        Ok(reply)
+    } else {
+        call.with_peer_meta_for(&executed.scope, reply, &meta).await
     }
 }
 

@@ -13,17 +13,19 @@ pub(super) const INGRESS_COUNTERS: Counters = ["health.ingress.query", "health.i
 
 /// Returns the counter names for a lookup in `/v1/health`.
 pub(super) const fn health_counters(connect: bool) -> Counters {
-    match connect {
-        true => ["health.connect.query", "health.connect.not-found"],
-        false => ["health.service.query", "health.service.not-found"],
+    if connect {
+        ["health.connect.query", "health.connect.not-found"]
+    } else {
+        ["health.service.query", "health.service.not-found"]
     }
 }
 
 /// Returns the counter names for a lookup in `/v1/catalog`.
 pub(super) const fn catalog_counters(connect: bool) -> Counters {
-    match connect {
-        true => ["catalog.connect.query", "catalog.connect.not-found"],
-        false => ["catalog.service.query", "catalog.service.not-found"],
+    if connect {
+        ["catalog.connect.query", "catalog.connect.not-found"]
+    } else {
+        ["catalog.service.query", "catalog.service.not-found"]
     }
 }
 

@@ -101,9 +101,8 @@ async fn apply_versioned_command(call: &Call, command: Command) -> Result<(), Ht
 /// Converts an export to Consul's v2 resource JSON. The resource's `version` is the export's modify
 /// index.
 fn to_resource(export: &ServiceExport) -> Value {
-    let consumer = |Consumer { peer, partition, .. }: &Consumer| match partition.is_empty() {
-        true => json!({"peer": peer}),
-        false => json!({"partition": partition}),
+    let consumer = |Consumer { peer, partition, .. }: &Consumer| {
+        if partition.is_empty() { json!({"peer": peer}) } else { json!({"partition": partition}) }
     };
     let mut data = Map::new();
     data.insert("services".to_owned(), json!(export.services));

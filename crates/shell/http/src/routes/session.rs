@@ -18,9 +18,10 @@ const MISSING_SESSION_MESSAGE: &str = "Missing session";
 
 /// `PUT /v1/session/create`. An empty body creates a session with default settings.
 pub(super) async fn create(call: Call) -> Result<Reply, HttpError> {
-    let body = match call.body_bytes()?.is_empty() {
-        true => session::Body::default(),
-        false => call.decode_body(DECODE_FAILED, session::read)?,
+    let body = if call.body_bytes()?.is_empty() {
+        session::Body::default()
+    } else {
+        call.decode_body(DECODE_FAILED, session::read)?
     };
     let local_node = &call.api.agent().local().node().node;
     let session = body.validate(local_node, |names| call.scope().tenancy_with_body(names))?;

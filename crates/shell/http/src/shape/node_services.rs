@@ -21,9 +21,12 @@ impl NodeServiceMap {
         services: Vec<Arc<NodeService>>,
         all_namespaces: bool,
     ) -> Self {
-        let key = |service: &NodeService| match all_namespaces {
-            true => ScopedId::from_service(service).to_string().into(),
-            false => service.id.clone(),
+        let key = |service: &NodeService| {
+            if all_namespaces {
+                ScopedId::from_service(service).to_string().into()
+            } else {
+                service.id.clone()
+            }
         };
         let services = services.into_iter().map(|service| (key(&service), service)).collect();
         Self { node, services }

@@ -16,9 +16,10 @@ pub(super) struct NullWhenEmpty<'r, T> {
 
 impl<T: Serialize> Serialize for NullWhenEmpty<'_, T> {
     fn serialize<S: Serializer>(&self, inner: S) -> Result<S::Ok, S::Error> {
-        match self.is_empty {
-            true => self.row.serialize(NullFieldSerializer { inner, null_field: self.field_name }),
-            false => self.row.serialize(inner),
+        if self.is_empty {
+            self.row.serialize(NullFieldSerializer { inner, null_field: self.field_name })
+        } else {
+            self.row.serialize(inner)
         }
     }
 }
@@ -39,9 +40,10 @@ impl<S: SerializeStruct> SerializeStruct for NullFieldSerializer<S> {
         name: &'static str,
         value: &T,
     ) -> Result<(), S::Error> {
-        match name == self.null_field {
-            true => self.inner.serialize_field(name, &()),
-            false => self.inner.serialize_field(name, value),
+        if name == self.null_field {
+            self.inner.serialize_field(name, &())
+        } else {
+            self.inner.serialize_field(name, value)
         }
     }
 

@@ -128,9 +128,10 @@ pub(crate) fn gateway_service_rows(
             ..ServiceRow::default()
         });
         let by_name = domains.iter().map(|domain| format!("{}.ingress.{domain}", row.name));
-        let hosts: Vec<String> = match link.hosts.is_empty() {
-            true => by_name.collect(),
-            false => link.hosts.iter().map(ToString::to_string).collect(),
+        let hosts: Vec<String> = if link.hosts.is_empty() {
+            by_name.collect()
+        } else {
+            link.hosts.iter().map(ToString::to_string).collect()
         };
         let address = |host: String| format!("{}:{}", host.trim_end_matches('.'), link.port);
         let addresses = hosts.into_iter().map(address);

@@ -262,9 +262,10 @@ async fn serve_http1(
 ) {
     let service = service_fn(move |mut request| {
         record_request(client, &mut request);
-        let response = match has_valid_host(&request) {
-            true => Either::Left(api.respond(request)),
-            false => Either::Right(std::future::ready(missing_host_response())),
+        let response = if has_valid_host(&request) {
+            Either::Left(api.respond(request))
+        } else {
+            Either::Right(std::future::ready(missing_host_response()))
         };
         response.map(Ok::<_, Infallible>)
     });

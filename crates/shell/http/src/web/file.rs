@@ -12,9 +12,10 @@ impl UiRequest {
     /// Returns the named asset, precompressed if the client accepts gzip.
     pub(super) fn asset_reply(&self, name: &str) -> Option<Reply> {
         let asset = ui::asset(name)?;
-        let (body, encoding) = match gzip::is_accepted(&self.headers) {
-            true => (&*asset.gzip, "gzip"),
-            false => (asset.bytes, "identity"),
+        let (body, encoding) = if gzip::is_accepted(&self.headers) {
+            (&*asset.gzip, "gzip")
+        } else {
+            (asset.bytes, "identity")
         };
         let cache_control =
             if asset.matches_hashed_name(name) { CACHE_IMMUTABLE } else { "no-cache" };

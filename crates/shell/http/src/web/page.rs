@@ -69,9 +69,10 @@ impl UiRequest {
             Err(HttpError { status, text }) => (PageData::error(page, &text, now), status),
         };
         let wants_panel = self.query.split('&').any(|parameter| parameter == "panel");
-        let html = match wants_panel && data.is_found() {
-            true => data.report_html(shell, &report),
-            false => data.html_with_report(shell, Some(&report)),
+        let html = if wants_panel && data.is_found() {
+            data.report_html(shell, &report)
+        } else {
+            data.html_with_report(shell, Some(&report))
         };
         html_reply(html).with_status(status)
     }

@@ -118,9 +118,10 @@ impl CachedAccess {
         let is_gateway = authorizer.is_local_gateway(uri);
         Self {
             chain: Arc::clone(chain),
-            access: match is_gateway {
-                true => authorizer.forwarded_access(headers),
-                false => authorizer.access(uri),
+            access: if is_gateway {
+                authorizer.forwarded_access(headers)
+            } else {
+                authorizer.access(uri)
             },
             forwarded: is_gateway.then(|| forwarded_values(headers).map(Box::from).collect()),
         }

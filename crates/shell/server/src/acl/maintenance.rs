@@ -96,9 +96,10 @@ pub(crate) async fn write_builtin_acl(replica: &Replica) -> Result<(), RpcError>
     token.grants.policies = vec![management_policy_link()];
     token.create_time = replica.now();
     // If ACLs have not been bootstrapped yet, creating this token counts as the bootstrap.
-    let command = match replica.store().acl_is_bootstrapped() {
-        false => AclCommand::Bootstrap { token, reset: None },
-        true => AclCommand::TokenPut { token, create: true },
+    let command = if replica.store().acl_is_bootstrapped() {
+        AclCommand::TokenPut { token, create: true }
+    } else {
+        AclCommand::Bootstrap { token, reset: None }
     };
     replica.command(Command::Acl(command)).await.map(drop)
 }

@@ -78,9 +78,10 @@ impl RuleCache {
         let (mut rules, mut parts) = (Rules::default(), Vec::new());
         for (key, policy) in keyed {
             let part = self.get_or_parse(key, policy)?;
-            match policy.applies_in(datacenter) {
-                true => rules.merge(&part),
-                false => rules.merge(&part.without_grants()),
+            if policy.applies_in(datacenter) {
+                rules.merge(&part)
+            } else {
+                rules.merge(&part.without_grants())
             }
             if should_cache(policy) {
                 parts.push(part);

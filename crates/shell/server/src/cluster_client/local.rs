@@ -160,9 +160,10 @@ impl LocalBackend {
         caller: &Caller,
         consistency: Consistency,
     ) -> Result<Passed, RpcError> {
-        match consistency == Consistency::Stale && self.may_lack_token(caller) {
-            true => self.barrier.pass(Consistency::Default).await,
-            false => self.barrier.pass(consistency).await,
+        if consistency == Consistency::Stale && self.may_lack_token(caller) {
+            self.barrier.pass(Consistency::Default).await
+        } else {
+            self.barrier.pass(consistency).await
         }
     }
 
@@ -277,9 +278,10 @@ impl LocalBackend {
     }
 
     fn key_list_policy(&self) -> KeyListPolicy {
-        match self.replica.options().acl.key_list_policy {
-            true => KeyListPolicy::Enabled,
-            false => KeyListPolicy::Disabled,
+        if self.replica.options().acl.key_list_policy {
+            KeyListPolicy::Enabled
+        } else {
+            KeyListPolicy::Disabled
         }
     }
 }

@@ -112,9 +112,12 @@ async fn reply(
         let Served { meta, body } = source.read(backend, caller, consistency).await?;
         let meta = ReadMeta { covers, applied: applied_index(backend), ..meta };
         // A volatile result can differ at every read, so only a wakeup makes it worth sending.
-        let is_known = known.is_some_and(|known| match meta.is_volatile && is_first_read {
-            true => known.index == meta.version.index,
-            false => known == meta.version,
+        let is_known = known.is_some_and(|known| {
+            if meta.is_volatile && is_first_read {
+                known.index == meta.version.index
+            } else {
+                known == meta.version
+            }
         });
         let Some(changed) = changed.filter(|_| is_known) else {
             let body = (known != Some(meta.version)).then(body).transpose()?;

@@ -29,9 +29,10 @@ impl Credentials {
     /// Returns the caller of a request from `peer`. A server's own request is unrestricted, as it
     /// is on the leader, only if a certificate proves that the peer is a server.
     pub(crate) fn into_caller(self, peer: &rpc::Peer) -> Caller {
-        match self.is_own_request && peer.is_server() && peer.has_server_certificate() {
-            true => Caller::Agent,
-            false => Caller::Client(self.token),
+        if self.is_own_request && peer.is_server() && peer.has_server_certificate() {
+            Caller::Agent
+        } else {
+            Caller::Client(self.token)
         }
     }
 }

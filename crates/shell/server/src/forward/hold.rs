@@ -165,9 +165,12 @@ impl Hold {
             {
                 *error = Cow::Owned(cause.clone());
             }
-            let result = result.unwrap_or_else(|| match is_connected {
-                true => Err(Failure::Lost("the server stopped responding or lost its role".into())),
-                false => Err(Failure::NotSent(NOT_CONNECTED.into())),
+            let result = result.unwrap_or_else(|| {
+                if is_connected {
+                    Err(Failure::Lost("the server stopped responding or lost its role".into()))
+                } else {
+                    Err(Failure::NotSent(NOT_CONNECTED.into()))
+                }
             });
             let failure = match result {
                 Ok(value) => return Ok(value),
@@ -213,9 +216,10 @@ impl Hold {
                 uncertain(cause)
             )));
         }
-        match self.retries && rt::now() < self.deadline {
-            true => Ok(()),
-            false => Err(self.conclude(RpcError::NoLeader)),
+        if self.retries && rt::now() < self.deadline {
+            Ok(())
+        } else {
+            Err(self.conclude(RpcError::NoLeader))
         }
     }
 

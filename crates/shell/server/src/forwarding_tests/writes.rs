@@ -62,9 +62,12 @@ async fn write_with_a_lost_response_is_applied_once_by_the_next_leader() {
         let mut cluster = TestCluster::start(3).await;
         let (leader, follower) = (cluster.leader().await, cluster.followers().await[0]);
         let (server, agent) = (cluster.client(follower), client_agent(&cluster, follower));
-        let write = async |command| match is_client_agent {
-            true => agent.command(ANONYMOUS, command).await,
-            false => server.command(ANONYMOUS, command).await,
+        let write = async |command| {
+            if is_client_agent {
+                agent.command(ANONYMOUS, command).await
+            } else {
+                server.command(ANONYMOUS, command).await
+            }
         };
         write(put("opens-the-connection", 1)).await.unwrap();
         cluster.network.cut(TestCluster::ip(leader), TestCluster::ip(follower));

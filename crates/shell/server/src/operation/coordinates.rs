@@ -64,11 +64,10 @@ impl CoordinateBatcher {
             is_full
         };
         let Ok(mut next_batch) = self.next_batch.try_lock() else {
-            return match is_full {
-                true => {
-                    Err(RpcError::Unavailable("too many coordinate updates; retry later".into()))
-                }
-                false => Ok(None),
+            return if is_full {
+                Err(RpcError::Unavailable("too many coordinate updates; retry later".into()))
+            } else {
+                Ok(None)
             };
         };
         if let Some(due) = *next_batch {

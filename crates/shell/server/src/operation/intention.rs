@@ -56,14 +56,11 @@ pub(super) async fn change_intention(
         let Some(new) = change.apply(old, replica.now()).map_err(failed)? else { return Ok(()) };
         let cas = Some(old.map_or(0, |old| old.modify_index));
         let Service { name, tenancy } = destination;
-        let command = match new.sources.is_empty() {
-            true => {
-                Command::ConfigDelete { tenancy, kind: ServiceIntentions::KIND.into(), name, cas }
-            }
-            false => {
-                let entry = ConfigEntry::ServiceIntentions(new);
-                Command::ConfigPut { tenancy, entry, cas }
-            }
+        let command = if new.sources.is_empty() {
+            Command::ConfigDelete { tenancy, kind: ServiceIntentions::KIND.into(), name, cas }
+        } else {
+            let entry = ConfigEntry::ServiceIntentions(new);
+            Command::ConfigPut { tenancy, entry, cas }
         };
         if replica.commit(id, command).await?.is_success() {
             return Ok(());

@@ -15,13 +15,12 @@ pub(crate) fn peering_address_lister(options: &ServerOptions) -> fn(&Store) -> V
     let mut listeners = options.peering_listeners.iter();
     // Also advertise the plaintext port if it is reachable from other machines. A firewall
     // configured from Consul's guides may allow only that port, and the port accepts TLS too.
-    match listeners.any(|listener| listener.port() == plaintext && !listener.ip().is_loopback()) {
-        true => |store| {
-            gateways::advertised_addresses(store).unwrap_or_else(|| all_port_addresses(store))
-        },
-        false => |store| {
+    if listeners.any(|listener| listener.port() == plaintext && !listener.ip().is_loopback()) {
+        |store| gateways::advertised_addresses(store).unwrap_or_else(|| all_port_addresses(store))
+    } else {
+        |store| {
             gateways::advertised_addresses(store).unwrap_or_else(|| preferred_port_addresses(store))
-        },
+        }
     }
 }
 
@@ -63,10 +62,7 @@ fn addresses(
 fn server_address(server: &CheckServiceNode, port: &str) -> Option<String> {
     let port = server.service.meta.get(port)?.parse::<u16>().ok().filter(|port| *port > 0)?;
     let host = server.node.tagged_addresses.get("wan").unwrap_or(&server.node.address);
-    Some(match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
-    })
+    Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
 /// Returns a warning if `addresses` are unreachable from other machines: either all are loopback

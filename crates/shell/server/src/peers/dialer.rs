@@ -190,11 +190,10 @@ pub(super) async fn dial_loop(
         let (started, is_open) = (rt::now(), open_result.is_ok());
         let end = match open_result {
             Ok(open_result) => {
-                let end = match dial.is_deleted {
-                    true => send_termination(peerings, &dial, open_result).await,
-                    false => {
-                        Box::pin(run_dialed_stream(peerings, &dial, &target, open_result)).await
-                    }
+                let end = if dial.is_deleted {
+                    send_termination(peerings, &dial, open_result).await
+                } else {
+                    Box::pin(run_dialed_stream(peerings, &dial, &target, open_result)).await
                 };
                 end.map_err(|status| AttemptError::connection_lost(&address, status))
             }
@@ -257,9 +256,10 @@ pub(super) async fn dial_loop(
                 "still unable to connect to peer"
             );
         }
-        let finding = match target.is_local_gateway {
-            true => through_gateway(failed.finding, &text),
-            false => failed.finding,
+        let finding = if target.is_local_gateway {
+            through_gateway(failed.finding, &text)
+        } else {
+            failed.finding
         };
         let failure = DialFailure { address, text, finding };
         peerings.streams.record_dial_failure(&dial.id, failure, peerings.replica.clock().millis());
@@ -439,11 +439,10 @@ async fn send_termination(
         // Read even if sending failed: an acceptor that has also deleted the peering reports that
         // and closes the stream.
         while inbound.try_next().await?.is_some() {}
-        match is_sent {
-            true => Ok(StreamEnd::Done { peer_notified: true }),
-            false => Err(Status::unavailable(
-                "the stream closed before the termination message was sent",
-            )),
+        if is_sent {
+            Ok(StreamEnd::Done { peer_notified: true })
+        } else {
+            Err(Status::unavailable("the stream closed before the termination message was sent"))
         }
     };
     tokio::select! {

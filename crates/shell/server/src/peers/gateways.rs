@@ -95,8 +95,7 @@ fn wan_address(gateway: &CheckServiceNode) -> Option<String> {
 }
 
 fn host_and_port(host: &str, port: u16) -> Option<String> {
-    (port != 0 && !host.is_empty()).then(|| match host.contains(':') {
-        true => format!("[{host}]:{port}"),
-        false => format!("{host}:{port}"),
+    (port != 0 && !host.is_empty()).then(|| {
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     })
 }

@@ -34,9 +34,8 @@ impl InquiryRouter {
         let queue = self.0.lock().get(id).map(|(_, queue)| queue.clone());
         let queue = queue.ok_or(Unchecked::NotConnected)?;
         let (sender, reply) = oneshot::channel();
-        queue.try_send((inquiry.encode(), sender)).map_err(|_| match queue.is_closed() {
-            true => Unchecked::NotConnected,
-            false => Unchecked::RateLimited,
+        queue.try_send((inquiry.encode(), sender)).map_err(|_| {
+            if queue.is_closed() { Unchecked::NotConnected } else { Unchecked::RateLimited }
         })?;
         match rt::timeout_at(rt::now() + REPLY_TIMEOUT, reply).await {
             Ok(Ok(Ok(body))) => Facts::from_reply(&body).ok_or(Unchecked::Invalid),

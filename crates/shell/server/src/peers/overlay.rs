@@ -74,9 +74,10 @@ impl StreamOverlay {
             wall_offset: clock.wall_offset(),
             leader_wall_offset: clock.wall_offset(),
         };
-        let observed = match self.replica.holds_term() {
-            true => self.streams.view(id).map(local),
-            false => self.mirror.observe(id),
+        let observed = if self.replica.holds_term() {
+            self.streams.view(id).map(local)
+        } else {
+            self.mirror.observe(id)
         };
         observed.or_else(|| {
             let had_stream = state::peering::has_ever_connected(&store, &row.peering);
@@ -158,15 +159,16 @@ fn live_status(
     let link = record.link.as_ref();
     // Imports count as complete only if the last freshness proof is no older than the last update
     // that was received or rejected.
-    let received = |link: &LinkStatus| match link.supports_proofs {
-        true => {
+    let received = |link: &LinkStatus| {
+        if link.supports_proofs {
             !link.proof_withheld
                 && link.verified.is_some_and(|proof| {
                     let rejected = link.last_rejection.as_ref().map(|error| error.at);
                     link.last_receive.max(rejected).is_none_or(|at| at <= proof.at)
                 })
+        } else {
+            link.received_all
         }
-        false => link.received_all,
     };
     let rejected = |link: &LinkStatus| {
         let error = link.last_nack.iter().chain(&link.last_rejection).max_by_key(|one| one.at);

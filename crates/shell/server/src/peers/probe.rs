@@ -146,9 +146,10 @@ async fn probe(
     for (attempt, dialed) in reached.into_iter().zip(addresses) {
         let Err(error) = attempt else { return Vec::new() };
         let reason = error.to_string();
-        findings.push(match dialed.is_local_gateway {
-            true => through_gateway(error.finding, &reason),
-            false => error.finding,
+        findings.push(if dialed.is_local_gateway {
+            through_gateway(error.finding, &reason)
+        } else {
+            error.finding
         });
     }
     findings

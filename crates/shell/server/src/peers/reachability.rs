@@ -31,9 +31,10 @@ pub(super) async fn dial_imports(
     for endpoint in imported_endpoints(&replica.store(), row, options.advertise) {
         let is_wanted = dials.len() < MAX_ENDPOINTS && endpoint.is_dialable();
         let dial = async move {
-            let outcome = match is_wanted && rt::now() < last_start {
-                true => connect(&options.links.peer_dial, &endpoint).await,
-                false => DialOutcome::Skipped,
+            let outcome = if is_wanted && rt::now() < last_start {
+                connect(&options.links.peer_dial, &endpoint).await
+            } else {
+                DialOutcome::Skipped
             };
             (endpoint, outcome)
         };

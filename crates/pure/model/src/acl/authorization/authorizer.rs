@@ -76,9 +76,10 @@ impl Authorizer {
     /// `node:read` on all nodes or `service:write` on any service.
     pub fn can_read_node(&self, scope: &Scope, name: &Str) -> bool {
         let tenancy = Tenancy::of_partition(&scope.partition);
-        match scope.is_local() {
-            true => self.allows(&permission(Resource::Node, Access::Read, &tenancy, name)),
-            false => self.can_read_imported(Resource::Node, &scope.partition),
+        if scope.is_local() {
+            self.allows(&permission(Resource::Node, Access::Read, &tenancy, name))
+        } else {
+            self.can_read_imported(Resource::Node, &scope.partition)
         }
     }
 
@@ -108,12 +109,11 @@ impl Authorizer {
     /// [`Self::can_read_node`].
     pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
         let (partition, namespace) = (scope.partition.clone(), namespace.clone());
-        match scope.is_local() {
-            true => {
-                let tenancy = Tenancy { partition, namespace };
-                self.allows(&permission(Resource::Service, Access::Read, &tenancy, name))
-            }
-            false => self.can_read_imported(Resource::Service, &partition),
+        if scope.is_local() {
+            let tenancy = Tenancy { partition, namespace };
+            self.allows(&permission(Resource::Service, Access::Read, &tenancy, name))
+        } else {
+            self.can_read_imported(Resource::Service, &partition)
         }
     }
 
@@ -152,10 +152,7 @@ fn decide_across_namespaces(
     let matching =
         blocks.iter().filter(|(tenancy_pattern, _)| tenancy_pattern.matches_partition(partition));
     let decisions: Vec<bool> = matching.filter_map(|(_, block)| block.decide(permission)).collect();
-    match decisions.contains(&decisive) {
-        true => Some(decisive),
-        false => decisions.first().copied(),
-    }
+    if decisions.contains(&decisive) { Some(decisive) } else { decisions.first().copied() }
 }
 
 fn permission(resource: Resource, access: Access, tenancy: &Tenancy, name: &Str) -> Permission {

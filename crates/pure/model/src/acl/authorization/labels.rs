@@ -92,17 +92,19 @@ impl LabelRules {
 
     /// Decides whether `access` is granted on at least one name.
     pub(super) fn decide_any(&self, access: Access) -> Option<bool> {
-        match self.levels().any(|level| level.grants(access)) {
-            true => Some(true),
-            false => self.prefix.get("").map(|_| false),
+        if self.levels().any(|level| level.grants(access)) {
+            Some(true)
+        } else {
+            self.prefix.get("").map(|_| false)
         }
     }
 
     /// Decides whether `access` is granted on every possible name.
     pub(super) fn decide_every(&self, access: Access) -> Option<bool> {
-        match self.levels().all(|level| level.grants(access)) {
-            true => self.prefix.get("").map(|_| true),
-            false => Some(false),
+        if self.levels().all(|level| level.grants(access)) {
+            self.prefix.get("").map(|_| true)
+        } else {
+            Some(false)
         }
     }
 
@@ -117,9 +119,6 @@ impl LabelRules {
                 .take_while(|(label, _)| label.starts_with(prefix))
                 .any(|(_, level)| !level.grants(access))
         };
-        match denies(&self.exact) || denies(&self.prefix) {
-            true => Some(false),
-            false => longest_prefix_level,
-        }
+        if denies(&self.exact) || denies(&self.prefix) { Some(false) } else { longest_prefix_level }
     }
 }

@@ -190,15 +190,12 @@ impl Block {
 
     fn add_setting(&mut self, resource: Resource, label: &Label, setting: Setting) {
         let Label { text, is_prefix } = label;
-        match setting.is_weak() {
+        if setting.is_weak() {
             // If two weak rules have the same label, Consul keeps the first in an order that
             // depends on policy IDs. Proconsul keeps the more restrictive rule.
-            true => self.weak.entry(resource).or_default().add_restrictive(
-                *is_prefix,
-                text,
-                setting.level,
-            ),
-            false => self.labels_mut(resource).add(*is_prefix, text, setting.level),
+            self.weak.entry(resource).or_default().add_restrictive(*is_prefix, text, setting.level)
+        } else {
+            self.labels_mut(resource).add(*is_prefix, text, setting.level)
         }
     }
 

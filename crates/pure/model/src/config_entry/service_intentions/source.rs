@@ -121,9 +121,10 @@ impl Source {
         if self.kind.is_empty() {
             self.kind = SOURCE_TYPE.into();
         }
-        let implied_namespace = match self.peer.is_empty() && self.sameness_group.is_empty() {
-            true => &**tenancy.namespace(),
-            false => DEFAULT,
+        let implied_namespace = if self.peer.is_empty() && self.sameness_group.is_empty() {
+            &**tenancy.namespace()
+        } else {
+            DEFAULT
         };
         if &*self.namespace == implied_namespace {
             self.namespace = Str::default();

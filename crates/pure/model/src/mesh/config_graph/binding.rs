@@ -221,18 +221,17 @@ impl<'e> Gateway<'e> {
             let listener_ref = self.listener_ref(listener);
             // A TCP listener cannot choose between several routes, because a connection has no
             // hostname or path to match on.
-            match &*listener.settings.protocol == "tcp" && listener.bound_route_count > 1 {
-                true => condition(
+            if &*listener.settings.protocol == "tcp" && listener.bound_route_count > 1 {
+                condition(
                     "Conflicted",
                     true,
                     "RouteConflict",
                     "TCP-based listeners currently only support binding a single route",
                     listener_ref,
-                ),
-                false => {
-                    let message = "listener has no route conflicts";
-                    condition("Conflicted", false, "NoConflict", message, listener_ref)
-                }
+                )
+            } else {
+                let message = "listener has no route conflicts";
+                condition("Conflicted", false, "NoConflict", message, listener_ref)
             }
         }));
         conditions.extend(self.listeners.iter().map(|listener| {

@@ -139,9 +139,10 @@ impl<E: Entries> Compiler<'_, E> {
                 continue;
             }
             let ServiceId { tenancy, name } = &step.service;
-            let splitter = match step.applies_splitter {
-                true => self.entries.entry_as::<ServiceSplitter>(tenancy, name),
-                false => None,
+            let splitter = if step.applies_splitter {
+                self.entries.entry_as::<ServiceSplitter>(tenancy, name)
+            } else {
+                None
             };
             let key = match self.filter_if_routing_enabled(splitter) {
                 None => self.resolver_node(&step)?,

@@ -143,9 +143,10 @@ impl<'e, E: Entries> Compiler<'e, E> {
         let mut ids = Vec::new();
         for GroupMember { partition, peer } in members {
             // Members have the same namespaces, whereas other peer targets default to `default`.
-            let namespace = match base.namespace.is_empty() {
-                true => target.service.tenancy.namespace.clone(),
-                false => base.namespace.clone(),
+            let namespace = if base.namespace.is_empty() {
+                target.service.tenancy.namespace.clone()
+            } else {
+                base.namespace.clone()
             };
             let rewrite = Rewrite { partition, peer, namespace, ..base.clone() };
             let mut other = target.rewritten(&rewrite, self.request);

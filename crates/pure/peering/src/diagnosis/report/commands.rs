@@ -34,9 +34,10 @@ pub fn peering_command(store: &Store, verb: &str, partition: &str, name: &str) -
 /// If there are several partitions, even the default partition is named explicitly. Without the
 /// flag, the environment or the ACL token would select the partition.
 pub(super) fn partition_flag(store: &Store, partition: &str) -> String {
-    match store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
-        true => String::new(),
-        false => format!(" -partition {}", quoted(partition)),
+    if store.query(&query::PartitionList).len() == 1 && partition == DEFAULT {
+        String::new()
+    } else {
+        format!(" -partition {}", quoted(partition))
     }
 }
 

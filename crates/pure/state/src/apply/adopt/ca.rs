@@ -65,10 +65,11 @@ impl SnapshotImport<'_> {
             keys.iter().filter(matches_active_root).partition(is_secondary);
         let Some(key) = primary.first().map(|key| key.text("PrivateKey")) else {
             let provider = config.text("Provider");
-            self.warn_new_ca(&match secondary.is_empty() {
-                true => format!("the archive does not contain the CA private key (provider \"{provider}\")"),
-                false => "the archive is from a secondary datacenter, and the private key of its CA root is in the primary datacenter".to_owned(),
-            });
+            self.warn_new_ca(&if secondary.is_empty() {
+format!("the archive does not contain the CA private key (provider \"{provider}\")")
+} else {
+"the archive is from a secondary datacenter, and the private key of its CA root is in the primary datacenter".to_owned()
+});
             return;
         };
         let retired = |root: &Value<'_>| -> Option<(String, Timestamp)> {

@@ -55,19 +55,21 @@ impl SnapshotImport<'_> {
                 described.push(format!("{type_name} {}", percent_encoded(name)));
             }
         }
-        let row = match described.is_empty() {
-            true => format!("{} row", kinds::name(kind)),
-            false => described.join(" of "),
+        let row = if described.is_empty() {
+            format!("{} row", kinds::name(kind))
+        } else {
+            described.join(" of ")
         };
-        self.warn(&match has_valid_name {
-            true => format!(
+        self.warn(&if has_valid_name {
+format!(
                 "changed: the {row}: invalid UTF-8 in {} was replaced",
                 percent_encoded(field)
-            ),
-            false => format!(
+            )
+} else {
+format!(
                 "skipped: the {row}: its name (percent-encoded here) is not UTF-8; recreate it with a UTF-8 name"
-            ),
-        });
+            )
+});
         has_valid_name
     }
 }

@@ -79,9 +79,10 @@ fn any_query() -> impl Strategy<Value = Command> {
         let query = json!({"ID": id, "Name": name, "Template": {"Type": kind},
             "Service": {"Service": "${name.full}"}});
         let query = serde_json::from_value(query).unwrap();
-        match is_delete {
-            true => Command::PreparedQueryDelete { partition: "default".into(), id: id.into() },
-            false => Command::PreparedQueryPut { query, create: true },
+        if is_delete {
+            Command::PreparedQueryDelete { partition: "default".into(), id: id.into() }
+        } else {
+            Command::PreparedQueryPut { query, create: true }
         }
     })
 }

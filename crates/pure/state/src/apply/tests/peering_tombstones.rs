@@ -105,14 +105,16 @@ fn terminated_peering_name_is_reusable_in_either_role() {
     for was_dialer in [false, true] {
         for dials in [false, true] {
             let mut store = store_at_latest_version();
-            match was_dialer {
-                true => _ = apply(&mut store, establish_dialer("beta", "id-1", "far")),
-                false => _ = generate_token(&mut store, "beta", "id-1", "t"),
+            if was_dialer {
+                _ = apply(&mut store, establish_dialer("beta", "id-1", "far"));
+            } else {
+                _ = generate_token(&mut store, "beta", "id-1", "t");
             }
             apply(&mut store, Command::PeeringTerminate { id: "id-1".into(), epoch: None });
-            let reply = match dials {
-                true => apply(&mut store, establish_dialer("beta", "id-2", "farther")).reply,
-                false => generate_token(&mut store, "beta", "id-2", "t"),
+            let reply = if dials {
+                apply(&mut store, establish_dialer("beta", "id-2", "farther")).reply
+            } else {
+                generate_token(&mut store, "beta", "id-2", "t")
             };
             assert_eq!(reply, Reply::Done, "{was_dialer} {dials}");
             let rows = store.all_peerings();

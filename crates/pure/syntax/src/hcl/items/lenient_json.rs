@@ -160,13 +160,11 @@ impl Parser<'_> {
         let text = self.cursor.take_while(|c| c.is_ascii_digit() || ".eE+-".contains(c));
         let digits = text.strip_prefix('-').unwrap_or(text);
         let is_integer = digits.bytes().all(|byte| byte.is_ascii_digit());
-        let is_valid = match is_integer {
-            true => !digits.starts_with('0') || (digits == "0" && self.cursor.peek().is_some()),
-            false => {
-                let has_leading_dot_and_exponent =
-                    text.starts_with('.') && text.contains(['e', 'E']);
-                !has_leading_dot_and_exponent && text.parse::<f64>().is_ok()
-            }
+        let is_valid = if is_integer {
+            !digits.starts_with('0') || (digits == "0" && self.cursor.peek().is_some())
+        } else {
+            let has_leading_dot_and_exponent = text.starts_with('.') && text.contains(['e', 'E']);
+            !has_leading_dot_and_exponent && text.parse::<f64>().is_ok()
         };
         match (is_valid, is_integer) {
             (false, _) => Err(self.position.error("illegal number")),

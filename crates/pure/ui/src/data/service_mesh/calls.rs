@@ -177,9 +177,10 @@ impl<'l> Calls<'l> {
             let entries = reader.query_unfiltered(&query);
             mesh::rules(entries.iter().map(|entry| &**entry), &service)
         });
-        let tenancy = match from.peer.is_empty() {
-            true => from.tenancy(),
-            false => Tenancy { namespace: from.namespace.clone(), ..Tenancy::default() },
+        let tenancy = if from.peer.is_empty() {
+            from.tenancy()
+        } else {
+            Tenancy { namespace: from.namespace.clone(), ..Tenancy::default() }
         };
         let service = Service { name: from.name.clone(), tenancy };
         let caller = Caller { peer: from.peer.clone(), service };

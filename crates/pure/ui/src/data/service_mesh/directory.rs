@@ -139,9 +139,10 @@ impl ServiceRef {
         access: Access,
         names: Names,
     ) -> bool {
-        let tenancy = match self.peer.is_empty() {
-            true => self.tenancy(),
-            false => Tenancy::all_namespaces(&self.partition),
+        let tenancy = if self.peer.is_empty() {
+            self.tenancy()
+        } else {
+            Tenancy::all_namespaces(&self.partition)
         };
         let required = Required::Permission(Permission { resource, access, names, tenancy });
         reader.missing_permission(&required).is_none()

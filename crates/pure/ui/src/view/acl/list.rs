@@ -217,10 +217,8 @@ fn token_row(context: &RenderContext<'_>, token: &TokenRow) -> Row {
         if token.auth_method.is_empty() { menu.with_dialog("Clone", clone_url) } else { menu };
     // Users cannot delete the token that they are logged in with.
     let is_own = is_current_token(context, token);
-    let menu = match is_own {
-        true => menu,
-        false => menu.with_delete(delete_url(context, AclKind::Tokens, id)),
-    };
+    let menu =
+        if is_own { menu } else { menu.with_delete(delete_url(context, AclKind::Tokens, id)) };
     Row {
         menu: Some(menu),
         grants: Some(labels(&token.grants, &token.roles)),

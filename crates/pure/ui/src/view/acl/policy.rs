@@ -86,11 +86,10 @@ impl<'a> View<'a> {
             rules: CodeField {
                 label: "Rules",
                 text: policy.map_or(EXAMPLE_RULES, |policy| &policy.rules).to_owned(),
-                hint: match is_builtin {
-                    true => "The rules of a built-in policy cannot be changed.",
-                    false => {
-                        "HCL or JSON. The default policy applies to requests that no rule matches."
-                    }
+                hint: if is_builtin {
+                    "The rules of a built-in policy cannot be changed."
+                } else {
+                    "HCL or JSON. The default policy applies to requests that no rule matches."
                 }
                 .to_owned(),
                 syntax: "hcl",

@@ -63,9 +63,10 @@ impl CallRow {
             },
             decision,
             path: path(call),
-            rate: match is_measured && !is_failover {
-                true => rate_selector(context, from, Some(to)),
-                false => String::new(),
+            rate: if is_measured && !is_failover {
+                rate_selector(context, from, Some(to))
+            } else {
+                String::new()
             },
             check_url: if is_checkable { check_url(context, from, to) } else { String::new() },
             source,

@@ -163,9 +163,10 @@ impl Edge<'_> {
     /// Returns the path in a box that is 100 wide and has the slot's height.
     fn path(&self, side: &Side<'_>) -> String {
         let (slot, hub) = (SLOT / 2, self.end());
-        match side.is_outbound {
-            true => format!("M0 {hub}C22 {hub} 14 {slot} 36 {slot}H100"),
-            false => format!("M0 {slot}H64C86 {slot} 78 {hub} 100 {hub}"),
+        if side.is_outbound {
+            format!("M0 {hub}C22 {hub} 14 {slot} 36 {slot}H100")
+        } else {
+            format!("M0 {slot}H64C86 {slot} 78 {hub} 100 {hub}")
         }
     }
 }
@@ -205,9 +206,10 @@ impl<'a> Side<'a> {
         let side = if is_outbound { "out" } else { "in" };
         let mut clusters: BTreeMap<&str, BTreeMap<String, Spoke<'a>>> = BTreeMap::new();
         for &call in drawn {
-            let (near, far) = match is_outbound {
-                true => (&call.source, &call.destination),
-                false => (&call.destination, &call.source),
+            let (near, far) = if is_outbound {
+                (&call.source, &call.destination)
+            } else {
+                (&call.destination, &call.source)
             };
             let id = element_id(side, &[&far.cluster, &far.key()]);
             let spoke = || Spoke { id, card: Card::new(far), edges: Vec::new() };

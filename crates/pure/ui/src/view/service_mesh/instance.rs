@@ -93,9 +93,10 @@ fn tables(data: &Instance) -> Vec<(&'static str, Vec<(String, String)>)> {
     let CheckServiceNode { node, service, .. } = &data.instance;
     let pair = |(name, value): (&Str, &Str)| (name.to_string(), value.to_string());
     let addresses = service.tagged_addresses.iter().map(|(name, tagged)| {
-        let value = match tagged.address.contains(':') {
-            true => format!("[{}]:{}", tagged.address, tagged.port),
-            false => format!("{}:{}", tagged.address, tagged.port),
+        let value = if tagged.address.contains(':') {
+            format!("[{}]:{}", tagged.address, tagged.port)
+        } else {
+            format!("{}:{}", tagged.address, tagged.port)
         };
         (name.to_string(), value)
     });

@@ -138,9 +138,10 @@ fn authorization(context: &RenderContext<'_>, call: &Call) -> (Badge, Option<Rea
         Verdict::NotInMesh => {
             let text = format!("{} has no sidecar, so the mesh cannot reach it.", to.name);
             // Peers can resolve such a service and connect directly, which nothing blocks.
-            let (state, text) = match is_attempted(call) {
-                true => (fault(call), text),
-                false => (UNKNOWN, text + " Intentions do not apply to direct connections."),
+            let (state, text) = if is_attempted(call) {
+                (fault(call), text)
+            } else {
+                (UNKNOWN, text + " Intentions do not apply to direct connections.")
             };
             (neutral("Not in the mesh"), Some(reason(state, "No sidecar", text)))
         }
@@ -162,9 +163,10 @@ fn peering(context: &RenderContext<'_>, call: &Call) -> Option<Reason> {
     let peers = [&call.source.service.peer, &call.destination.service.peer];
     let peer = peers.into_iter().find(|peer| !peer.is_empty())?;
     let Some(row) = context.data.peer(peer) else {
-        return Some(match call.may_hide_peering {
-            true => unknown(format!("The state of the peering with {peer} needs peering:read.")),
-            false => reason(denial(call), "No peering", format!("No peer is named {peer}.")),
+        return Some(if call.may_hide_peering {
+            unknown(format!("The state of the peering with {peer} needs peering:read."))
+        } else {
+            reason(denial(call), "No peering", format!("No peer is named {peer}."))
         });
     };
     let mark = Badge::peer(row);

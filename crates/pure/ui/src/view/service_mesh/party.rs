@@ -75,9 +75,10 @@ impl PartyLabel {
 pub(super) fn overall_badge(presence: Presence, fault: Option<&ProxyFault>) -> Badge {
     let health = presence_badge(presence);
     let Some(fault) = fault.filter(|fault| fault.status != Status::Unknown) else { return health };
-    let proxies = match fault.is_total {
-        true => Badge::small(Tone::Bad, "critical", "Proxy fault"),
-        false => Badge::small(Tone::Warn, "warning", "Proxy fault"),
+    let proxies = if fault.is_total {
+        Badge::small(Tone::Bad, "critical", "Proxy fault")
+    } else {
+        Badge::small(Tone::Warn, "warning", "Proxy fault")
     };
     if proxies.tone.sort_key() < health.tone.sort_key() { proxies } else { health }
 }

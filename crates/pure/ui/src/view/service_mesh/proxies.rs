@@ -115,9 +115,10 @@ fn row<'a>(context: &RenderContext<'_>, proxy: &'a ProxyRow) -> Row<'a> {
         href: status
             .is_none_or(|status| status.withdrawn.is_none())
             .then(|| context.href(&MeshPage::Instance { name, node, id }.path())),
-        role: match report.is_sidecar() {
-            true => format!("sidecar of {}", report.service),
-            false => report.kind.replace('-', " "),
+        role: if report.is_sidecar() {
+            format!("sidecar of {}", report.service)
+        } else {
+            report.kind.replace('-', " ")
         },
         node: &report.node,
         node_url: context.node_url("", &report.node),

@@ -64,9 +64,10 @@ impl<'a> View<'a> {
             header: ServiceHeader::new(context, &service.name, &data.party.kind, label.mark),
             bar,
             has_matches: !rows.is_empty(),
-            inbound_rate: match has_application {
-                true => rate_selector(context, service, None),
-                false => String::new(),
+            inbound_rate: if has_application {
+                rate_selector(context, service, None)
+            } else {
+                String::new()
             },
             graph,
             rates: RatesNote::new(context),

@@ -24,9 +24,10 @@ pub(super) fn query_metric(packet: &[u8], step: &Step) -> Option<&'static str> {
         Step::Resolve(_) => true,
         Step::Reply(reply) => reply.get(3)? & 0x0f != REFUSED,
     };
-    match last_label(packet)?.eq_ignore_ascii_case(b"arpa") {
-        true => Some("dns.ptr_query"),
-        false => is_authoritative.then_some(DOMAIN_QUERY),
+    if last_label(packet)?.eq_ignore_ascii_case(b"arpa") {
+        Some("dns.ptr_query")
+    } else {
+        is_authoritative.then_some(DOMAIN_QUERY)
     }
 }
 

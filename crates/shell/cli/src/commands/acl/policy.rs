@@ -147,12 +147,11 @@ impl Subcommand for PolicyUpdate {
             .await
             .context("Error determining policy ID")?;
         let path = format!("{}/{id}", POLICY_KIND.item_path);
-        let mut body = match self.no_merge {
-            true => json!({"ID": id}),
-            false => {
-                let current = client.get(&path).fetch::<Value>().await;
-                current.context(&format!("Error reading policy {id:?}"))?
-            }
+        let mut body = if self.no_merge {
+            json!({"ID": id})
+        } else {
+            let current = client.get(&path).fetch::<Value>().await;
+            current.context(&format!("Error reading policy {id:?}"))?
         };
         if let Some(rules) = &self.rules {
             let rules = input::decode_text(input::read_data_arg(call.environment, rules));

@@ -135,10 +135,8 @@ impl LinkUpdateFlags {
                 &format!("{}-…", kind.label),
             ));
         }
-        let (names, ids) = match replaces {
-            true => (&self.names, &self.ids),
-            false => (&self.added_names, &self.added_ids),
-        };
+        let (names, ids) =
+            if replaces { (&self.names, &self.ids) } else { (&self.added_names, &self.added_ids) };
         let new = resolve_links(client, kind, names, ids).await?;
         replace_or_append(list, new, replaces && !self.merge, &["ID", "Name"]);
         Ok(())

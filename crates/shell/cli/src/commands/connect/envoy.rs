@@ -162,9 +162,10 @@ impl Envoy {
         let prometheus = self.listeners.prometheus()?;
         let admin_address = self.listeners.admin_address().await?;
         let ready_address = self.listeners.ready_address(gateway.as_ref(), call)?;
-        let binary = match self.bootstrap {
-            true => None,
-            false => Some(EnvoyBinary::find(&self.binary, self.ignore_compatibility, call)?),
+        let binary = if self.bootstrap {
+            None
+        } else {
+            Some(EnvoyBinary::find(&self.binary, self.ignore_compatibility, call)?)
         };
         let client = call.client(&self.http)?;
         lookup::warn_of_empty_token_file(&self.http, call);
@@ -212,9 +213,10 @@ impl Envoy {
             ready_address,
             prometheus,
             omit_deprecated_tags: self.omit_deprecated_tags,
-            config: match self.no_central_config {
-                true => ProxyConfig::default(),
-                false => ProxyConfig(registered.proxy.config.unwrap_or_default()),
+            config: if self.no_central_config {
+                ProxyConfig::default()
+            } else {
+                ProxyConfig(registered.proxy.config.unwrap_or_default())
             },
             datacenter: registered.datacenter,
         };

@@ -47,11 +47,10 @@ impl<'a> QualifiedName<'a> {
         let mut parts = input.rsplit('/');
         let mut next = || parts.next().unwrap_or_default();
         let parsed = Self { name: next(), namespace: next(), partition: next() };
-        match parsed.name.is_empty() || parts.next().is_some() {
-            true => {
-                Err(Failure::new(format!("-{flag} is required, as [[PARTITION/]NAMESPACE/]NAME")))
-            }
-            false => Ok(parsed),
+        if parsed.name.is_empty() || parts.next().is_some() {
+            Err(Failure::new(format!("-{flag} is required, as [[PARTITION/]NAMESPACE/]NAME")))
+        } else {
+            Ok(parsed)
         }
     }
 

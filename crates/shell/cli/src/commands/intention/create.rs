@@ -77,10 +77,8 @@ impl Subcommand for Create {
         let client = call.client(&self.http)?;
         for (body, row) in bodies {
             let endpoints = ["Source", "Destination"].map(|side| full_name(&body, side));
-            let existing = match self.replace {
-                true => find_intention(&client, &row, &endpoints).await?,
-                false => None,
-            };
+            let existing =
+                if self.replace { find_intention(&client, &row, &endpoints).await? } else { None };
             if let Some(existing) = existing {
                 let text = format!(
                     "Error replacing intention with source \"{}\" and destination \"{}\"",

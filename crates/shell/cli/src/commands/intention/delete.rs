@@ -56,9 +56,10 @@ impl Subcommand for Delete {
 const EXACT_PATH: &str = "/v1/connect/intentions/exact";
 
 fn not_found_notice(source: &str, destination: &str) -> String {
-    let hint = match source.starts_with("peer:") {
-        true => "",
-        false => " Write a peer's service as peer:NAME/SERVICE.",
+    let hint = if source.starts_with("peer:") {
+        ""
+    } else {
+        " Write a peer's service as peer:NAME/SERVICE."
     };
     format!("No intention from {source:?} to {destination:?} exists; nothing changed.{hint}")
 }

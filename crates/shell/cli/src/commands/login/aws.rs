@@ -102,9 +102,10 @@ impl AwsFlags {
             server_id: &self.server_id,
         };
         let identity = ServiceEndpoint { url, region, service: "sts" };
-        let extra_headers = match self.include_entity {
-            true => signer.entity_request_headers(&identity, environment).await?,
-            false => Vec::new(),
+        let extra_headers = if self.include_entity {
+            signer.entity_request_headers(&identity, environment).await?
+        } else {
+            Vec::new()
         };
         let headers = signer.sign_headers(&identity, GET_CALLER_IDENTITY_BODY, extra_headers);
         let encoded = |text: &str| STANDARD.encode(text);

@@ -91,9 +91,10 @@ impl BrowserFlags {
 
 /// Tries to open the URL in a browser. Failure is ignored, since the URL has been printed.
 fn open_browser(url: &str, environment: &Environment) {
-    let (program, display_vars): (_, &[_]) = match cfg!(target_os = "macos") {
-        true => ("open", &["PATH"]),
-        false => ("xdg-open", &["DISPLAY", "WAYLAND_DISPLAY"]),
+    let (program, display_vars): (_, &[_]) = if cfg!(target_os = "macos") {
+        ("open", &["PATH"])
+    } else {
+        ("xdg-open", &["DISPLAY", "WAYLAND_DISPLAY"])
     };
     let has_browser = display_vars.iter().any(|name| environment.variable(name).is_some());
     if has_browser && url.starts_with("http") {

@@ -88,12 +88,10 @@ impl Subcommand for AutopilotSetConfig {
             .fetch()
             .await
             .context("Error setting Autopilot configuration")?;
-        Ok(match written {
-            true => Report::text("Configuration updated!"),
-            false => {
-                Report::text("Configuration could not be atomically updated, please try again")
-                    .exit(1)
-            }
+        Ok(if written {
+            Report::text("Configuration updated!")
+        } else {
+            Report::text("Configuration could not be atomically updated, please try again").exit(1)
         })
     }
 }

@@ -62,9 +62,10 @@ impl Subcommand for Doctor {
         let request = client.get(&format!("/v1/peering/doctor/{}", self.name));
         let response = request.send_ok().await.map_err(diagnosis_error)?;
         let is_single = !self.name.is_empty();
-        let diagnoses: Vec<Diagnosis> = match is_single {
-            true => vec![response.json().map_err(diagnosis_error)?],
-            false => response.json().map_err(diagnosis_error)?,
+        let diagnoses: Vec<Diagnosis> = if is_single {
+            vec![response.json().map_err(diagnosis_error)?]
+        } else {
+            response.json().map_err(diagnosis_error)?
         };
         let report = match format {
             Format::Json => {

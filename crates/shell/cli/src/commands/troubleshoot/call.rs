@@ -93,9 +93,10 @@ impl Call {
             .query_if_set("dns", if self.dns { "true" } else { "" });
         let response = request.send_ok().await.context(CONTEXT)?;
         let trace: CallReport = response.json().context(CONTEXT)?;
-        let report = match is_json {
-            true => Report::json(&response.value().context(CONTEXT)?, Layout::Compact),
-            false => Report::text(format_trace(&trace)),
+        let report = if is_json {
+            Report::json(&response.value().context(CONTEXT)?, Layout::Compact)
+        } else {
+            Report::text(format_trace(&trace))
         };
         Ok(report.exit(trace.status.exit_code()))
     }

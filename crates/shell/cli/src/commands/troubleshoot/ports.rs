@@ -67,12 +67,13 @@ impl Subcommand for Ports {
         }
         let mut results = attempts.join_all().await;
         results.sort_unstable();
-        Ok(Report::lines(results.into_iter().map(|(_, port, is_open)| match is_open {
-            true => format!("TCP: Port {port} on {host} is open."),
-            false => format!(
+        Ok(Report::lines(results.into_iter().map(|(_, port, is_open)| if is_open {
+format!("TCP: Port {port} on {host} is open.")
+} else {
+format!(
                 "TCP: Port {port} on {host} is closed, unreachable, or the connection timed out."
-            ),
-        })))
+            )
+})))
     }
 }
 

@@ -96,12 +96,13 @@ async fn check_envoy(
     // Each node may have a proxy with this ID, and the admin interface may be another node's.
     let status = status.and_then(|status| {
         let expiry = status.leaf.map(|leaf| leaf.valid_before.to_string());
-        match expiry.is_none_or(|expiry| envoy::has_leaf(&certificates, &expiry)) {
-            true => Ok(status),
-            false => Err(format!(
+        if expiry.is_none_or(|expiry| envoy::has_leaf(&certificates, &expiry)) {
+            Ok(status)
+        } else {
+            Err(format!(
                 "This Envoy lacks the certificate that the agent sent to {id}. Set -http-addr to \
                  the agent of this Envoy"
-            )),
+            ))
         }
     });
     let mut findings = vec![envoy::certificates(&certificates, &now().to_string())];

@@ -126,9 +126,10 @@ fn read_verb(fields: &mut Fields<'_, '_>, object_type: &str) -> Result<CatalogVe
 /// Reads the check-and-set index and rejects imported objects.
 fn read_cas_index(row: &mut Fields<'_, '_>) -> Result<u64, String> {
     let index = row.number("ModifyIndex");
-    match row.text("PeerName").is_empty() {
-        true => Ok(index),
-        false => Err("a transaction cannot access data imported from a peer".to_owned()),
+    if row.text("PeerName").is_empty() {
+        Ok(index)
+    } else {
+        Err("a transaction cannot access data imported from a peer".to_owned())
     }
 }
 

@@ -38,13 +38,11 @@ pub(crate) async fn preview(call: Call) -> Result<Reply, HttpError> {
         return Err(HttpError::bad_request(text));
     }
     let bytes = call.body_bytes()?;
-    let variables = match bytes.iter().all(u8::is_ascii_whitespace) {
-        true => None,
-        false => {
-            let decode_error =
-                |error| HttpError::decode_failed("Request decoding failed: ", &error);
-            Some(parse_variables(&body::parse(bytes).map_err(decode_error)?))
-        }
+    let variables = if bytes.iter().all(u8::is_ascii_whitespace) {
+        None
+    } else {
+        let decode_error = |error| HttpError::decode_failed("Request decoding failed: ", &error);
+        Some(parse_variables(&body::parse(bytes).map_err(decode_error)?))
     };
     let variable = variables.as_ref().map(|variables| &*variables.name);
     let policy = TemplatedPolicy::new(&name, variable);

@@ -29,11 +29,10 @@ const DECODE_FAILED: &str = "Token decoding failed: ";
 /// `PUT /v1/acl/bootstrap`
 pub(crate) async fn bootstrap(call: Call) -> Result<Reply, HttpError> {
     require_acls_enabled(&call)?;
-    let secret = match call.body_bytes()?.iter().all(u8::is_ascii_whitespace) {
-        true => "".into(),
-        false => {
-            call.decode_body("Request decoding failed: ", |fields| fields.text("BootstrapSecret"))?
-        }
+    let secret = if call.body_bytes()?.iter().all(u8::is_ascii_whitespace) {
+        "".into()
+    } else {
+        call.decode_body("Request decoding failed: ", |fields| fields.text("BootstrapSecret"))?
     };
     let secret = (!secret.is_empty()).then(|| Secret::new(secret.to_string()));
     let token = call.cluster().operate(&Caller::ANONYMOUS, BootstrapAcl { secret }).await?;

@@ -45,11 +45,10 @@ pub(super) fn load(folder: &Arc<dyn LogDirectory>, name: &Path) -> Result<Option
             folder.rename(LogFileName::Temporary, LogFileName::Current).map_err(failed)?;
             return load(folder, name);
         }
-        return match older.is_empty() {
-            true => Ok(None),
-            false => {
-                Err(corruption_error(name, "it is missing, but older log segments exist".into()))
-            }
+        return if older.is_empty() {
+            Ok(None)
+        } else {
+            Err(corruption_error(name, "it is missing, but older log segments exist".into()))
         };
     };
     // After a process kill or a failed sync, the file may hold data that is readable but not yet

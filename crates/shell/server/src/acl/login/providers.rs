@@ -117,9 +117,10 @@ pub(super) async fn check_signature(
     match &settings.source {
         KeySource::Static(keys) => {
             let mut keys = keys.iter().filter_map(|key| pki::parse_signing_key(key));
-            match keys.any(|key| pki::is_signed_by(jwt, &key)) {
-                true => Ok(()),
-                false => Err("no known key successfully validated the token signature".to_owned()),
+            if keys.any(|key| pki::is_signed_by(jwt, &key)) {
+                Ok(())
+            } else {
+                Err("no known key successfully validated the token signature".to_owned())
             }
         }
         KeySource::KeySet { url, ca } => {
@@ -256,9 +257,10 @@ pub(super) async fn fetch_ok(
 ) -> Result<FetchResponse, String> {
     let url = redacted_url(fetch.url);
     let response = fetch.send(retry).await.map_err(|error| format!("{url}: {error}"))?;
-    match response.status.is_success() {
-        true => Ok(response),
-        false => Err(format!("{url} returned {}", response.status)),
+    if response.status.is_success() {
+        Ok(response)
+    } else {
+        Err(format!("{url} returned {}", response.status))
     }
 }
 

@@ -130,9 +130,10 @@ impl LocalBackend {
         if self.replica.consensus().is_ready() {
             return Ok(true);
         }
-        match self.replica.is_alone() {
-            true => self.replica.wait_ready().await.map(|()| true),
-            false => Ok(false),
+        if self.replica.is_alone() {
+            self.replica.wait_ready().await.map(|()| true)
+        } else {
+            Ok(false)
         }
     }
 

@@ -36,13 +36,12 @@ pub(super) struct Snapshot {
 impl Snapshot {
     /// Replies can overtake each other, and come from servers at different positions.
     fn is_older_than(&self, other: &Self) -> bool {
-        match self.epoch == other.epoch {
+        if self.epoch == other.epoch {
             // A restore or a deletion can lower a result's index on a server that is up to date.
-            true => {
-                self.meta.version.index < other.meta.version.index
-                    && self.meta.covers < other.meta.applied
-            }
-            false => self.epoch < other.epoch,
+            self.meta.version.index < other.meta.version.index
+                && self.meta.covers < other.meta.applied
+        } else {
+            self.epoch < other.epoch
         }
     }
 }

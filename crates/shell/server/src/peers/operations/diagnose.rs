@@ -189,16 +189,15 @@ async fn probe_connection(peerings: &PeeringManager, row: &StoredPeering) -> Con
     if is_running {
         return ConnectionProbe::DialFailed(probe_addresses(peerings, row).await);
     }
-    match dial_now(peerings, row).await {
-        true => ConnectionProbe::Responsive,
-        false => {
-            let mut failures = peerings.streams.dial_failures(id);
-            // The first finding becomes the summary, and a direct dial is only a fallback.
-            let order = dial_order_of(&peerings.replica.store(), row);
-            failures.sort_by_key(|failure| {
-                !order.iter().any(|it| it.is_local_gateway && it.address == failure.address)
-            });
-            ConnectionProbe::DialFailed(failures.into_iter().map(|it| it.finding).collect())
-        }
+    if dial_now(peerings, row).await {
+        ConnectionProbe::Responsive
+    } else {
+        let mut failures = peerings.streams.dial_failures(id);
+        // The first finding becomes the summary, and a direct dial is only a fallback.
+        let order = dial_order_of(&peerings.replica.store(), row);
+        failures.sort_by_key(|failure| {
+            !order.iter().any(|it| it.is_local_gateway && it.address == failure.address)
+        });
+        ConnectionProbe::DialFailed(failures.into_iter().map(|it| it.finding).collect())
     }
 }

@@ -90,9 +90,10 @@ pub(crate) async fn generate_token(
     }
 
     // Operator-supplied addresses are not checked, because they may belong to a proxy.
-    let mut warnings = match server_external_addresses.is_empty() {
-        true => reachability_warnings(options, &store, &server_addresses),
-        false => Vec::new(),
+    let mut warnings = if server_external_addresses.is_empty() {
+        reachability_warnings(options, &store, &server_addresses)
+    } else {
+        Vec::new()
     };
     if gateways::is_missing(&store) {
         tracing::warn!(%peer_name, "{NO_GATEWAY_WARNING}");

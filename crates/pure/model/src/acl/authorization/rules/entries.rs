@@ -85,9 +85,10 @@ impl<'d> Entry<'d> {
         let mut bodies = Vec::new();
         for items in items_per_block(self.value)? {
             let entries = Self::from_items(items);
-            match entries.iter().any(Self::is_setting) {
-                true => bodies.push(Body { label: None, entries, is_list_element, is_chained }),
-                false => bodies.extend(entries.into_iter().flat_map(Self::labeled_bodies)),
+            if entries.iter().any(Self::is_setting) {
+                bodies.push(Body { label: None, entries, is_list_element, is_chained })
+            } else {
+                bodies.extend(entries.into_iter().flat_map(Self::labeled_bodies))
             }
         }
         bodies.iter_mut().for_each(|body| body.is_list_element |= is_list_element);

@@ -53,9 +53,10 @@ impl fmt::Display for Setting {
             Level::Write => "write",
             Level::Deny => "deny",
         };
-        match self.is_lower_case {
-            true => write!(f, "\"{name}\""),
-            false => write!(f, "\"{}\"", name.to_uppercase()),
+        if self.is_lower_case {
+            write!(f, "\"{name}\"")
+        } else {
+            write!(f, "\"{}\"", name.to_uppercase())
         }
     }
 }

@@ -388,10 +388,7 @@ impl Parser<'_> {
             rule: rule.to_owned(),
             label: escaped(label),
             level: escaped(field.text),
-            expected: match allows_list {
-                true => "read, list, write or deny",
-                false => "read, write or deny",
-            },
+            expected: if allows_list { "read, list, write or deny" } else { "read, write or deny" },
         })?;
         if setting.is_weak() {
             let (text, lower) = (field.text, field.text.to_lowercase());

@@ -34,9 +34,10 @@ pub(super) fn merge_like_consul(
     let mut templates = BTreeMap::new();
     for policy in all.iter().flat_map(|grants| &grants.templated_policies) {
         let first = *templates.entry(policy.rules()).or_insert(policy);
-        let is_covered = match policy.datacenters.is_empty() {
-            true => first.datacenters.is_empty(),
-            false => policy.datacenters.iter().all(|name| first.applies_in(name)),
+        let is_covered = if policy.datacenters.is_empty() {
+            first.datacenters.is_empty()
+        } else {
+            policy.datacenters.iter().all(|name| first.applies_in(name))
         };
         is_narrowed |= !is_covered;
     }

@@ -52,16 +52,16 @@ impl Registration {
         let (mut is_registered, mut last_error) = (false, LastError::default());
         loop {
             let status = counters.status();
-            let (is_critical, note): (bool, String) = match *suspended.borrow_and_update() {
-                true => (true, "The agent rejects the proxy's token; see the proxy's log".into()),
-                false => {
-                    let note = status.warnings.join("\n").chars().take(MAX_NOTE_CHARS).collect();
-                    (status.closed_listeners.iter().any(|name| name.starts_with("public_")), note)
-                }
+            let (is_critical, note): (bool, String) = if *suspended.borrow_and_update() {
+                (true, "The agent rejects the proxy's token; see the proxy's log".into())
+            } else {
+                let note = status.warnings.join("\n").chars().take(MAX_NOTE_CHARS).collect();
+                (status.closed_listeners.iter().any(|name| name.starts_with("public_")), note)
             };
-            let result = match is_registered {
-                true => self.heartbeat(&mut client, is_critical, &note).await,
-                false => self.register(&mut client, is_critical).await,
+            let result = if is_registered {
+                self.heartbeat(&mut client, is_critical, &note).await
+            } else {
+                self.register(&mut client, is_critical).await
             };
             match &result {
                 Ok(()) => last_error = LastError::default(),
