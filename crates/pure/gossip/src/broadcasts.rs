@@ -54,7 +54,8 @@ impl Broadcasts {
     /// Appends the messages that fit into `free` bytes to `parts`, and reduces `free`. A message
     /// leaves the queue after `limit` transmissions.
     pub(crate) fn fill(&mut self, parts: &mut Vec<Vec<u8>>, free: &mut usize, limit: u32) {
-        let (mut sent, mut tier) = (Vec::new(), 0);
+        let mut sent = Vec::new();
+        let mut tier = 0;
         while let Some(max_len) = free.checked_sub(PART_OVERHEAD) {
             let start = (tier, Reverse(max_len), Reverse(u64::MAX));
             let Some((&rank, _)) = self.queue.range(start..).next() else { break };

@@ -50,7 +50,8 @@ pub struct InboundPolicy {
 impl InboundPolicy {
     /// Reads the current intentions and trust bundles for `service`.
     pub fn read(reader: &Reader<'_>, service: &Service) -> Self {
-        let (rules, trust) = (rules_for(reader, service), trust_for(reader, service));
+        let rules = rules_for(reader, service);
+        let trust = trust_for(reader, service);
         let normalization = reader
             .mesh(&service.tenancy.partition)
             .and_then(|mesh| mesh.http.as_ref()?.incoming.as_ref()?.request_normalization.clone())

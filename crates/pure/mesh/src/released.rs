@@ -146,7 +146,8 @@ impl ReleasedPlanQuery {
 }
 
 fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
-    let (mut trust, mut warnings) = (plan.trust.clone(), plan.warnings.clone());
+    let mut trust = plan.trust.clone();
+    let mut warnings = plan.warnings.clone();
     trust.callers.clear();
     let inbound = plan.listeners.iter().filter(|one| one.direction == Direction::Inbound);
     let public = inbound.flat_map(|listener| &listener.filter_chains).find_map(|chain| {
@@ -189,7 +190,8 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
         }
     };
     let upstreams = specs.into_iter().map(upstream).collect();
-    let (service, tenancy) = (sidecar.service, sidecar.tenancy);
+    let service = sidecar.service;
+    let tenancy = sidecar.tenancy;
     ReleasedPlan { service, tenancy, inbound, upstreams, trust, warnings }
 }
 
@@ -242,7 +244,8 @@ fn healthy_endpoints(
         .collect();
     match &cluster.tls {
         Some(UpstreamTls::Mutual { peer, sni, spiffe_ids, .. }) if !endpoints.is_empty() => {
-            let (sni, spiffe_ids) = (sni.clone(), spiffe_ids.clone());
+            let sni = sni.clone();
+            let spiffe_ids = spiffe_ids.clone();
             Ok((peer.clone(), EndpointGroup { sni, spiffe_ids, endpoints }))
         }
         _ => Err(found.error.unwrap_or(UpstreamError::NoInstance)),

@@ -91,7 +91,8 @@ impl fmt::Display for Rule {
         if !peer.is_empty() {
             write!(f, "peer:{peer}/")?;
         }
-        let (namespace, destination) = (self.tenancy.namespace(), &self.destination);
+        let namespace = self.tenancy.namespace();
+        let destination = &self.destination;
         write!(f, "{}/{name} => {namespace}/{destination} (", tenancy.namespace)?;
         if !self.source.legacy_id.is_empty() {
             write!(f, "ID: {}, ", self.source.legacy_id)?;

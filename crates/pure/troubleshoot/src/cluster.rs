@@ -86,7 +86,8 @@ pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     let listed: Vec<&Probe> = facts.probes.iter().filter(is_listed).collect();
     findings.extend(pool::findings(&facts.pool, &listed));
     findings.sort_by_key(|finding| Reverse(finding.status.severity()));
-    let (status, agent) = (Status::of(&findings), facts.agent.clone());
+    let status = Status::of(&findings);
+    let agent = facts.agent.clone();
     ClusterReport { status, agent, leader, failure_tolerance, servers, findings }
 }
 
@@ -125,7 +126,8 @@ pub fn unverified(agent: &str, outage: Outage) -> ClusterReport {
     };
     let finding =
         finding.detail("Nothing else was checked, because no server can verify the ACL token.");
-    let (agent, findings) = (agent.to_owned(), vec![finding]);
+    let agent = agent.to_owned();
+    let findings = vec![finding];
     ClusterReport { status: Status::Broken, agent, findings, ..ClusterReport::default() }
 }
 

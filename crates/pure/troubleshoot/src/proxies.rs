@@ -75,7 +75,8 @@ pub struct ProxyDiagnosis {
 impl ProxyReport {
     /// Joins a local proxy's catalog entry with its status. The caller has applied the ACLs.
     pub fn of(instance: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
-        let (row, reported) = (&instance.service, leader.proxy_status(instance));
+        let row = &instance.service;
+        let reported = leader.proxy_status(instance);
         let checks = || {
             instance.checks.iter().map(|check| {
                 let status = CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical);
@@ -232,11 +233,14 @@ impl Query for ProxyStatusQuery {
     const SHARES_FILTERED_RESULTS: bool = true;
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
-        let (scope, namespace) = (Scope::local(&self.tenancy.partition), &self.tenancy.namespace);
+        let scope = Scope::local(&self.tenancy.partition);
+        let namespace = &self.tenancy.namespace;
         let of_kind =
             |kind: &str| reader.query(&InstancesOfKind { scope: scope.clone(), kind: kind.into() });
         let named = |name: &Str, connect| {
-            let (scope, namespace, name) = (scope.clone(), namespace.clone(), name.clone());
+            let scope = scope.clone();
+            let namespace = namespace.clone();
+            let name = name.clone();
             reader.query(&ServiceQuery { scope, namespace, name, connect, tags: Vec::new() })
         };
         let instances: Vec<CheckServiceNode> = match &self.service {

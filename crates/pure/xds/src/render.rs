@@ -74,7 +74,8 @@ impl Renderer {
     /// Adopts the revocations of an earlier stream from Envoy's first request for extensions, and
     /// drains the filter chains whose intentions changed while Envoy was disconnected.
     pub fn resume(&mut self, request: &DeltaDiscoveryRequest) -> Changes {
-        let (kind, mut has_difference) = (ResourceType::Extension, false);
+        let kind = ResourceType::Extension;
+        let mut has_difference = false;
         if request.type_url != kind.type_url() || self.plan.is_none() {
             return Changes::new();
         }
@@ -113,7 +114,8 @@ impl Renderer {
     /// Like [`Self::deny_all`], for the extensions that an Envoy has from an earlier stream. It
     /// needs no plan, which a revoked token cannot read.
     pub fn deny_all_named(&mut self, extension_names: &[String]) -> Changes {
-        let (mut output, mut changes) = (Output::default(), Changes::new());
+        let mut output = Output::default();
+        let mut changes = Changes::new();
         for name in extension_names {
             rbac::add_denial(name, &mut output);
             // The next stream with a valid token then drains the listener.
@@ -163,7 +165,8 @@ impl Renderer {
         for (name, cluster) in &plan.clusters {
             cluster::render(name, cluster, &plan, &self.inputs, &self.secrets, &mut output);
         }
-        let (denies_all, revocations) = (self.inputs.denies_all, &mut self.revocations);
+        let denies_all = self.inputs.denies_all;
+        let revocations = &mut self.revocations;
         listener::render_all(&plan, &self.secrets, denies_all, revocations, &mut output);
         revocations.apply_to_versions(&mut output.resources);
 

@@ -22,7 +22,8 @@ impl ClientHello {
     /// # Errors
     /// Fails with `UnexpectedEof` if the client closes the connection first.
     pub(crate) async fn read(socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Self> {
-        let (mut acceptor, mut bytes) = (Acceptor::default(), Vec::new());
+        let mut acceptor = Acceptor::default();
+        let mut bytes = Vec::new();
         while bytes.len() < MAX_CLIENT_HELLO {
             let start = bytes.len();
             bytes.reserve(READ_SIZE);

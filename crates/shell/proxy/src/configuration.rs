@@ -214,7 +214,8 @@ impl ListenerState {
     }
 
     fn listen(&mut self, address: &BindAddress, server: &Arc<Server>) {
-        let (shared, table) = (Arc::clone(server), self.table.subscribe());
+        let shared = Arc::clone(server);
+        let table = self.table.subscribe();
         let stats = Arc::clone(&self.stats);
         let on_accept = move |socket, from| {
             shared.accept(Incoming {

@@ -76,7 +76,8 @@ impl Dialer {
 
     /// Connects to an endpoint of the cluster `name`, trying others if the first is unreachable.
     pub(crate) async fn connect(&self, name: &str) -> Result<Upstream, DialError> {
-        let (mut target, mut tried) = (self.select(name, &[])?, Vec::new());
+        let mut target = self.select(name, &[])?;
+        let mut tried = Vec::new();
         loop {
             let error = match self.connect_to(&target).await {
                 Err(error @ DialError::Failed(_)) => error,
@@ -138,7 +139,8 @@ impl Dialer {
 
     /// Makes one attempt to connect, and ejects the endpoint if it fails.
     pub(crate) async fn connect_to(&self, target: &Target) -> Result<Upstream, DialError> {
-        let (config, stats) = (target.config(), target.stats());
+        let config = target.config();
+        let stats = target.stats();
         let max = config.limits.as_ref().and_then(|limits| limits.max_connections);
         let max = max.and_then(|max| u64::try_from(max).ok()).filter(|max| *max > 0);
         let Some(permit) = stats.open.acquire(max) else {

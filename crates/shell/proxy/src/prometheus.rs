@@ -75,7 +75,8 @@ const MEMBERSHIP_METRICS: &[Metric<ClusterEntry>] = &[
 impl Counters {
     /// Serializes the statistics of every listener and cluster.
     pub fn prometheus(&self) -> String {
-        let (registry, status) = (self.registry(), self.status());
+        let registry = self.registry();
+        let status = self.status();
         let proxy = label("local_cluster", &registry.service);
         let listeners = registry.listeners.iter().map(|entry| {
             // Envoy replaces the colons of an address.

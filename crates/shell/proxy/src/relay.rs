@@ -74,7 +74,8 @@ pub(crate) async fn relay(
     progress: &Counter,
     limits: &Limits,
 ) -> Result<(), RelayError> {
-    let (mut to_upstream, mut to_downstream) = (Direction::default(), Direction::default());
+    let mut to_upstream = Direction::default();
+    let mut to_downstream = Direction::default();
     let mut checks: Option<Interval> = None;
     let failure = poll_fn(|cx| {
         let sent = match to_upstream.poll(cx, downstream, upstream, progress) {
@@ -152,7 +153,8 @@ impl Direction {
         to: &mut Stream,
         counter: &Counter,
     ) -> Poll<Result<(), CopyError>> {
-        let (mut from, mut to) = (Pin::new(from), Pin::new(to));
+        let mut from = Pin::new(from);
+        let mut to = Pin::new(to);
         loop {
             match self.state {
                 DirectionState::Copying => {

@@ -29,7 +29,8 @@ impl Proxy {
     /// Creates a proxy with the default limits. It listens once it has received a plan.
     pub fn new(updates: mpsc::Receiver<Update>, authority: impl Authority) -> Self {
         let authority = Box::new(authority);
-        let (limits, suspension) = (Limits::default(), Suspension::never());
+        let limits = Limits::default();
+        let suspension = Suspension::never();
         Self { updates, authority, limits, counters: Arc::default(), suspension }
     }
 
@@ -66,7 +67,8 @@ impl Proxy {
 
     async fn run_until(self, stop: CancellationToken) {
         let Self { mut updates, authority, limits, counters, suspension: mut requested } = self;
-        let (tasks, force_close) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let force_close = CancellationToken::new();
         // The guard terminates all connections if this future is dropped before it completes.
         let _force_close_guard = force_close.clone().drop_guard();
         let draining = force_close.child_token();

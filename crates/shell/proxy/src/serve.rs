@@ -124,7 +124,8 @@ impl Server {
     }
 
     async fn serve(&self, incoming: Incoming, key: ChainKey, permit: Option<HandshakePermit>) {
-        let (from, stats) = (incoming.from, Arc::clone(&incoming.stats));
+        let from = incoming.from;
+        let stats = Arc::clone(&incoming.stats);
         let limit = incoming.table.borrow().handshake_timeout;
         // The box keeps the handshake's state out of the task of an established connection.
         let setup = Box::pin(self.bounded(self.set_up(incoming, key), limit, permit.as_ref()));
@@ -286,8 +287,8 @@ impl Server {
         };
         stats.forwarded.increment();
         let _open = stats.open.acquire(None);
-        let (handle, uri) =
-            (downstream.chain.clone(), downstream.uri.as_deref().unwrap_or_default());
+        let handle = downstream.chain.clone();
+        let uri = downstream.uri.as_deref().unwrap_or_default();
         let revoked = async {
             if chain.config.authorization.is_some() {
                 wait_for_revocation(uri, handle).await;
@@ -298,7 +299,8 @@ impl Server {
                 pending::<()>().await;
             }
         };
-        let (connections, client) = (&self.connections, &mut downstream.stream);
+        let connections = &self.connections;
+        let client = &mut downstream.stream;
         match connections.proxy_connection(client, &mut upstream, idle_timeout, revoked).await {
             CloseReason::Revoked => {
                 stats.revoked.increment();

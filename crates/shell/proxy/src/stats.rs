@@ -34,7 +34,8 @@ impl Counter {
     /// Waits until the counter has not changed for `period`. Returns up to a quarter of it late.
     pub(crate) async fn wait_until_idle_for(&self, period: Duration) {
         const SAMPLES: u32 = 4;
-        let (mut last, mut unchanged) = (self.get(), 0);
+        let mut last = self.get();
+        let mut unchanged = 0;
         while unchanged < SAMPLES {
             sleep(period / SAMPLES).await;
             let current = self.get();
@@ -241,7 +242,8 @@ impl Counters {
 
     /// Returns the current totals.
     pub fn read(&self) -> CounterSnapshot {
-        let (registry, mut total) = (self.registry(), CounterSnapshot::default());
+        let registry = self.registry();
+        let mut total = CounterSnapshot::default();
         for ListenerEntry { direction, stats, .. } in &registry.listeners {
             let Traffic { received, sent } = &*stats.traffic;
             if *direction == Direction::Outbound {

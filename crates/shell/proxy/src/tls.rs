@@ -67,7 +67,8 @@ impl ServerTls {
     /// Returns `None` unless the chain has mutual TLS. A chain with any other TLS is closed.
     pub(crate) fn new(plan: &Plan, chain: &FilterChain, leaves: &Leaves) -> Option<Self> {
         let Some(DownstreamTls::Mutual { identity, peers }) = &chain.tls else { return None };
-        let (leaf, clients) = (leaves.get(identity), plan.trust_for(peers));
+        let leaf = leaves.get(identity);
+        let clients = plan.trust_for(peers);
         let parameters = builtin::tls_parameters(plan.tls.incoming.as_ref());
         let alpn = match &chain.forwarding {
             Forwarding::Http(http) if http.protocol == Protocol::Http => &[HTTP_1, H2][..],

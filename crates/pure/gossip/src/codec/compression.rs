@@ -31,7 +31,8 @@ pub(super) fn decompress(payload: Vec<u8>, limit: usize) -> Result<Vec<u8>, Deco
     }
     let mut codes = fields.bytes("Buf")?;
     let mut decoder = Decoder::new(BitOrder::Lsb, 8);
-    let (mut plain, mut chunk) = (Vec::new(), [0; 4_096]);
+    let mut plain = Vec::new();
+    let mut chunk = [0; 4_096];
     loop {
         let step = decoder.decode_bytes(codes, &mut chunk);
         if plain.len() + step.consumed_out > limit {

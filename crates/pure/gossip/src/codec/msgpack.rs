@@ -89,7 +89,8 @@ impl<'a> Reader<'a> {
 
     /// Skips one value, and returns a reader for it.
     pub(crate) fn value(&mut self) -> Result<Self, DecodeError> {
-        let (mut start, mut pending) = (*self, 1_u64);
+        let mut start = *self;
+        let mut pending = 1_u64;
         while pending > 0 {
             pending = (pending - 1).saturating_add(self.skip_token()?);
         }
@@ -187,7 +188,8 @@ impl<'a> Fields<'a> {
 
     /// Reads an address from two fields. Returns `None` if either is zero or missing.
     pub(crate) fn address(&self, ip: &str, port: &str) -> Result<Option<SocketAddr>, DecodeError> {
-        let (bytes, port) = (self.bytes(ip)?, self.number(port)?);
+        let bytes = self.bytes(ip)?;
+        let port = self.number(port)?;
         if bytes.is_empty() || port == 0 {
             return Ok(None);
         }
@@ -260,7 +262,8 @@ impl Writer {
     }
 
     pub(crate) fn number(self, name: &str, value: impl Into<u64>) -> Self {
-        let (writer, value) = (self.raw(name), value.into());
+        let writer = self.raw(name);
+        let value = value.into();
         match value {
             0..0x80 => writer.append(&[value as u8]),
             0x80..0x100 => writer.append(&[0xcc, value as u8]),

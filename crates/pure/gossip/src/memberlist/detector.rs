@@ -287,7 +287,8 @@ impl Memberlist {
 
     pub(crate) fn new_ping(&mut self, node: Str) -> Ping {
         self.sequence = self.sequence.wrapping_add(1);
-        let (reply_to, source) = (Some(self.local.address), self.local.name.clone());
+        let reply_to = Some(self.local.address);
+        let source = self.local.name.clone();
         Ping { sequence: self.sequence, node, reply_to, source }
     }
 
@@ -401,7 +402,8 @@ impl Memberlist {
             self.send(peer.address, &Message::IndirectPing(request));
         }
         if probe.target.versions[1] >= TCP_PING_VERSION {
-            let (ping, timeout) = (probe.ping.clone(), probe.deadline - now);
+            let ping = probe.ping.clone();
+            let timeout = probe.deadline - now;
             self.output(Output::Dial(Dial::Ping { to: target, ping, timeout }));
         }
     }
@@ -420,7 +422,8 @@ impl Memberlist {
 
     fn declare_dead(&mut self, accusation: Accusation, now: Duration) {
         let Some(node) = self.accused(&accusation) else { return };
-        let (name, has_left) = (accusation.node.clone(), accusation.node == accusation.from);
+        let name = accusation.node.clone();
+        let has_left = accusation.node == accusation.from;
         let state = if has_left { NodeState::Left } else { NodeState::Dead };
         let alive = Alive { incarnation: accusation.incarnation, ..node.alive };
         self.table.put(Node { alive, state, since: now }, &mut self.random);

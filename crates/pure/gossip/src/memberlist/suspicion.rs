@@ -97,7 +97,8 @@ mod tests {
 
     #[test]
     fn independent_confirmations_shorten_the_timeout() {
-        let (mut suspicions, name) = (Suspicions::default(), Str::from("x"));
+        let mut suspicions = Suspicions::default();
+        let name = Str::from("x");
         suspicions.start(name.clone(), "a".into(), &Timing::default(), 10, Duration::ZERO);
         let timeouts = ["a", "b", "b", "c", "d"].map(|accuser| {
             suspicions.confirm(&name, &accuser.into());

@@ -135,7 +135,8 @@ impl SerfMessage {
 }
 
 fn read_event(fields: &Fields<'_>, time: u64) -> Result<UserEvent, DecodeError> {
-    let (name, payload) = (fields.text("Name")?, fields.bytes("Payload")?);
+    let name = fields.text("Name")?;
+    let payload = fields.bytes("Payload")?;
     if name.len() + payload.len() > MAX_EVENT_LEN {
         return Err(TooLarge);
     }

@@ -86,7 +86,8 @@ impl Pool {
             return Err(ConfigError::AddressNotAllowed(config.address.ip()));
         }
         let meta = tags::encode(&config.tags).ok_or(ConfigError::TagsTooLarge)?.into();
-        let (name, address) = (config.name.clone(), config.address);
+        let name = config.name.clone();
+        let address = config.address;
         let local = Alive { incarnation: 1, name, address, meta, versions: VERSIONS };
         let mut pool = Self {
             memberlist: Memberlist::new(local.clone(), &config, seed, now),
@@ -353,7 +354,8 @@ impl Pool {
         };
         let holder = self.roster.get(&alive.name);
         if let Some(holder) = holder.filter(|h| is_living(h) && h.address != alive.address) {
-            let (known, is_local) = (holder.address, alive.name == self.config.name);
+            let known = holder.address;
+            let is_local = alive.name == self.config.name;
             let is_same_node = admission::shared_id(holder, &member).is_some();
             let node = self.memberlist.node(&alive.name);
             if node.is_some_and(|node| alive.incarnation < node.alive.incarnation) {

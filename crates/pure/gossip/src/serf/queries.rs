@@ -111,7 +111,9 @@ impl Pool {
         }
         let responses: BTreeMap<_, _> =
             self.roster.living().map(|m| (m.name.clone(), None)).collect();
-        let (time, deadline, pending) = (query.time, now + query.timeout, responses.len());
+        let time = query.time;
+        let deadline = now + query.timeout;
+        let pending = responses.len();
         let open = OpenQuery { time, deadline, responses, pending, acks: BTreeSet::new() };
         self.queries.open.insert(id, open);
         // A lone member would otherwise deliver the query to members that join much later.

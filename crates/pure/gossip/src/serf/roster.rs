@@ -86,7 +86,9 @@ impl Roster {
     pub(super) fn up(&mut self, mut member: Member, now: Duration) {
         let early = self.early_intents.remove(&member.name);
         let early = early.filter(|(_, _, arrived)| now < *arrived + EARLY_INTENT_TIMEOUT);
-        let (mut intent_time, mut prune, mut counter) = (0, false, "serf.member.join");
+        let mut intent_time = 0;
+        let mut prune = false;
+        let mut counter = "serf.member.join";
         if let Some(old) = self.records.get(&member.name) {
             intent_time = old.intent_time;
             if is_living(&old.member) {
@@ -184,7 +186,8 @@ impl Roster {
     }
 
     fn set_status(&mut self, mut record: Record, status: MemberStatus, now: Duration) {
-        let (name, is_pruned) = (record.member.name.clone(), record.prune);
+        let name = record.member.name.clone();
+        let is_pruned = record.prune;
         if record.member.status == status {
             self.records.insert(name.clone(), record);
         } else {

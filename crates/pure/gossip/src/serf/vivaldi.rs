@@ -133,7 +133,8 @@ mod tests {
 
     #[test]
     fn rejects_invalid_coordinates_and_recovers_from_overflow() {
-        let (mut own, mut random) = (Vivaldi::default(), SplitMix64::new(1));
+        let mut own = Vivaldi::default();
+        let mut random = SplitMix64::new(1);
         let mut observe = |height| {
             let coordinate = Coordinate { height, ..Coordinate::default() };
             let payload = Vivaldi { coordinate, ..Vivaldi::default() }.payload();

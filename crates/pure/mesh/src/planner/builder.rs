@@ -148,7 +148,8 @@ impl<'r> Builder<'r> {
     /// Adds a cluster and returns its name. Consul gives one name to upstreams that reach the same
     /// target with different settings, and drops all but one. Here the later ones are numbered.
     pub(super) fn add_cluster(&mut self, name: &str, cluster: Cluster) -> Str {
-        let (mut unique, mut number) = (Str::from(name), 1);
+        let mut unique = Str::from(name);
+        let mut number = 1;
         while self.plan.clusters.get(&unique).is_some_and(|other| *other != cluster) {
             number += 1;
             unique = format!("{number}~{name}").into();

@@ -144,7 +144,8 @@ impl Builder<'_> {
         });
         let mut primary = clusters.next()?;
         let fallbacks = clusters.map(|named| named.cluster).collect();
-        let (prefix, hash) = (options.prefix, &chain.customization_hash);
+        let prefix = options.prefix;
+        let hash = &chain.customization_hash;
         let separator = if hash.is_empty() { "" } else { "~" };
         primary.name = format!("{prefix}{hash}{separator}{}", primary.name);
         // The exporter's timeouts limit a request to a peer, unless the importer sets its own. A
@@ -179,7 +180,8 @@ impl Builder<'_> {
         let first = targets.iter().find(|target| self.is_in_other_datacenter(target))?;
         let is_replaced = self.is_built_in_sidecar
             && targets.iter().all(|target| self.is_in_other_datacenter(target));
-        let (name, datacenter) = (&chain.service_name, &first.datacenter);
+        let name = &chain.service_name;
+        let datacenter = &first.datacenter;
         let effect =
             if is_replaced { "go to its local instances instead of" } else { "cannot reach" };
         self.warn(format!(

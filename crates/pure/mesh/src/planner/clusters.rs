@@ -137,7 +137,8 @@ impl Builder<'_> {
             let error = UpstreamError::TrustDomainConflict;
             return NamedCluster::unavailable(cluster_name, &description, error);
         }
-        let (namespace, name) = (namespace.clone(), name.clone());
+        let namespace = namespace.clone();
+        let name = name.clone();
         let query = if gateway_mode == "local" && self.check_local_gateway(partition) {
             EndpointsQuery::LocalGateways { scope, namespace, name }
         } else {
@@ -187,8 +188,9 @@ impl Builder<'_> {
         if fallbacks.is_empty() {
             return self.add_cluster(&name, cluster);
         }
-        let (description, protocol, connect_timeout) =
-            (cluster.description.clone(), cluster.protocol, cluster.connect_timeout);
+        let description = cluster.description.clone();
+        let protocol = cluster.protocol;
+        let connect_timeout = cluster.connect_timeout;
         let members = std::iter::once(cluster).chain(fallbacks).enumerate();
         let members = members.map(|(index, member)| {
             self.add_cluster(&format!("failover-target~{index}~{name}"), member)

@@ -116,7 +116,9 @@ fn peer_meta(instance: &CheckServiceNode) -> Option<&PeerMeta> {
 }
 
 fn lookup(scope: &Scope, namespace: &Str, name: &Str, connect: bool) -> ServiceQuery {
-    let (scope, namespace, name) = (scope.clone(), namespace.clone(), name.clone());
+    let scope = scope.clone();
+    let namespace = namespace.clone();
+    let name = name.clone();
     ServiceQuery { scope, namespace, name, connect, tags: Vec::new() }
 }
 

@@ -53,7 +53,8 @@ struct Exposed<'a> {
 }
 
 pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. }: &LocalProxy) {
-    let (reader, own) = (builder.reader, builder.service());
+    let reader = builder.reader;
+    let own = builder.service();
     let Some(entry) = reader.entry_as::<IngressGateway>(&own.tenancy, &own.name) else {
         return builder.warn(format!(
             "the gateway has no listener: write an ingress-gateway config entry named {:?}",
@@ -88,7 +89,8 @@ fn dns_names(builder: &mut Builder<'_>, entry: &IngressGateway) -> Vec<Str> {
         entry.tls.enabled || listener.tls.as_ref().is_some_and(|tls| tls.enabled)
     };
     let plan = &builder.plan;
-    let (datacenter, domain) = (plan.datacenter.clone(), plan.trust.local.trust_domain.clone());
+    let datacenter = plan.datacenter.clone();
+    let domain = plan.trust.local.trust_domain.clone();
     let mut names = BTreeSet::new();
     for service in entry.listeners.iter().filter(has_tls).flat_map(|it| it.services.iter()) {
         let namespace = match &*or(&service.namespace, &plan.tenancy.namespace) {
@@ -217,7 +219,8 @@ impl<'a> Ingress<'a> {
         protocol: Protocol,
         services: &[Exposed<'_>],
     ) -> (Str, Vec<FilterChain>) {
-        let (port, tracing_json) = (self.listener.port, builder.tracing_json.clone());
+        let port = self.listener.port;
+        let tracing_json = builder.tracing_json.clone();
         let chain = |route_name: String, virtual_hosts, sds| {
             let prefix = names::stat_prefix("ingress_upstream_", &route_name);
             let http = Http::new(protocol, route_name.into(), Str::default(), Vec::new());
@@ -225,9 +228,11 @@ impl<'a> Ingress<'a> {
             let chain = FilterChain::plaintext(prefix, Forwarding::Http(Box::new(http)));
             FilterChain { tls: self.tls(sds), ..chain }
         };
-        let (mut chains, mut shared) = (Vec::new(), Vec::new());
+        let mut chains = Vec::new();
+        let mut shared = Vec::new();
         // Envoy rejects a listener or its routes if a name occurs twice, in any case.
-        let (mut domains, mut server_names) = (BTreeSet::new(), BTreeSet::new());
+        let mut domains = BTreeSet::new();
+        let mut server_names = BTreeSet::new();
         for service in services {
             let Exposed { id, settings, options, .. } = service;
             let host = self.virtual_host(builder, service, &mut domains);

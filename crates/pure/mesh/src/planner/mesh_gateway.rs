@@ -209,7 +209,8 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
         }
         for (sni, (namespace, name)) in services {
             let description = format!("{name} at peer {peer}");
-            let (scope, filter) = (scope.clone(), Str::default());
+            let scope = scope.clone();
+            let filter = Str::default();
             let query =
                 EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false };
             let cluster = gateway::cluster(service, &description, Discovery::Query(query));
@@ -227,7 +228,8 @@ fn control_plane(
     if &*builder.plan.tenancy.partition != DEFAULT || !builder.reader.peers_through_gateways() {
         return (None, Vec::new());
     }
-    let (datacenter, domain) = (&builder.plan.datacenter, &builder.plan.trust.local.trust_domain);
+    let datacenter = &builder.plan.datacenter;
+    let domain = &builder.plan.trust.local.trust_domain;
     let name = format!("server.{datacenter}.peering.{domain}").to_ascii_lowercase();
     let discovery = Discovery::Query(EndpointsQuery::Servers);
     let servers = gateway::cluster(service, "the local servers", discovery);

@@ -129,7 +129,8 @@ fn forwarding(builder: &Builder<'_>, proxy: &ConnectProxy) -> Forwarding {
 /// Returns the chain for connections that were sent to the application's own port, and so reach the
 /// listener only by redirection.
 fn permissive_chain(builder: &mut Builder<'_>, proxy: &ConnectProxy) -> Option<FilterChain> {
-    let (reader, plan) = (builder.reader, &builder.plan);
+    let reader = builder.reader;
+    let plan = &builder.plan;
     let own = reader.service_defaults(&plan.tenancy, &plan.service).map(|entry| &entry.proxy);
     let global = reader.proxy_defaults(&plan.tenancy.partition).map(|entry| &entry.proxy);
     let settings = own.into_iter().chain(global).find(|it| !it.mutual_tls_mode.is_empty())?;

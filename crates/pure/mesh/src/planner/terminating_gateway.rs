@@ -42,7 +42,8 @@ struct Claim {
 }
 
 pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. }: &LocalProxy) {
-    let (reader, plan) = (builder.reader, &builder.plan);
+    let reader = builder.reader;
+    let plan = &builder.plan;
     let query = GatewayServices { tenancy: plan.tenancy.clone(), gateway: plan.service.clone() };
     let mut links = reader.query_unfiltered(&query);
     links.retain(|link| &*link.gateway_kind == TERMINATING_GATEWAY);
@@ -53,7 +54,8 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. 
             query.gateway
         ));
     }
-    let (mut chains, mut claims) = (NamedChains::default(), BTreeMap::new());
+    let mut chains = NamedChains::default();
+    let mut claims = BTreeMap::new();
     for link in &links {
         let ServiceId { tenancy, name } = link.service.clone().into();
         let service = Service { name, tenancy };
@@ -102,7 +104,8 @@ impl Linked<'_> {
         for (subset, Subset { filter, only_passing }) in
             std::iter::once(Default::default()).chain(subsets)
         {
-            let (tenancy, name) = (tenancy.clone(), name.clone());
+            let tenancy = tenancy.clone();
+            let name = name.clone();
             let query = EndpointsQuery::Service { tenancy, name, filter, only_passing };
             let server_name = self.server_name(builder, &subset);
             let rewrites_host = self.link.auto_host_rewrite;

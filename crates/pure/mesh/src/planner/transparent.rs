@@ -96,7 +96,8 @@ pub(super) fn add(builder: &mut Builder<'_>, proxy: &ConnectProxy) {
 }
 
 fn targets(builder: &Builder<'_>, proxy: &ConnectProxy) -> BTreeSet<Target> {
-    let (reader, local) = (builder.reader, &builder.plan.tenancy);
+    let reader = builder.reader;
+    let local = &builder.plan.tenancy;
     let unbound = proxy.upstreams.iter().filter(|upstream| {
         !upstream.centrally_configured && !is_query(upstream) && bind_address(upstream).is_none()
     });
@@ -246,7 +247,8 @@ impl Outbound {
     /// Adds the external addresses that `service-defaults` entries declare. They are reached
     /// through a terminating gateway.
     fn add_destinations(&mut self, builder: &mut Builder<'_>, proxy: &ConnectProxy) {
-        let (reader, local) = (builder.reader, builder.plan.tenancy.clone());
+        let reader = builder.reader;
+        let local = builder.plan.tenancy.clone();
         let tenancy = Tenancy::all_namespaces(&local.partition);
         let entries = reader
             .query_unfiltered(&ConfigEntryList { tenancy, kind: ServiceDefaults::KIND.into() });
@@ -279,7 +281,8 @@ impl Outbound {
                     continue;
                 }
                 let name = names::destination(&id, address);
-                let (identity, service) = (builder.identity(), &target.service);
+                let identity = builder.identity();
+                let service = &target.service;
                 let service = (&service.tenancy, &service.name);
                 let named = builder.local_cluster(Some(&identity), service, None, Some(&name));
                 let cluster =

@@ -156,7 +156,8 @@ impl<'u> Destination<'u> {
     }
 
     pub(super) fn options(&self, builder: &mut Builder<'_>) -> UpstreamOptions {
-        let (config, id) = (&self.upstream.config, &self.id);
+        let config = &self.upstream.config;
+        let id = &self.id;
         for key in ["envoy_listener_json", "envoy_cluster_json"] {
             if opaque::text(config, key).is_some() {
                 builder
@@ -243,7 +244,8 @@ impl<'u> Destination<'u> {
 
     /// Gives each target of the query a cluster, so that a change of health changes no plan.
     fn prepared_query(&self, builder: &mut Builder<'_>, options: &UpstreamOptions) -> FilterChain {
-        let (query, plan) = (&self.upstream.destination_name, &builder.plan);
+        let query = &self.upstream.destination_name;
+        let plan = &builder.plan;
         let datacenter = or(&self.upstream.datacenter, &plan.datacenter);
         let name = format!("{query}.default.{datacenter}.query.{}", plan.trust.local.trust_domain);
         let targets = if self.is_in_other_datacenter(builder) {
@@ -275,7 +277,8 @@ impl<'u> Destination<'u> {
         let tenancy = Tenancy { partition: scope.partition, namespace };
         let identity = builder.identity();
         let mut named = if !scope.peer.is_empty() {
-            let (peer, gateway_mode) = (&scope.peer, &*self.gateway_mode);
+            let peer = &scope.peer;
+            let gateway_mode = &*self.gateway_mode;
             let import = Import { tenancy: &tenancy, name: &name, peer, gateway_mode };
             builder.peer_cluster(&identity, &import)
         } else if builder.may_read(&tenancy, &name) {

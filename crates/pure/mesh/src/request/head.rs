@@ -222,7 +222,8 @@ fn set_host(head: &mut Parts) -> Result<(), Rejection> {
     if let Some(authority) = head.uri.authority() {
         let host = HeaderValue::from_str(authority.as_str()).map_err(|_| INVALID)?;
         head.headers.insert(HOST, host);
-        let (path, query) = (head.uri.path(), head.uri.query());
+        let path = head.uri.path();
+        let query = head.uri.query();
         head.uri = match head.uri.path_and_query() {
             Some(target) if target.as_str().starts_with('/') => target.clone().into(),
             _ => with_query(path.to_owned(), query)?.into(),

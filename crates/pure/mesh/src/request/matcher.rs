@@ -118,7 +118,8 @@ fn re2_problem(regex: &str) -> Option<&'static str> {
         if character != '\\' {
             continue;
         }
-        let (escape, rest) = (characters.next()?, characters.as_str());
+        let escape = characters.next()?;
+        let rest = characters.as_str();
         let class = match rest.strip_prefix('{') {
             Some(braced) => braced.trim_start_matches('^').split('}').next(),
             None => rest.get(..1),

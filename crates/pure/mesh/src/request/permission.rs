@@ -254,7 +254,8 @@ mod tests {
 
     fn trust() -> Trust {
         let bundle = |peer: &str, domain: &str| {
-            let (peer_name, trust_domain) = (peer.into(), domain.into());
+            let peer_name = peer.into();
+            let trust_domain = domain.into();
             Arc::new(TrustBundle { peer_name, trust_domain, ..TrustBundle::default() })
         };
         Trust {

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn conditions_cover_envoy_outcomes() {
-        let (plain, mut unavailable) = (HeaderMap::new(), HeaderMap::new());
+        let plain = HeaderMap::new();
+        let mut unavailable = HeaderMap::new();
         unavailable.insert("grpc-status", 14.into());
         let status = |code| Outcome::Response(StatusCode::from_u16(code).unwrap(), &plain);
         let outcomes = [
@@ -95,7 +96,8 @@ mod tests {
             ("unavailable", "grpc"),
             ("internal", ""),
         ] {
-            let (retry_on, retry_status_codes) = (vec![condition.into()], vec![418]);
+            let retry_on = vec![condition.into()];
+            let retry_status_codes = vec![418];
             let policy =
                 RetryPolicy::new(&Route { retry_on, retry_status_codes, ..Route::default() });
             let covered = outcomes.iter().filter(|(_, outcome)| policy.covers(*outcome));

@@ -193,7 +193,8 @@ impl CompiledRoute {
         client: Option<IpAddr>,
         mut random: impl FnMut() -> u64,
     ) -> Affinity {
-        let (mut affinity, mut hasher) = (Affinity::default(), DefaultHasher::new());
+        let mut affinity = Affinity::default();
+        let mut hasher = DefaultHasher::new();
         for policy in &self.hash_policies {
             let name = &*policy.field_value;
             let mut add = |value: &[u8]| value.hash(&mut hasher);
@@ -249,7 +250,8 @@ fn set_cookie(name: &str, value: &str, config: &CookieConfig) -> Option<HeaderVa
 
 impl RouteMatcher {
     fn new(matching: &HttpRouteMatch) -> Self {
-        let (compiler, mut problem) = (&mut compiler(), None);
+        let compiler = &mut compiler();
+        let mut problem = None;
         let path = TextSpec {
             exact: &matching.path_exact,
             prefix: &matching.path_prefix,
@@ -383,7 +385,8 @@ mod tests {
         let mut config = http(Vec::new());
         let template = config.virtual_hosts.remove(0);
         for domain in ["*", "a.*", "a.b.*", "*.c", "*.b.c", "a.b.c"] {
-            let (domains, routes) = (vec![domain.into()], vec![Route::to_cluster(domain.into())]);
+            let domains = vec![domain.into()];
+            let routes = vec![Route::to_cluster(domain.into())];
             config.virtual_hosts.push(VirtualHost { domains, routes, ..template.clone() });
         }
         let router = Router::new(&config);

@@ -26,7 +26,8 @@ pub(super) struct DeadEnd<'d> {
 
 /// Returns a command that writes `entry` unless its stored version differs from `index`.
 pub(super) fn write_command(owner: &Target, entry: &Value, index: u64) -> String {
-    let (entry, flags) = (quoted(&entry.to_string()), owner.tenancy_flags());
+    let entry = quoted(&entry.to_string());
+    let flags = owner.tenancy_flags();
     format!("printf %s {entry} | consul config write{flags} -cas -modify-index={index} -")
 }
 
@@ -56,7 +57,8 @@ impl DeadEnd<'_> {
 
     /// Returns the entry without the target and the effect in words, if the entry names it.
     fn edit(self, mut entry: Value, subsets: &[&str]) -> Option<(Value, String)> {
-        let (own, names) = (self.destination, |it: &Value| self.is_named_by(it, subsets));
+        let own = self.destination;
+        let names = |it: &Value| self.is_named_by(it, subsets);
         let fields = entry.as_object_mut()?;
         let effect = if fields.get("Redirect").is_some_and(names) {
             fields.retain(|key, _| key != "Redirect");
@@ -85,7 +87,8 @@ impl DeadEnd<'_> {
 
     /// Returns `true` if a redirect, a split or a route's destination is the target.
     fn is_named_by(self, reference: &Value, subsets: &[&str]) -> bool {
-        let (own, dead) = (&self.destination.service, &self.target.service);
+        let own = &self.destination.service;
+        let dead = &self.target.service;
         let is = |field: &str, own: &str, dead: &str| match text(reference, field) {
             "" => own == dead,
             named => named == dead,

@@ -87,7 +87,8 @@ impl Dials<'_> {
             return self.successes().into_iter().map(Verdict::Final).collect();
         };
         let mut context = Vec::new();
-        let (failed, total) = (failures.count(), self.outcomes.len());
+        let failed = failures.count();
+        let total = self.outcomes.len();
         if total > 1 {
             context.push(format!("{failed} of the {total} endpoints that were dialed failed."));
         }
@@ -115,7 +116,8 @@ impl Dials<'_> {
     }
 
     fn successes(&self) -> Vec<Finding> {
-        let (target, from) = (self.target, self.vantage.node);
+        let target = self.target;
+        let from = self.vantage.node;
         let addresses = match &self.outcomes[..] {
             [] => {
                 return vec![Finding::unknown("reach.skipped", format!("{target} was not dialed"))];
@@ -144,7 +146,9 @@ impl Dials<'_> {
     }
 
     fn failure(&self, address: &HostPort, outcome: &Outcome) -> Verdict {
-        let (subject, from, target) = (self.subject(), self.vantage.node, self.target);
+        let subject = self.subject();
+        let from = self.vantage.node;
+        let target = self.target;
         let peer = &*target.peer;
         let owner = if self.is_local_gateway { "" } else { peer };
         let at = format!("{subject} at {address}");
@@ -223,7 +227,8 @@ impl Dials<'_> {
     }
 
     fn untrusted(&self, address: &HostPort, reason: &str) -> Finding {
-        let (target, from) = (self.target, self.vantage.node);
+        let target = self.target;
+        let from = self.vantage.node;
         let way = if self.is_local_gateway { "through the local mesh gateway at" } else { "at" };
         let summary = format!(
             "the certificate of {target} {way} {address} is rejected by node {from}: {reason}"

@@ -67,7 +67,8 @@ fn is_healthy(instance: &CheckServiceNode) -> bool {
 /// Judges the instances of the destination. `nearby.is_complete` must be set only if ACLs hide none
 /// of them.
 pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearby) -> Verdict {
-    let (healthy, total) = (instances.iter().filter(|it| is_healthy(it)).count(), instances.len());
+    let healthy = instances.iter().filter(|it| is_healthy(it)).count();
+    let total = instances.len();
     if healthy > 0 {
         let summary = format!("{target} has instances ({healthy} of {total} healthy)");
         return Verdict::Final(Finding::ok("instances", summary));

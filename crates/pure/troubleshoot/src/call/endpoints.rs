@@ -83,7 +83,8 @@ pub fn limits(member: &Member) -> Option<Finding> {
 
 /// Reports a cluster that has a healthy endpoint.
 pub fn usable(member: &Member, endpoints: &Endpoints) -> Finding {
-    let (healthy, total) = (healthy(endpoints).len(), endpoints.endpoints.len());
+    let healthy = healthy(endpoints).len();
+    let total = endpoints.endpoints.len();
     let description = &member.cluster.description;
     let count = format!("{healthy} of {total} healthy");
     if uses_local_gateway(member) {
@@ -165,7 +166,8 @@ fn without_gateway(description: &str, gateways: &[CheckServiceNode]) -> Finding 
 }
 
 fn without_instance(destination: &Target, member: &Member, facts: &Circumstances) -> Verdict {
-    let (description, nearby) = (&member.cluster.description, &facts.nearby);
+    let description = &member.cluster.description;
+    let nearby = &facts.nearby;
     let target = member.target.as_ref().unwrap_or(destination);
     if !target.is_local() {
         let summary = format!("no sidecar of {description} is imported");
@@ -240,7 +242,8 @@ fn failing_checks(instances: &[CheckServiceNode], failing: CheckStatus) -> Vec<S
             // Maintenance keeps its reason in the notes.
             let text = if check.output.is_empty() { &check.notes } else { &check.output };
             let text: String = text.trim().chars().take(MAX_OUTPUT_CHARS).collect();
-            let (id, node) = (&instance.service.id, &instance.node.node);
+            let id = &instance.service.id;
+            let node = &instance.node.node;
             format!("{id} on node {node}: check {:?} is {}: {text}", check.name, check.status)
         })
         .collect()

@@ -155,7 +155,8 @@ pub fn only_target<'t>(
 
 /// Reports a member that failover passes over, or could not use if it had to.
 pub fn failover_warning(member: &Member, active: &Member, is_standby: bool, why: &str) -> Finding {
-    let (member, active) = (&member.cluster.description, &active.cluster.description);
+    let member = &member.cluster.description;
+    let active = &active.cluster.description;
     if is_standby {
         Finding::warning(
             "route.failover-unusable",

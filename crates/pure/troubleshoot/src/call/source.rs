@@ -52,7 +52,8 @@ pub fn check(
         let (finding, next) = without_sidecar(request, vantage, &facts);
         return (vec![finding], next);
     }
-    let (source, mut sidecars) = (Target::local(&request.source), facts.proxies);
+    let source = Target::local(&request.source);
+    let mut sidecars = facts.proxies;
     sidecars.sort_by_key(|sidecar| !vantage.shares_machine(&sidecar.node));
     let count = sidecars.len();
     let plural = if count == 1 { "" } else { "s" };

@@ -30,7 +30,8 @@ impl Target {
     }
 
     pub fn of_chain(target: &ChainTarget) -> Self {
-        let (partition, namespace) = (target.partition.clone(), target.namespace.clone());
+        let partition = target.partition.clone();
+        let namespace = target.namespace.clone();
         Self::new(&target.peer, Tenancy { partition, namespace }, &target.service)
     }
 
@@ -39,7 +40,8 @@ impl Target {
             EndpointsQuery::Connect { scope, namespace, name, .. }
             | EndpointsQuery::LocalGateways { scope, namespace, name }
             | EndpointsQuery::Prepared { scope, namespace, name, .. } => {
-                let (partition, namespace) = (scope.partition.clone(), namespace.clone());
+                let partition = scope.partition.clone();
+                let namespace = namespace.clone();
                 Some(Self::new(&scope.peer, Tenancy { partition, namespace }, name))
             }
             EndpointsQuery::Service { .. } | EndpointsQuery::Servers => None,

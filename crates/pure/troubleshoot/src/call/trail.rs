@@ -27,7 +27,8 @@ pub struct CallRequest {
 impl CallRequest {
     /// Creates a request for a call through the mesh, from every instance of the source.
     pub fn new(source: Service, destination: Target) -> Self {
-        let (source_peer, node) = (Str::default(), Str::default());
+        let source_peer = Str::default();
+        let node = Str::default();
         Self { source, source_peer, destination, node, uses_dns: false }
     }
 

@@ -137,7 +137,8 @@ impl<'f> UpstreamFacts<'f> {
     }
 
     fn found(&self, entrance: &Entrance<'_>, branches: Vec<Branch>) -> Found {
-        let (source, destination) = (self.source(), self.destination);
+        let source = self.source();
+        let destination = self.destination;
         let way = match &entrance.upstream {
             Some(query) if query.is_query => {
                 format!("through prepared query {query} on {}", query.listen)
@@ -180,7 +181,8 @@ impl<'f> UpstreamFacts<'f> {
 
     /// Explains that [`Self::find`] found nothing.
     pub fn missing(&self, nearby: &Nearby) -> Verdict {
-        let (destination, name) = (self.destination, &self.destination.service.name);
+        let destination = self.destination;
+        let name = &self.destination.service.name;
         let CheckServiceNode { node, service, .. } = self.sidecar;
         let sidecar = format!("{} on node {}", service.id, node.node);
         let upstreams = service.proxy.upstreams.iter().filter(|it| !it.centrally_configured);
@@ -265,7 +267,8 @@ impl<'f> UpstreamFacts<'f> {
         }
         let exporter = nearby.exporters.first().filter(|_| nearby.lacks(&service.name));
         let peer = if peer.is_empty() { exporter.unwrap_or(peer) } else { peer };
-        let (own, tenancy) = (&self.plan.tenancy, &service.tenancy);
+        let own = &self.plan.tenancy;
+        let tenancy = &service.tenancy;
         let fields = [
             ("name", &service.name, true),
             ("peer", peer, !peer.is_empty()),

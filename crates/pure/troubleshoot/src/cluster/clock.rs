@@ -52,7 +52,8 @@ fn finding(reading: &Reading<'_>, reference: &Reading<'_>) -> Option<Finding> {
         WARNING_SKEW_MS..BROKEN_SKEW_MS => Status::Warning,
         _ => Status::Broken,
     };
-    let (name, other) = (&reading.probe.name, &reference.probe.name);
+    let name = &reading.probe.name;
+    let other = &reference.probe.name;
     let span = format_span(reading.offset_ms.abs_diff(reference.offset_ms) / 1_000);
     let direction = if reading.offset_ms > reference.offset_ms { "ahead of" } else { "behind" };
     let summary = format!("the clock of {name} is {span} {direction} the clock of {other}");

@@ -200,7 +200,8 @@ fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
     let min_bytes = (total_bytes / 10).min(2 * GIB).max((total_bytes / 50).min(20 * GIB));
     let has_no_inode = total_inodes > 0 && available_inodes == 0;
     let (is_exhausted, remainder) = if available_bytes < min_bytes && !has_no_inode {
-        let (available, total) = (format_size(available_bytes), format_size(total_bytes));
+        let available = format_size(available_bytes);
+        let total = format_size(total_bytes);
         (available_bytes < MIB, format!("{available} of {total} are free"))
     } else if has_no_inode || available_inodes < (total_inodes / 50).min(10_000) {
         (has_no_inode, format!("{available_inodes} of {total_inodes} inodes are free"))
@@ -265,7 +266,9 @@ fn certificate_finding(
 }
 
 fn configuration_findings(node: &NodeFacts, facts: &Configuration) -> Vec<Finding> {
-    let (name, now, mut findings) = (&node.name, node.now, Vec::new());
+    let name = &node.name;
+    let now = node.now;
+    let mut findings = Vec::new();
     // A renewal by hand needs some days, however short the certificate's lifetime is.
     let min_notice = if facts.reloads_automatically { 0 } else { 3 * DAY_SECONDS };
     for (file, validity) in &facts.certificates {

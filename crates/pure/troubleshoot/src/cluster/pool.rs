@@ -113,7 +113,8 @@ fn failed_member(member: &FailedMember, is_running: bool) -> Finding {
     if is_running {
         return finding.detail("It is running. Allow TCP and UDP on its port 8301.");
     }
-    let (partition, name) = (partition_flag(partition), quote_arguments(&[name]));
+    let partition = partition_flag(partition);
+    let name = quote_arguments(&[name]);
     finding
         .detail("Its services are critical. Restart it, or allow TCP and UDP on its port 8301.")
         .detail("If it is gone for good, remove it and its services with this command.")

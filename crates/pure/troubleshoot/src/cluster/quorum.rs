@@ -118,7 +118,8 @@ fn assess_configuration(agent: &str, probes: &[Probe], reference: Reference<'_>)
     };
     let leader = reference.leader().filter(|name| !is_deposed(name));
     let mut quorum = Quorum { leader: leader.map(str::to_owned), ..Quorum::default() };
-    let (mut voters, mut failing) = (0, Vec::new());
+    let mut voters = 0;
+    let mut failing = Vec::new();
     for server in &reference.view.servers {
         let absent = Probe {
             node_id: server.node_id.clone(),
@@ -206,7 +207,8 @@ fn server_findings(
 
 /// Explains why a server made no report.
 fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Finding> {
-    let (name, address) = (&probe.name, probe.address.as_deref().unwrap_or_default());
+    let name = &probe.name;
+    let address = probe.address.as_deref().unwrap_or_default();
     let unchecked = |cause: &str| {
         Finding::unknown("server.not-checked", format!("server {name} was not checked: {cause}"))
     };
@@ -244,7 +246,8 @@ fn response_finding(agent: &str, probe: &Probe, is_heard: bool) -> Option<Findin
 
 fn lagging(server: &RaftServer, problem: &RaftProblem) -> Finding {
     let RaftProblem { reason, seconds, missing_entries, .. } = problem;
-    let (name, span) = (&server.name, format_span(*seconds));
+    let name = &server.name;
+    let span = format_span(*seconds);
     Finding::warning("server.lagging", format!("server {name} lags behind the leader: {reason}"))
         .detail(format!("It has been unhealthy for {span}, and lacks {missing_entries} entries."))
         .detail("Stale reads from it are out of date.")
@@ -282,7 +285,8 @@ fn no_visible_leader(agent: &str) -> Finding {
 }
 
 fn no_leader(voters: usize, failing: &[&str]) -> Finding {
-    let (working, needed) = (voters.saturating_sub(failing.len()), voters / 2 + 1);
+    let working = voters.saturating_sub(failing.len());
+    let needed = voters / 2 + 1;
     let summary = format!("no leader: {working} of {voters} voters work, and {needed} are needed");
     let finding = Finding::broken("quorum.no-leader", summary)
         .detail("Writes fail, and so do reads that do not allow stale results.");

@@ -73,7 +73,8 @@ impl View<'_> {
 
     /// Returns the source as the destination's cluster writes it, if that is known.
     fn source_argument(self) -> Option<String> {
-        let (source, peer) = (&self.subject.source.service, &self.facts.consumer);
+        let source = &self.subject.source.service;
+        let peer = &self.facts.consumer;
         match self.crosses_peering() {
             true => is_one_name(peer).then(|| format!("peer:{peer}/{}", qualified(source))),
             false if source.tenancy == self.subject.destination.tenancy => Some(in_full(source)),
@@ -87,7 +88,8 @@ impl View<'_> {
     /// Returns the source and `destination` as the arguments of a command.
     fn arguments(self, destination: &QualifiedName) -> Option<String> {
         let QualifiedName { namespace, name } = destination.clone();
-        let (partition, source) = (self.facts.partition.clone(), &self.subject.source.service);
+        let partition = self.facts.partition.clone();
+        let source = &self.subject.source.service;
         if ![&partition, &name, &source.name].iter().all(|name| is_one_name(name)) {
             return None;
         }
@@ -185,8 +187,8 @@ impl View<'_> {
                  and start the proxy, or link it to a terminating gateway.",
             );
         }
-        let (code, summary) =
-            ("destination.unregistered", format!("no instance of {label} is registered"));
+        let code = "destination.unregistered";
+        let summary = format!("no instance of {label} is registered");
         match target.is_destination {
             true if self.facts.is_routed && self.facts.targets.len() > 1 => {
                 Finding::unknown(code, summary)
@@ -284,7 +286,8 @@ fn judge(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
         let unknown = || Finding::unknown("destination.unchecked", format!("{subject} is unknown"));
         return vec![idle.unwrap_or_else(unknown)];
     };
-    let (kind, ratio) = (serving.kind, format!("{} of {}", paths.in_service, paths.total));
+    let kind = serving.kind;
+    let ratio = format!("{} of {}", paths.in_service, paths.total);
     let healthy = match kind {
         PathKind::MeshGateway => format!("{ratio} mesh gateways are healthy"),
         _ => format!("{ratio} {}s of {} are healthy", kind.label(), owner.label),

@@ -90,7 +90,9 @@ impl DestinationQuery {
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
     ) -> Facts {
-        let (partition, peer, name) = (self.partition(), &self.source.peer, self.name());
+        let partition = self.partition();
+        let peer = &self.source.peer;
+        let name = self.name();
         let candidates = BTreeSet::from([name.case_folded()]);
         let is_exported =
             peer.is_empty() || !reader.exports_among(partition, peer, &candidates).is_empty();
@@ -138,7 +140,8 @@ impl DestinationQuery {
             Paths { is_hidden: true, ..Paths::default() }
         };
         if let Some(chain) = export_chain(reader, partition, &name, &self.datacenter) {
-            let (start, resolvers) = (chain.nodes.get(&chain.start_node), used_resolvers(&chain));
+            let start = chain.nodes.get(&chain.start_node);
+            let resolvers = used_resolvers(&chain);
             facts.is_routed = matches!(start, Some(ChainNode::Router { .. }));
             facts.has_more_targets = resolvers.len() > MAX_TARGETS;
             let targets = resolvers.into_iter().take(MAX_TARGETS);
@@ -194,11 +197,13 @@ impl DestinationQuery {
                 && target.partition == *self.partition()
         };
         let read = |chosen: &ChainTarget| {
-            let (namespace, name) = (chosen.namespace.clone(), chosen.service.clone());
+            let namespace = chosen.namespace.clone();
+            let name = chosen.service.clone();
             let name = QualifiedName { namespace, name };
             let mut target = self.target(reader, leader, &name, &chosen.subset, None);
             if target.is_empty_subset {
-                let (subset, filter) = (&chosen.service_subset, &chosen.subset.filter);
+                let subset = &chosen.service_subset;
+                let filter = &chosen.subset.filter;
                 let hint = format!("Subset {subset} of service-resolver {name} selects: {filter}");
                 target.hints.push(hint);
             }
@@ -249,7 +254,8 @@ impl DestinationQuery {
         }
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
         let is_http = is_http_like(&protocol(defaults, reader.proxy_defaults(self.partition())));
-        let (only_passing, is_selected) = (subset.only_passing, selector(subset));
+        let only_passing = subset.only_passing;
+        let is_selected = selector(subset);
         let rows = |kind, proxy, application| Rows {
             kind,
             proxy,
@@ -295,7 +301,9 @@ impl DestinationQuery {
     fn explain_closed_listener(&self, reader: &Reader<'_>, tenancy: &Tenancy, path: &mut Path) {
         let is_suspect = path.kind == PathKind::Sidecar && path.fault == Some(Fault::ProxyConfig);
         let Some(internal) = path.internal.as_mut().filter(|_| is_suspect) else { return };
-        let (tenancy, node, id) = (tenancy.clone(), path.node.clone(), internal.proxy_id.clone());
+        let tenancy = tenancy.clone();
+        let node = path.node.clone();
+        let id = internal.proxy_id.clone();
         let proxy = ProxyRef::Registered { tenancy, node, id };
         let query = PlanQuery::new(proxy, self.datacenter.clone(), self.default);
         let Ok(plan) = plan(&Reader::new(reader.store()), &query) else { return };
@@ -307,7 +315,8 @@ impl DestinationQuery {
     }
 
     fn registration_hint(&self, reader: &Reader<'_>, name: &QualifiedName) -> Option<String> {
-        let (scope, namespace) = (Scope::local(self.partition()), name.namespace.clone());
+        let scope = Scope::local(self.partition());
+        let namespace = name.namespace.clone();
         let registered = reader.query(&ServiceList { scope, namespace });
         let names = registered.keys().map(|name| &**name);
         let names = names.filter(|it| **it != *name.name && !it.ends_with(SIDECAR_SUFFIX));
@@ -315,7 +324,8 @@ impl DestinationQuery {
     }
 
     fn export_hints(&self, reader: &Reader<'_>) -> Vec<String> {
-        let (name, peer) = (self.name().case_folded(), &self.source.peer);
+        let name = self.name().case_folded();
+        let peer = &self.source.peer;
         let mut hints = Vec::new();
         for export in reader.query(&ExportedServices { partition: self.partition().clone() }) {
             let exported = QualifiedName { namespace: export.namespace, name: export.service };

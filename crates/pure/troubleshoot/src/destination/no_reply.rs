@@ -54,7 +54,8 @@ impl NoReply {
             .filter(|(_, value)| *value != DEFAULT)
             .map(|(variable, value)| ["CONSUL_", variable, "=", &quoted(value), " "].concat())
             .collect();
-        let (entry, service) = (quoted(partition), quoted(&destination.name));
+        let entry = quoted(partition);
+        let service = quoted(&destination.name);
         // Consul's `intention match` omits each source's peer, so the entry itself is read.
         Finding::unknown("destination.unchecked", summary)
             .detail(format!("In {peer}, check in the order of the commands:"))

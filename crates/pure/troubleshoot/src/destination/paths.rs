@@ -209,7 +209,8 @@ impl<'r> Rows<'r> {
     }
 
     fn other_registered_port(self) -> Option<u16> {
-        let (proxy, port) = (&self.proxy.service.proxy, self.application?.service.port);
+        let proxy = &self.proxy.service.proxy;
+        let port = self.application?.service.port;
         let is_tcp_sidecar =
             self.kind == PathKind::Sidecar && proxy.local_service_socket_path.is_empty();
         (is_tcp_sidecar && port != 0 && port != proxy.local_service_port).then_some(port)

@@ -71,7 +71,8 @@ fn subject(source_peer: &str, peer: &str) -> Subject {
 }
 
 fn query(peer: &str) -> DestinationQuery {
-    let (source, destination) = (caller(peer), Service::in_default_tenancy("api"));
+    let source = caller(peer);
+    let destination = Service::in_default_tenancy("api");
     DestinationQuery { source, destination, datacenter: "dc1".into(), default: DENY }
 }
 
@@ -131,7 +132,8 @@ impl East {
     }
 
     fn write(&mut self, entry: &Value) {
-        let (mut entry, tenancy) = (ConfigEntry::decode(entry).unwrap(), Tenancy::default());
+        let mut entry = ConfigEntry::decode(entry).unwrap();
+        let tenancy = Tenancy::default();
         entry.set_tenancy(&tenancy);
         entry.normalize().unwrap();
         self.apply(Command::ConfigPut { tenancy, entry, cas: None });
@@ -211,7 +213,8 @@ fn names_each_failing_check_and_keeps_its_text_from_the_peer() {
     ] {
         let mut east = East::healthy();
         east.sidecar(8080, "", &[alias.clone(), check(id, service, "critical")]);
-        let (own, theirs) = (east.own_view(""), east.peer_view());
+        let own = east.own_view("");
+        let theirs = east.peer_view();
         assert_eq!((&*last(&own).code, last(&own).status), (code, Status::Broken));
         assert!(last(&own).details.concat().contains(evidence), "{own:?}");
         assert_eq!((&*last(&theirs).code, &*last(&theirs).actor), (code, "east"));
@@ -419,7 +422,9 @@ fn withdrawn_sidecar_is_not_missing() {
     let mut east = East::default();
     east.application(&[]);
     east.export("west");
-    let (name, kind, service) = ("api-sidecar-proxy".into(), "connect-proxy".into(), "api".into());
+    let name = "api-sidecar-proxy".into();
+    let kind = "connect-proxy".into();
+    let service = "api".into();
     let withdrawn = Some(Box::new(WithdrawnProxy { name, kind, service }));
     east.1 = Some(ProxyStatus { withdrawn, ..ProxyStatus::default() });
     assert!(last(&east.peer_view()).summary.contains("its token was rejected"));

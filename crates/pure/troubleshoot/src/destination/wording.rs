@@ -61,7 +61,8 @@ pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Fin
 
 /// Returns the code, the summary and the advice.
 fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
-    let (hop, kind) = (path.kind.hop(), path.kind.label());
+    let hop = path.kind.hop();
+    let kind = path.kind.label();
     let (node, on_node) = match &*path.node {
         "" => ("its node".to_owned(), String::new()),
         node => (format!("node {node}"), format!(" on node {node}")),

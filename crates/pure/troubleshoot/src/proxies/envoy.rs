@@ -105,7 +105,8 @@ impl<'a> Index<'a> {
     }
 
     fn upstream(&self, chain: &Value) -> Upstream {
-        let (mut names, mut is_http) = (BTreeSet::new(), false);
+        let mut names = BTreeSet::new();
+        let mut is_http = false;
         for config in items(&chain["filters"]).map(|filter| &filter["typed_config"]) {
             is_http |= text(&config["@type"]).ends_with(".HttpConnectionManager");
             let by_name = self.routes.get(text(&config["rds"]["route_config_name"]));

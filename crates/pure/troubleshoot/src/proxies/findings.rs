@@ -247,7 +247,8 @@ mod tests {
 
     #[test]
     fn a_warning_that_is_also_the_problem_is_printed_once() {
-        let (problem, warnings) = (Some("closed".into()), vec!["closed".into(), "other".into()]);
+        let problem = Some("closed".into());
+        let warnings = vec!["closed".into(), "other".into()];
         let status = ProxyStatus { problem, warnings, ..in_state(ConfigState::Current) };
         let findings = judge(&facts(&status), NOW).into_iter();
         assert_eq!(findings.flat_map(|one| one.details).collect::<Vec<_>>(), ["closed", "other"]);

@@ -54,7 +54,8 @@ fn listeners_share_their_cluster_and_secrets() {
     }));
     bootstrap.ready_address = Some("127.0.0.1:9104".parse().unwrap());
     bootstrap.prometheus.backend_port = Some(20100);
-    let (cert_file, key_file) = ("c.pem".to_owned(), "k.pem".to_owned());
+    let cert_file = "c.pem".to_owned();
+    let key_file = "k.pem".to_owned();
     let ca = PrometheusCa::File("ca.pem".to_owned());
     bootstrap.prometheus.tls = Some(PrometheusTls { cert_file, key_file, ca });
     let resources = &render(&bootstrap).unwrap()["static_resources"];

@@ -57,7 +57,8 @@ impl AccessLogs {
         let stream = proto::StreamAccessLog { log_format };
         let logger = match &*settings.sink {
             "file" if !settings.path.is_empty() => {
-                let (path, log_format) = (settings.path.to_string(), stream.log_format);
+                let path = settings.path.to_string();
+                let log_format = stream.log_format;
                 let file = proto::FileAccessLog { path, log_format };
                 Any::pack("envoy.extensions.access_loggers.file.v3.FileAccessLog", &file)
             }

@@ -175,7 +175,8 @@ impl<'a> ListenerRenderer<'a> {
         chain: &'a FilterChain,
         protocol: Protocol,
     ) -> Result<Option<TransportSocket>, String> {
-        let (plan, names) = (self.plan, self.secrets);
+        let plan = self.plan;
+        let names = self.secrets;
         let leaf = |identity| match names.leaf(identity) {
             Some(name) => Ok(tls::secret(name)),
             None => Err(format!("there is no leaf certificate for {identity}")),

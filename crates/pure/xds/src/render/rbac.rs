@@ -79,7 +79,8 @@ pub(super) fn filters(
     layer: Layer,
     output: &mut Output,
 ) -> (Str, Vec<Filter>) {
-    let (base, config) = (format!("{}{destination}", layer.prefix()), layer.pack(rules));
+    let base = format!("{}{destination}", layer.prefix());
+    let config = layer.pack(rules);
     let name = output.add_shared(ResourceType::Extension, &base, |name| TypedExtensionConfig {
         name: name.into(),
         typed_config: Some(config.clone()),
@@ -128,8 +129,10 @@ pub(super) fn rules(
     intentions.extend(defaults.map(|pattern| (pattern, Verdict::Allow)));
 
     let mut policies = BTreeMap::new();
-    let (mut allowed, mut allowed_with_exceptions) = (Vec::new(), Vec::new());
-    let (mut seen, mut grants) = (BTreeSet::new(), Grants::default());
+    let mut allowed = Vec::new();
+    let mut allowed_with_exceptions = Vec::new();
+    let mut seen = BTreeSet::new();
+    let mut grants = Grants::default();
     // The earlier patterns whose callers are not allowed outright.
     let mut restricted: Vec<&Pattern> = Vec::new();
     for (pattern, verdict) in &intentions {

@@ -290,7 +290,8 @@ fn hash_policy(policy: &HashPolicy) -> Result<proto::HashPolicy, String> {
             } else {
                 cookie.ttl.to_std().filter(|ttl| !ttl.is_zero())
             };
-            let (ttl, path) = (ttl.map(proto::duration), cookie.path.to_string());
+            let ttl = ttl.map(proto::duration);
+            let path = cookie.path.to_string();
             message.cookie = Some(proto::HashCookie { name, ttl, path });
         }
         field => return Err(format!("the hash policy {field:?} with value {name:?} is invalid")),

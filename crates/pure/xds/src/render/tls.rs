@@ -167,7 +167,8 @@ fn client_parameters(settings: Option<&MeshDirectionalTls>) -> TlsParameters {
 
 fn parameters(settings: &MeshDirectionalTls) -> TlsParameters {
     let version = |name: &str| TlsProtocol::from_str_name(name).unwrap_or_default();
-    let (min, max) = (version(&settings.tls_min_version), version(&settings.tls_max_version));
+    let min = version(&settings.tls_min_version);
+    let max = version(&settings.tls_max_version);
     // Envoy's default for the other bound is TLS 1.2, which would leave no version in the range.
     let (min, max) = match (min, max) {
         (TlsProtocol::TlSv13, TlsProtocol::TlsAuto) => (min, min),

@@ -366,7 +366,8 @@ fn unknown_types_and_nonces_are_ignored_and_subscriptions_are_limited() {
     let mut pair = Pair::synced();
     assert_eq!(pair.send(&DeltaDiscoveryRequest::default()), None);
     for nonce in ["0", "1", "ffffffffffffffff", "x"] {
-        let (response_nonce, error_detail) = (nonce.into(), Some(Status::default()));
+        let response_nonce = nonce.into();
+        let error_detail = Some(Status::default());
         let nack = DeltaDiscoveryRequest { response_nonce, error_detail, ..request(Cluster) };
         assert_eq!(pair.send(&nack), None);
     }

@@ -68,7 +68,8 @@ impl Client {
         }
         let forwarded = cached.forwarded.as_ref().and_then(|_| forwarded_uri(&head.headers));
         // The path and the query may contain credentials.
-        let (caller, reason) = (forwarded.unwrap_or(&self.uri), cached.access.decide(head).reason);
+        let caller = forwarded.unwrap_or(&self.uri);
+        let reason = cached.access.decide(head).reason;
         Err(format!("denied {} request from {caller:?}: {reason}", head.method))
     }
 

@@ -44,7 +44,8 @@ pub(super) struct Deadline {
 impl Deadline {
     /// Returns `None` if the route has no timeout.
     pub(super) fn new(route: &CompiledRoute) -> Option<Self> {
-        let (timeout, idle_timeout) = (route.timeout, route.idle_timeout);
+        let timeout = route.timeout;
+        let idle_timeout = route.idle_timeout;
         let first = timeout.into_iter().chain(idle_timeout).min()?;
         let times = Times { last_frame: Instant::now(), request_end: None };
         let progress = Arc::new(Progress(Mutex::new(times)));

@@ -224,7 +224,8 @@ impl Session {
             return Ok(response.map(|body| Either::Left(forward(body))));
         }
         let (downstream, head) = upgrade.ok_or(LocalReply::ProtocolError)?;
-        let (upstream, idle_timeout) = (hyper::upgrade::on(&mut response), route.idle_timeout);
+        let upstream = hyper::upgrade::on(&mut response);
+        let idle_timeout = route.idle_timeout;
         let is_verbatim = verbatim_target.is_some();
         let tunnel = Tunnel { downstream, upstream, head: *head, is_verbatim, idle_timeout, lease };
         *self.tunnel.lock() = Some(Box::new(tunnel));

@@ -186,7 +186,8 @@ impl Pool {
                 Err(DialError::Overflow) => {}
                 result => {
                     let (sender, is_reused) = result?;
-                    let (pool, target) = (Arc::clone(self), target.clone());
+                    let pool = Arc::clone(self);
+                    let target = target.clone();
                     return Ok(Lease { pool, target, sender, is_reused, _request: request });
                 }
             }

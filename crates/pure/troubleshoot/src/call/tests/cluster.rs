@@ -106,7 +106,9 @@ impl Cluster {
     /// Returns the entries that route the calls of `api`.
     pub(super) fn entries(&self) -> Vec<Arc<ConfigEntry>> {
         let read = |kind: &str| {
-            let (tenancy, kind, name) = (Tenancy::default(), kind.into(), "api".into());
+            let tenancy = Tenancy::default();
+            let kind = kind.into();
+            let name = "api".into();
             Reader::new(&self.store).query(&ConfigEntryGet { tenancy, kind, name })
         };
         ["service-resolver", "service-splitter", "service-router"]
@@ -116,7 +118,9 @@ impl Cluster {
     }
 
     pub(super) fn instances(&self, name: &str, connect: bool) -> Vec<CheckServiceNode> {
-        let (scope, namespace, name) = (Scope::default(), "default".into(), name.into());
+        let scope = Scope::default();
+        let namespace = "default".into();
+        let name = name.into();
         Reader::new(&self.store).query(&ServiceQuery {
             scope,
             namespace,
@@ -127,7 +131,8 @@ impl Cluster {
     }
 
     fn plan(&self) -> Plan {
-        let (node, id) = ("node-1".into(), "web-sidecar-proxy".into());
+        let node = "node-1".into();
+        let id = "web-sidecar-proxy".into();
         let proxy = ProxyRef::Registered { tenancy: Tenancy::default(), node, id };
         let query = PlanQuery::new(proxy, "dc1".into(), DefaultPolicy::Implied(true));
         planner::plan(&Reader::new(&self.store), &query).unwrap()
@@ -139,8 +144,10 @@ impl Cluster {
         known: &[Target],
         nearby: &Nearby,
     ) -> Result<Found, Box<Finding>> {
-        let (sidecars, plan) = (self.instances("web", true), self.plan());
-        let (sidecar, destination) = (&sidecars[0], &known[0]);
+        let sidecars = self.instances("web", true);
+        let plan = self.plan();
+        let sidecar = &sidecars[0];
+        let destination = &known[0];
         let facts = UpstreamFacts { sidecar, plan: &plan, destination, known, virtual_ip: None };
         facts.find().ok_or_else(|| Box::new(facts.missing(nearby).finding().clone()))
     }

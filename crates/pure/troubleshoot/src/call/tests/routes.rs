@@ -51,7 +51,8 @@ fn plain_upstream_has_one_branch_and_no_routing() {
 
 #[test]
 fn names_omitted_peer_whichever_way_the_destination_is_written() {
-    let (cluster, imported) = (calling_api(), nearby(&["web"], &["east"]));
+    let cluster = calling_api();
+    let imported = nearby(&["web"], &["east"]);
     let by_peer = missing(&cluster, target("east", "api"), &imported);
     assert_eq!(by_peer.summary, "api is imported from east: set destination_peer");
     assert_eq!(unusable(&cluster, &among(imported)), Verdict::Final(by_peer.clone()));

@@ -124,8 +124,8 @@ impl<'a> Callers<'a> {
     pub(super) fn of_rule(&self, rule: &Rule) -> Vec<Pattern> {
         let Caller { peer, service } = Caller::from_source(&rule.source, &rule.tenancy);
         let exact = |name: &str| (name != "*").then(|| Str::from(name));
-        let (namespace, name) =
-            (exact(&service.tenancy.namespace), exact(&service.name.to_lowercase()));
+        let namespace = exact(&service.tenancy.namespace);
+        let name = exact(&service.name.to_lowercase());
         let partition = service.tenancy.partition;
         if peer.is_empty() {
             // The partition of a caller is in lowercase.

@@ -27,7 +27,8 @@ impl Grants {
     pub(in crate::render) fn includes(&self, earlier: &Self) -> bool {
         // Patterns are nested or disjoint, so each caller is treated like one of them.
         self.0.keys().chain(earlier.0.keys()).all(|pattern| {
-            let (before, now) = (earlier.get(pattern), self.get(pattern));
+            let before = earlier.get(pattern);
+            let now = self.get(pattern);
             before == Grant::Nothing || now == Grant::Everything || before == now
         })
     }
