@@ -23,21 +23,22 @@ mod virtual_address;
 
 pub use check::{
     CheckStatus, HealthCheck, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX,
+    StoredStatus,
 };
 pub use locality::Locality;
 pub use meta::{MetaError, validate_meta, validate_meta_filter};
 pub use node::Node;
 pub use ports::{PortsError, ServicePort, validate_ports};
 pub use proxy::{
-    Connect, ConnectProxy, Expose, ExposePath, MeshGatewayMode, PeerMeta, SIDECAR_SUFFIX, Upstream,
+    Connect, ConnectProxy, Expose, ExposePath, MeshGatewayConfig, MeshGatewayMode, PeerMeta,
+    ProxyMode, SIDECAR_SUFFIX, Upstream,
 };
 pub use proxy_settings::{AccessLogs, EnvoyExtension, TransparentProxy};
 pub use registration::{Deregistration, Registration, RegistrationError};
 pub use reserved_check::ReservedCheckId;
-pub use service::{
-    CONNECT_PROXY, CONSUL_SERVICE_NAME, GATEWAY_KINDS, INGRESS_GATEWAY, MESH_GATEWAY, NodeService,
-    ServiceAddress, TERMINATING_GATEWAY, VIRTUAL_IP_TAG, Weights,
-};
-pub use service_name::ServiceName;
+pub use service::{NodeService, ServiceAddress, ServiceKind, VIRTUAL_IP_TAG, Weights};
+pub use service_name::CompoundServiceName;
 pub use view::{CheckServiceNode, ServiceNode};
 pub use virtual_address::{PeeredName, VirtualAddress, VirtualAddressError};
+
+pub use crate::name::CONSUL_SERVICE_NAME;

@@ -93,7 +93,7 @@ pub use resource_reference::ResourceReference;
 pub use sameness_group::{GroupMember, SamenessGroup};
 pub use service_defaults::{
     Destination, InstanceRateLimits, PassiveHealthCheck, RateLimits, RouteRateLimits,
-    ServiceDefaults, UpstreamConfiguration, UpstreamLimits, UpstreamSettings, is_http_like,
+    ServiceDefaults, UpstreamConfiguration, UpstreamLimits, UpstreamSettings,
 };
 pub use service_intentions::{
     Action, HeaderPermission, HttpPermission, IntentionPermission, JwtClaim, JwtProvider,

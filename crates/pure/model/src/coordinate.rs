@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::{Str, shape, tenancy::default_name};
+use crate::{NodeName, Str, shape, tenancy::default_name};
 
 /// Number of dimensions of every coordinate.
 pub const DIMENSIONS: usize = 8;
@@ -108,7 +108,7 @@ impl Coordinate {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeCoordinate {
-    pub node: Str,
+    pub node: NodeName,
     /// Network segment in which the coordinate was measured. Empty for the default segment.
     #[serde(default)]
     pub segment: Str,

@@ -11,9 +11,8 @@ mod peer_intentions;
 use std::cmp::Reverse;
 
 use crate::{
-    ConfigEntry, Str, Tenancy,
+    ConfigEntry, PeerName, ServiceName, Str, Tenancy,
     config_entry::{Action, EntryKind, EntryTenancy, ServiceIntentions, Source},
-    service_list::is_same_service,
     tenancy::default_name,
 };
 
@@ -35,7 +34,7 @@ pub struct Intention<'e> {
 /// but the partition may not.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Service {
-    pub name: Str,
+    pub name: ServiceName,
     pub tenancy: Tenancy,
 }
 
@@ -43,7 +42,7 @@ pub struct Service {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Caller {
     /// Name of the peer that the source service runs in. Empty for the local cluster.
-    pub peer: Str,
+    pub peer: PeerName,
     /// The source service. For a peer, its partition is always `default`, because the peering
     /// already identifies the remote partition.
     pub service: Service,
@@ -164,7 +163,7 @@ impl Intention<'_> {
 
     /// Returns `true` if the source matches the local `service`.
     pub fn matches_source(&self, service: &Service) -> bool {
-        self.source.peer.is_empty()
+        self.source.peer.is_local()
             && self.source.sameness_group.is_empty()
             && matches_name(&self.source.name, &service.name)
             && self.caller().service.tenancy_matches(service)
@@ -193,7 +192,7 @@ fn matches_pattern(pattern: &str, name: &str) -> bool {
 
 /// Returns `true` if `pattern`, which may be `*`, matches `service`.
 pub fn matches_name(pattern: &str, service: &str) -> bool {
-    pattern == WILDCARD || is_same_service(pattern, service)
+    pattern == WILDCARD || ServiceName::of(pattern).matches(service)
 }
 
 /// Counts `Caller` constructions, so that tests can measure how the cost of a change scales.

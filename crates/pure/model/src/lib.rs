@@ -7,6 +7,7 @@
 //!
 //! - [`catalog`], [`kv`], [`session`], [`prepared_query`], [`txn`]: stored rows and their
 //!   operations.
+//! - [`name`]: service, node and peer names, and their comparison rules.
 //! - [`agent`]: service and check definitions registered with an agent.
 //! - [`acl`]: ACL objects, permissions and the authorizer.
 //! - [`config_entry`], [`mesh`], [`intention`], [`connect`]: service mesh configuration and the
@@ -24,13 +25,16 @@
 mod indexed;
 mod label;
 mod nullable;
+mod protocol;
 mod shape;
 mod stored_times;
+mod string_enum;
 mod struct_hash;
 
 mod caller;
 
 pub mod elapsed;
+pub mod name;
 pub mod partitions;
 pub mod release;
 pub mod secret;
@@ -60,7 +64,10 @@ pub mod txn;
 
 pub use autopilot::AutopilotConfig;
 pub use caller::Caller;
-pub use catalog::{CheckServiceNode, CheckStatus, HealthCheck, Node, NodeService, ServiceNode};
+pub use catalog::{
+    CheckServiceNode, CheckStatus, HealthCheck, MeshGatewayMode, Node, NodeService, ProxyMode,
+    ServiceKind, ServiceNode, StoredStatus,
+};
 pub use config_entry::ConfigEntry;
 pub use coordinate::NodeCoordinate;
 pub use elapsed::Elapsed;
@@ -69,15 +76,18 @@ pub use indexed::Indexed;
 pub use keyring::{GossipKey, Keyring};
 pub use kv::KvEntry;
 pub use mesh::gateway_service::GatewayService;
+pub use name::{NodeName, PeerName, ServiceName, Str};
 pub use nullable::Nullable;
 pub use partitions::{Namespace, Partition};
 pub use peering::{Peering, PeeringState, PeeringToken};
 pub use prepared_query::PreparedQuery;
+pub use protocol::Protocol;
 pub use secret::Secret;
 pub use service_export::ServiceExport;
 pub use service_list::ServiceList;
 pub use session::Session;
+pub use string_enum::Unrecognized;
 pub use syntax::sanitize::{escaped, sanitize_name};
-pub use tenancy::{QualifiedName, Scope, Str, Tenancy};
+pub use tenancy::{QualifiedName, Scope, Tenancy};
 pub use time::Timestamp;
 pub use txn::{TxnError, TxnOperation, TxnResult};

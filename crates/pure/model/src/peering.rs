@@ -35,7 +35,7 @@ pub use switch::PeeringEnabled;
 pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
 
-use crate::{Secret, Str, Timestamp, shape};
+use crate::{PeerName, Secret, Str, Timestamp, shape};
 
 /// Start of the line with which a restore confirms that it left out the peerings that dial.
 pub const OMITTED_DIALERS_NOTICE: &str = "omitted the peerings that dial";
@@ -95,7 +95,7 @@ pub struct Peering {
     #[serde(rename = "ID")]
     pub id: Str,
     /// Local name of the peer.
-    pub name: Str,
+    pub name: PeerName,
     /// Partition of the peering. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
@@ -227,7 +227,7 @@ pub struct TrustBundle {
     /// Trust domain of the peer, in the form `<cluster id>.consul`.
     pub trust_domain: Str,
     /// Local name of the peer.
-    pub peer_name: Str,
+    pub peer_name: PeerName,
     /// The local partition.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub partition: Str,

@@ -14,7 +14,7 @@ pub use template::TemplateError;
 pub use validation::InvalidQuery;
 
 use crate::{
-    Secret, Str,
+    PeerName, Secret, ServiceName, Str,
     acl::REDACTED,
     shape,
     tenancy::{DEFAULT, default_name},
@@ -80,7 +80,7 @@ pub struct QueryTemplate {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PreparedQueryService {
-    pub service: Str,
+    pub service: ServiceName,
     /// Sameness group whose members are queried in order.
     pub sameness_group: Str,
     /// Failover policy, used when there are no healthy local instances.
@@ -104,7 +104,7 @@ pub struct PreparedQueryService {
     /// Selects the service's mesh-capable instances: proxies and Connect-native instances.
     pub connect: bool,
     /// Peer that the service is imported from. Empty for a local service.
-    pub peer: Str,
+    pub peer: PeerName,
     /// The service's namespace; `""` means `default`.
     #[serde(skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
@@ -132,7 +132,7 @@ pub struct Failover {
 #[serde(rename_all = "PascalCase", default)]
 pub struct FailoverTarget {
     /// Local name of a peer.
-    pub peer: Str,
+    pub peer: PeerName,
     pub datacenter: Str,
     /// Partition to query. An empty string means the partition of the prepared query.
     #[serde(skip_serializing_if = "str::is_empty")]

@@ -5,23 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{QualifiedName, Str, catalog::SIDECAR_SUFFIX};
+use crate::{QualifiedName, ServiceName, Str, catalog::SIDECAR_SUFFIX};
 
 impl QualifiedName {
     /// Returns the canonical form for comparison. The catalog ignores the case of service names,
     /// and namespaces are already lowercase.
     #[must_use]
     pub fn case_folded(&self) -> Self {
-        Self { namespace: self.namespace.clone(), name: self.name.to_lowercase().into() }
-    }
-}
-
-/// Compares service names case-insensitively, as the catalog does.
-pub fn is_same_service(a: &str, b: &str) -> bool {
-    if a.is_ascii() && b.is_ascii() {
-        a.eq_ignore_ascii_case(b)
-    } else {
-        a.to_lowercase() == b.to_lowercase()
+        Self { namespace: self.namespace.clone(), name: self.name.folded() }
     }
 }
 
@@ -29,20 +20,20 @@ pub fn is_same_service(a: &str, b: &str) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceList {
     /// Lowercased names, by namespace.
-    names: BTreeMap<Str, BTreeSet<Str>>,
+    names: BTreeMap<Str, BTreeSet<ServiceName>>,
 }
 
 impl ServiceList {
     /// Returns `true` if the service is listed. Unlike [`Self::should_retain`], this does not match
     /// the sidecar proxies of listed services.
     pub fn contains(&self, namespace: &str, name: &str) -> bool {
-        self.contains_folded(namespace, &name.to_lowercase())
+        self.contains_folded(namespace, &ServiceName::of(name).key())
     }
 
     /// Returns `true` if an imported service should be retained because it is listed or is the
     /// sidecar proxy of a listed service. A peer's list does not name sidecar proxies.
     pub fn should_retain(&self, namespace: &str, name: &str) -> bool {
-        let name = name.to_lowercase();
+        let name = ServiceName::of(name).key();
         self.contains_folded(namespace, &name)
             || name
                 .strip_suffix(SIDECAR_SUFFIX)
@@ -68,15 +59,6 @@ impl<'a> FromIterator<&'a QualifiedName> for ServiceList {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn name_comparison_ignores_unicode_case() {
-        // The last pair starts with the Kelvin sign, whose lowercase form is ASCII.
-        for (a, b) in [("web", "WEB"), ("süd", "SÜD"), ("kv", "\u{212a}V")] {
-            assert!(is_same_service(a, b) && is_same_service(b, a), "{a} {b}");
-        }
-        assert!(!is_same_service("web", "web2") && !is_same_service("süd", "sud"));
-    }
 
     fn list(names: &[(&str, &str)]) -> ServiceList {
         let names: Vec<QualifiedName> = names

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use syntax::duration::{DurationError, GoDuration};
 
-use crate::{Nullable, Str, Tenancy, shape, tenancy::default_name};
+use crate::{NodeName, Nullable, Str, Tenancy, shape, tenancy::default_name};
 
 /// Default time for which keys cannot be reacquired after their session is invalidated.
 pub const DEFAULT_LOCK_DELAY: Duration = Duration::from_secs(15);
@@ -46,7 +46,7 @@ pub struct Session {
     #[serde(default)]
     pub name: Str,
     /// The node that the session is bound to.
-    pub node: Str,
+    pub node: NodeName,
     /// Requested lock delay, in nanoseconds. See [`Self::lock_delay`].
     #[serde(default)]
     pub lock_delay: u64,

@@ -4,8 +4,7 @@ use std::{fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-/// A shared string, cheap to clone across versions of the store.
-pub type Str = Arc<str>;
+use crate::{PeerName, ServiceName, Str};
 
 /// Name of the default partition and namespace.
 pub const DEFAULT: &str = "default";
@@ -58,22 +57,22 @@ impl fmt::Display for Tenancy {
 pub struct Scope {
     pub partition: Str,
     /// Local name of the peer. Empty for local rows.
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 impl Scope {
     /// Returns the scope of a partition's local rows.
     pub fn local(partition: &str) -> Self {
-        Self { partition: Arc::from(partition), peer: Arc::from("") }
+        Self { partition: Arc::from(partition), peer: PeerName::local() }
     }
 
     /// Returns the scope of the rows that `partition` imported from `peer`.
     pub fn peer(partition: &str, peer: &str) -> Self {
-        Self { partition: Arc::from(partition), peer: Arc::from(peer.to_ascii_lowercase()) }
+        Self { partition: Arc::from(partition), peer: PeerName::of(peer).folded() }
     }
 
     pub fn is_local(&self) -> bool {
-        self.peer.is_empty()
+        self.peer.is_local()
     }
 }
 
@@ -92,13 +91,13 @@ pub fn namespace_matches(pattern: &str, namespace: &str) -> bool {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct QualifiedName {
     pub namespace: Str,
-    pub name: Str,
+    pub name: ServiceName,
 }
 
 impl QualifiedName {
     /// Creates a name in the default namespace.
     pub fn in_default_namespace(name: &str) -> Self {
-        Self { namespace: default_name(), name: Arc::from(name) }
+        Self { namespace: default_name(), name: name.into() }
     }
 }
 

@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::{
-    Str,
-    catalog::{AccessLogs, ConnectProxy, Expose, MeshGatewayMode, TransparentProxy, Upstream},
+    PeerName, ProxyMode, ServiceName, Str,
+    catalog::{AccessLogs, ConnectProxy, Expose, MeshGatewayConfig, TransparentProxy, Upstream},
     shape,
 };
 
@@ -15,7 +15,7 @@ use crate::{
 #[serde(rename_all = "PascalCase", default)]
 pub struct AgentProxy {
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub destination_service_name: Str,
+    pub destination_service_name: ServiceName,
     #[serde(rename = "DestinationServiceID", skip_serializing_if = "str::is_empty")]
     pub destination_service_id: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -24,15 +24,15 @@ pub struct AgentProxy {
     pub local_service_port: u16,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub local_service_socket_path: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub mode: Str,
+    #[serde(skip_serializing_if = "ProxyMode::is_empty")]
+    pub mode: ProxyMode,
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub transparent_proxy: TransparentProxy,
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub config: Map<String, Value>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub upstreams: Vec<AgentUpstream>,
-    pub mesh_gateway: MeshGatewayMode,
+    pub mesh_gateway: MeshGatewayConfig,
     pub expose: Expose,
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub access_logs: AccessLogs,
@@ -49,8 +49,8 @@ pub struct AgentUpstream {
     #[serde(skip_serializing_if = "str::is_empty")]
     pub destination_namespace: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub destination_peer: Str,
-    pub destination_name: Str,
+    pub destination_peer: PeerName,
+    pub destination_name: ServiceName,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub datacenter: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -63,7 +63,7 @@ pub struct AgentUpstream {
     pub local_bind_socket_mode: Str,
     #[serde(skip_serializing_if = "Map::is_empty")]
     pub config: Map<String, Value>,
-    pub mesh_gateway: MeshGatewayMode,
+    pub mesh_gateway: MeshGatewayConfig,
 }
 
 impl From<&ConnectProxy> for AgentProxy {

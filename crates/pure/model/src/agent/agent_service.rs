@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::{AgentProxy, content_hash, proxy_rules::is_gateway};
+use super::{AgentProxy, content_hash};
 use crate::{
-    NodeService, Str,
-    catalog::{CONNECT_PROXY, Locality, ServiceAddress, ServicePort, Weights},
+    NodeService, ServiceKind, ServiceName, Str,
+    catalog::{Locality, ServiceAddress, ServicePort, Weights},
     shape,
 };
 
@@ -15,13 +15,12 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentService {
-    /// Service kind, such as `connect-proxy`. Empty for a typical service.
-    #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub kind: Str,
+    #[serde(default, skip_serializing_if = "ServiceKind::is_empty")]
+    pub kind: ServiceKind,
     /// Instance ID, unique per node.
     #[serde(rename = "ID")]
     pub id: Str,
-    pub service: Str,
+    pub service: ServiceName,
     /// Service tags. Serialized as `[]` when empty.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub tags: Vec<Str>,
@@ -104,7 +103,7 @@ pub struct AgentConnect {
 impl AgentService {
     /// Builds the agent's view of `row`, without a content hash.
     pub fn new(row: &NodeService, datacenter: &Str) -> Self {
-        let has_proxy = &*row.kind == CONNECT_PROXY || is_gateway(&row.kind);
+        let has_proxy = row.kind == ServiceKind::ConnectProxy || row.kind.is_gateway();
         Self {
             kind: row.kind.clone(),
             id: row.id.clone(),

@@ -9,7 +9,7 @@ use syntax::{
     duration::GoDuration,
 };
 
-use crate::{Secret, Str};
+use crate::{Secret, StoredStatus, Str};
 
 /// A user-supplied check definition. Any field may be empty or zero; [`CheckDefinition::validate`]
 /// checks consistency and [`CheckDefinition::kind`] derives the check type.
@@ -20,7 +20,7 @@ pub struct CheckDefinition {
     pub id: Str,
     pub name: Str,
     /// Initial status. Empty means critical.
-    pub status: Str,
+    pub status: StoredStatus,
     pub notes: Str,
     /// ID of the associated service instance, for standalone checks.
     pub service_id: Str,

@@ -6,7 +6,7 @@ use super::{AgentProxy, AgentService, AgentUpstream};
 use crate::{
     Str,
     catalog::{
-        AccessLogs, Expose, ExposePath, MeshGatewayMode, ServiceAddress, ServicePort,
+        AccessLogs, Expose, ExposePath, MeshGatewayConfig, ServiceAddress, ServicePort,
         TransparentProxy, Weights,
     },
     struct_hash::{
@@ -136,7 +136,7 @@ fn hash_upstream(upstream: &AgentUpstream) -> u64 {
         .hash
 }
 
-fn hash_mesh_gateway(gateway: &MeshGatewayMode) -> u64 {
+fn hash_mesh_gateway(gateway: &MeshGatewayConfig) -> u64 {
     StructHash::named("MeshGatewayConfig").field("Mode", hash_str(&gateway.mode)).hash
 }
 

@@ -3,15 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{ServiceDefinition, check_row::name_or_default};
-use crate::{
-    catalog::{GATEWAY_KINDS, Upstream},
-    tenancy::DEFAULT,
-};
-
-/// Returns `true` if `kind` is a gateway kind.
-pub(super) fn is_gateway(kind: &str) -> bool {
-    GATEWAY_KINDS.contains(&kind)
-}
+use crate::{catalog::Upstream, tenancy::DEFAULT};
 
 /// Returns the validation errors of a `connect-proxy`.
 pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {

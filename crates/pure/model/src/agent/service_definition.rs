@@ -7,18 +7,17 @@ use syntax::decoder::{Fields, Problem, decode};
 
 use super::CheckDefinition;
 use crate::{
-    Nullable, Secret, Str,
+    Nullable, Secret, ServiceKind, ServiceName, Str,
     catalog::{ConnectProxy, Locality, ServiceAddress, ServicePort},
 };
 
 /// A user-supplied definition of a service instance.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct ServiceDefinition {
-    /// Service kind, such as `connect-proxy` or `mesh-gateway`. Empty for a typical service.
-    pub kind: Str,
+    pub kind: ServiceKind,
     /// Instance ID, unique per node. Defaults to the service name.
     pub id: Str,
-    pub name: Str,
+    pub name: ServiceName,
     pub tags: Vec<Str>,
     /// `true` if `Tags` was given as `[]` rather than omitted.
     pub has_empty_tags: bool,

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::AgentService;
 use crate::{
-    CheckStatus, HealthCheck, Str,
+    CheckStatus, HealthCheck, NodeName, ServiceName, StoredStatus, Str,
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
 };
 
@@ -59,7 +59,7 @@ fn effective_status(check: &HealthCheck) -> CheckStatus {
     if &**id == NODE_MAINTENANCE || id.starts_with(SERVICE_MAINTENANCE_PREFIX) {
         return CheckStatus::Maintenance;
     }
-    CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical)
+    check.status.or_critical()
 }
 
 /// A check as returned by the `/v1/agent/health/service` endpoints. As in Consul, the type,
@@ -67,16 +67,16 @@ fn effective_status(check: &HealthCheck) -> CheckStatus {
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct AgentCheck {
-    pub node: Str,
+    pub node: NodeName,
     #[serde(rename = "CheckID")]
     pub check_id: Str,
     pub name: Str,
-    pub status: Str,
+    pub status: StoredStatus,
     pub notes: Str,
     pub output: Str,
     #[serde(rename = "ServiceID")]
     pub service_id: Str,
-    pub service_name: Str,
+    pub service_name: ServiceName,
     pub service_tags: Option<Vec<Str>>,
     #[serde(rename = "Type")]
     pub kind: Str,

@@ -6,14 +6,11 @@ use std::{collections::BTreeMap, net::IpAddr};
 use super::{
     CheckDefinition, ConnectDefinition, InvalidCheck, MultiError, RawWeights, ServiceDefinition,
     check_row::validate_namespace,
-    proxy_rules::{gateway_problems, is_gateway, proxy_problems},
+    proxy_rules::{gateway_problems, proxy_problems},
 };
 use crate::{
-    Str,
-    catalog::{
-        CONNECT_PROXY, Locality, MESH_GATEWAY, MetaError, NodeService, ReservedCheckId,
-        validate_meta, validate_ports,
-    },
+    ServiceKind, Str,
+    catalog::{Locality, MetaError, NodeService, ReservedCheckId, validate_meta, validate_ports},
     partitions::InvalidTenancyName,
 };
 
@@ -99,7 +96,7 @@ impl ServiceDefinition {
     fn validate_row(&self) -> Result<(), MultiError> {
         let mut problems: Vec<String> =
             self.locality.iter().filter_map(Locality::problem).map(str::to_owned).collect();
-        if &*self.kind == CONNECT_PROXY && self.has_no_listener() {
+        if self.kind == ServiceKind::ConnectProxy && self.has_no_listener() {
             problems.push(format!("Port or SocketPath must be set for a {}", self.kind));
         }
         problems.extend(self.port_independent_problems());
@@ -132,10 +129,10 @@ impl ServiceDefinition {
         }
         problems
             .extend(validate_ports(self.port, &self.ports).err().map(|error| error.to_string()));
-        if &*self.kind == CONNECT_PROXY {
+        if self.kind == ServiceKind::ConnectProxy {
             problems.extend(proxy_problems(self));
         }
-        if is_gateway(&self.kind) {
+        if self.kind.is_gateway() {
             problems.extend(gateway_problems(self));
         }
         if let Some(sidecar) = &self.connect.sidecar_service {
@@ -198,7 +195,7 @@ fn weights_problem(weights: RawWeights) -> Option<&'static str> {
 }
 
 fn validate_service_meta(kind: &str, meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
-    if kind == MESH_GATEWAY && meta.contains_key(WAN_FEDERATION_META_KEY) {
+    if kind == ServiceKind::MeshGateway && meta.contains_key(WAN_FEDERATION_META_KEY) {
         let mut meta = meta.clone();
         meta.remove(WAN_FEDERATION_META_KEY);
         return validate_meta(&meta);

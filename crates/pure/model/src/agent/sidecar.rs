@@ -3,10 +3,7 @@
 use syntax::duration::GoDuration;
 
 use super::{CheckDefinition, ServiceDefinition};
-use crate::{
-    NodeService,
-    catalog::{CONNECT_PROXY, SIDECAR_SUFFIX},
-};
+use crate::{NodeService, ServiceKind, catalog::SIDECAR_SUFFIX};
 
 /// Name of the default TCP check on a sidecar's listener.
 pub const SIDECAR_LISTENING_CHECK_NAME: &str = "Connect Sidecar Listening";
@@ -27,7 +24,7 @@ impl ServiceDefinition {
         sidecar.partition = self.partition.clone();
         sidecar.namespace = self.namespace.clone();
         if sidecar.kind.is_empty() {
-            sidecar.kind = CONNECT_PROXY.into();
+            sidecar.kind = ServiceKind::ConnectProxy;
         }
         if sidecar.name.is_empty() {
             sidecar.name = format!("{}{SIDECAR_SUFFIX}", self.name).into();

@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use crate::{Str, shape};
+use crate::{NodeName, PeerName, ServiceName, Str, shape, string_enum::string_enum};
 
 /// ID of the check that reports whether a node's agent is alive.
 pub const SERF_HEALTH: &str = "serfHealth";
@@ -56,12 +56,55 @@ impl fmt::Display for CheckStatus {
     }
 }
 
-/// A health check row. `status` is a string because peers may send other values: Consul sends
-/// `maintenance`, which never occurs on local checks.
+string_enum! {
+    /// The status field of a check, in which a peer or a catalog registration may put any text.
+    /// Convert it to a [`CheckStatus`] to compare by severity.
+    pub enum StoredStatus {
+        Unset = "",
+        Passing = "passing",
+        Warning = "warning",
+        Critical = "critical",
+        Maintenance = "maintenance",
+    }
+}
+
+impl StoredStatus {
+    /// Returns `None` if the status is unset or unrecognized.
+    pub const fn known(&self) -> Option<CheckStatus> {
+        match self {
+            Self::Passing => Some(CheckStatus::Passing),
+            Self::Warning => Some(CheckStatus::Warning),
+            Self::Critical => Some(CheckStatus::Critical),
+            Self::Maintenance => Some(CheckStatus::Maintenance),
+            Self::Unset | Self::Other(_) => None,
+        }
+    }
+
+    /// Returns the status, treating an unset or unrecognized one as critical.
+    #[inline]
+    pub fn or_critical(&self) -> CheckStatus {
+        self.known().unwrap_or(CheckStatus::Critical)
+    }
+}
+
+impl From<CheckStatus> for StoredStatus {
+    fn from(status: CheckStatus) -> Self {
+        status.as_str().into()
+    }
+}
+
+impl PartialEq<CheckStatus> for StoredStatus {
+    #[inline]
+    fn eq(&self, other: &CheckStatus) -> bool {
+        self.known() == Some(*other)
+    }
+}
+
+/// A health check row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct HealthCheck {
-    pub node: Str,
+    pub node: NodeName,
     /// Check ID, unique per node.
     #[serde(rename = "CheckID")]
     pub check_id: Str,
@@ -70,7 +113,7 @@ pub struct HealthCheck {
     /// Status of the check: `passing`, `warning` or `critical`. Checks imported from a peer may
     /// also have the status `maintenance`.
     #[serde(default)]
-    pub status: Str,
+    pub status: StoredStatus,
     #[serde(default)]
     pub notes: Str,
     /// Output of the last run.
@@ -80,7 +123,7 @@ pub struct HealthCheck {
     #[serde(rename = "ServiceID", default)]
     pub service_id: Str,
     #[serde(default)]
-    pub service_name: Str,
+    pub service_name: ServiceName,
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub service_tags: Vec<Str>,
     /// Check type, such as `http`, `ttl` or `tcp`.
@@ -97,7 +140,7 @@ pub struct HealthCheck {
     pub exposed_port: u16,
     /// The peer that the check was imported from.
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub peer_name: Str,
+    pub peer_name: PeerName,
     /// Check definition for an external monitor. `{}` for checks run by agents.
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub definition: Map<String, Value>,
@@ -122,12 +165,12 @@ impl HealthCheck {
     }
 
     /// Creates a critical check on `node`, named after its ID.
-    pub fn new(node: Str, check_id: Str) -> Self {
+    pub fn new(node: NodeName, check_id: Str) -> Self {
         Self {
             node,
             name: check_id.clone(),
             check_id,
-            status: CheckStatus::Critical.as_str().into(),
+            status: StoredStatus::Critical,
             notes: "".into(),
             output: "".into(),
             service_id: "".into(),
@@ -137,7 +180,7 @@ impl HealthCheck {
             interval: "".into(),
             timeout: "".into(),
             exposed_port: 0,
-            peer_name: "".into(),
+            peer_name: PeerName::local(),
             definition: Map::new(),
             partition: shape::default_name(),
             namespace: shape::default_name(),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Locality;
-use crate::{Nullable, Str, shape};
+use crate::{NodeName, Nullable, PeerName, Str, shape};
 
 /// A local or imported catalog node. It need not run an agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -15,7 +15,7 @@ pub struct Node {
     #[serde(rename = "ID", default)]
     pub id: Str,
     /// Name of the node, unique within its partition and peer.
-    pub node: Str,
+    pub node: NodeName,
     /// IP address or host name.
     #[serde(default)]
     pub address: Str,
@@ -27,7 +27,7 @@ pub struct Node {
     pub partition: Str,
     /// The peer that the node was imported from.
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub peer_name: Str,
+    pub peer_name: PeerName,
     /// Additional addresses, keyed by a tag such as `lan`, `lan_ipv4`, `wan` or `wan_ipv4`.
     #[serde(default)]
     pub tagged_addresses: Nullable<BTreeMap<Str, Str>>,

@@ -4,10 +4,34 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::proxy_settings::{AccessLogs, EnvoyExtension, TransparentProxy};
-use crate::{Str, shape};
+use crate::{PeerName, Protocol, ServiceName, Str, shape, string_enum::string_enum};
 
 /// Suffix appended to a service name or instance ID to name its sidecar proxy.
 pub const SIDECAR_SUFFIX: &str = "-sidecar-proxy";
+
+string_enum! {
+    /// The way in which an application's traffic reaches its proxy.
+    pub enum ProxyMode {
+        Unset = "",
+        /// The application dials the proxy's upstream listeners.
+        Direct = "direct",
+        /// The kernel redirects the application's connections to the proxy.
+        Transparent = "transparent",
+    }
+}
+
+string_enum! {
+    /// The first hop of a connection to another cluster.
+    pub enum MeshGatewayMode {
+        Unset = "",
+        /// No mesh gateway is requested.
+        None = "none",
+        /// A mesh gateway of the caller's cluster.
+        Local = "local",
+        /// A mesh gateway of the destination's cluster.
+        Remote = "remote",
+    }
+}
 
 /// Settings of a `connect-proxy` or gateway instance. `Mode`, `MeshGateway` and `Expose` are always
 /// serialized.
@@ -26,7 +50,7 @@ pub struct ConnectProxy {
     pub envoy_extensions: Vec<EnvoyExtension>,
     /// The service that the proxy accepts connections for.
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub destination_service_name: Str,
+    pub destination_service_name: ServiceName,
     /// ID of the instance that the proxy is a sidecar for.
     #[serde(rename = "DestinationServiceID", default, skip_serializing_if = "str::is_empty")]
     pub destination_service_id: Str,
@@ -38,9 +62,8 @@ pub struct ConnectProxy {
     /// Unix socket path, used instead of the address and port.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub local_service_socket_path: Str,
-    /// Proxy mode: `direct`, `transparent`, or empty if unset.
     #[serde(default)]
-    pub mode: Str,
+    pub mode: ProxyMode,
     /// Opaque settings for the proxy.
     #[serde(
         default,
@@ -57,7 +80,7 @@ pub struct ConnectProxy {
     pub upstreams: Vec<Upstream>,
     /// Default mesh gateway mode for the upstreams.
     #[serde(default)]
-    pub mesh_gateway: MeshGatewayMode,
+    pub mesh_gateway: MeshGatewayConfig,
     /// Paths that are served without mTLS.
     #[serde(default)]
     pub expose: Expose,
@@ -66,10 +89,9 @@ pub struct ConnectProxy {
 /// Mesh gateway configuration, which selects the gateways that carry traffic to other clusters.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct MeshGatewayMode {
-    /// Gateway mode: `none`, `local`, `remote`, or empty if unset.
-    #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub mode: Str,
+pub struct MeshGatewayConfig {
+    #[serde(default, skip_serializing_if = "MeshGatewayMode::is_empty")]
+    pub mode: MeshGatewayMode,
 }
 
 /// Paths that a proxy serves without mTLS.
@@ -100,8 +122,8 @@ pub struct ExposePath {
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub local_path_port: u16,
     /// Protocol of the exposed path: `http` or `http2`.
-    #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub protocol: Str,
+    #[serde(default, skip_serializing_if = "Protocol::is_empty")]
+    pub protocol: Protocol,
 }
 
 /// A service that the proxied instance calls.
@@ -119,9 +141,9 @@ pub struct Upstream {
     pub destination_partition: Str,
     /// The peer from which the upstream service is imported.
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub destination_peer: Str,
+    pub destination_peer: PeerName,
     #[serde(default)]
-    pub destination_name: Str,
+    pub destination_name: ServiceName,
     #[serde(default)]
     pub datacenter: Str,
     /// Address on which the proxy listens for the local application.
@@ -144,7 +166,7 @@ pub struct Upstream {
     pub config: Map<String, Value>,
     /// Mesh gateway mode for this upstream.
     #[serde(default)]
-    pub mesh_gateway: MeshGatewayMode,
+    pub mesh_gateway: MeshGatewayConfig,
     /// `true` if the upstream is defined only by config entries. Never stored.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub centrally_configured: bool,
@@ -183,7 +205,6 @@ pub struct PeerMeta {
         deserialize_with = "shape::null_is_default"
     )]
     pub spiffe_id: Vec<Str>,
-    /// Protocol of the service: `tcp`, `http`, `http2` or `grpc`.
-    #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub protocol: Str,
+    #[serde(default, skip_serializing_if = "Protocol::is_empty")]
+    pub protocol: Protocol,
 }

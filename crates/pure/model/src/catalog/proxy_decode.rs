@@ -4,7 +4,7 @@
 use syntax::decoder::Fields;
 
 use super::{
-    AccessLogs, ConnectProxy, EnvoyExtension, Expose, ExposePath, MeshGatewayMode,
+    AccessLogs, ConnectProxy, EnvoyExtension, Expose, ExposePath, MeshGatewayConfig,
     TransparentProxy, Upstream,
 };
 
@@ -35,7 +35,7 @@ impl ConnectProxy {
             mode: fields.text("Mode"),
             config: fields.object("Config"),
             upstreams: fields.objects("Upstreams", Upstream::read),
-            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
+            mesh_gateway: MeshGatewayConfig::read_from_parent(fields),
             expose: expose.unwrap_or_default(),
         }
     }
@@ -58,13 +58,13 @@ impl Upstream {
             local_bind_socket_path: fields.text("LocalBindSocketPath"),
             local_bind_socket_mode: fields.text("LocalBindSocketMode"),
             config: fields.object("Config"),
-            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
+            mesh_gateway: MeshGatewayConfig::read_from_parent(fields),
             centrally_configured: false,
         }
     }
 }
 
-impl MeshGatewayMode {
+impl MeshGatewayConfig {
     /// Reads the `MeshGateway` key of the enclosing object.
     pub(crate) fn read_from_parent(fields: &mut Fields<'_, '_>) -> Self {
         let mode = fields.nested("MeshGateway", |fields| Self { mode: fields.text("Mode") });

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{HealthCheck, Locality, Node, NodeService};
-use crate::{Scope, Str};
+use crate::{NodeName, Scope, StoredStatus, Str};
 
 /// A node, an optional service instance and any number of checks, written as one Raft log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub struct Registration {
 pub struct Deregistration {
     /// Partition and peer that the rows belong to.
     pub scope: Scope,
-    pub node: Str,
+    pub node: NodeName,
     /// Namespace of the instance.
     pub namespace: Str,
     /// ID of the instance to remove. Empty if the request does not name an instance.
@@ -80,7 +80,7 @@ impl Registration {
             return Err(RegistrationError::MissingNode);
         }
         // Node IDs imported from a peer are not validated.
-        if let (true, Some(problem)) = (self.scope.peer.is_empty(), uuid_problem(&self.node.id)) {
+        if let (true, Some(problem)) = (self.scope.peer.is_local(), uuid_problem(&self.node.id)) {
             return Err(RegistrationError::BadNodeId(problem));
         }
         if self.node.address.is_empty() && !self.skip_node_update {
@@ -90,7 +90,7 @@ impl Registration {
         self.node.peer_name = self.scope.peer.clone();
         if let Some(service) = &mut self.service {
             let locality = service.locality.as_ref().and_then(Locality::problem);
-            if let (true, Some(problem)) = (self.scope.peer.is_empty(), locality) {
+            if let (true, Some(problem)) = (self.scope.peer.is_local(), locality) {
                 return Err(RegistrationError::Locality(problem));
             }
             if service.service.is_empty() {
@@ -118,7 +118,7 @@ impl Registration {
                 });
             }
             if check.status.is_empty() {
-                check.status = super::CheckStatus::Critical.as_str().into();
+                check.status = StoredStatus::Critical;
             }
             check.partition = self.scope.partition.clone();
             check.peer_name = self.scope.peer.clone();

@@ -10,26 +10,38 @@ use super::{
     ports::{ServicePort, port_or_default},
     proxy::{Connect, ConnectProxy},
 };
-use crate::{Nullable, Str, shape};
+use crate::{Nullable, PeerName, ServiceName, Str, shape, string_enum::string_enum};
 
-/// Name of the service that every server registers.
-pub const CONSUL_SERVICE_NAME: &str = "consul";
+string_enum! {
+    /// The role of a service instance in the mesh.
+    pub enum ServiceKind {
+        /// An application, as opposed to a proxy or a gateway.
+        Typical = "",
+        /// A sidecar proxy.
+        ConnectProxy = "connect-proxy",
+        /// A gateway that routes mesh traffic between clusters.
+        MeshGateway = "mesh-gateway",
+        /// A gateway to services outside the mesh.
+        TerminatingGateway = "terminating-gateway",
+        /// A gateway for traffic entering the mesh.
+        IngressGateway = "ingress-gateway",
+        /// A gateway for traffic entering the mesh, configured by route entries.
+        ApiGateway = "api-gateway",
+    }
+}
 
-/// Service kind of a sidecar proxy.
-pub const CONNECT_PROXY: &str = "connect-proxy";
+impl ServiceKind {
+    pub const GATEWAYS: [Self; 4] =
+        [Self::MeshGateway, Self::TerminatingGateway, Self::IngressGateway, Self::ApiGateway];
 
-/// Service kind of a gateway that routes mesh traffic between clusters.
-pub const MESH_GATEWAY: &str = "mesh-gateway";
+    pub const fn is_typical(&self) -> bool {
+        matches!(self, Self::Typical)
+    }
 
-/// Service kind of a gateway to services outside the mesh.
-pub const TERMINATING_GATEWAY: &str = "terminating-gateway";
-
-/// Service kind of a gateway for traffic entering the mesh.
-pub const INGRESS_GATEWAY: &str = "ingress-gateway";
-
-/// All gateway service kinds.
-pub const GATEWAY_KINDS: [&str; 4] =
-    [MESH_GATEWAY, TERMINATING_GATEWAY, INGRESS_GATEWAY, "api-gateway"];
+    pub fn is_gateway(&self) -> bool {
+        Self::GATEWAYS.contains(self)
+    }
+}
 
 /// Tagged address key for a service's virtual IP, set on its proxies and Connect-native instances.
 pub const VIRTUAL_IP_TAG: &str = "consul-virtual";
@@ -74,15 +86,14 @@ impl Default for Weights {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct NodeService {
-    /// Service kind, such as `connect-proxy` or `mesh-gateway`. Empty for a typical service.
-    #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub kind: Str,
+    #[serde(default, skip_serializing_if = "ServiceKind::is_empty")]
+    pub kind: ServiceKind,
     /// Instance ID, unique per node.
     #[serde(rename = "ID", default)]
     pub id: Str,
     /// The service's name, shared by its instances.
     #[serde(default)]
-    pub service: Str,
+    pub service: ServiceName,
     #[serde(default, deserialize_with = "shape::null_is_default")]
     pub tags: Vec<Str>,
     /// Address of the instance. If empty, clients use the node's address.
@@ -132,7 +143,7 @@ pub struct NodeService {
     pub namespace: Str,
     /// The peer that the instance was imported from. Serialized even when empty.
     #[serde(default)]
-    pub peer_name: Str,
+    pub peer_name: PeerName,
     /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
@@ -144,7 +155,7 @@ pub struct NodeService {
 impl NodeService {
     /// Returns the instance ID, falling back to the service name.
     pub fn effective_id(&self) -> &Str {
-        if self.id.is_empty() { &self.service } else { &self.id }
+        if self.id.is_empty() { self.service.as_shared() } else { &self.id }
     }
 
     /// Sets `port` to the default port in `ports` if `port` is 0. Rows stored by Consul may have
@@ -165,9 +176,9 @@ impl NodeService {
     }
 
     /// Creates a typical service with default settings.
-    pub fn new(id: Str, service: Str) -> Self {
+    pub fn new(id: Str, service: ServiceName) -> Self {
         Self {
-            kind: "".into(),
+            kind: ServiceKind::Typical,
             id,
             service,
             tags: Vec::new(),
@@ -184,7 +195,7 @@ impl NodeService {
             connect: Connect::default(),
             partition: shape::default_name(),
             namespace: shape::default_name(),
-            peer_name: "".into(),
+            peer_name: PeerName::local(),
             create_index: 0,
             modify_index: 0,
         }

@@ -2,20 +2,20 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Str, shape};
+use crate::{ServiceName, Str, shape};
 
 /// A service name with its namespace and partition, which are omitted when `default`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct ServiceName {
-    pub name: Str,
+pub struct CompoundServiceName {
+    pub name: ServiceName,
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
 }
 
-impl Default for ServiceName {
+impl Default for CompoundServiceName {
     fn default() -> Self {
         let default = shape::default_name;
         Self { name: "".into(), namespace: default(), partition: default() }

@@ -8,7 +8,7 @@ use super::{
     CheckStatus, Connect, ConnectProxy, HealthCheck, Locality, Node, NodeService, ServiceAddress,
     ServicePort, Weights,
 };
-use crate::{Nullable, Str, shape};
+use crate::{NodeName, Nullable, PeerName, ServiceKind, ServiceName, Str, shape};
 
 /// One row of `/v1/health/service/…`: an instance, its node, and the checks of both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,7 +27,7 @@ impl CheckServiceNode {
     pub fn status(&self) -> CheckStatus {
         self.checks
             .iter()
-            .map(|check| CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical))
+            .map(|check| check.status.or_critical())
             .max()
             .unwrap_or(CheckStatus::Passing)
     }
@@ -55,17 +55,17 @@ impl CheckServiceNode {
 pub struct ServiceNode {
     #[serde(rename = "ID")]
     pub id: Str,
-    pub node: Str,
+    pub node: NodeName,
     pub address: Str,
     pub datacenter: Str,
     #[serde(default)]
     pub tagged_addresses: Nullable<BTreeMap<Str, Str>>,
     #[serde(default)]
     pub node_meta: Nullable<BTreeMap<Str, Str>>,
-    pub service_kind: Str,
+    pub service_kind: ServiceKind,
     #[serde(rename = "ServiceID")]
     pub service_id: Str,
-    pub service_name: Str,
+    pub service_name: ServiceName,
     pub service_tags: Vec<Str>,
     pub service_address: Str,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -82,7 +82,7 @@ pub struct ServiceNode {
     pub service_connect: Connect,
     pub service_locality: Option<Locality>,
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub peer_name: Str,
+    pub peer_name: PeerName,
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub partition: Str,
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]

@@ -5,8 +5,8 @@ use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use super::ServiceName;
-use crate::Str;
+use super::CompoundServiceName;
+use crate::{PeerName, Str};
 
 /// Base of the virtual IP range. Allocation starts at the next address.
 const VIRTUAL_IP_BASE: u32 = u32::from_be_bytes([240, 0, 0, 0]);
@@ -34,10 +34,10 @@ pub struct VirtualAddress {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct PeeredName {
-    pub service_name: ServiceName,
+    pub service_name: CompoundServiceName,
     /// Local name of the exporting peer. Empty for a local service.
     #[serde(default)]
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 /// Maximum number of manual virtual IPs per service.

@@ -8,7 +8,7 @@ use super::{
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
-use crate::{Nullable, Str, shape::is_zero};
+use crate::{Nullable, Protocol, Str, shape::is_zero};
 
 /// Entry kinds that hold a certificate.
 const CERTIFICATE_KINDS: [&str; 2] = ["inline-certificate", "file-system-certificate"];
@@ -31,7 +31,7 @@ settings! {
         hostname: Str as "Hostname",
         port: i64 as "Port",
         /// Listener protocol: `http` or `tcp`.
-        protocol: Str as "Protocol",
+        protocol: Protocol as "Protocol",
         tls: ApiGatewayTls as "TLS",
         /// Policy that takes precedence over route settings.
         overrides: Option<ApiGatewayPolicy> as "Override" unless "is_zero",

@@ -10,7 +10,7 @@ use super::{
     EntryTenancy, InvalidEntry, read_meta,
     validation::{reject, validate_entry_meta},
 };
-use crate::{Str, shape, tenancy::DEFAULT};
+use crate::{PeerName, ServiceName, Str, shape, tenancy::DEFAULT};
 
 /// An `exported-services` config entry, which lists the exports of one partition. It is named after
 /// the partition, so each partition has at most one.
@@ -42,7 +42,7 @@ pub struct ExportedServices {
 #[serde(rename_all = "PascalCase")]
 pub struct ExportedService {
     /// Service name, or `*` for all services except `consul`.
-    pub name: Str,
+    pub name: ServiceName,
     /// Namespace of the service. An empty string means `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
@@ -61,7 +61,7 @@ pub struct Consumer {
     /// Local name of the peer. Compared case-sensitively, as in Consul (peering/T-21 in
     /// `docs/internals/peering-tests.md`).
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub peer: Str,
+    pub peer: PeerName,
     /// A partition of this cluster.
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub partition: Str,

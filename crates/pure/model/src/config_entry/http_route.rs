@@ -15,7 +15,7 @@ use super::{
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
-use crate::{Nullable, Str, shape::is_zero};
+use crate::{Nullable, ServiceName, Str, shape::is_zero};
 
 entry! {
     /// An HTTP route of an API gateway.
@@ -43,7 +43,7 @@ settings! {
 
     /// A backend service of a rule.
     pub struct HttpService {
-        name: Str as "Name",
+        name: ServiceName as "Name",
         /// Relative share of the traffic, at least 1.
         weight: i64 as "Weight",
         filters: HttpFilters as "Filters",

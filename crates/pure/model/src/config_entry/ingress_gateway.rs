@@ -9,11 +9,10 @@ pub use tls::{GatewayTls, GatewayTlsSds, IngressServiceTls};
 use super::{
     HeaderModifiers, InvalidEntry, PassiveHealthCheck,
     hostname::is_domain_name,
-    service_defaults::is_http_like,
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
-use crate::{Nullable, Str, shape::is_zero};
+use crate::{Nullable, Protocol, ServiceName, Str, shape::is_zero};
 
 /// Wildcard that matches every service or host.
 const WILDCARD: &str = "*";
@@ -44,7 +43,7 @@ settings! {
     pub struct IngressListener {
         port: i64 as "Port",
         /// Listener protocol: `tcp`, `http`, `http2` or `grpc`.
-        protocol: Str as "Protocol",
+        protocol: Protocol as "Protocol",
         /// Overrides the gateway's TLS settings.
         tls: Option<GatewayTls> as "TLS" unless "is_zero",
         /// Upstream services. A `tcp` listener has exactly one.
@@ -54,7 +53,7 @@ settings! {
     /// A service exposed on a listener.
     pub struct IngressService {
         /// Service name, or `*` for all services.
-        name: Str as "Name",
+        name: ServiceName as "Name",
         /// Hostnames routed to this service.
         hosts: Nullable<Vec<Str>> as "Hosts",
         /// Certificate settings for `hosts`.
@@ -140,7 +139,7 @@ impl IngressGateway {
 impl IngressListener {
     fn problem(&self) -> Option<String> {
         let (port, protocol) = (self.port, &*self.protocol);
-        if protocol != "tcp" && !is_http_like(protocol) {
+        if protocol != "tcp" && !protocol.is_http_like() {
             return Some(format!(
                 "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
             ));
@@ -167,13 +166,13 @@ impl IngressService {
             headers.as_ref().is_some_and(|headers| !is_zero(headers))
         };
         let modified = headers.into_iter().find(|(_, headers)| is_set(headers));
-        modified.filter(|_| !is_http_like(&listener.protocol)).map(|(direction, _)| direction)
+        modified.filter(|_| !listener.protocol.is_http_like()).map(|(direction, _)| direction)
     }
 
     /// Returns an error message if the service is invalid on `listener`. The caller appends the
     /// listener's port to the message.
     fn problem(&self, listener: &IngressListener) -> Option<String> {
-        let (name, is_tcp) = (&*self.name, &*listener.protocol == "tcp");
+        let (name, is_tcp) = (&*self.name, listener.protocol == Protocol::Tcp);
         let text = if is_tcp && name == WILDCARD {
             "Wildcard service name is only valid for protocol = 'http'"
         } else if is_tcp && !self.hosts.is_empty() {

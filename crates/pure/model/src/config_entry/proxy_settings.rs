@@ -5,8 +5,8 @@ use syntax::decoder::Fields;
 
 use super::validation::{InvalidEntry, reject};
 use crate::{
-    Str,
-    catalog::{AccessLogs, Expose, MeshGatewayMode, TransparentProxy},
+    ProxyMode, Str,
+    catalog::{AccessLogs, Expose, MeshGatewayConfig, TransparentProxy},
 };
 
 const PERMISSIVE: &str = "permissive";
@@ -15,15 +15,14 @@ const PERMISSIVE: &str = "permissive";
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ProxySettings {
-    /// Proxy mode: `direct`, `transparent`, or empty if unset.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub mode: Str,
+    #[serde(skip_serializing_if = "ProxyMode::is_empty")]
+    pub mode: ProxyMode,
     pub transparent_proxy: TransparentProxy,
     /// Inbound mTLS mode: `strict`, `permissive`, or empty if unset. In `permissive` mode the proxy
     /// also accepts connections without mTLS.
     #[serde(rename = "MutualTLSMode", skip_serializing_if = "str::is_empty")]
     pub mutual_tls_mode: Str,
-    pub mesh_gateway: MeshGatewayMode,
+    pub mesh_gateway: MeshGatewayConfig,
     /// Paths that are served without mTLS.
     pub expose: Expose,
 }
@@ -50,7 +49,7 @@ impl ProxySettings {
                     || fallback.transparent_proxy.dialed_directly,
             },
             mutual_tls_mode: or(&self.mutual_tls_mode, &fallback.mutual_tls_mode),
-            mesh_gateway: MeshGatewayMode {
+            mesh_gateway: MeshGatewayConfig {
                 mode: or(&self.mesh_gateway.mode, &fallback.mesh_gateway.mode),
             },
             expose: Expose {
@@ -67,7 +66,7 @@ impl ProxySettings {
                 .nested("TransparentProxy", TransparentProxy::read)
                 .unwrap_or_default(),
             mutual_tls_mode: fields.text("MutualTLSMode"),
-            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
+            mesh_gateway: MeshGatewayConfig::read_from_parent(fields),
             expose: fields.nested("Expose", Expose::read).unwrap_or_default(),
         }
     }

@@ -11,7 +11,7 @@ use super::{
     reading::read_bool,
     validation::{reject, validate_entry_meta},
 };
-use crate::{Str, label::is_dns_label, shape};
+use crate::{PeerName, Str, label::is_dns_label, shape};
 
 /// Maximum number of members. Each one becomes a failover target or an intention source.
 const MAX_MEMBERS: usize = 256;
@@ -47,7 +47,7 @@ pub struct GroupMember {
     #[serde(skip_serializing_if = "str::is_empty")]
     pub partition: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 impl SamenessGroup {
@@ -86,7 +86,7 @@ impl SamenessGroup {
         }
         let mut seen = BTreeSet::new();
         for (i, member) in self.members.iter().enumerate() {
-            let problem = if member.partition.is_empty() == member.peer.is_empty() {
+            let problem = if member.partition.is_empty() == member.peer.is_local() {
                 "set exactly one of Partition and Peer"
             } else if !is_dns_label(&member.partition) && !is_dns_label(&member.peer) {
                 "a name may contain only lowercase letters, digits and dashes"

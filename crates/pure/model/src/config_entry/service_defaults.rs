@@ -24,12 +24,7 @@ use super::{
     read_meta,
     validation::{meta_problems, reject, reject_all},
 };
-use crate::{Str, catalog::EnvoyExtension, shape};
-
-/// Returns `true` for protocols that support L7 features.
-pub fn is_http_like(protocol: &str) -> bool {
-    matches!(protocol, "http" | "http2" | "grpc")
-}
+use crate::{Protocol, Str, catalog::EnvoyExtension, shape};
 
 /// A `service-defaults` config entry, which sets defaults for a service's instances and their
 /// inbound and outbound traffic.
@@ -37,8 +32,7 @@ pub fn is_http_like(protocol: &str) -> bool {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceDefaults {
     pub name: Str,
-    /// Protocol of the service: `tcp`, `http`, `http2`, `grpc`, or empty if unset.
-    pub protocol: Str,
+    pub protocol: Protocol,
     #[serde(flatten)]
     pub proxy: ProxySettings,
     /// SNI to use when connecting to a service outside the mesh.
@@ -101,7 +95,7 @@ impl ServiceDefaults {
     }
 
     pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
-        self.protocol = self.protocol.to_ascii_lowercase().into();
+        self.protocol = self.protocol.folded();
         if let Some(upstreams) = &mut self.upstream_config {
             upstreams.normalize();
         }

@@ -11,7 +11,7 @@ use super::{
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
-use crate::{Nullable, Str, shape::is_zero, stored_times::duration_text};
+use crate::{Nullable, ServiceName, Str, shape::is_zero, stored_times::duration_text};
 
 /// Valid Envoy retry conditions.
 const RETRY_CONDITIONS: [&str; 12] = [
@@ -100,7 +100,7 @@ settings! {
         #[serde(with = "duration_text")]
         idle_timeout: GoDuration as "IdleTimeout" unless "is_zero",
         /// Destination service. Defaults to the router's service.
-        service: Str as "Service" unless "is_zero",
+        service: ServiceName as "Service" unless "is_zero",
         service_subset: Str as "ServiceSubset" unless "is_zero",
         /// Namespace of the destination service. Defaults to the router's namespace.
         namespace: Str as "Namespace" unless "is_zero",

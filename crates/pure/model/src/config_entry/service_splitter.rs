@@ -12,7 +12,7 @@ use super::{
     validation::{reject, validate_entry_meta},
 };
 use crate::{
-    Str,
+    ServiceName, Str,
     shape::{is_zero, null_when_empty_list},
 };
 
@@ -31,7 +31,7 @@ settings! {
         /// Share of the traffic, in percent.
         weight: Weight as "Weight",
         /// Destination service. Defaults to the splitter's service.
-        service: Str as "Service" unless "is_zero",
+        service: ServiceName as "Service" unless "is_zero",
         service_subset: Str as "ServiceSubset" unless "is_zero",
         /// Namespace of the destination service. Defaults to the splitter's namespace.
         namespace: Str as "Namespace" unless "is_zero",

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use syntax::{decoder::Fields, duration::GoDuration};
 
 use super::PassiveHealthCheck;
-use crate::{Nullable, Str};
+use crate::{Nullable, PeerName, Protocol, ServiceName, Str};
 
 /// A field type that can be decoded from the key `name`.
 pub(super) trait Setting {
@@ -34,6 +34,9 @@ macro_rules! read_with {
 
 read_with! {
     Str: Fields::text,
+    ServiceName: |fields: &mut Fields<'_, '_>, name| fields.text(name).into(),
+    PeerName: |fields: &mut Fields<'_, '_>, name| fields.text(name).into(),
+    Protocol: |fields: &mut Fields<'_, '_>, name| fields.text(name).into(),
     Vec<Str>: Fields::strings,
     BTreeMap<Str, Str>: Fields::string_map,
     u32: Fields::number,

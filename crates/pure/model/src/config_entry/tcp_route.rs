@@ -6,7 +6,7 @@ use super::{
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
-use crate::{Nullable, Str, shape::is_zero};
+use crate::{Nullable, ServiceName, Str, shape::is_zero};
 
 entry! {
     /// A TCP route of an API gateway.
@@ -23,7 +23,7 @@ entry! {
 settings! {
     /// The backend service of a TCP route.
     pub struct TcpService {
-        name: Str as "Name",
+        name: ServiceName as "Name",
         /// Namespace of the service. Defaults to the route's namespace.
         namespace: Str as "Namespace" unless "is_zero",
         /// Partition of the service. Defaults to the route's partition.

@@ -7,7 +7,7 @@ use super::{
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
-use crate::{Nullable, Str, shape::is_zero};
+use crate::{Nullable, ServiceName, Str, shape::is_zero};
 
 entry! {
     /// A `terminating-gateway` config entry. The entry's name is the gateway's service name.
@@ -21,7 +21,7 @@ settings! {
     /// An external service behind a gateway. File paths refer to the gateway's host.
     pub struct LinkedService {
         /// Service name, or `*` for all services in the namespace.
-        name: Str as "Name" unless "is_zero",
+        name: ServiceName as "Name" unless "is_zero",
         /// CA bundle that verifies the service's certificate.
         ca_file: Str as "CAFile" unless "is_zero",
         /// Client certificate that the gateway presents.

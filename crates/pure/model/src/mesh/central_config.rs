@@ -10,18 +10,18 @@ use serde_json::{Map, Value};
 use upstreams::merge_upstream_configs;
 
 use crate::{
-    NodeService, Tenancy,
-    catalog::{AccessLogs, CONNECT_PROXY, ConnectProxy, EnvoyExtension, GATEWAY_KINDS},
+    NodeService, ProxyMode, ServiceKind, Tenancy,
+    catalog::{AccessLogs, ConnectProxy, EnvoyExtension},
     config_entry::{Entries, ProxyDefaults, ProxySettings, ServiceDefaults},
 };
 
 /// Returns `service` with central configuration merged in, or `None` if it is neither a proxy nor a
 /// gateway.
 pub fn merge_central_config(entries: &impl Entries, service: &NodeService) -> Option<NodeService> {
-    let name = match &*service.kind {
+    let name = match &service.kind {
         // A sidecar uses the defaults of its destination service.
-        CONNECT_PROXY => &service.proxy.destination_service_name,
-        kind if GATEWAY_KINDS.contains(&kind) => &service.service,
+        ServiceKind::ConnectProxy => &service.proxy.destination_service_name,
+        kind if kind.is_gateway() => &service.service,
         _ => return None,
     };
     let (partition, namespace) = (service.partition.clone(), service.namespace.clone());
@@ -40,7 +40,7 @@ pub fn merge_central_config(entries: &impl Entries, service: &NodeService) -> Op
         ..ProxySettings::default()
     };
     let settings = registered.with_fallback(&central);
-    let is_transparent = &*settings.mode == "transparent";
+    let is_transparent = settings.mode == ProxyMode::Transparent;
     merge_upstream_configs(entries, &defaults, &tenancy, &mut service.proxy, is_transparent);
     let proxy = &mut service.proxy;
     merge_defaults(&mut proxy.config, &defaults.config());

@@ -37,19 +37,20 @@ pub use request::{ChainError, ChainRequest};
 pub use service_id::ServiceId;
 pub(crate) use step::{router_services, splitter_services};
 
-pub use crate::config_entry::is_http_like;
-use crate::config_entry::{ProxyDefaults, ServiceDefaults};
-
-/// The default protocol of a service.
-pub const TCP: &str = "tcp";
+use crate::{
+    Protocol,
+    config_entry::{ProxyDefaults, ServiceDefaults},
+};
 
 /// Returns the lowercased protocol of a service. The protocol comes from the service's
 /// `service-defaults` if that entry exists, and from `proxy-defaults` otherwise. If the chosen
 /// entry sets no protocol, the result is `tcp`.
-pub fn protocol(service: Option<&ServiceDefaults>, global: Option<&ProxyDefaults>) -> String {
-    let global_protocol = || global.map_or("", ProxyDefaults::protocol);
-    let configured = service.map_or_else(global_protocol, |service| &*service.protocol);
-    if configured.is_empty() { TCP.to_owned() } else { configured.to_ascii_lowercase() }
+pub fn protocol(service: Option<&ServiceDefaults>, global: Option<&ProxyDefaults>) -> Protocol {
+    let configured = service.map(|service| service.protocol.clone());
+    match configured.or_else(|| global.map(ProxyDefaults::protocol)) {
+        None | Some(Protocol::Unset) => Protocol::Tcp,
+        Some(protocol) => protocol.folded(),
+    }
 }
 
 #[cfg(test)]

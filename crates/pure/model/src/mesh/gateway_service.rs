@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ConfigEntry, Indexed, Str,
-    catalog::{INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
+    ConfigEntry, Indexed, Protocol, ServiceKind, Str,
+    catalog::CompoundServiceName,
     config_entry::{
         IngressGateway, IngressListener, IngressService, LinkedService, TerminatingGateway,
     },
@@ -19,16 +19,16 @@ pub const ANY_SERVICE: &str = "*";
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct GatewayService {
-    pub gateway: ServiceName,
-    pub service: ServiceName,
+    pub gateway: CompoundServiceName,
+    pub service: CompoundServiceName,
     /// Kind of the gateway: `ingress-gateway` or `terminating-gateway`.
-    pub gateway_kind: Str,
+    pub gateway_kind: ServiceKind,
     /// Listener port of an ingress gateway.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub port: i64,
     /// Listener protocol of an ingress gateway.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub protocol: Str,
+    #[serde(skip_serializing_if = "Protocol::is_empty")]
+    pub protocol: Protocol,
     /// Hostnames that an ingress gateway routes to the service.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub hosts: Vec<Str>,
@@ -112,7 +112,7 @@ impl GatewayService {
             service: gateway_id
                 .with_overrides(&linked.partition, &linked.namespace, &linked.name)
                 .into(),
-            gateway_kind: INGRESS_GATEWAY.into(),
+            gateway_kind: ServiceKind::IngressGateway,
             port: listener.port,
             protocol: listener.protocol.clone(),
             hosts: linked.hosts.to_vec(),
@@ -128,7 +128,7 @@ impl GatewayService {
             service: gateway_id
                 .with_overrides(&linked.partition, &linked.namespace, &linked.name)
                 .into(),
-            gateway_kind: TERMINATING_GATEWAY.into(),
+            gateway_kind: ServiceKind::TerminatingGateway,
             ca_file: linked.ca_file.clone(),
             cert_file: linked.cert_file.clone(),
             key_file: linked.key_file.clone(),
@@ -146,7 +146,7 @@ impl GatewayService {
 
     /// Expands a wildcard row for the service `name`.
     pub fn expand_wildcard(&self, name: &Str) -> Self {
-        let service = ServiceName { name: name.clone(), ..self.service.clone() };
+        let service = CompoundServiceName { name: name.clone(), ..self.service.clone() };
         Self { service, from_wildcard: true, ..self.clone() }
     }
 }

@@ -54,7 +54,7 @@ impl PreparedQuery {
         }
         validate_meta_filter(&service.node_meta)?;
         let has_targets = has_datacenters || !failover.targets.is_empty();
-        if !service.sameness_group.is_empty() && (has_targets || !service.peer.is_empty()) {
+        if !service.sameness_group.is_empty() && (has_targets || !service.peer.is_local()) {
             return Err(InvalidQuery::SamenessGroup);
         }
         if !self.dns.ttl.is_empty() {

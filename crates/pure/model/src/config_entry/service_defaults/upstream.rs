@@ -10,8 +10,8 @@ use syntax::{
 
 use super::is_balance_strategy;
 use crate::{
-    Str,
-    catalog::MeshGatewayMode,
+    PeerName, Protocol, ServiceName, Str,
+    catalog::MeshGatewayConfig,
     config_entry::reading::read_optional_number,
     shape,
     stored_times::{nanoseconds, optional_nanoseconds},
@@ -38,17 +38,17 @@ pub struct UpstreamConfiguration {
 pub struct UpstreamSettings {
     /// Name of the upstream service. Set only in overrides.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub name: Str,
+    pub name: ServiceName,
     /// The peer from which the upstream service is imported.
-    pub peer: Str,
+    pub peer: PeerName,
     /// Envoy listener configuration, as JSON, that replaces the generated listener.
     #[serde(rename = "EnvoyListenerJSON", skip_serializing_if = "str::is_empty")]
     pub envoy_listener_json: Str,
     /// Envoy cluster configuration, as JSON, that replaces the generated cluster.
     #[serde(rename = "EnvoyClusterJSON", skip_serializing_if = "str::is_empty")]
     pub envoy_cluster_json: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub protocol: Str,
+    #[serde(skip_serializing_if = "Protocol::is_empty")]
+    pub protocol: Protocol,
     /// Connect timeout, in milliseconds. Zero selects the default.
     #[serde(skip_serializing_if = "shape::is_zero")]
     pub connect_timeout_ms: i64,
@@ -56,7 +56,7 @@ pub struct UpstreamSettings {
     pub limits: Option<UpstreamLimits>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passive_health_check: Option<PassiveHealthCheck>,
-    pub mesh_gateway: MeshGatewayMode,
+    pub mesh_gateway: MeshGatewayConfig,
     /// Strategy for balancing outbound connections across proxy threads: `""` or `exact_balance`.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub balance_outbound_connections: Str,
@@ -106,7 +106,7 @@ impl UpstreamConfiguration {
 
     pub(super) fn normalize(&mut self) {
         for upstream in self.overrides.iter_mut().chain(&mut self.defaults) {
-            upstream.protocol = upstream.protocol.to_ascii_lowercase().into();
+            upstream.protocol = upstream.protocol.folded();
             upstream.connect_timeout_ms = upstream.connect_timeout_ms.max(0);
         }
     }
@@ -158,7 +158,7 @@ impl UpstreamSettings {
             connect_timeout_ms: fields.number("ConnectTimeoutMs"),
             limits: fields.nested("Limits", UpstreamLimits::read),
             passive_health_check: fields.nested("PassiveHealthCheck", PassiveHealthCheck::read),
-            mesh_gateway: MeshGatewayMode::read_from_parent(fields),
+            mesh_gateway: MeshGatewayConfig::read_from_parent(fields),
             balance_outbound_connections: fields.text("BalanceOutboundConnections"),
         }
     }

@@ -7,7 +7,7 @@ use syntax::decoder::{Fields, Problem};
 
 use super::{IntentionPermission, partial_wildcard_problem, precedence};
 use crate::{
-    Str, Timestamp,
+    PeerName, ServiceName, Str, Timestamp,
     config_entry::{
         EntryTenancy,
         reading::read_timestamp,
@@ -33,7 +33,7 @@ pub enum Action {
 #[serde(rename_all = "PascalCase")]
 pub struct Source {
     /// Name of the source service, or `*` for all.
-    pub name: Str,
+    pub name: ServiceName,
     /// Action for all connections. Mutually exclusive with `permissions`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Action>,
@@ -71,7 +71,7 @@ pub struct Source {
     pub partition: Str,
     /// Source peer. Empty means the local cluster.
     #[serde(default, skip_serializing_if = "str::is_empty")]
-    pub peer: Str,
+    pub peer: PeerName,
     /// Sameness group of the source. Such a source matches nothing until it is expanded by
     /// [`crate::intention::expand_groups`].
     #[serde(default, skip_serializing_if = "str::is_empty")]
@@ -121,7 +121,7 @@ impl Source {
         if self.kind.is_empty() {
             self.kind = SOURCE_TYPE.into();
         }
-        let implied_namespace = if self.peer.is_empty() && self.sameness_group.is_empty() {
+        let implied_namespace = if self.peer.is_local() && self.sameness_group.is_empty() {
             &**tenancy.namespace()
         } else {
             DEFAULT
@@ -145,7 +145,7 @@ impl Source {
             ".Name is required"
         } else if !self.sameness_group.is_empty() && !self.partition.is_empty() {
             ".SamenessGroup: cannot set SamenessGroup and Partition at the same time"
-        } else if !self.sameness_group.is_empty() && !self.peer.is_empty() {
+        } else if !self.sameness_group.is_empty() && !self.peer.is_local() {
             ".SamenessGroup: cannot set SamenessGroup and Peer at the same time"
         } else if self.sameness_group.contains('*') {
             ".SamenessGroup: cannot use wildcard '*' in sameness group"
@@ -157,7 +157,7 @@ impl Source {
             return reject(format!(
                 "{at}.Name: exact value cannot follow wildcard namespace; write '*' too"
             ));
-        } else if !self.peer.is_empty() && !self.partition.is_empty() {
+        } else if !self.peer.is_local() && !self.partition.is_empty() {
             ".Peer: cannot set Peer and Partition at the same time."
         } else if self.partition.contains('*') {
             ".Partition: cannot use wildcard '*' in partition"

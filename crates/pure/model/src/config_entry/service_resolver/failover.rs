@@ -5,7 +5,7 @@ use syntax::decoder::Fields;
 
 use super::{FailoverPolicy, ServiceResolver};
 use crate::{
-    Str,
+    PeerName, ServiceName, Str,
     config_entry::validation::{InvalidEntry, reject},
 };
 
@@ -15,7 +15,7 @@ use crate::{
 pub struct Failover {
     /// Service to fail over to. Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub service: Str,
+    pub service: ServiceName,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
     /// Namespace to fail over to. Defaults to the resolver's namespace.
@@ -40,7 +40,7 @@ pub struct Failover {
 pub struct FailoverTarget {
     /// Service to fail over to. Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub service: Str,
+    pub service: ServiceName,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
     /// Partition to fail over to. Defaults to the resolver's partition.
@@ -54,7 +54,7 @@ pub struct FailoverTarget {
     pub datacenter: Str,
     /// Peer that exports the service.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 impl Failover {
@@ -139,7 +139,7 @@ impl FailoverTarget {
     }
 
     fn problem(&self, entry: &ServiceResolver) -> Option<String> {
-        let peered = !self.peer.is_empty();
+        let peered = !self.peer.is_local();
         let text = if peered && !self.partition.is_empty() {
             "Peer cannot be set with Partition"
         } else if peered && !self.service_subset.is_empty() {

@@ -5,7 +5,7 @@ use syntax::decoder::Fields;
 
 use super::ServiceResolver;
 use crate::{
-    Str,
+    PeerName, ServiceName, Str,
     config_entry::validation::{InvalidEntry, reject},
 };
 
@@ -15,7 +15,7 @@ use crate::{
 pub struct Redirect {
     /// Service to redirect to. Defaults to the resolver's service.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub service: Str,
+    pub service: ServiceName,
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
     /// Namespace to redirect to. Defaults to the resolver's namespace.
@@ -29,7 +29,7 @@ pub struct Redirect {
     pub datacenter: Str,
     /// Peer that exports the service.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub peer: Str,
+    pub peer: PeerName,
     /// Sameness group whose members are tried in order. Local instances are used only if the local
     /// partition is a member.
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -66,7 +66,7 @@ impl Redirect {
         if *self == Self::default() {
             return reject("Redirect is empty");
         }
-        let peered = !self.peer.is_empty();
+        let peered = !self.peer.is_local();
         let subset = &*self.service_subset;
         if peered && !subset.is_empty() {
             return reject("Redirect.Peer cannot be set with Redirect.ServiceSubset");

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{Defaults, is_zero_json, merge_defaults};
 use crate::{
     Str, Tenancy,
-    catalog::{ConnectProxy, MeshGatewayMode, Upstream},
+    catalog::{ConnectProxy, MeshGatewayConfig, Upstream},
     config_entry::{Entries, UpstreamSettings},
 };
 
@@ -102,7 +102,7 @@ fn merge_upstream_config(upstream: &mut Upstream, config: &Map<String, Value>) {
     let inherited: Map<String, Value> =
         inherited.map(|(name, value)| (name.clone(), value.clone())).collect();
     merge_defaults(&mut upstream.config, &inherited);
-    if !upstream.destination_peer.is_empty() {
+    if !upstream.destination_peer.is_local() {
         // The peer determines the protocol of an imported service.
         upstream.config.remove(PROTOCOL_KEY);
         upstream.config.extend(protocol.map(|protocol| (PROTOCOL_KEY.to_owned(), protocol)));
@@ -119,7 +119,7 @@ fn resolve_upstream_configs(
     entries: &impl Entries,
     defaults: &Defaults<'_>,
     tenancy: &Tenancy,
-    registered_gateway: &MeshGatewayMode,
+    registered_gateway: &MeshGatewayConfig,
     mut upstream_ids: BTreeSet<UpstreamId>,
 ) -> BTreeMap<UpstreamId, Map<String, Value>> {
     let default_gateway = defaults.settings().mesh_gateway;
@@ -158,7 +158,7 @@ fn resolve_upstream_configs(
         let global_protocol = defaults.global.map(|global| global.protocol().to_lowercase());
         set_protocol(&mut config, &global_protocol.unwrap_or_default());
         config.extend(wildcard.clone());
-        if id.peer.is_empty()
+        if id.peer.is_local()
             && let Some(target_defaults) = entries.service_defaults(&id.tenancy, &id.name)
         {
             set_protocol(&mut config, &target_defaults.protocol);
@@ -188,14 +188,14 @@ fn set_protocol(config: &mut Map<String, Value>, protocol: &str) {
     }
 }
 
-fn set_mesh_gateway_mode(config: &mut Map<String, Value>, gateway: &MeshGatewayMode) {
+fn set_mesh_gateway_mode(config: &mut Map<String, Value>, gateway: &MeshGatewayConfig) {
     if !gateway.mode.is_empty() {
         config.insert(MESH_GATEWAY_KEY.to_owned(), json!({"Mode": &*gateway.mode}));
     }
 }
 
-fn gateway_mode_from_config(config: &Map<String, Value>) -> MeshGatewayMode {
+fn gateway_mode_from_config(config: &Map<String, Value>) -> MeshGatewayConfig {
     let gateway = config.get(MESH_GATEWAY_KEY).and_then(Value::as_object);
     let mode = gateway.and_then(|gateway| gateway.get("Mode").or_else(|| gateway.get("mode")));
-    MeshGatewayMode { mode: mode.and_then(Value::as_str).unwrap_or_default().into() }
+    MeshGatewayConfig { mode: mode.and_then(Value::as_str).unwrap_or_default().into() }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ConfigEntry, Str, Timestamp,
+    ConfigEntry, Protocol, Str, Timestamp,
     config_entry::{
         ApiGateway, ApiGatewayListener, Condition, Entries, EntryKind, HttpRoute, InvalidEntry,
         ResourceReference, TcpRoute,
@@ -221,7 +221,7 @@ impl<'e> Gateway<'e> {
             let listener_ref = self.listener_ref(listener);
             // A TCP listener cannot choose between several routes, because a connection has no
             // hostname or path to match on.
-            if &*listener.settings.protocol == "tcp" && listener.bound_route_count > 1 {
+            if listener.settings.protocol == Protocol::Tcp && listener.bound_route_count > 1 {
                 condition(
                     "Conflicted",
                     true,

@@ -16,7 +16,7 @@ use crate::{
         Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, reject,
         reject_all,
     },
-    mesh::discovery_chain::{ServiceId, compile_for_validation, is_http_like, protocol},
+    mesh::discovery_chain::{ServiceId, compile_for_validation, protocol},
 };
 
 /// Validates a change to the entry identified by `kind` and `name`. `before` and `after` must
@@ -265,7 +265,7 @@ fn check_l7_permissions(
 ) -> Result<(), InvalidEntry> {
     let service = ServiceId::from(entry);
     let Some(protocol) = protocols.get(&service) else { return Ok(()) };
-    if !has_l7_permissions(entry) || is_http_like(protocol) {
+    if !has_l7_permissions(entry) || protocol.is_http_like() {
         return Ok(());
     }
     let old = before.entry(&service.tenancy, "service-intentions", &service.name);

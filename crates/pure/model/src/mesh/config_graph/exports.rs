@@ -11,9 +11,7 @@ use crate::{
     config_entry::{
         Entries, ExportedService, ExportedServices, InvalidEntry, ServiceResolver, reject,
     },
-    mesh::discovery_chain::{
-        Chain, ServiceId, compile_for_validation, is_http_like, resolvers_from,
-    },
+    mesh::discovery_chain::{Chain, ServiceId, compile_for_validation, resolvers_from},
     tenancy::namespace_matches,
 };
 
@@ -101,7 +99,7 @@ fn has_peer_consumer(service: &ExportedService) -> bool {
     service
         .consumers
         .iter()
-        .any(|consumer| !consumer.peer.is_empty() || !consumer.sameness_group.is_empty())
+        .any(|consumer| !consumer.peer.is_local() || !consumer.sameness_group.is_empty())
 }
 
 /// Validates the discovery chain of an exported service after its entries changed. Peers verify a
@@ -114,7 +112,7 @@ pub(super) fn check_exported_chain(
     chain: &Chain,
 ) -> Result<(), InvalidEntry> {
     check_resolves_locally(after, service)?;
-    if is_http_like(&chain.protocol) {
+    if chain.protocol.is_http_like() {
         return Ok(());
     }
     // The old chain may be broken, for example by a namespace deletion. In that case there is no
@@ -150,7 +148,7 @@ fn describe_non_local_target(resolver: &ServiceResolver) -> Option<&'static str>
         if !redirect.datacenter.is_empty() {
             return Some("cross-datacenter resolver redirect");
         }
-        if !redirect.peer.is_empty() {
+        if !redirect.peer.is_local() {
             return Some("cross-peer resolver redirect");
         }
         if !redirect.partition.is_empty() && redirect.partition != *resolver.tenancy.partition() {

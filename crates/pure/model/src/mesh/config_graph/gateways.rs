@@ -2,7 +2,7 @@
 
 use super::{ReverseLookup, change::keeps_chains_valid};
 use crate::{
-    Str, Tenancy,
+    Protocol, Str, Tenancy,
     config_entry::{
         Entries, EntryKind, IngressGateway, IngressListener, InvalidEntry, ServiceRouter,
         ServiceSplitter, reject,
@@ -109,7 +109,7 @@ fn protocol_conflict(
             && entries.entry_as::<ServiceSplitter>(tenancy, name).is_none()
     };
     let is_compatible = actual_protocol == listener.protocol
-        || (&*listener.protocol == "tcp" && has_no_l7_routing());
+        || (listener.protocol == Protocol::Tcp && has_no_l7_routing());
     (!is_compatible).then(|| protocol_mismatch_message(service, &actual_protocol, listener))
 }
 

@@ -51,7 +51,7 @@ pub(super) fn check_members_are_unique(
     for other in others.into_iter().filter(|other| other.name != group.name) {
         let shared = other.all_members().into_iter().find(|member| members.contains(member));
         if let Some(shared) = shared {
-            let kind = if shared.peer.is_empty() { "partition" } else { "peer" };
+            let kind = if shared.peer.is_local() { "partition" } else { "peer" };
             return reject(format!(
                 "{kind} \"{}{}\" is already a member of sameness group {:?}; a member can be in only one group",
                 shared.partition, shared.peer, &*other.name

@@ -14,7 +14,7 @@ use crate::{
     Str,
     config_entry::{
         ChainBudget, Entries, HttpRouteMatch, InvalidEntry, RouteDestination, RouteMatch,
-        ServiceResolver, ServiceRoute, ServiceRouter, ServiceSplitter, is_http_like, reject,
+        ServiceResolver, ServiceRoute, ServiceRouter, ServiceSplitter, reject,
     },
 };
 
@@ -51,7 +51,7 @@ pub(super) fn compile(
         purpose,
         resolvers: reachable_resolvers(entries, &request.service),
         default_resolver: &default_resolver,
-        is_routing_enabled: override_protocol.is_empty() || is_http_like(override_protocol),
+        is_routing_enabled: override_protocol.is_empty() || override_protocol.is_http_like(),
         protocol: None,
         effective_overrides: Overrides::default(),
         failover_and_redirect_count: 0,
@@ -198,7 +198,7 @@ impl<E: Entries> Compiler<'_, E> {
             retain_reachable(&mut self.nodes, &start_node);
         }
         let mut protocol = self.protocol.unwrap_or_default();
-        if has_l7_nodes && !is_http_like(&protocol) {
+        if has_l7_nodes && !protocol.is_http_like() {
             return reject(format!(
                 "discovery chain {:?} uses a protocol {protocol:?} that does not permit advanced routing or splitting behavior",
                 &**name,

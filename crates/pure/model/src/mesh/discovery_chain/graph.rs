@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use syntax::duration::GoDuration;
 
 use crate::{
-    Str,
-    catalog::{EnvoyExtension, MeshGatewayMode, TransparentProxy},
+    PeerName, Protocol, ServiceName, Str,
+    catalog::{EnvoyExtension, MeshGatewayConfig, TransparentProxy},
     config_entry::{
         FailoverPolicy, LoadBalancer, PrioritizeByLocality, ServiceRoute, ServiceSplit, Subset,
         Weight,
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Chain {
-    pub service_name: Str,
+    pub service_name: ServiceName,
     pub namespace: Str,
     pub partition: Str,
     /// Datacenter in which the chain is evaluated.
@@ -33,8 +33,8 @@ pub struct Chain {
     #[serde(rename = "Default", skip_serializing_if = "is_zero")]
     pub is_default: bool,
     /// Protocol shared by all services in the chain.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub protocol: Str,
+    #[serde(skip_serializing_if = "Protocol::is_empty")]
+    pub protocol: Protocol,
     /// `Meta` of the service's `service-defaults`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub service_meta: BTreeMap<Str, Str>,
@@ -153,7 +153,7 @@ pub struct ChainTarget {
     /// Key in [`Chain::targets`].
     #[serde(rename = "ID")]
     pub id: Str,
-    pub service: Str,
+    pub service: ServiceName,
     /// Name of the subset. An empty name selects all instances.
     #[serde(skip_serializing_if = "str::is_empty")]
     pub service_subset: Str,
@@ -165,8 +165,8 @@ pub struct ChainTarget {
     pub datacenter: Str,
     /// Peer from which the service is imported. Empty for a local service.
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub peer: Str,
-    pub mesh_gateway: MeshGatewayMode,
+    pub peer: PeerName,
+    pub mesh_gateway: MeshGatewayConfig,
     /// Definition of `service_subset`.
     pub subset: Subset,
     pub transparent_proxy: TransparentProxy,

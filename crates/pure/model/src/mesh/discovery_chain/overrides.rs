@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use syntax::{decoder::Fields, duration::GoDuration};
 
 use crate::{
-    Str,
+    Protocol, Str,
     shape::is_zero,
     struct_hash::{StructHash, hash_i64, hash_str},
 };
@@ -16,7 +16,7 @@ pub struct Overrides {
     /// Mesh gateway mode for all targets.
     pub mesh_gateway: Str,
     /// Protocol of all services. A non-HTTP protocol disables routers and splitters.
-    pub protocol: Str,
+    pub protocol: Protocol,
     /// Connect timeout, in nanoseconds.
     pub connect_timeout: i64,
 }

@@ -24,7 +24,7 @@ pub(crate) fn resolver_services(resolver: &ServiceResolver) -> BTreeSet<ServiceI
             found.insert(base);
             continue;
         }
-        let local = failover.targets.iter().filter(|target| target.peer.is_empty());
+        let local = failover.targets.iter().filter(|target| target.peer.is_local());
         found.extend(local.map(|target| {
             base.with_overrides(&target.partition, &target.namespace, &target.service)
         }));
@@ -44,7 +44,7 @@ fn group_services(entries: &impl Entries, resolver: &ServiceResolver) -> Vec<Ser
     for (group, namespace, service) in redirect.chain(failover).filter(|to| !to.0.is_empty()) {
         let group = entries.sameness_group(&source.tenancy.partition, group);
         let members = group.into_iter().flat_map(SamenessGroup::all_members);
-        let partitions = members.filter(|member| member.peer.is_empty());
+        let partitions = members.filter(|member| member.peer.is_local());
         found.extend(partitions.map(|it| source.with_overrides(&it.partition, namespace, service)));
     }
     found

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     Str, Tenancy,
-    catalog::{MeshGatewayMode, TransparentProxy},
+    catalog::{MeshGatewayConfig, TransparentProxy},
     config_entry::{
         Entries, Failover, FailoverPolicy, GroupMember, InvalidEntry, SamenessGroup,
         ServiceDefaults, ServiceResolver, reject,
@@ -57,7 +57,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     fn follow_redirects(&mut self, mut target: Target) -> Result<Target, InvalidEntry> {
         let (mut path, mut visited) = (Vec::new(), BTreeSet::new());
         loop {
-            if target.peer.is_empty() {
+            if target.peer.is_local() {
                 self.record_protocol(&target.service)?;
             } else if self.purpose == Purpose::Routing {
                 // The redirect or default subset of a local namesake would lead back from the peer.
@@ -99,7 +99,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     /// IDs in order, of which there is at least one.
     fn record_targets(&mut self, target: &Target) -> Result<Vec<Str>, InvalidEntry> {
         let resolver = self.resolver_for(&target.service);
-        let redirect = resolver.redirect.as_ref().filter(|_| target.peer.is_empty());
+        let redirect = resolver.redirect.as_ref().filter(|_| target.peer.is_local());
         let Some(redirect) = redirect.filter(|redirect| !redirect.sameness_group.is_empty()) else {
             return Ok(vec![self.record_target(target, resolver)?]);
         };
@@ -150,11 +150,11 @@ impl<'e, E: Entries> Compiler<'e, E> {
             };
             let rewrite = Rewrite { partition, peer, namespace, ..base.clone() };
             let mut other = target.rewritten(&rewrite, self.request);
-            if !other.peer.is_empty() || other.service != target.service {
+            if !other.peer.is_local() || other.service != target.service {
                 other.subset = Str::default();
             }
             let mut resolver = self.resolver_for(&target.service);
-            if other.peer.is_empty() {
+            if other.peer.is_local() {
                 other = self.follow_redirects(other)?;
                 resolver = self.resolver_for(&other.service);
             }
@@ -168,7 +168,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     /// make a chain invalid.
     fn default_group(&self, target: &Target) -> Option<SamenessGroup> {
         let ServiceId { tenancy, name } = &target.service;
-        let is_local = target.peer.is_empty()
+        let is_local = target.peer.is_local()
             && target.datacenter == self.request.datacenter
             && tenancy.partition == self.request.service.tenancy.partition;
         if !is_local || self.resolvers.get(&target.service).is_some_and(Option::is_some) {
@@ -308,7 +308,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         &mut self,
         defaults: Option<&ServiceDefaults>,
         target: &Target,
-    ) -> (MeshGatewayMode, TransparentProxy) {
+    ) -> (MeshGatewayConfig, TransparentProxy) {
         let service_defaults = defaults.map(|defaults| &defaults.proxy);
         let global = self.entries.proxy_defaults(&target.service.tenancy.partition);
         let layers = || service_defaults.into_iter().chain(global.map(|global| &global.proxy));
@@ -321,7 +321,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         }
         let dialed_directly = layers().any(|settings| settings.transparent_proxy.dialed_directly);
         let transparent_proxy = TransparentProxy { dialed_directly, ..Default::default() };
-        (MeshGatewayMode { mode }, transparent_proxy)
+        (MeshGatewayConfig { mode }, transparent_proxy)
     }
 
     /// Resolves the failover targets of `target`, and returns their IDs.

@@ -5,8 +5,8 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Str, Tenancy,
-    catalog::ServiceName,
+    ServiceName, Str, Tenancy,
+    catalog::CompoundServiceName,
     config_entry::{EntryTenancy, ServiceIntentions, ServiceResolver},
 };
 
@@ -15,7 +15,7 @@ use crate::{
 #[serde(rename_all = "PascalCase")]
 pub struct ServiceId {
     pub tenancy: Tenancy,
-    pub name: Str,
+    pub name: ServiceName,
 }
 
 impl ServiceId {
@@ -54,14 +54,14 @@ impl From<&ServiceIntentions> for ServiceId {
     }
 }
 
-impl From<ServiceId> for ServiceName {
+impl From<ServiceId> for CompoundServiceName {
     fn from(ServiceId { tenancy, name }: ServiceId) -> Self {
         Self { name, namespace: tenancy.namespace, partition: tenancy.partition }
     }
 }
 
-impl From<ServiceName> for ServiceId {
-    fn from(ServiceName { name, namespace, partition }: ServiceName) -> Self {
+impl From<CompoundServiceName> for ServiceId {
+    fn from(CompoundServiceName { name, namespace, partition }: CompoundServiceName) -> Self {
         Self { tenancy: Tenancy { partition, namespace }, name }
     }
 }

@@ -3,7 +3,7 @@
 
 use super::{ChainRequest, ServiceId, step::Step};
 use crate::{
-    Str, Tenancy,
+    PeerName, Str, Tenancy,
     config_entry::{Failover, FailoverTarget, Redirect},
     tenancy::default_name,
 };
@@ -17,7 +17,7 @@ pub(super) struct Target {
     /// Datacenter of the service. Empty for an imported service.
     pub(super) datacenter: Str,
     /// Peer from which the service is imported. Empty for a local service.
-    pub(super) peer: Str,
+    pub(super) peer: PeerName,
 }
 
 /// Replacements for the fields of a target. An empty string keeps the current value, except for
