@@ -1,16 +1,16 @@
 //! Log lines about the pool. Those that other hosts can cause at will are rate limited.
 
-use std::{fmt, time::Duration};
+use std::fmt;
 
 use gossip::Notice;
 use model::{
     escaped,
     member::{Member, MemberStatus},
 };
-use parking_lot::Mutex;
+use throttle::LogThrottle;
 use tokio::time::Instant;
 
-const WINDOW: Duration = Duration::from_secs(10);
+const WINDOW_SECONDS: u64 = 10;
 const MAX_WARNINGS_PER_WINDOW: u32 = 10;
 
 /// Logs under the name of the pool. A `tracing` target must be a constant, hence the two calls.
@@ -48,24 +48,19 @@ pub fn reword_for_wan(text: &str) -> String {
 #[derive(Debug)]
 pub(crate) struct Warnings {
     is_wan: bool,
-    /// Start of the current window, and the number of warnings in it.
-    window: Mutex<Option<(Instant, u32)>>,
+    throttle: LogThrottle<WINDOW_SECONDS, MAX_WARNINGS_PER_WINDOW>,
 }
 
 impl Warnings {
     pub(crate) fn new(is_wan: bool) -> Self {
-        Self { is_wan, window: Mutex::default() }
+        Self { is_wan, throttle: LogThrottle::default() }
     }
 
     /// Logs a warning, or a debug line once the window's limit is reached.
     pub(crate) fn warn(&self, text: fmt::Arguments<'_>) {
-        let (now, mut window) = (Instant::now(), self.window.lock());
-        let (start, count) = window.filter(|(start, _)| now < *start + WINDOW).unwrap_or((now, 0));
-        *window = Some((start, count.saturating_add(1)));
-        drop(window);
         let text: String = text.to_string().chars().filter(|c| !c.is_control()).collect();
         let text = if self.is_wan { format!("(WAN) {}", reword_for_wan(&text)) } else { text };
-        if count < MAX_WARNINGS_PER_WINDOW {
+        if self.throttle.admit(Instant::now()).is_some() {
             log!(warn, self.is_wan, "memberlist: {text}");
         } else {
             log!(debug, self.is_wan, "memberlist: {text}");

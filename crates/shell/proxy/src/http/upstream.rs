@@ -10,7 +10,6 @@
 
 use std::{
     borrow::Cow, error::Error, future::poll_fn, net::IpAddr, pin::pin, sync::Arc, task::Poll,
-    time::Duration,
 };
 
 use http::{
@@ -23,6 +22,7 @@ use hyper::body::Incoming;
 use mesh::request::{
     CompiledRoute, FORWARDED_PROTO, Outcome, Rejection, escape_masks, has_unknown_coding,
 };
+use throttle::Backoff;
 use tokio::time::sleep;
 
 use super::{
@@ -39,8 +39,7 @@ use crate::{
 /// Maximum number of times that one attempt is repeated because its connection was closing.
 const MAX_RESENDS: usize = 3;
 /// Envoy's bounds for the random delay before a retry, which doubles with each one.
-const BASE_BACKOFF: Duration = Duration::from_millis(25);
-const MAX_BACKOFF: Duration = Duration::from_millis(250);
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(25, 250);
 
 /// A request that has been authorized and routed.
 #[derive(Debug)]
@@ -130,7 +129,7 @@ impl Delivery<'_> {
             drop(result);
             let failed = attempts.current.clone().filter(|it| !attempts.retried.contains(it));
             attempts.retried.extend(failed);
-            let limit = BASE_BACKOFF.saturating_mul(2_u32.saturating_pow(retries)).min(MAX_BACKOFF);
+            let limit = RETRY_BACKOFF.delay(retries);
             Box::pin(sleep(limit.mul_f64(rand::random()))).await;
             retries += 1;
         }
