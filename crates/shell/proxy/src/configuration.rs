@@ -51,8 +51,14 @@ struct ListenerState {
 
 impl Configuration {
     pub(crate) fn new(server: Arc<Server>) -> Self {
-        let (slots, leaves, listeners) = Default::default();
-        Self { server, plan: None, slots, leaves, listeners, is_accepting: true }
+        Self {
+            server,
+            plan: None,
+            slots: Slots::new(),
+            leaves: Leaves::new(),
+            listeners: BTreeMap::new(),
+            is_accepting: true,
+        }
     }
 
     pub(crate) async fn apply(&mut self, update: Update) {
@@ -170,7 +176,8 @@ impl Configuration {
                     None => ListenerState::new(listener),
                 }
             });
-            (state.name, state.direction) = (listener.name.clone(), listener.direction);
+            state.name = listener.name.clone();
+            state.direction = listener.direction;
             state.description = describe(plan, listener);
             let has_leaf = |chain: &plan::FilterChain| match &chain.tls {
                 Some(plan::DownstreamTls::Mutual { identity, .. }) => {

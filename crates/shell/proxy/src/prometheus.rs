@@ -87,7 +87,8 @@ impl Counters {
             .clusters
             .iter()
             .map(|entry| (format!("{proxy},{}", label("envoy_cluster_name", &entry.name)), entry));
-        let (listeners, mut clusters): (Vec<_>, Vec<_>) = (listeners.collect(), clusters.collect());
+        let listeners: Vec<_> = listeners.collect();
+        let mut clusters: Vec<_> = clusters.collect();
         let mut page = Page::default();
         page.table(LISTENER_METRICS, &listeners);
         let responses = listeners.iter().map(|(labels, entry)| (labels, &entry.stats.responses));

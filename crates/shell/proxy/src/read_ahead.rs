@@ -64,7 +64,8 @@ impl AsyncRead for ReadAhead {
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, text)));
                 }
                 this.records.advance(read.filled());
-                (this.pos, this.end) = (0, read.filled().len());
+                this.pos = 0;
+                this.end = read.filled().len();
                 bytes
             }
         };

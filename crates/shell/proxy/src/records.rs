@@ -47,13 +47,15 @@ mod tests {
             lengths in vec(0..700_u16, 0..6),
             chunk_size in 1..900_usize,
         ) {
-            let (mut bytes, mut boundaries) = (Vec::new(), vec![0]);
+            let mut bytes = Vec::new();
+            let mut boundaries = vec![0];
             for length in lengths {
                 bytes.extend([23, 3, 3].into_iter().chain(length.to_be_bytes()));
                 bytes.resize(bytes.len() + usize::from(length), 0xff);
                 boundaries.push(bytes.len());
             }
-            let (mut records, mut seen) = (RecordTracker::default(), 0);
+            let mut records = RecordTracker::default();
+            let mut seen = 0;
             for chunk in bytes.chunks(chunk_size) {
                 records.advance(chunk);
                 seen += chunk.len();
@@ -63,7 +65,8 @@ mod tests {
 
         #[test]
         fn position_is_independent_of_chunking(bytes in vec(any::<u8>(), 0..64)) {
-            let (mut whole, mut single) = (RecordTracker::default(), RecordTracker::default());
+            let mut whole = RecordTracker::default();
+            let mut single = RecordTracker::default();
             whole.advance(&bytes);
             bytes.chunks(1).for_each(|byte| single.advance(byte));
             prop_assert_eq!(whole, single);

@@ -185,12 +185,14 @@ impl Direction {
                         // `UnexpectedEof` for EOF without a `close_notify` alert. Many clients
                         // close that way, so it counts as a clean close, as in Go.
                         Poll::Ready(Err(error)) if error.kind() != io::ErrorKind::UnexpectedEof => {
-                            (self.bytes, self.state) = (None, DirectionState::Flushing);
+                            self.bytes = None;
+                            self.state = DirectionState::Flushing;
                             return Poll::Ready(Err(CopyError::Sender(error)));
                         }
                         Poll::Ready(_) => {}
                     }
-                    (self.pos, self.end) = (0, read.filled().len());
+                    self.pos = 0;
+                    self.end = read.filled().len();
                     if self.end == 0 {
                         self.bytes = None;
                         self.state = if self.sender_failed {

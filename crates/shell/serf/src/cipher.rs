@@ -35,7 +35,8 @@ impl fmt::Debug for AesGcm {
 impl Cipher for AesGcm {
     fn seal(&self, mut plain: Vec<u8>, associated: &[u8]) -> Option<Vec<u8>> {
         let bytes: [u8; NONCE_LEN] = rand::random();
-        let (key, nonce) = (self.keys.first()?.as_ref()?, Nonce::assume_unique_for_key(bytes));
+        let key = self.keys.first()?.as_ref()?;
+        let nonce = Nonce::assume_unique_for_key(bytes);
         key.seal_in_place_append_tag(nonce, Aad::from(associated), &mut plain).ok()?;
         Some([&bytes[..], &plain].concat())
     }
@@ -43,7 +44,8 @@ impl Cipher for AesGcm {
     fn open(&self, sealed: &[u8], associated: &[u8]) -> Option<Vec<u8>> {
         let (nonce, ciphertext) = sealed.split_first_chunk::<NONCE_LEN>()?;
         self.keys.iter().flatten().find_map(|key| {
-            let (nonce, mut buffer) = (Nonce::assume_unique_for_key(*nonce), ciphertext.to_vec());
+            let nonce = Nonce::assume_unique_for_key(*nonce);
+            let mut buffer = ciphertext.to_vec();
             let len = key.open_in_place(nonce, Aad::from(associated), &mut buffer).ok()?.len();
             buffer.truncate(len);
             Some(buffer)
@@ -77,7 +79,8 @@ mod tests {
             let field = |name| entry.lines().find_map(|line| line.strip_prefix(name)).unwrap();
             let [sealed, plain] = ["hex ", "plain "].map(|name| hex::decode(field(name)).unwrap());
             let right = envelope(&[&key(16), &GossipKey::parse(field("key ")).unwrap()]);
-            let (wrong, none) = (envelope(&[&key(32)]), envelope(&[]));
+            let wrong = envelope(&[&key(32)]);
+            let none = envelope(&[]);
             if entry.contains("TCP") {
                 let expected = none.open_stream(&plain, true).unwrap();
                 assert_eq!(right.open_stream(&sealed, true), Ok(expected));
@@ -101,7 +104,8 @@ mod tests {
     proptest! {
         #[test]
         fn any_flipped_bit_is_rejected(len in prop::sample::select(&[16, 24, 32]), bit: u16) {
-            let (envelope, body) = (envelope(&[&key(len)]), b"\x08 a user message".to_vec());
+            let envelope = envelope(&[&key(len)]);
+            let body = b"\x08 a user message".to_vec();
             let flip = |mut bytes: Vec<u8>| {
                 let position = usize::from(bit / 8) % bytes.len();
                 bytes[position] ^= 1 << (bit % 8);

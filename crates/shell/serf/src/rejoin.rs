@@ -43,7 +43,8 @@ fn missing(shared: &Shared) -> Vec<KnownMember> {
 }
 
 pub(crate) async fn run(shared: Arc<Shared>) {
-    let (config, start) = (&shared.options.config, Instant::now());
+    let config = &shared.options.config;
+    let start = Instant::now();
     while *shared.pool_state.borrow() == PoolState::Alive {
         if Instant::now().saturating_duration_since(start) > config.reconnect_timeout {
             shared.former_members.lock().clear();

@@ -201,8 +201,8 @@ impl Shared {
             self.execute(state, output);
         }
         if state.has_unpublished_changes && state.next_publication <= now {
-            (state.has_unpublished_changes, state.next_publication) =
-                (false, now + PUBLISH_INTERVAL);
+            state.has_unpublished_changes = false;
+            state.next_publication = now + PUBLISH_INTERVAL;
             self.members.send_replace(state.members.clone());
         }
         let current = state.pool.state();

@@ -290,7 +290,8 @@ async fn send(
 }
 
 async fn read_frame(shared: &Shared, socket: &mut TcpStream) -> Result<Frame, StreamError> {
-    let (mut bytes, mut framer) = (Vec::new(), Framer::default());
+    let mut bytes = Vec::new();
+    let mut framer = Framer::default();
     let mut budget: Option<OwnedSemaphorePermit> = None;
     while !framer.is_complete(&bytes)? {
         // The first chunk is free, so that pings get through when large states use up the budget.
@@ -312,7 +313,8 @@ async fn read_frame(shared: &Shared, socket: &mut TcpStream) -> Result<Frame, St
 
 async fn decode(shared: &Shared, frame: Frame, is_request: bool) -> Result<Received, StreamError> {
     let Frame { bytes, budget } = frame;
-    let (envelope, is_large) = (shared.envelope(), bytes.len() > 2_048);
+    let envelope = shared.envelope();
+    let is_large = bytes.len() > 2_048;
     let message = run_codec(shared, is_large, move || envelope.open_stream(&bytes, is_request));
     Ok(Received { message: message.await??, _budget: budget })
 }

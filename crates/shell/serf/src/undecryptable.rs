@@ -22,7 +22,8 @@ impl UndecryptableSenders {
         if !matches!(error, WrongKey | Encrypted | NotEncrypted) {
             return;
         }
-        let (mut senders, sender) = (self.0.lock(), sender.to_canonical());
+        let mut senders = self.0.lock();
+        let sender = sender.to_canonical();
         senders.retain(|_, last| now < *last + RETENTION);
         if senders.len() < MAX_SENDERS || senders.contains_key(&sender) {
             senders.insert(sender, now);
@@ -41,7 +42,8 @@ mod tests {
 
     #[test]
     fn lists_a_bounded_number_of_recent_key_failures() {
-        let (senders, start) = (UndecryptableSenders::default(), Instant::now());
+        let senders = UndecryptableSenders::default();
+        let start = Instant::now();
         let ip = |last: u8| IpAddr::from([192, 0, 2, last]);
         senders.record(ip(1), DecodeError::Malformed, start);
         assert!(senders.recent(start).is_empty());

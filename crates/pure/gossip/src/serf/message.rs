@@ -300,7 +300,8 @@ mod tests {
         #[test]
         fn damaged_state_does_not_panic(position in 0_usize..200, byte: u8, len in 0_usize..200) {
             let events = vec![UserEvent { time: 3, name: "e".into(), payload: vec![0xff] }];
-            let (intent_times, left) = (vec![("a", 2), ("b", 300)], vec!["b"]);
+            let intent_times = vec![("a", 2), ("b", 300)];
+            let left = vec!["b"];
             let mut bytes = SerfState { intent_times, left, events, ..<_>::default() }.encode();
             prop_assert_eq!(&SerfState::decode(&bytes).unwrap().encode(), &bytes);
             let position = position % bytes.len();

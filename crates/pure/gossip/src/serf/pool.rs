@@ -118,7 +118,8 @@ impl Pool {
     /// lets a simulation start with thousands of converged members.
     pub fn copy_members(&mut self, other: &Self, now: Duration) {
         self.memberlist.copy_table(&other.memberlist, now);
-        (self.roster, self.has_merged) = (other.roster.clone(), true);
+        self.roster = other.roster.clone();
+        self.has_merged = true;
     }
 
     pub const fn config(&self) -> &Config {

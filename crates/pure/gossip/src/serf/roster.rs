@@ -92,8 +92,9 @@ impl Roster {
         if let Some(old) = self.records.get(&member.name) {
             intent_time = old.intent_time;
             if is_living(&old.member) {
-                (member.status, prune, counter) =
-                    (old.member.status, old.prune, "serf.member.update");
+                member.status = old.member.status;
+                prune = old.prune;
+                counter = "serf.member.update";
             } else if let Some(since) = self.departed.remove(&member.name)
                 && old.member.status == MemberStatus::Failed
                 && now < since + FLAP_TIMEOUT
@@ -103,7 +104,8 @@ impl Roster {
         } else if let Some((kind, time, _)) = early {
             intent_time = time;
             if kind != IntentKind::Join {
-                (member.status, prune) = (MemberStatus::Leaving, kind == IntentKind::Prune);
+                member.status = MemberStatus::Leaving;
+                prune = kind == IntentKind::Prune;
             }
         }
         self.outputs.push_back(Output::Count(counter));

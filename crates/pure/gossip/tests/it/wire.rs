@@ -25,7 +25,8 @@ fn recorded(transport: &str) -> Vec<(&'static str, Vec<u8>)> {
 
 /// Returns the server of the recording.
 fn server() -> Pool {
-    let (address, tags) = ("127.77.0.3:31301".parse().unwrap(), [("dc".into(), "dc1".into())]);
+    let address = "127.77.0.3:31301".parse().unwrap();
+    let tags = [("dc".into(), "dc1".into())];
     Pool::new(Config::new("srv1".into(), address, tags.into()), 1, Duration::ZERO).unwrap()
 }
 
@@ -69,7 +70,8 @@ fn recorded_streams_are_framed_at_their_last_byte() {
 
 #[test]
 fn recorded_client_joins_and_leaves() {
-    let (mut pool, now) = (server(), Duration::ZERO);
+    let mut pool = server();
+    let now = Duration::ZERO;
     let Ok(StreamMessage::PushPull(join)) = PLAIN.open_stream(&recorded("TCP")[0].1, true) else {
         panic!("not a state exchange");
     };
@@ -115,10 +117,13 @@ proptest! {
     fn damaged_input_leaves_the_local_member_intact(
         inputs in prop::collection::vec((0_usize..38, any::<Edits>(), any::<bool>()), 1..6),
     ) {
-        let (mut pool, source) = (server(), "127.77.0.5:31301".parse().unwrap());
-        let (local, entries) = (pool.member("srv1").cloned(), recorded(""));
+        let mut pool = server();
+        let source = "127.77.0.5:31301".parse().unwrap();
+        let local = pool.member("srv1").cloned();
+        let entries = recorded("");
         for (second, (index, edits, is_outermost)) in inputs.into_iter().enumerate() {
-            let (now, raw) = (Duration::from_secs(second as u64), &entries[index].1);
+            let now = Duration::from_secs(second as u64);
+            let raw = &entries[index].1;
             // Damage below the checksum and the compression reaches the inner decoders.
             let inner = PLAIN.open_packet(raw).ok().filter(|_| !is_outermost);
             let mut bytes = inner.unwrap_or_else(|| raw.clone());

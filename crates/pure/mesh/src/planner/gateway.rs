@@ -147,7 +147,8 @@ pub(super) fn limits(builder: &Builder<'_>) -> Option<UpstreamLimits> {
 
 /// Returns `PREFIX` followed by `NAME.NAMESPACE.PARTITION.DATACENTER`.
 pub(super) fn stat_prefix(builder: &Builder<'_>, prefix: &str, at: &Tenancy, name: &str) -> Str {
-    let (Tenancy { partition, namespace }, datacenter) = (at, &builder.plan.datacenter);
+    let Tenancy { partition, namespace } = at;
+    let datacenter = &builder.plan.datacenter;
     names::stat_prefix(prefix, &format!("{name}.{namespace}.{partition}.{datacenter}"))
 }
 

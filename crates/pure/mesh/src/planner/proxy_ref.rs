@@ -109,7 +109,8 @@ impl From<&Sidecar> for LocalProxy {
             ..NodeService::new(Str::default(), Str::default())
         };
         if let Some(listen) = &sidecar.listen {
-            (service.address, service.port) = (listen.address.clone(), listen.port);
+            service.address = listen.address.clone();
+            service.port = listen.port;
         }
         let proxy = &mut service.proxy;
         proxy.mode = "direct".into();

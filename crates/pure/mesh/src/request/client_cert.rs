@@ -144,7 +144,9 @@ mod tests {
             uri in r#"[a-z:/,;"é]{0,8}"#,
             dns_names in vec(r#"(;URI=x|[",;a]){0,3}"#, 0..3),
         ) {
-            let (by, subject, cert_pem) = (&*text, &*text, &*text);
+            let by = &*text;
+            let subject = &*text;
+            let cert_pem = &*text;
             let cert = ForwardedCert {
                 by, subject, cert_pem, uri: &uri, dns_names: &dns_names, ..Default::default()
             };

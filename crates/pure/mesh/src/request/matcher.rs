@@ -68,7 +68,7 @@ impl TextMatcher {
             Self::Regex(pattern) => str::from_utf8(value).is_ok_and(|text| pattern.is_match(text)),
             Self::Literal { position, text, ignore_case } => {
                 let equals = |part: &[u8]| {
-                    if ignore_case { part.eq_ignore_ascii_case(text) } else { *part == **text }
+                    if *ignore_case { part.eq_ignore_ascii_case(text) } else { *part == **text }
                 };
                 let mut parts = value.windows(text.len());
                 match position {
@@ -251,7 +251,8 @@ mod tests {
             ignore_case: bool,
         ) {
             let fold = |text: &str| if ignore_case { text.to_lowercase() } else { text.to_owned() };
-            let (folded, needle) = (fold(&value), fold(&text));
+            let folded = fold(&value);
+            let needle = fold(&text);
             let base = TextSpec { ignore_case, ..TextSpec::default() };
             for (spec, expected) in [
                 (TextSpec { exact: &text, ..base }, folded == needle),

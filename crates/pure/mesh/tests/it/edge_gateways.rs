@@ -34,7 +34,8 @@ fn ingress(mut fields: Value) -> Cluster {
         cluster.register("node-2", &json!({"ID": name, "Service": name}), "passing");
         cluster.register("node-2", &sidecar(name), "passing");
     }
-    (fields["Kind"], fields["Name"]) = (json!("ingress-gateway"), json!("gw"));
+    fields["Kind"] = json!("ingress-gateway");
+    fields["Name"] = json!("gw");
     cluster.write_config_entry(&fields);
     cluster
 }
@@ -198,7 +199,8 @@ fn ingress_listeners_have_consuls_names_hosts_and_limits() {
     assert!(warns(&found, "no valid port"));
     let [tcp, web] = [0, 1].map(|index| &found.listeners[index].filter_chains[0]);
     let db = &found.clusters[clusters(tcp)[0]];
-    let (limits, ejection) = (db.limits.clone().unwrap(), db.passive_health_check.clone().unwrap());
+    let limits = db.limits.clone().unwrap();
+    let ejection = db.passive_health_check.clone().unwrap();
     assert_eq!((limits.max_connections, limits.max_pending_requests), (Some(9), Some(8)));
     assert_eq!((ejection.max_failures, ejection.max_ejection_percent), (3, Some(50)));
     assert_eq!(found.identities(), [&Identity::Service(service("gw"))].into());

@@ -243,7 +243,8 @@ fn health_change_among_2000_exports_and_imports_wakes_one_query_and_no_plan() {
     // Returns the number of plans, and of endpoints queries, that a command wakes.
     let mut wakes = |command: Value| {
         let index = cluster.store.index() + 1;
-        let (request_id, command) = (RequestId(index, 8), serde_json::from_value(command).unwrap());
+        let request_id = RequestId(index, 8);
+        let command = serde_json::from_value(command).unwrap();
         let envelope = Envelope { format: FORMAT, now: index, request_id, command };
         let touched = cluster.store.apply(index, &envelope).touched;
         assert!(!touched.is_empty());

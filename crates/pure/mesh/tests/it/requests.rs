@@ -40,7 +40,8 @@ fn requests_match_call_table() {
             group["policy"].as_str().map(|name| DefaultPolicy::Explicit(name == "allow"));
         let default = explicit.unwrap_or(DefaultPolicy::Implied(true));
         for case in group["requests"].as_array().into_iter().flatten() {
-            let (uri, head) = (case["caller"].as_str().unwrap(), request(case).to_head().unwrap());
+            let uri = case["caller"].as_str().unwrap();
+            let head = request(case).to_head().unwrap();
             let decision = policy.authorize_request(uri, head, default);
             let context = format!("{}: {case}: {decision:?}", group["name"]);
             assert_eq!(decision.allowed, case["allowed"], "{context}");
@@ -64,7 +65,8 @@ fn jwt_requirement_of_entry_denies_every_call() {
         "Kind": "service-intentions", "Name": "db", "JWT": {"Providers": [{"Name": "sso"}]},
         "Sources": [{"Name": "web", "Action": "allow"}],
     });
-    let (policy, default) = (policy_with([&provider, &intentions]), DefaultPolicy::Explicit(true));
+    let policy = policy_with([&provider, &intentions]);
+    let default = DefaultPolicy::Explicit(true);
     let uri = "spiffe://home.consul/ns/default/dc/dc1/svc/web";
     let caller = Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
     let head = || RequestSpec::default().to_head().unwrap();

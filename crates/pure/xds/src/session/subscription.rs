@@ -155,7 +155,8 @@ impl Subscription {
     /// Starts a wildcard subscription. Other types have none, so that a client cannot list secrets.
     fn subscribe_to_all(&mut self, resources: &Resources) {
         if matches!(self.kind, ResourceType::Cluster | ResourceType::Listener) {
-            (self.is_wildcard, self.owes_response) = (true, true);
+            self.is_wildcard = true;
+            self.owes_response = true;
             resources.of(self.kind).keys().for_each(|name| self.classify(name, resources));
         }
     }
@@ -287,7 +288,8 @@ impl Subscription {
             let (kept, removed): (BTreeSet<Str>, _) =
                 names.partition(|name| self.sent.contains_key(name));
             self.rejected.retain(|name| !removed.contains(name));
-            (next.names, next.sent_at) = (kept.into_iter().collect(), oldest.sent_at);
+            next.names = kept.into_iter().collect();
+            next.sent_at = oldest.sent_at;
         }
         self.in_flight.push_back(response);
     }

@@ -57,7 +57,8 @@ pub(crate) fn rule(source: Value) -> Rule {
 }
 
 pub(crate) fn query(name: &str) -> EndpointsQuery {
-    let (tenancy, name) = (Tenancy::default(), name.into());
+    let tenancy = Tenancy::default();
+    let name = name.into();
     EndpointsQuery::Service { tenancy, name, filter: "".into(), only_passing: false }
 }
 

@@ -68,7 +68,8 @@ fn unknown_variable_in_a_header_is_sent_literally() {
 
 #[test]
 fn broken_root_is_left_out_and_the_others_stay() {
-    let (mut plan, good) = (plan(), root());
+    let mut plan = plan();
+    let good = root();
     let broken = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
     add_caller(&mut plan, bundle("east", "East.consul", "", &[&format!("{broken}{good}"), "text"]));
     add_caller(&mut plan, bundle("west", "west.consul", "", &[broken]));
@@ -90,7 +91,8 @@ fn broken_root_is_left_out_and_the_others_stay() {
 /// Covers mesh/M-27.
 #[test]
 fn only_common_roots_speak_for_a_trust_domain() {
-    let (mut plan, common) = (plan(), root());
+    let mut plan = plan();
+    let common = root();
     add_caller(&mut plan, bundle("east", "east.consul", "", &[&common, &root()]));
     add_caller(&mut plan, bundle("team", "east.consul", "team", &[&root(), &common]));
     add_caller(&mut plan, bundle("liar", "home.consul", "", &[&root()]));
@@ -136,7 +138,8 @@ proptest! {
         let mut damaged = root();
         damaged.remove(position.index(damaged.len()));
         add_caller(&mut plan, bundle("east", "east.consul", "", &[&damaged]));
-        (plan.access_logs.enabled, plan.access_logs.json_format) = (true, json.as_str().into());
+        plan.access_logs.enabled = true;
+        plan.access_logs.json_format = json.as_str().into();
         chain(&mut plan).forwarding = http(Vec::new());
         let Forwarding::Http(http) = &mut chain(&mut plan).forwarding else { panic!() };
         http.tracing_json = Some(json.as_str().into());

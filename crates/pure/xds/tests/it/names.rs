@@ -86,7 +86,8 @@ impl Cluster {
     }
 
     fn apply(&mut self, command: Value) -> Reply {
-        let (index, command) = (self.store.index() + 1, from_value(command).unwrap());
+        let index = self.store.index() + 1;
+        let command = from_value(command).unwrap();
         let envelope =
             Envelope { format: FORMAT, now: index, request_id: RequestId(index, 7), command };
         let reply = self.store.apply(index, &envelope).reply;

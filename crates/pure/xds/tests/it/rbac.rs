@@ -132,7 +132,9 @@ fn forwarded(head: &Parts, element: &str) -> Parts {
 
 /// Two peerings with one cluster, another partition of it, and peers that claim others' domains.
 static PEERS: LazyLock<Vec<Arc<TrustBundle>>> = LazyLock::new(|| {
-    let (east, west, liar) = (fixture::root(), fixture::root(), fixture::root());
+    let east = fixture::root();
+    let west = fixture::root();
+    let liar = fixture::root();
     vec![
         bundle("east", "east.consul", "", &[&east]),
         bundle("Ost", "East.consul", "default", &[&east]),
@@ -205,7 +207,8 @@ fn any_rule() -> impl Strategy<Value = Rule> {
 fn plan_with(rules: Vec<Rule>, default: DefaultPolicy, peers: &[Arc<TrustBundle>]) -> Plan {
     let mut plan = fixture::plan();
     let authorization = chain(&mut plan).authorization.as_mut().unwrap();
-    (authorization.rules, authorization.default) = (rules, default);
+    authorization.rules = rules;
+    authorization.default = default;
     peers.iter().for_each(|bundle| add_caller(&mut plan, Arc::clone(bundle)));
     plan
 }
@@ -244,7 +247,8 @@ proptest! {
         for uri in &*CALLERS {
             let expected = authorize(&rules, uri, &trust, default).allowed;
             prop_assert_eq!(tcp.allows(uri, &requests[0]), expected, "TCP {}", uri);
-            let (access, element) = (authorizer.access(uri), element(uri, "", &[]));
+            let access = authorizer.access(uri);
+            let element = element(uri, "", &[]);
             for head in &requests {
                 prop_assert_eq!(http.allows(uri, head), access.allows(head), "{} {:?}", uri, head);
                 let head = forwarded(head, &element);

@@ -37,7 +37,8 @@ fn drains(before: &Plan, after: &Plan) -> bool {
 
 #[test]
 fn every_change_of_l4_intentions_drains_if_and_only_if_a_caller_is_newly_denied() {
-    let (base, choices) = (plan(), [None, Some(true), Some(false)]);
+    let base = plan();
+    let choices = [None, Some(true), Some(false)];
     let mut states = Vec::new();
     for (web, db, any) in choices
         .into_iter()
@@ -112,7 +113,8 @@ fn resumption(renderer: &Renderer, kind: ResourceType) -> DeltaDiscoveryRequest 
 
 /// Returns `true` if a new stream sends a listener to an Envoy that reconnects with `requests`.
 fn resends_listener(plan: &Plan, requests: [&DeltaDiscoveryRequest; 2]) -> bool {
-    let (mut renderer, mut session) = (stream(1 << 32, plan), Session::default());
+    let mut renderer = stream(1 << 32, plan);
+    let mut session = Session::default();
     let mut has_sent = false;
     for request in requests {
         let changes = renderer.resume(request);

@@ -52,7 +52,8 @@ fn new_server_name_keeps_the_other_filter_chains() {
         decode::<proto::Listener>(&render(plan), ResourceType::Listener, LISTENER).filter_chains
     };
     let mut plan = plan();
-    let (before, after) = (chains(&["b", "c"], &mut plan), chains(&["a", "b", "c"], &mut plan));
+    let before = chains(&["b", "c"], &mut plan);
+    let after = chains(&["a", "b", "c"], &mut plan);
     assert_eq!(before, after[1..]);
 }
 

@@ -26,7 +26,8 @@ struct Times {
 
 impl Progress {
     pub(super) fn record(&self, ends_request: bool) {
-        let (mut times, now) = (self.0.lock(), Instant::now());
+        let mut times = self.0.lock();
+        let now = Instant::now();
         times.last_frame = now;
         times.request_end = times.request_end.or_else(|| ends_request.then_some(now));
     }
@@ -55,7 +56,8 @@ impl Deadline {
     pub(super) fn poll_expired(&mut self, cx: &mut Context<'_>) -> Poll<LocalReply> {
         loop {
             ready!(self.timer.as_mut().poll(cx));
-            let (times, now) = (*self.progress.0.lock(), Instant::now());
+            let times = *self.progress.0.lock();
+            let now = Instant::now();
             let starts = [
                 (self.timeout, times.request_end.unwrap_or(now)),
                 (self.idle_timeout, times.last_frame),

@@ -61,18 +61,17 @@ impl Session {
         pool: Arc<Pool>,
         connections: ConnectionContext,
     ) -> Self {
-        let (activity, closing, has_served_http1, is_closing, tunnel) = Default::default();
         Self {
             client,
             chain,
             connections,
-            activity,
-            closing,
-            has_served_http1,
-            is_closing,
+            activity: Activity::default(),
+            closing: Notify::new(),
+            has_served_http1: AtomicBool::new(false),
+            is_closing: AtomicBool::new(false),
             dialer,
             pool,
-            tunnel,
+            tunnel: Mutex::default(),
         }
     }
 

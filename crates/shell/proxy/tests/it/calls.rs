@@ -11,8 +11,10 @@ use crate::{
 
 #[tokio::test]
 async fn bytes_pass_unchanged_in_both_directions() {
-    let (home, backend) = (Cluster::new("home"), Backend::start("").await);
-    let (public, local) = (free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let public = free_port().await;
+    let local = free_port().await;
     let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
     add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
@@ -40,7 +42,8 @@ async fn bytes_pass_unchanged_in_both_directions() {
         (web.counters.read().open + db.counters.read().open == 0).then_some(())
     })
     .await;
-    let (web, db) = (web.counters.read(), db.counters.read());
+    let web = web.counters.read();
+    let db = db.counters.read();
     assert_eq!((web.outbound_bytes_sent, web.outbound_bytes_received), (20_000_000, 20_000_000));
     assert_eq!((db.inbound_bytes_sent, db.inbound_bytes_received), (20_000_000, 20_000_000));
     assert_eq!((db.inbound_connections, db.denials, web.failed_dials), (1, 0, 0));
@@ -48,8 +51,10 @@ async fn bytes_pass_unchanged_in_both_directions() {
 
 #[tokio::test]
 async fn half_closed_client_receives_response() {
-    let (home, backend) = (Cluster::new("home"), Backend::start(", and good bye").await);
-    let (public, local) = (free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start(", and good bye").await;
+    let public = free_port().await;
+    let local = free_port().await;
     let _db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
     add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
@@ -62,9 +67,12 @@ async fn half_closed_client_receives_response() {
 
 #[tokio::test]
 async fn peer_upstream_is_verified_against_its_trust_domain() {
-    let (home, east) = (Cluster::new("home"), Cluster::new("east"));
+    let home = Cluster::new("home");
+    let east = Cluster::new("east");
     let backend = Backend::start("").await;
-    let (public, local, spoofed_local) = (free_port().await, free_port().await, free_port().await);
+    let public = free_port().await;
+    let local = free_port().await;
+    let spoofed_local = free_port().await;
     let mut db_plan = allow_all_plan("db", &east, public, backend.port);
     intentions(&mut db_plan).default = mesh::DefaultPolicy::Explicit(true);
     crate::sidecar::trust_peer(&mut db_plan, home.bundle("home-as-east-calls-it"));
@@ -83,8 +91,11 @@ async fn peer_upstream_is_verified_against_its_trust_domain() {
 
 #[tokio::test]
 async fn fails_over_to_next_instance() {
-    let (home, backend) = (Cluster::new("home"), Backend::start("").await);
-    let (public, unreachable, local) = (free_port().await, free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let public = free_port().await;
+    let unreachable = free_port().await;
+    let local = free_port().await;
     let _db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
     add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[unreachable, public]);
@@ -102,8 +113,10 @@ async fn fails_over_to_next_instance() {
 
 #[tokio::test]
 async fn rejects_upstream_with_wrong_identity() {
-    let (home, backend) = (Cluster::new("home"), Backend::start("").await);
-    let (public, local) = (free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let public = free_port().await;
+    let local = free_port().await;
     let _impostor =
         Sidecar::start(allow_all_plan("spy", &home, public, backend.port), home.leaf("spy"));
     let mut web_plan = empty_plan("web", &home);

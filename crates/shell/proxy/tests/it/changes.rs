@@ -45,8 +45,11 @@ impl Authority for FakeAuthority {
 
 #[tokio::test]
 async fn falls_back_to_plan_when_authority_times_out() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
-    let (authority, web) = (FakeAuthority::default(), home.identity("web"));
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
+    let authority = FakeAuthority::default();
+    let web = home.identity("web");
     let limits =
         Limits { authorize_timeout: std::time::Duration::from_millis(100), ..Limits::default() };
     let plan = allow_all_plan("db", &home, port, backend.port);
@@ -67,7 +70,9 @@ async fn falls_back_to_plan_when_authority_times_out() {
 /// Covers mesh/M-7.
 #[tokio::test]
 async fn denial_applies_immediately_and_closes_connections() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.leaf("db"));
     let web = home.identity("web");
     let mut open = connect_tls(port, &web, &home, "db").await.unwrap();
@@ -93,8 +98,10 @@ async fn denial_applies_immediately_and_closes_connections() {
 
 #[tokio::test]
 async fn unexporting_service_disconnects_peer() {
-    let (home, east) = (Cluster::new("home"), Cluster::new("east"));
-    let (backend, port) = (Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let east = Cluster::new("east");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let mut db_plan = allow_all_plan("db", &home, port, backend.port);
     intentions(&mut db_plan).default = DefaultPolicy::Explicit(true);
     trust_peer(&mut db_plan, east.bundle("east"));
@@ -112,8 +119,11 @@ async fn unexporting_service_disconnects_peer() {
 /// Covers mesh/E-7.
 #[tokio::test]
 async fn new_certificates_and_listen_address_keep_connections() {
-    let (home, backend) = (Cluster::new("home"), Backend::start("").await);
-    let (public, local, next) = (free_port().await, free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let public = free_port().await;
+    let local = free_port().await;
+    let next = free_port().await;
     let db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
     add_upstream(&mut web_plan, "db", "", local, &home.uri("db"), &[public]);
@@ -136,8 +146,11 @@ async fn new_certificates_and_listen_address_keep_connections() {
 
 #[tokio::test]
 async fn root_rotation_on_both_sides_causes_no_failures() {
-    let (mut home, mut east) = (Cluster::new("home"), Cluster::new("east"));
-    let (backend, public, local) = (Backend::start("").await, free_port().await, free_port().await);
+    let mut home = Cluster::new("home");
+    let mut east = Cluster::new("east");
+    let backend = Backend::start("").await;
+    let public = free_port().await;
+    let local = free_port().await;
     let mut db_plan = allow_all_plan("db", &east, public, backend.port);
     intentions(&mut db_plan).default = DefaultPolicy::Explicit(true);
     trust_peer(&mut db_plan, home.bundle("home"));
@@ -148,9 +161,11 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
     let web = Sidecar::start(web_plan, home.leaf("web"));
     assert_eq!(round_trip(&mut connect(local).await, "hello").await.unwrap(), "hello");
 
-    let (calls, is_done) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(false)));
+    let calls = Arc::new(AtomicUsize::new(0));
+    let is_done = Arc::new(AtomicBool::new(false));
     let traffic = tokio::spawn({
-        let (calls, is_done) = (Arc::clone(&calls), Arc::clone(&is_done));
+        let calls = Arc::clone(&calls);
+        let is_done = Arc::clone(&is_done);
         async move {
             while !is_done.load(SeqCst) {
                 let response = round_trip(&mut connect(local).await, "hello").await;
@@ -190,8 +205,11 @@ async fn root_rotation_on_both_sides_causes_no_failures() {
 
 #[tokio::test]
 async fn connections_follow_the_intentions_of_a_moved_public_listener() {
-    let (home, backend) = (Cluster::new("home"), Backend::start("").await);
-    let (old, new, web) = (free_port().await, free_port().await, home.identity("web"));
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let old = free_port().await;
+    let new = free_port().await;
+    let web = home.identity("web");
     let db = Sidecar::start(allow_all_plan("db", &home, old, backend.port), home.leaf("db"));
     let mut open = connect_tls(old, &web, &home, "db").await.unwrap();
     crate::backend::assert_echo(&mut open).await;

@@ -44,8 +44,11 @@ async fn call(port: u16) -> std::io::Result<String> {
 
 #[tokio::test]
 async fn fails_over_while_the_primary_is_unhealthy_or_unreachable() {
-    let (home, local, closed) = (Cluster::new("home"), free_port().await, free_port().await);
-    let (primary, backup) = (Backend::start("primary").await, Backend::start("backup").await);
+    let home = Cluster::new("home");
+    let local = free_port().await;
+    let closed = free_port().await;
+    let primary = Backend::start("primary").await;
+    let backup = Backend::start("backup").await;
     let members = vec!["primary".into(), "backup".into()];
     let mut plan = plain_plan(&home, local, Discovery::Failover(members));
     set_endpoints(&mut plan, "primary", endpoints(&[primary.port]));
@@ -75,8 +78,9 @@ async fn fails_over_while_the_primary_is_unhealthy_or_unreachable() {
 
 #[tokio::test]
 async fn limits_of_chains_and_clusters_count_connections_across_updates() {
-    let (home, backend, local) =
-        (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let local = free_port().await;
     let plan = plain_plan(&home, local, Discovery::Static(endpoints(&[backend.port])));
     let web = Sidecar::start(plan, home.leaf("web"));
     let mut open = connect(local).await;
@@ -97,8 +101,9 @@ async fn limits_of_chains_and_clusters_count_connections_across_updates() {
 
 #[tokio::test]
 async fn idle_timeout_resets_a_silent_connection() {
-    let (home, backend, local) =
-        (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let local = free_port().await;
     let mut plan = plain_plan(&home, local, Discovery::Static(endpoints(&[backend.port])));
     let idle_timeout = Some(Duration::from_millis(40));
     public_chain(&mut plan).forwarding = Forwarding::Tcp { cluster: "main".into(), idle_timeout };
@@ -110,8 +115,9 @@ async fn idle_timeout_resets_a_silent_connection() {
 
 #[tokio::test]
 async fn source_match_admits_only_the_listed_networks() {
-    let (home, backend, local) =
-        (Cluster::new("home"), Backend::start("up").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("up").await;
+    let local = free_port().await;
     let plan = plain_plan(&home, local, Discovery::Static(endpoints(&[backend.port])));
     let web = Sidecar::start(plan, home.leaf("web"));
     for (network, expected) in [([127, 0, 0, 0], Some("up")), ([10, 0, 0, 0], None)] {
@@ -125,14 +131,16 @@ async fn source_match_admits_only_the_listed_networks() {
 
 #[tokio::test]
 async fn reaches_an_application_on_a_unix_socket() {
-    let (home, port, folder) =
-        (Cluster::new("home"), free_port().await, tempfile::tempdir().unwrap());
+    let home = Cluster::new("home");
+    let port = free_port().await;
+    let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("app");
     let application = UnixListener::bind(&path).unwrap();
     let mut plan = allow_all_plan("db", &home, port, 0);
     plan.clusters.get_mut(LOCAL_APP).unwrap().discovery =
         Discovery::Application(ApplicationAddress::Unix(path.to_str().unwrap().into()));
-    let (_db, web) = (Sidecar::start(plan, home.leaf("db")), home.identity("web"));
+    let _db = Sidecar::start(plan, home.leaf("db"));
+    let web = home.identity("web");
     let respond = async { round_trip(&mut application.accept().await.unwrap().0, "hi").await };
     let both = async { tokio::join!(send_hello(port, &web, &home), respond) };
     let (response, request) = with_timeout("a response", both).await;
@@ -140,21 +148,25 @@ async fn reaches_an_application_on_a_unix_socket() {
 }
 
 fn versions(min: &str, max: &str) -> MeshDirectionalTls {
-    let (tls_min_version, tls_max_version) = (min.into(), max.into());
+    let tls_min_version = min.into();
+    let tls_max_version = max.into();
     MeshDirectionalTls { tls_min_version, tls_max_version, cipher_suites: Vec::new() }
 }
 
 #[tokio::test]
 async fn follows_the_tls_parameters_of_the_mesh_entry() {
-    let (home, backend) = (Cluster::new("home"), Backend::start("up").await);
-    let (public, local) = (free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("up").await;
+    let public = free_port().await;
+    let local = free_port().await;
     let mut plan = allow_all_plan("db", &home, public, backend.port);
     // Local service names are compared without regard to case.
     add_upstream(&mut plan, "db", "", local, &home.uri("DB"), &[public]);
     let suite = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256";
     let cipher_suites = vec!["TLS_RSA_WITH_AES_128_CBC_SHA".into(), suite.into()];
     plan.tls.incoming = Some(MeshDirectionalTls { cipher_suites, ..versions("", "TLSv1_2") });
-    let (db, web) = (Sidecar::start(plan, home.leaf("db")), home.identity("web"));
+    let db = Sidecar::start(plan, home.leaf("db"));
+    let web = home.identity("web");
     let stream = connect_tls(public, &web, &home, "db").await.unwrap();
     let session = stream.get_ref().1;
     assert_eq!(session.protocol_version(), Some(ProtocolVersion::TLSv1_2));

@@ -36,8 +36,9 @@ async fn read_all(stream: &mut TcpStream) -> (usize, Result<(), ErrorKind>) {
 /// Starts a proxy, and sends [`PAYLOAD_SIZE`] bytes through it to an application that does not read
 /// them yet. Returns the proxy, the client's TLS stream and the application's stream.
 async fn start_stalled_upload() -> (Sidecar, TlsStream<TcpStream>, TcpStream) {
-    let (home, port, application) =
-        (Cluster::new("home"), free_port().await, small_buffer_socket());
+    let home = Cluster::new("home");
+    let port = free_port().await;
+    let application = small_buffer_socket();
     application.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let application = application.listen(1).unwrap();
     let app_port = application.local_addr().unwrap().port();
@@ -74,7 +75,9 @@ async fn eof_inside_record_delivers_complete_records_then_resets() {
 
 #[tokio::test]
 async fn response_before_reset_passes_both_proxies() {
-    let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let public = free_port().await;
+    let local = free_port().await;
     let application = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let app_port = application.local_addr().unwrap().port();
     let db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.leaf("db"));

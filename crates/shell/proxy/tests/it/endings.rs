@@ -17,7 +17,9 @@ use crate::{
 
 #[tokio::test]
 async fn shutdown_drains_open_connections() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.leaf("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     open.write_all(b"x").await.unwrap();
@@ -31,7 +33,9 @@ async fn shutdown_drains_open_connections() {
 
 #[tokio::test]
 async fn shutdown_resets_connections_after_drain_timeout() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let plan = allow_all_plan("db", &home, port, backend.port);
     let limits = Limits { drain_timeout: Duration::from_millis(50), ..Limits::default() };
     let db = Sidecar::start_with(plan, home.leaf("db"), PlanOnlyAuthority, limits);
@@ -47,7 +51,8 @@ async fn shutdown_resets_connections_after_drain_timeout() {
 async fn truncated_response_resets_client() {
     let home = Cluster::new("home");
     let application = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (public, local) = (free_port().await, free_port().await);
+    let public = free_port().await;
+    let local = free_port().await;
     let app_port = application.local_addr().unwrap().port();
     let _db = Sidecar::start(allow_all_plan("db", &home, public, app_port), home.leaf("db"));
     let mut web_plan = empty_plan("web", &home);
@@ -70,7 +75,9 @@ async fn truncated_response_resets_client() {
 
 #[tokio::test]
 async fn unreachable_application_resets_client() {
-    let (home, port, closed_port) = (Cluster::new("home"), free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let port = free_port().await;
+    let closed_port = free_port().await;
     let db = Sidecar::start(allow_all_plan("db", &home, port, closed_port), home.leaf("db"));
     let mut open = connect_tls(port, &home.identity("web"), &home, "db").await.unwrap();
     assert!(with_timeout("the connection is reset", round_trip(&mut open, "hello")).await.is_err());
@@ -79,7 +86,8 @@ async fn unreachable_application_resets_client() {
 
 #[tokio::test]
 async fn retries_bind_until_address_is_free() {
-    let (home, backend) = (Cluster::new("home"), Backend::start("").await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
     let occupant = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = occupant.local_addr().unwrap().port();
     let plan = allow_all_plan("db", &home, port, backend.port);

@@ -40,13 +40,16 @@ fn export<'p>(plan: &'p mut Plan, name: &str, discovery: Discovery) -> &'p mut F
 }
 
 fn query(name: &str) -> EndpointsQuery {
-    let (tenancy, name, filter) = (Tenancy::default(), name.into(), "".into());
+    let tenancy = Tenancy::default();
+    let name = name.into();
+    let filter = "".into();
     EndpointsQuery::Service { tenancy, name, filter, only_passing: false }
 }
 
 /// Starts the sidecar of `service` in front of a backend that ends its responses with `trailer`.
 async fn start_service(home: &Cluster, service: &str, trailer: &'static str) -> (u16, impl Sized) {
-    let (backend, port) = (Backend::start(trailer).await, free_port().await);
+    let backend = Backend::start(trailer).await;
+    let port = free_port().await;
     let plan = allow_all_plan(service, home, port, backend.port);
     let sidecar = Sidecar::start(plan, home.leaf(service));
     drop(connect(port).await);
@@ -55,7 +58,8 @@ async fn start_service(home: &Cluster, service: &str, trailer: &'static str) -> 
 
 #[tokio::test]
 async fn forwards_each_of_2000_names_to_its_current_endpoints() {
-    let (home, port) = (Cluster::new("home"), free_port().await);
+    let home = Cluster::new("home");
+    let port = free_port().await;
     let (first, _first) = start_service(&home, "db", " from first").await;
     let (second, _second) = start_service(&home, "db", " from second").await;
     let (api, _api) = start_service(&home, "api", " from api").await;
@@ -97,7 +101,9 @@ async fn forwards_each_of_2000_names_to_its_current_endpoints() {
 
 #[tokio::test]
 async fn closes_and_counts_unknown_missing_and_stalled_server_names() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let mut plan = gateway_plan(&home, port);
     export(&mut plan, "db", Discovery::Static(endpoints(&[backend.port])));
     let gateway = Sidecar::start(plan, home.leaf("unused"));
@@ -123,7 +129,8 @@ async fn closes_and_counts_unknown_missing_and_stalled_server_names() {
 
 #[tokio::test]
 async fn silent_client_is_released_once_its_half_closed_upstream_is_gone() {
-    let (home, port) = (Cluster::new("home"), free_port().await);
+    let home = Cluster::new("home");
+    let port = free_port().await;
     let sidecar = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut plan = gateway_plan(&home, port);
     export(&mut plan, "db", Discovery::Static(endpoints(&[sidecar.local_addr().unwrap().port()])));
@@ -154,7 +161,8 @@ async fn silent_client_is_released_once_its_half_closed_upstream_is_gone() {
 
 #[tokio::test]
 async fn reports_a_server_name_that_it_cannot_read() {
-    let (home, port) = (Cluster::new("home"), free_port().await);
+    let home = Cluster::new("home");
+    let port = free_port().await;
     let gateway = Sidecar::start(gateway_plan(&home, port), home.leaf("unused"));
     let names = ["my_db.consul", "my:db.consul"];
     let add = |plan: &mut Plan| {
@@ -170,7 +178,8 @@ async fn reports_a_server_name_that_it_cannot_read() {
 /// Covers mesh/E-10.
 #[tokio::test]
 async fn withdrawn_export_ends_only_its_own_connections() {
-    let (home, port) = (Cluster::new("home"), free_port().await);
+    let home = Cluster::new("home");
+    let port = free_port().await;
     let (db, _db) = start_service(&home, "db", "").await;
     let (api, _api) = start_service(&home, "api", "").await;
     let mut plan = gateway_plan(&home, port);
@@ -192,11 +201,14 @@ async fn withdrawn_export_ends_only_its_own_connections() {
 
 #[tokio::test]
 async fn terminating_gateway_authorizes_and_forwards_plaintext() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let mut plan = allow_all_plan("db", &home, port, backend.port);
     plan.kind = ProxyKind::TerminatingGateway;
     public_chain(&mut plan).matching = ChainMatch::ServerNames(vec!["db".into()]);
-    let (gateway, web) = (Sidecar::start(plan, home.leaf("db")), home.identity("web"));
+    let gateway = Sidecar::start(plan, home.leaf("db"));
+    let web = home.identity("web");
     assert_eq!(send_hello(port, &web, &home).await.unwrap(), "hello");
 
     // TLS towards the service must not be left out silently.
@@ -223,9 +235,12 @@ fn http_to(cluster: &str, client_cert_header: ClientCertHeader) -> Forwarding {
 
 #[tokio::test]
 async fn terminates_tls_for_http_and_only_http_sidecars_accept_the_gateway() {
-    let (home, east, west) = (Cluster::new("home"), Cluster::new("east"), Cluster::new("west"));
+    let home = Cluster::new("home");
+    let east = Cluster::new("east");
+    let west = Cluster::new("west");
     let application = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (port, public) = (free_port().await, free_port().await);
+    let port = free_port().await;
+    let public = free_port().await;
     let mut db_plan = allow_all_plan("db", &home, public, application.local_addr().unwrap().port());
     trust_peer(&mut db_plan, east.bundle("east"));
     intentions(&mut db_plan).default = DefaultPolicy::Explicit(true);
@@ -240,7 +255,9 @@ async fn terminates_tls_for_http_and_only_http_sidecars_accept_the_gateway() {
     let peers = BTreeSet::from(["east".into()]);
     chain.tls = Some(DownstreamTls::Mutual { identity: identity.clone(), peers });
     chain.forwarding = http_to("db", ClientCertHeader::SanitizeSet);
-    let (peer, sni, spiffe_ids) = ("".into(), "db".into(), vec![home.uri("db").into()]);
+    let peer = "".into();
+    let sni = "db".into();
+    let spiffe_ids = vec![home.uri("db").into()];
     plan.clusters.get_mut("db").unwrap().tls =
         Some(UpstreamTls::Mutual { identity, peer, sni, spiffe_ids });
     let uri = "spiffe://home.consul/gateway/mesh/dc/dc1";

@@ -99,7 +99,8 @@ pub(crate) fn deny_admin(plan: &mut Plan, source: &str) {
 impl HttpProxy {
     pub(crate) async fn start(configure: impl FnOnce(&mut Plan)) -> Self {
         let app = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (port, home) = (free_port().await, Cluster::new("home"));
+        let port = free_port().await;
+        let home = Cluster::new("home");
         let routes = vec![Route::to_cluster("app".into())];
         let mut http = Http::new(Protocol::Http, "db".into(), "db".into(), routes);
         // Without a setting that needs requests, an idle client would cause an upstream connection.
@@ -133,7 +134,8 @@ impl HttpProxy {
             access_logs: Default::default(),
             warnings: Vec::new(),
         };
-        let ((updates, receiver), stop) = (mpsc::channel(1), CancellationToken::new());
+        let (updates, receiver) = mpsc::channel(1);
+        let stop = CancellationToken::new();
         let proxy = Proxy::new(receiver, PlanOnlyAuthority);
         let counters = proxy.counters();
         let task = tokio::spawn(proxy.run(stop.clone()));
@@ -148,7 +150,8 @@ impl HttpProxy {
         change(&mut self.plan);
         let leaf = self.home.issue_leaf(&self.home.uri("db"), now());
         let leaf = Arc::new(plan::Leaf { chain_pem: leaf.chain_pem, key_pem: leaf.private_key });
-        let (plan, leaves) = (Some(Arc::new(self.plan.clone())), vec![(db_identity(), Some(leaf))]);
+        let plan = Some(Arc::new(self.plan.clone()));
+        let leaves = vec![(db_identity(), Some(leaf))];
         // The channel holds one update, so the third is accepted only after the first was applied.
         for update in
             [Update { plan, leaves, ..Update::default() }, Update::default(), Update::default()]
@@ -225,7 +228,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Script<S> {
 
     /// Reads up to and including `end`.
     pub(crate) async fn read_until(&mut self, end: &str) -> String {
-        let (end, mut bytes) = (end.replace('\n', "\r\n"), Vec::new());
+        let end = end.replace('\n', "\r\n");
+        let mut bytes = Vec::new();
         while !bytes.ends_with(end.as_bytes()) {
             let read = self.0.read_until(*end.as_bytes().last().unwrap(), &mut bytes);
             let length = with_timeout(&end, read).await.unwrap();

@@ -89,7 +89,8 @@ async fn denied_client_gets_403_for_http_and_a_reset_otherwise() {
     proxy.update(|plan| require_intention(plan, false)).await;
     assert_eq!([open.rest().await, server.rest().await], ["", ""]);
 
-    let (mut other, mut client) = (proxy.web().await, proxy.web().await);
+    let mut other = proxy.web().await;
+    let mut client = proxy.web().await;
     other.send(PING).await;
     assert_eq!(other.rest().await, "");
     client.get("/", "").await;

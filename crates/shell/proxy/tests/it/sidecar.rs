@@ -64,7 +64,8 @@ impl Sidecar {
             .with_suspension(suspended.subscribe());
         let counters = proxy.counters();
         let task = tokio::spawn(proxy.run(stop.clone()));
-        let (stop, state) = (stop.drop_guard(), Mutex::new(state));
+        let stop = stop.drop_guard();
+        let state = Mutex::new(state);
         Self { updates, suspended, counters, stop, task, state }
     }
 

@@ -22,7 +22,9 @@ async fn start_and_suspend(
     backend: &Backend,
     drain_timeout: Duration,
 ) -> (Sidecar, u16, TcpStream) {
-    let (home, public, local) = (Cluster::new("home"), free_port().await, free_port().await);
+    let home = Cluster::new("home");
+    let public = free_port().await;
+    let local = free_port().await;
     let mut plan = allow_all_plan("db", &home, public, backend.port);
     add_upstream(&mut plan, "db", "", local, &home.uri("db"), &[public]);
     let limits = Limits { drain_timeout, ..Limits::default() };

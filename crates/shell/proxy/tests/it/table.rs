@@ -26,7 +26,8 @@ async fn authorization_matches_mesh_test_table() {
     let [home, east, ..] = &clusters;
     let table: Value = serde_json::from_str(AUTHORIZATION_CASES).unwrap();
     for group in table["groups"].as_array().unwrap() {
-        let (backend, public) = (Backend::start("").await, free_port().await);
+        let backend = Backend::start("").await;
+        let public = free_port().await;
         let mut plan = allow_all_plan("db", home, public, backend.port);
         trust_peer(&mut plan, east.bundle("east"));
         let entries: Vec<ConfigEntry> =

@@ -14,8 +14,9 @@ use crate::{
 
 #[tokio::test]
 async fn replaces_stale_socket_but_keeps_other_files() {
-    let (home, backend, public) =
-        (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let public = free_port().await;
     let _db = Sidecar::start(allow_all_plan("db", &home, public, backend.port), home.leaf("db"));
     drop(connect(public).await);
     let folder = tempfile::tempdir().unwrap();

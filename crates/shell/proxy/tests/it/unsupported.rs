@@ -20,9 +20,12 @@ async fn is_listening(port: u16) -> bool {
 
 #[tokio::test]
 async fn protective_settings_close_the_port_and_its_connections() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let original = allow_all_plan("db", &home, port, backend.port);
-    let (db, web) = (Sidecar::start(original.clone(), home.leaf("db")), home.identity("web"));
+    let db = Sidecar::start(original.clone(), home.leaf("db"));
+    let web = home.identity("web");
     type Change = fn(&mut Plan);
     let cases: [(&str, Change); 3] = [
         ("remove the JWT", |plan| {
@@ -50,7 +53,9 @@ async fn protective_settings_close_the_port_and_its_connections() {
 
 #[tokio::test]
 async fn other_settings_warn_and_calls_continue() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let db = Sidecar::start(allow_all_plan("db", &home, port, backend.port), home.leaf("db"));
     db.update_plan(|plan| {
         plan.warnings.push("from the planner".into());
@@ -74,11 +79,14 @@ async fn other_settings_warn_and_calls_continue() {
 
 #[tokio::test]
 async fn missing_leaf_closes_the_port_and_an_invalid_one_is_ignored() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let mut plan = allow_all_plan("db", &home, port, backend.port);
     add_upstream(&mut plan, "api", "", free_port().await, &home.uri("api"), &[1]);
     let leaves = plan.identities().into_iter().map(|identity| (identity.clone(), None)).collect();
-    let (db, web) = (Sidecar::start(plan, home.leaf("db")), home.identity("web"));
+    let db = Sidecar::start(plan, home.leaf("db"));
+    let web = home.identity("web");
     let mut invalid = home.leaf("db");
     invalid.private_key = home.leaf("db").private_key;
     db.set_leaf(invalid).await;

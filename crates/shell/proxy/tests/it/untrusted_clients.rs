@@ -30,8 +30,9 @@ struct Fixture {
 
 impl Fixture {
     async fn new() -> Self {
-        let (home, backend, port) =
-            (Cluster::new("home"), Backend::start("").await, free_port().await);
+        let home = Cluster::new("home");
+        let backend = Backend::start("").await;
+        let port = free_port().await;
         let plan = allow_all_plan("db", &home, port, backend.port);
         let db = Sidecar::start(plan, home.leaf("db"));
         Self { home, backend, port, db }
@@ -131,7 +132,9 @@ async fn rejects_certificate_without_matching_key() {
 
 #[tokio::test]
 async fn stalled_handshake_times_out() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let mut plan = allow_all_plan("db", &home, port, backend.port);
     plan.listeners[0].handshake_timeout = Duration::from_millis(200);
     let db = Sidecar::start(plan, home.leaf("db"));
@@ -147,7 +150,9 @@ async fn stalled_handshake_times_out() {
 
 #[tokio::test]
 async fn stalled_handshakes_do_not_block_new_clients() {
-    let (home, backend, port) = (Cluster::new("home"), Backend::start("").await, free_port().await);
+    let home = Cluster::new("home");
+    let backend = Backend::start("").await;
+    let port = free_port().await;
     let plan = allow_all_plan("db", &home, port, backend.port);
     let limits = Limits { max_handshakes: 50, ..Limits::default() };
     let db = Sidecar::start_with(plan, home.leaf("db"), PlanOnlyAuthority, limits);

@@ -111,8 +111,8 @@ async fn start_member(name: &str, digit: u8, is_encrypted: bool) -> TestMember {
 async fn shares_a_pool(is_encrypted: bool) {
     let server = Consul::start("server", true, is_encrypted).await;
     let mut client = Consul::start("client", false, is_encrypted).await;
-    let (a, b) =
-        (start_member("a", 1, is_encrypted).await, start_member("b", 2, is_encrypted).await);
+    let a = start_member("a", 1, is_encrypted).await;
+    let b = start_member("b", 2, is_encrypted).await;
     a.serf.join(server.gossip).await.unwrap();
     client.wait(&["join", &b.address.to_string()], "Successfully").await;
     b.join(&a).await;

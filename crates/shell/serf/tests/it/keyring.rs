@@ -77,7 +77,8 @@ async fn adjacent_stages_of_turning_on_encryption_interoperate() {
         move |options: &mut SerfOptions| {
             if stage > 0 {
                 encrypted(1)(options);
-                (options.verify_outgoing, options.verify_incoming) = (stage > 1, stage > 2);
+                options.verify_outgoing = stage > 1;
+                options.verify_incoming = stage > 2;
             }
         }
     };

@@ -43,7 +43,8 @@ impl TestMember {
     /// Starts a member with short timers, whose node ID is `id-NAME`.
     pub(crate) async fn start(name: &str, adjust: impl FnOnce(&mut SerfOptions)) -> Self {
         let (udp, tcp) = bind().await;
-        let (address, metrics) = (tcp.local_addr().unwrap(), Arc::<Metrics>::default());
+        let address = tcp.local_addr().unwrap();
+        let metrics = Arc::<Metrics>::default();
         let tags = [("dc".into(), "dc1".into()), ("id".into(), format!("id-{name}").into())];
         let mut config = Config::new(name.into(), address, tags.into());
         config.timing.gossip_interval = Duration::from_millis(100);

@@ -14,8 +14,8 @@ use crate::member::{DEADLINE, TestMember, bind, encrypted};
 #[tokio::test]
 async fn members_join_exchange_events_leave_and_fail() {
     let a = TestMember::start("a", encrypted(1)).await;
-    let (b, c) =
-        (TestMember::start("b", encrypted(1)).await, TestMember::start("c", encrypted(1)).await);
+    let b = TestMember::start("b", encrypted(1)).await;
+    let c = TestMember::start("c", encrypted(1)).await;
     b.join(&a).await;
     c.join(&b).await;
     assert_eq!(c.serf.members().borrow().len(), 3);
@@ -61,8 +61,8 @@ async fn force_leave_is_refused_only_if_the_member_answers() {
 
 #[tokio::test]
 async fn rejected_joins_explain_the_cause_and_leave_no_trace() {
-    let (plain, secure) =
-        (TestMember::start("p", |_| ()).await, TestMember::start("s", encrypted(1)).await);
+    let plain = TestMember::start("p", |_| ()).await;
+    let secure = TestMember::start("s", encrypted(1)).await;
     let tag = |name: &'static str, value: &'static str| {
         move |options: &mut SerfOptions| {
             options.config.tags.insert(name.into(), value.into());
@@ -116,7 +116,8 @@ async fn rejected_joins_explain_the_cause_and_leave_no_trace() {
 async fn restarted_member_rejoins_at_a_new_address_but_a_copy_does_not() {
     // The old address cannot be declared failed within the test.
     let slow = |options: &mut SerfOptions| options.config.timing.suspicion_mult = 1_000;
-    let (a, b) = (TestMember::start("a", slow).await, TestMember::start("b", slow).await);
+    let a = TestMember::start("a", slow).await;
+    let b = TestMember::start("b", slow).await;
     b.join(&a).await;
     a.wait_for("b", Alive).await;
     let copy = TestMember::start("b", slow).await;
@@ -160,7 +161,8 @@ async fn garbage_and_idle_connections_do_not_block_a_join() {
     for _ in 0..200 {
         idle.push(TcpStream::connect(a.address).await.unwrap());
     }
-    let (mut oversized, mut response) = (idle.pop().unwrap(), Vec::new());
+    let mut oversized = idle.pop().unwrap();
+    let mut response = Vec::new();
     oversized.write_all(&[10, 0xff, 0xff, 0xff, 0xff]).await.unwrap();
     oversized.read_to_end(&mut response).await.unwrap();
     assert!(String::from_utf8_lossy(&response).contains("exceeds a size limit"));
