@@ -54,19 +54,23 @@ impl Broadcasts {
     /// Appends the messages that fit into `free` bytes to `parts`, and reduces `free`. A message
     /// leaves the queue after `limit` transmissions.
     pub(crate) fn fill(&mut self, parts: &mut Vec<Vec<u8>>, free: &mut usize, limit: u32) {
+        // Take the longest message that fits among those with the fewest transmissions. If none of
+        // them fits, the lookup lands on the next higher count, and the search continues there.
         let mut sent = Vec::new();
-        let mut tier = 0;
+        let mut transmissions = 0;
         while let Some(max_len) = free.checked_sub(PART_OVERHEAD) {
-            let start = (tier, Reverse(max_len), Reverse(u64::MAX));
+            let start = (transmissions, Reverse(max_len), Reverse(u64::MAX));
             let Some((&rank, _)) = self.queue.range(start..).next() else { break };
-            if rank.0 > tier {
-                tier = rank.0;
+            if rank.0 > transmissions {
+                transmissions = rank.0;
             } else if let Some(broadcast) = self.remove(rank) {
                 *free = max_len - broadcast.message.len();
                 parts.push(broadcast.message.clone());
-                sent.push(((tier + 1, rank.1, rank.2), broadcast));
+                sent.push(((transmissions + 1, rank.1, rank.2), broadcast));
             }
         }
+
+        // Requeue only now, so that no message appears twice in one packet.
         for (rank, broadcast) in sent.into_iter().filter(|(rank, _)| rank.0 < limit) {
             self.insert(rank, broadcast);
         }

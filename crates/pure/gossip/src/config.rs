@@ -13,9 +13,9 @@ pub type Tags = BTreeMap<Str, Str>;
 /// Maximum number of members. It bounds the memory that forged messages can occupy.
 pub const MAX_MEMBERS: usize = 50_000;
 
-/// The tag that marks a member of a WAN pool. Such a pool admits every datacenter, but only members
-/// with this tag, which a LAN pool rejects. Consul's servers lack it and so stay out: they would
-/// take the membership for federation.
+/// The tag that marks a member of a WAN pool. A WAN pool admits members of every datacenter, but
+/// only with this tag, and a LAN pool rejects members that have it. The tag keeps out Consul's
+/// servers, which would treat the other members as federated datacenters.
 pub const WAN_TAG: &str = "wan_pool";
 
 /// Settings of the local member.
@@ -33,7 +33,8 @@ pub struct Config {
     pub reconnect_timeout: Duration,
     /// Time after which a member that left is forgotten.
     pub tombstone_timeout: Duration,
-    /// Stops gossip if most members know this name at another address. Consul's servers do not.
+    /// Stops gossip if most members know this member's name at another address. Consul disables
+    /// this on servers.
     pub resolve_name_conflicts: bool,
     /// Measures round-trip times and maintains a network coordinate.
     pub coordinates: bool,

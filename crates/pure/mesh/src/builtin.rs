@@ -114,8 +114,9 @@ pub fn is_usable(plan: &Plan, listener: &Listener) -> bool {
     chains.is_empty() || chains.iter().any(|chain| closed_reason(plan, chain).is_none())
 }
 
-/// Returns the TLS parameters that the built-in proxy applies in one direction. Upper limits that
-/// leave it no cipher suite are dropped, which can only strengthen the encryption.
+/// Returns the TLS parameters that the built-in proxy applies in one direction. If the configured
+/// maximum version leaves no cipher suite that the proxy supports, it uses its defaults, which are
+/// stronger.
 pub fn tls_parameters(configured: Option<&MeshDirectionalTls>) -> MeshDirectionalTls {
     match configured {
         Some(configured) if !is_outdated(configured) => configured.clone(),
@@ -157,15 +158,17 @@ fn ignored_cluster_settings(cluster: &Cluster) -> impl Iterator<Item = String> {
     let policy = cluster.load_balancer.as_ref().map(|balancer| &*balancer.policy);
     let policy = policy.filter(|policy| matches!(*policy, "round_robin" | "least_request"));
     let policy = policy.map(|policy| format!("the load balancer policy {policy}"));
-    // The maximum share of ejected endpoints alone is Consul's default for imported services.
+    // Consul sets `MaxEjectionPercent` to 100 for imported services, so that value alone does not
+    // mean that the user configured a check.
     let has_check = cluster.passive_health_check.as_ref().is_some_and(|check| {
         let mut rest = check.clone();
         rest.max_ejection_percent = rest.max_ejection_percent.filter(|percent| *percent != 100);
         rest != PassiveHealthCheck::default()
     });
-    let has_zero = cluster.limits.as_ref().is_some_and(|it| {
+    let has_zero_limit = cluster.limits.as_ref().is_some_and(|it| {
         [it.max_connections, it.max_pending_requests, it.max_concurrent_requests].contains(&Some(0))
     });
-    let others = [has_check.then_some("PassiveHealthCheck"), has_zero.then_some("a limit of 0")];
+    let others =
+        [has_check.then_some("PassiveHealthCheck"), has_zero_limit.then_some("a limit of 0")];
     policy.into_iter().chain(others.into_iter().flatten().map(str::to_owned))
 }

@@ -55,7 +55,8 @@ pub(crate) fn local_trust(
         root_pems: roots.roots.into_iter().map(|root| root.root_cert).collect(),
         ..TrustBundle::default()
     };
-    // Peers without an export count too, or their callers would pass for those of another cluster.
+    // Record the datacenter of every cluster that shares a CA. That includes peers without an
+    // export, whose callers would otherwise be mistaken for those of another cluster.
     let mut datacenters = BTreeMap::new();
     for ca in SharedCa::read_all(reader).into_iter().filter(SharedCa::spans_clusters) {
         if let Some(datacenter) = datacenter.filter(|_| ca.is_local) {

@@ -31,7 +31,7 @@ pub use update::{Acknowledgement, DecodeError, Leaf, Message, StreamError, Updat
 
 use crate::trust::Trust;
 
-/// Plans that describe the same configuration compare equal.
+/// The configuration of one proxy. Plans that describe the same configuration compare equal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Plan {
@@ -65,7 +65,7 @@ pub enum ProxyKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Identity {
     Service(Service),
-    /// Signing it requires `mesh:write`.
+    /// A mesh gateway's identity. Signing its certificate requires `mesh:write`.
     MeshGateway {
         partition: Str,
     },

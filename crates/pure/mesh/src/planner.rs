@@ -71,8 +71,8 @@ pub struct PlanQuery {
     pub implementation: Implementation,
 }
 
-/// The program that runs a plan. The built-in proxy has its own default timeouts, and keeps calling
-/// its upstreams where a setting that it cannot follow would otherwise cut them off.
+/// The program that runs a plan. The built-in proxy has its own default timeouts. If a discovery
+/// chain is invalid or leads only to other datacenters, it calls the upstream's local instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Implementation {
     Envoy,
@@ -122,7 +122,8 @@ impl Query for PlanQuery {
     const SHARES_FILTERED_RESULTS: bool = true;
 
     fn run(&self, reader: &Reader<'_>, server: &dyn LeaderView) -> Self::Output {
-        // Serving this query verifies a gateway, so it must wake when one is registered unverified.
+        // The server marks a mesh gateway as verified when it serves this query. Read the mark only
+        // to watch it, so that the query runs again if the gateway is registered as unverified.
         if let Some(gateway) = self.proxy.mesh_gateway(reader.store()) {
             gateway.is_unverified(reader);
         }
@@ -175,11 +176,13 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let merged = if query.merges_central_config { merged } else { service.clone() };
     let mut proxy = LocalProxy { service: merged, ..registered.clone() };
     if matches!(query.proxy, ProxyRef::Inline(_)) {
-        // Flags name every listener, so config entries neither add nor move one.
+        // The flags define all listeners, so config entries must not add one or change its address.
         let merged = &mut proxy.service.proxy;
         merged.expose = Default::default();
         merged.config.retain(|key, _| key != "bind_address" && key != "bind_port");
     }
+
+    // The permission is checked here because only the registration names the service.
     let own = Service { name: proxy.service_name().clone(), tenancy: proxy.tenancy() };
     let access = ServiceAccess::write(&own.tenancy, &own.name);
     if reader.missing_permission(&access.required_permission()).is_some() {
@@ -199,6 +202,8 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     builder.configure(&service.proxy, &proxy.service.proxy);
     add_listeners(&mut builder, &proxy);
     ipv6::extend_listeners(&mut builder.plan, &proxy, is_built_in);
+
+    // Sidecars and terminating gateways have already closed the chains of each protected service.
     if matches!(kind, ProxyKind::MeshGateway | ProxyKind::IngressGateway) {
         builder.close_if_registration_is_unenforced();
     }

@@ -149,6 +149,8 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
     let mut trust = plan.trust.clone();
     let mut warnings = plan.warnings.clone();
     trust.callers.clear();
+
+    // The released format has one inbound listener: the filter chain with mutual TLS.
     let inbound = plan.listeners.iter().filter(|one| one.direction == Direction::Inbound);
     let public = inbound.flat_map(|listener| &listener.filter_chains).find_map(|chain| {
         let Some(DownstreamTls::Mutual { peers, .. }) = &chain.tls else { return None };
@@ -176,6 +178,8 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
         sidecar.upstreams.into_iter().partition(|spec| matches!(spec.listen, BindAddress::Tcp(_)));
     let omitted = |spec| format!("upstream {spec} is omitted: a Unix socket needs a newer proxy");
     warnings.extend(on_sockets.iter().map(omitted));
+
+    // Endpoints are part of the released format, so resolve them now.
     let upstream = |spec: UpstreamSpec| match resolve(reader, plan, &spec) {
         Ok((peer, group)) => Upstream {
             spec: UpstreamSpec { peer, ..spec },

@@ -89,11 +89,15 @@ impl Trust {
             let service = Service { name, tenancy: Tenancy { partition, namespace } };
             return Ok(vec![Caller { peer: "".into(), service }]);
         }
+
+        // The caller is not local. Find the peers that have its trust domain.
         let mut claims = self.bundles_for_trust_domain(&host);
         if !self.is_local(&host) && is_ambiguous(&claims) {
             let peers = claims.iter().map(|bundle| bundle.peer_name.to_string()).collect();
             return Err(IdentityError::AmbiguousTrustDomain { trust_domain: host, peers });
         }
+
+        // Among clusters that share a CA, the datacenter identifies the caller's.
         let is_known_domain = self.is_local(&host) || !claims.is_empty();
         claims.retain(|bundle| {
             self.is_distinct(bundle) && self.has_datacenter(&bundle.peer_name, &datacenter)
@@ -101,6 +105,8 @@ impl Trust {
         if is_known_domain && claims.is_empty() {
             return Err(IdentityError::UnknownDatacenter(datacenter));
         }
+
+        // Each peering is with one remote partition, so the peer's name replaces the partition.
         let service = Service { name, tenancy: Tenancy { partition: default_name(), namespace } };
         let peerings = claims
             .iter()

@@ -65,7 +65,7 @@ pub struct Bootstrap {
     pub tenancy: Tenancy,
     pub datacenter: String,
     pub token: Secret<String>,
-    /// The evidence with which an Envoy on another machine gets xDS without a token.
+    /// The credential that lets an Envoy on another machine use xDS without a token.
     pub credential: Option<Secret<String>>,
     /// Envoy's `--drain-time-s`, if it is known. The agent needs it for the proxy's status.
     pub drain_seconds: Option<u32>,

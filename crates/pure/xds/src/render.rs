@@ -90,15 +90,15 @@ impl Renderer {
         if has_difference { self.render_all() } else { Changes::new() }
     }
 
-    /// Renders an update. One without a plan costs only the resources that use its parts, unless a
-    /// leaf certificate appears or disappears.
+    /// Applies an update. If it has no plan, only the resources that use its endpoints and
+    /// certificates are rendered again, unless a leaf certificate appears or disappears.
     pub fn apply(&mut self, update: &Update) -> Changes {
-        let has_other_leaves = self.inputs.merge(update);
+        let has_leaf_set_changed = self.inputs.merge(update);
         if let Some(plan) = &update.plan {
             self.plan = Some(Arc::clone(plan));
             self.inputs.denies_all = false;
         }
-        if update.plan.is_some() || has_other_leaves {
+        if update.plan.is_some() || has_leaf_set_changed {
             self.render_all()
         } else {
             self.render_parts(update)
@@ -142,6 +142,9 @@ impl Renderer {
 
     fn render_all(&mut self) -> Changes {
         let Some(plan) = self.plan.clone() else { return Changes::new() };
+
+        // Index the clusters, so that a later update of endpoints renders only those that it
+        // affects.
         self.clusters_by_query.clear();
         self.inputs.with_fallback.clear();
         for (name, cluster) in &plan.clusters {
@@ -156,10 +159,13 @@ impl Renderer {
                 _ => {}
             }
         }
+
+        // Drop the inputs that the plan no longer names.
         let identities = plan.identities();
         self.inputs.endpoints.retain(|query, _| self.clusters_by_query.contains_key(query));
         self.inputs.leaves.retain(|identity, _| identities.contains(identity));
 
+        // Secrets come first, because clusters and listeners may refer only to those that exist.
         let mut output = Output::default();
         self.secrets = Secrets::render(&plan, &self.inputs, &mut output);
         for (name, cluster) in &plan.clusters {
@@ -170,6 +176,7 @@ impl Renderer {
         listener::render_all(&plan, &self.secrets, denies_all, revocations, &mut output);
         revocations.apply_to_versions(&mut output.resources);
 
+        // Remove the resources that were not rendered again, and store the new and changed ones.
         let mut changes = Changes::new();
         for kind in ResourceType::ALL {
             let names = self.resources.of(kind).keys();
@@ -191,9 +198,9 @@ impl Renderer {
         for (identity, _) in &update.leaves {
             self.secrets.render_leaf(identity, &self.inputs, &mut output);
         }
-        let users =
+        let affected_clusters =
             update.endpoints.iter().filter_map(|(query, _)| self.clusters_by_query.get(query));
-        for name in users.flatten() {
+        for name in affected_clusters.flatten() {
             let Some(cluster) = plan.clusters.get(name) else { continue };
             cluster::render(name, cluster, plan, &self.inputs, &self.secrets, &mut output);
             // A cluster that gains a host name has its endpoints inline.

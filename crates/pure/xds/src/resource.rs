@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 
 use crate::proto::{self, Bytes, Message};
 
-/// The types of resource. A type sorts before the types that refer to it by name, except that
-/// endpoints, routes and extensions follow the parents for which Envoy requests them.
+/// The types of resource, in dependency order. Secrets and clusters precede the resources that name
+/// them. Endpoints, routes and extensions follow the resources that make Envoy request them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ResourceType {
     Secret,

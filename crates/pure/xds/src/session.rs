@@ -13,7 +13,7 @@
 //! 3. Listeners and routes wait until Envoy has acknowledged the clusters. After a reconnection
 //!    they also wait for its request for extensions, whose versions are an input of the listeners.
 //! 4. Clusters and extensions are removed once Envoy has acknowledged everything that could replace
-//!    their users.
+//!    the resources that refer to them.
 //!
 //! A listener also never overtakes a change of an extension. Its new filter chain would accept
 //! connections with the old intentions, and nothing would drain those.
@@ -31,9 +31,11 @@ use crate::{
     resource::{Changes, ResourceType, Resources},
 };
 
-/// Maximum time for which the users of clusters wait for their acknowledgement.
-const USERS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum time for which a removal is deferred. It is longer, so that the order still holds.
+/// Maximum time for which the resources that depend on clusters (listeners, routes and aggregate
+/// clusters) are held back until Envoy acknowledges those clusters.
+const DEPENDENTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time for which a removal is held back. It exceeds [`DEPENDENTS_TIMEOUT`], so that
+/// removals still come last if both expire.
 const REMOVALS_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -56,15 +58,15 @@ pub struct Session {
     last_nonce: u64,
     /// `true` if Envoy has listeners from an earlier stream.
     has_earlier_listeners: bool,
-    /// End of the current wait of aggregate clusters.
+    /// Deadline until which aggregate clusters are held back.
     aggregates_held_until: Option<Duration>,
-    /// End of the current wait of listeners and routes.
-    users_held_until: Option<Duration>,
-    /// End of the current wait of removals.
+    /// Deadline until which listeners and routes are held back.
+    dependents_held_until: Option<Duration>,
+    /// Deadline until which removals of clusters and extensions are held back.
     removals_held_until: Option<Duration>,
 }
 
-/// The meaning of a request for an earlier response.
+/// Envoy's ACK or NACK of an earlier response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Receipt {
     Accepted(ResourceType),
@@ -83,7 +85,8 @@ pub struct Rejection {
 #[derive(Clone, Copy, Debug)]
 pub struct RejectedResource<'s> {
     pub name: &'s str,
-    /// `true` if it was rejected alone. Otherwise it is being sent again, to find that out.
+    /// `true` if Envoy rejected a response that had only this resource. Otherwise the session is
+    /// still resending smaller groups to find the invalid resource.
     pub is_at_fault: bool,
     /// The last rejection of its type.
     pub rejection: &'s Rejection,
@@ -118,7 +121,7 @@ impl Default for Session {
 
 impl Session {
     /// Maximum time for which a listener waits for unacknowledged clusters.
-    pub const MAX_LISTENER_DELAY: Duration = USERS_TIMEOUT;
+    pub const MAX_LISTENER_DELAY: Duration = DEPENDENTS_TIMEOUT;
 
     pub fn new(ack_timeout: Duration) -> Self {
         Self {
@@ -127,7 +130,7 @@ impl Session {
             last_nonce: 0,
             has_earlier_listeners: false,
             aggregates_held_until: None,
-            users_held_until: None,
+            dependents_held_until: None,
             removals_held_until: None,
         }
     }
@@ -156,6 +159,8 @@ impl Session {
             self.subscriptions[kind as usize] = Some(Box::new(opened));
             return Ok(None);
         };
+
+        // One request can both acknowledge a response and change the subscribed names.
         let nonce = u64::from_str_radix(&request.response_nonce, 16).ok();
         let receipt = nonce.and_then(|nonce| match &request.error_detail {
             None => subscription.accept(nonce).then_some(Receipt::Accepted(kind)),
@@ -176,18 +181,20 @@ impl Session {
 
     /// Returns the next response that is due. The caller must send it.
     pub fn poll(&mut self, resources: &Resources, now: Duration) -> Option<DeltaDiscoveryResponse> {
-        let (may_send_users, may_remove) = self.open_gates(resources, now);
+        let (may_send_dependents, may_remove) = self.update_holds(resources, now);
         let is_held =
             self.get(ResourceType::Cluster).is_some_and(|it| it.awaits_members(resources));
         let with_aggregates =
-            pass_gate(&mut self.aggregates_held_until, is_held, USERS_TIMEOUT, now);
+            update_hold(&mut self.aggregates_held_until, is_held, DEPENDENTS_TIMEOUT, now);
         let awaits_extension =
             self.get(ResourceType::Extension).is_some_and(Subscription::has_upserts);
+
+        // Respond for the first type that has changes and is not held back.
         let nonce = self.last_nonce + 1;
         let (kind, batch) = SEND_ORDER.into_iter().find_map(|kind| {
             let may_send = match kind {
-                ResourceType::Listener => may_send_users && !awaits_extension,
-                ResourceType::Route => may_send_users,
+                ResourceType::Listener => may_send_dependents && !awaits_extension,
+                ResourceType::Route => may_send_dependents,
                 _ => true,
             };
             let subscription = self.get_mut(kind).filter(|_| may_send)?;
@@ -199,6 +206,9 @@ impl Session {
         })?;
         self.last_nonce = nonce;
         let Batch { upserts, removals } = batch;
+
+        // Envoy activates a changed cluster or listener only after it has received the endpoints or
+        // routes again, and it does not request them.
         if let Some(children) = kind.child().and_then(|child| self.get_mut(child)) {
             for name in upserts.iter().flat_map(|parent| &parent.children) {
                 children.resend(name, resources);
@@ -216,9 +226,10 @@ impl Session {
     /// Returns the next time after `now` at which [`Self::poll`] or [`Self::progress`] can return
     /// something new without another event.
     pub fn deadline(&self, now: Duration) -> Option<Duration> {
-        let holds = [self.aggregates_held_until, self.users_held_until, self.removals_held_until]
-            .into_iter()
-            .flatten();
+        let holds =
+            [self.aggregates_held_until, self.dependents_held_until, self.removals_held_until]
+                .into_iter()
+                .flatten();
         let timers = self.subscribed().flat_map(|(_, subscription)| {
             let unresponsive_at =
                 subscription.unanswered_since().map(|since| since + self.ack_timeout);
@@ -263,20 +274,22 @@ impl Session {
     }
 
     /// Returns whether listeners and routes may be sent, and whether deferred removals may.
-    fn open_gates(&mut self, resources: &Resources, now: Duration) -> (bool, bool) {
-        let has_users = [ResourceType::Listener, ResourceType::Route]
+    fn update_holds(&mut self, resources: &Resources, now: Duration) -> (bool, bool) {
+        let has_unsent_dependents = [ResourceType::Listener, ResourceType::Route]
             .into_iter()
             .any(|kind| self.get(kind).is_some_and(Subscription::has_unsent));
         let awaits_extensions = self.has_earlier_listeners
             && !self.is_subscribed(ResourceType::Extension)
             && !resources.of(ResourceType::Extension).is_empty();
-        let is_held = has_users && (awaits_extensions || !self.is_settled(ResourceType::Cluster));
-        let may_send_users = pass_gate(&mut self.users_held_until, is_held, USERS_TIMEOUT, now);
+        let is_held =
+            has_unsent_dependents && (awaits_extensions || !self.is_settled(ResourceType::Cluster));
+        let may_send_dependents =
+            update_hold(&mut self.dependents_held_until, is_held, DEPENDENTS_TIMEOUT, now);
 
         let has_removals =
             self.subscribed().any(|(kind, one)| defers_removals(kind) && one.has_removals());
         // After a reconnection, the request for listeners follows the one for clusters.
-        let are_users_current = self.get(ResourceType::Listener).is_some_and(|listeners| {
+        let are_dependents_current = self.get(ResourceType::Listener).is_some_and(|listeners| {
             let others = [
                 ResourceType::Cluster,
                 ResourceType::Route,
@@ -287,8 +300,11 @@ impl Session {
                 && !listeners.has_removals()
                 && others.into_iter().all(|kind| self.is_settled(kind))
         });
-        let is_held = has_removals && !are_users_current;
-        (may_send_users, pass_gate(&mut self.removals_held_until, is_held, REMOVALS_TIMEOUT, now))
+        let is_held = has_removals && !are_dependents_current;
+        (
+            may_send_dependents,
+            update_hold(&mut self.removals_held_until, is_held, REMOVALS_TIMEOUT, now),
+        )
     }
 
     fn get(&self, kind: ResourceType) -> Option<&Subscription> {
@@ -309,8 +325,9 @@ const fn defers_removals(kind: ResourceType) -> bool {
     matches!(kind, ResourceType::Cluster | ResourceType::Extension)
 }
 
-/// Returns `true` unless a response is held and has waited less than `timeout`.
-fn pass_gate(
+/// Starts or clears the deadline `until`. Returns `true` if the response may be sent, because it is
+/// not held back or the deadline has passed.
+fn update_hold(
     until: &mut Option<Duration>,
     is_held: bool,
     timeout: Duration,

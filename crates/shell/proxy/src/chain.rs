@@ -65,7 +65,7 @@ impl Chain {
     }
 
     /// Returns `true` if a connection that `other` accepted was set up as this chain requires.
-    fn has_handshake_of(&self, other: &Self) -> bool {
+    fn has_same_tls_mode(&self, other: &Self) -> bool {
         let kind = |chain: &Self| chain.config.tls.as_ref().map(std::mem::discriminant);
         kind(self) == kind(other)
     }
@@ -89,7 +89,7 @@ pub(crate) struct ChainTable {
 }
 
 impl ChainTable {
-    /// Builds the table that follows `self`.
+    /// Builds the table for a new plan, reusing the chains of `self` that have not changed.
     pub(crate) fn next(
         &self,
         plan: &Plan,
@@ -180,7 +180,7 @@ impl ChainHandle {
     pub(crate) fn configured(&self) -> Option<Arc<Chain>> {
         let table = self.table.borrow();
         let chain = table.find(&self.key)?;
-        (chain.closed.is_none() && chain.has_handshake_of(&self.accepted_by))
+        (chain.closed.is_none() && chain.has_same_tls_mode(&self.accepted_by))
             .then(|| Arc::clone(chain))
     }
 

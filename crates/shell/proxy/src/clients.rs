@@ -76,6 +76,9 @@ impl ClientLimiter {
         if client.open_connections >= self.max_connections {
             return None;
         }
+
+        // Evict the client's own oldest handshake if it is at its limit. Otherwise, if the proxy is
+        // at its total limit, evict the oldest handshake of any client.
         let is_full = client.pending_handshakes.len() >= self.max_handshakes;
         let own_oldest = is_full.then(|| client.pending_handshakes.pop_first()).flatten();
         client.pending_handshakes.insert(id, evicted.clone());

@@ -67,6 +67,8 @@ impl Configuration {
         let plan = plan.filter(|plan| self.plan.as_ref() != Some(plan));
         let mut needs_rebuild = plan.is_some();
         if let Some(plan) = plan {
+            // Keep the endpoints and certificates that the new plan still names, because the update
+            // does not repeat them.
             let mut previous = std::mem::take(&mut self.slots);
             for query in plan.endpoints_queries() {
                 self.slots.insert(query.clone(), previous.remove(query).unwrap_or_default());
@@ -133,6 +135,7 @@ impl Configuration {
         self.update_listeners(plan, &mut warnings).await;
         dialer.set_clusters(Arc::clone(&clusters));
 
+        // Log only the warnings that the previous plan did not have.
         let counters = &self.server.connections.counters;
         let logged = counters.registry();
         let logged: HashSet<&String> = logged.warnings.iter().collect();
@@ -164,6 +167,8 @@ impl Configuration {
                 warnings.push(format!("multiple listeners use {address}; using the last one"));
             }
         }
+
+        // Close the removed listeners first, because a new one may need the same port.
         let removed = self.listeners.extract_if(.., |address, _| !desired.contains_key(address));
         let mut removed: Vec<ListenerState> = removed.map(|(_, state)| state).collect();
         for state in &mut removed {
@@ -171,7 +176,7 @@ impl Configuration {
         }
         for (address, listener) in desired {
             let state = self.listeners.entry(address.clone()).or_insert_with(|| {
-                match removed.iter().position(|state| state.is_continued_by(listener)) {
+                match removed.iter().position(|state| state.has_moved_to(listener)) {
                     Some(index) => removed.swap_remove(index),
                     None => ListenerState::new(listener),
                 }
@@ -179,6 +184,8 @@ impl Configuration {
             state.name = listener.name.clone();
             state.direction = listener.direction;
             state.description = describe(plan, listener);
+
+            // A listener stays open as long as one of its chains has the certificate that it needs.
             let has_leaf = |chain: &plan::FilterChain| match &chain.tls {
                 Some(plan::DownstreamTls::Mutual { identity, .. }) => {
                     self.leaves.contains_key(identity)
@@ -194,6 +201,8 @@ impl Configuration {
             let table = state.table.borrow().next(plan, listener, &self.leaves, &state.stats);
             state.table.send_replace(Arc::new(table));
         }
+
+        // An empty table tells the open connections of a removed listener that their chain is gone.
         for state in removed {
             state.table.send_replace(Arc::default());
         }
@@ -215,7 +224,7 @@ impl ListenerState {
 
     /// Returns `true` if `listener` is this inbound listener at another address. The open
     /// connections then follow its intentions.
-    fn is_continued_by(&self, listener: &plan::Listener) -> bool {
+    fn has_moved_to(&self, listener: &plan::Listener) -> bool {
         (self.direction, listener.direction) == (Direction::Inbound, Direction::Inbound)
             && role(&self.name) == role(&listener.name)
     }

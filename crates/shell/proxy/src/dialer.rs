@@ -20,7 +20,7 @@ use crate::{
     tls::NOT_A_DNS_NAME,
 };
 
-/// A place among the connections that a cluster's limit allows, released on drop.
+/// A permit for one connection under a cluster's limit, released on drop.
 pub(crate) type ClusterPermit = GaugeGuard;
 
 /// An established connection to an endpoint.
@@ -123,6 +123,8 @@ impl Dialer {
             let own = names.is_empty().then_some(cluster);
             own.into_iter().chain(names.iter().filter_map(|name| clusters.get(name)))
         };
+
+        // Use an ejected endpoint only if no member of the cluster has another one.
         let pick =
             |is_last_resort| members().find_map(|member| member.pick(hash, tried, is_last_resort));
         pick(false).or_else(|| pick(true)).ok_or_else(|| {

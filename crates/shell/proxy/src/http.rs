@@ -1,16 +1,16 @@
 //! HTTP/1.1, HTTP/2 and gRPC forwarding, for filter chains of any direction.
 //!
 //! ```text
-//! serve ─► exchange: sanitize, normalize, authorize, route ─► upstream: select, send, retry ─►
-//! pool ```
+//! serve ─► exchange (sanitize, normalize, authorize, route) ─► upstream (send, retry) ─► pool
+//! ```
 //!
 //! Every request reads the current filter chain, so a new intention or route applies to the next
 //! request of an open connection. The decisions themselves are made by [`mesh::request`].
 //!
-//! The proxy follows Envoy, except where that would break calls that work over TCP: a request has
-//! no timeout unless its route sets one and keeps its HTTP version if the server accepts that,
-//! upgrades are not limited to WebSocket, and [`opaque`] relays other protocols where no rule needs
-//! requests.
+//! The proxy follows Envoy, except where that would break calls that work over TCP. A request has
+//! no timeout unless its route sets one, and keeps its HTTP version if the server accepts it.
+//! Upgrades are not limited to WebSocket. [`opaque`] relays other protocols if no intention or
+//! route needs to inspect requests.
 
 mod client;
 mod client_io;
@@ -61,8 +61,8 @@ use crate::{
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3_600);
 /// Time in which a newly denied client's requests may finish before its connection is closed.
 const REVOCATION_GRACE: Duration = Duration::from_secs(1);
-/// Idle time after which a shutdown closes an HTTP/1.1 connection. The next request of a busier one
-/// could cross the close and fail, so that request's response closes it instead.
+/// Idle time after which a shutdown closes an HTTP/1.1 connection. Closing a busier connection
+/// could race with its next request, so the next response carries `Connection: close` instead.
 const DRAIN_IDLE_TIME: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent requests on a client's HTTP/2 connection.
 const MAX_STREAMS: u32 = 1_024;
@@ -127,6 +127,8 @@ async fn serve_requests(stream: Stream, session: &Arc<Session>) {
     });
     let io = TokioIo::new(ClientIo::new(stream));
     let mut connection = pin!(builder.serve_connection_with_upgrades(io, service));
+
+    // Serve until the connection ends, the client loses access, or a graceful shutdown is due.
     let mut revoked = pin!(poll_when_woken(wait_for_revocation(session)));
     tokio::select! {
         biased;

@@ -77,6 +77,8 @@ pub(crate) async fn relay(
     let mut to_upstream = Direction::default();
     let mut to_downstream = Direction::default();
     let mut checks: Option<Interval> = None;
+
+    // Copy in both directions. A failure yields its error, and `true` if the downstream caused it.
     let failure = poll_fn(|cx| {
         let sent = match to_upstream.poll(cx, downstream, upstream, progress) {
             Poll::Ready(Err(CopyError::Sender(error))) => return Poll::Ready(Some((error, true))),
@@ -108,6 +110,8 @@ pub(crate) async fn relay(
         }
     });
     let Some((error, downstream_failed)) = failure.await else { return Ok(()) };
+
+    // One side has failed. Deliver what it had already sent before the caller resets the other.
     let rest = async {
         if downstream_failed {
             to_upstream.deliver_remaining(downstream, upstream, progress).await

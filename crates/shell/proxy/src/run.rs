@@ -91,6 +91,8 @@ impl Proxy {
                 () = stop.cancelled() => break,
                 () = requested.wait_for_state(!is_suspended) => {
                     if is_suspended {
+                        // Apply the queued updates before resuming, so that no caller is admitted
+                        // by outdated intentions.
                         for _ in 0..updates.len() {
                             let Ok(update) = updates.try_recv() else { break };
                             configuration.apply(update).await;
@@ -105,6 +107,8 @@ impl Proxy {
                 Some(update) = updates.recv() => configuration.apply(update).await,
             }
         }
+
+        // Drain: close the ports, let open connections finish, and then reset the remaining ones.
         configuration.set_accepting(false).await;
         draining.cancel();
         tasks.close();

@@ -128,7 +128,7 @@ impl Server {
         let stats = Arc::clone(&incoming.stats);
         let limit = incoming.table.borrow().handshake_timeout;
         // The box keeps the handshake's state out of the task of an established connection.
-        let setup = Box::pin(self.bounded(self.set_up(incoming, key), limit, permit.as_ref()));
+        let setup = Box::pin(self.limit_setup(self.set_up(incoming, key), limit, permit.as_ref()));
         let mut downstream = match setup.await {
             Ok(downstream) => downstream,
             Err(failure) => return self.report(failure, from, &stats),
@@ -143,6 +143,8 @@ impl Server {
                 return denials.warn(format_args!("denied connection from {uri:?}: {reason}"));
             }
         };
+
+        // Only admitted connections count towards the client's and the chain's connection limits.
         let _permit = permit.map(HandshakePermit::into_connection_permit);
         let max = chain.config.max_connections.filter(|max| *max > 0).map(u64::from);
         let Some(_open) = chain.open.acquire(max) else {
@@ -161,8 +163,8 @@ impl Server {
         }
     }
 
-    /// Ends `setup` at its timeout, or when newer handshakes need its place.
-    async fn bounded(
+    /// Runs `setup` until it times out, a newer handshake evicts it, or the proxy shuts down.
+    async fn limit_setup(
         &self,
         setup: impl Future<Output = Result<Downstream, SetupFailure>>,
         limit: Duration,
@@ -261,6 +263,9 @@ impl Server {
             return Err("The proxy is suspended, or its listener is closed".to_owned());
         };
         let Some(current) = tcp_destination(&chain) else { return Ok(chain) };
+
+        // Discard the authority's decision if an update has changed the destination in the
+        // meantime.
         let decision = decision.filter(|_| destination == Some(current));
         match decision.or_else(|| authorize_by_plan(&chain, uri)) {
             Some(Decision { allowed: false, reason, .. }) => Err(reason),
@@ -293,7 +298,8 @@ impl Server {
             if chain.config.authorization.is_some() {
                 wait_for_revocation(uri, handle).await;
             } else if matches!(chain.config.matching, ChainMatch::ServerNames(_)) {
-                // A gateway cannot see the caller, but it stops carrying a withdrawn export.
+                // A gateway that passes TLS through cannot identify the caller. It closes the
+                // connection only when the export is removed.
                 handle.wait_until_gone_for(self.connections.limits.drain_timeout, |_| true).await;
             } else {
                 pending::<()>().await;

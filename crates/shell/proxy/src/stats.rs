@@ -31,7 +31,8 @@ impl Counter {
         self.0.load(Relaxed)
     }
 
-    /// Waits until the counter has not changed for `period`. Returns up to a quarter of it late.
+    /// Waits until the counter has not changed for `period`. The counter is sampled, so this may
+    /// take a quarter of `period` longer.
     pub(crate) async fn wait_until_idle_for(&self, period: Duration) {
         const SAMPLES: u32 = 4;
         let mut last = self.get();

@@ -34,11 +34,12 @@ pub(crate) fn is_dns_name(name: &str) -> bool {
     DnsName::try_from(name).is_ok()
 }
 
-/// A configuration, or the reason that it cannot be built. It takes no part in comparisons.
+/// A configuration that is built on first use, or the error from building it. All values compare
+/// equal, so that a containing struct is compared by its inputs only.
 #[derive(Debug)]
-struct Built<C>(OnceLock<Result<Arc<C>, String>>);
+struct LazyConfig<C>(OnceLock<Result<Arc<C>, String>>);
 
-impl<C> Built<C> {
+impl<C> LazyConfig<C> {
     const fn new() -> Self {
         Self(OnceLock::new())
     }
@@ -48,7 +49,7 @@ impl<C> Built<C> {
     }
 }
 
-impl<C> PartialEq for Built<C> {
+impl<C> PartialEq for LazyConfig<C> {
     fn eq(&self, _: &Self) -> bool {
         true
     }
@@ -60,7 +61,7 @@ pub(crate) struct ServerTls {
     leaf: Option<ServiceIdentity>,
     clients: Trust,
     options: TlsOptions,
-    built: Built<ServerConfig>,
+    built: LazyConfig<ServerConfig>,
 }
 
 impl ServerTls {
@@ -78,7 +79,7 @@ impl ServerTls {
         // A gateway names the caller in a header, so only HTTP authorization can admit its calls.
         let accepts_local_gateway = !alpn.is_empty() && chain.authorization.is_some();
         let options = TlsOptions { parameters, alpn, accepts_local_gateway };
-        Some(Self { leaf: leaf.cloned(), clients, options, built: Built::new() })
+        Some(Self { leaf: leaf.cloned(), clients, options, built: LazyConfig::new() })
     }
 
     pub(crate) fn local_uri(&self) -> Option<&str> {
@@ -104,7 +105,7 @@ pub(crate) struct ClientTls {
     sni: Str,
     spiffe_ids: Vec<Str>,
     options: TlsOptions,
-    built: Built<ClientConfig>,
+    built: LazyConfig<ClientConfig>,
 }
 
 impl ClientTls {
@@ -124,7 +125,7 @@ impl ClientTls {
         let credentials = credentials.map_err(str::to_owned);
         let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());
         let options = TlsOptions { parameters, ..TlsOptions::default() };
-        Self { credentials, sni: sni.clone(), spiffe_ids, options, built: Built::new() }
+        Self { credentials, sni: sni.clone(), spiffe_ids, options, built: LazyConfig::new() }
     }
 
     /// Returns the reason that no connection can be made.

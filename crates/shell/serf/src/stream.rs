@@ -136,9 +136,9 @@ async fn admit(shared: &Shared, remote: &PushPull) -> Result<PushPull, Rejection
         match shared.update(|pool, now| pool.merge_request(remote, &unreachable, now)) {
             Admission::Accepted(local) => return Ok(local),
             Admission::Rejected(rejection) => return Err(rejection),
-            Admission::Verify { holder, ping, otherwise } => {
+            Admission::Verify { holder, ping, rejection } => {
                 if is_acked(shared, holder.address, ping, wait).await {
-                    return Err(otherwise);
+                    return Err(rejection);
                 }
                 unreachable.push(holder);
             }

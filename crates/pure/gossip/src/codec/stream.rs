@@ -56,8 +56,8 @@ pub enum StreamMessage {
     User(Vec<u8>),
     Error {
         text: String,
-        /// Marks a text about the recipient's node ID, to which the recipient adds the fix. Consul
-        /// neither sends nor reads this field.
+        /// `true` if the recipient's node ID is in use. The recipient then appends the fix to
+        /// `text`. Consul neither sends nor reads this field.
         duplicate_id: bool,
     },
 }

@@ -80,7 +80,7 @@ impl Memberlist {
         memberlist
     }
 
-    /// Takes over the table of a member that knows this one, without broadcasts.
+    /// Copies the node table of `other`, which must list this member. Queues no broadcasts.
     pub(crate) fn copy_table(&mut self, other: &Self, now: Duration) {
         self.table = other.table.clone();
         self.table.start_round(self.tombstone_timeout, &mut self.random, now);
@@ -145,7 +145,7 @@ impl Memberlist {
     }
 
     /// Returns `false` if [`Self::handle_alive`] would neither change nor send anything.
-    pub(crate) fn is_news(&self, alive: &Alive) -> bool {
+    pub(crate) fn has_effect(&self, alive: &Alive) -> bool {
         self.table.get(&alive.name).is_none_or(|known| {
             let is_newer = alive.incarnation > known.alive.incarnation;
             is_newer
@@ -160,7 +160,8 @@ impl Memberlist {
         if alive.name == self.local.name {
             if alive.incarnation >= self.local.incarnation && alive != self.local && !self.has_left
             {
-                // The announcement stems from before a restart.
+                // This member sent the announcement before a restart. Supersede it with a higher
+                // incarnation.
                 self.local.incarnation = alive.incarnation.saturating_add(1);
                 self.announce(now);
             }
@@ -176,12 +177,16 @@ impl Memberlist {
         if known.is_some_and(|known| alive.incarnation <= known.alive.incarnation) {
             return;
         }
+
+        // Serf needs no event for a refutation, which changes only the incarnation.
         let is_unchanged = known.is_some_and(|Node { alive: old, state, .. }| {
             state.is_living() && old.meta == alive.meta && old.address == alive.address
         });
         if !is_unchanged {
             self.events.push_back(Event::Up(alive.clone()));
         }
+
+        // Probes and state exchanges start when the first other node appears.
         if self.table.len() == 1 {
             self.stagger_timers(now);
         }
@@ -223,19 +228,20 @@ impl Memberlist {
             if self.accused(&accusation).is_some() {
                 self.refute(accusation, now);
             }
-            // The maximum incarnation cannot be outbid, and the exchange would never end.
+            // An accusation at the maximum incarnation cannot be refuted. Replying to it would make
+            // the two members exchange messages forever.
             if let Some(source) = source.filter(|_| self.local.incarnation > accused_incarnation) {
                 self.send(source, &Message::Alive(self.local.clone()));
             }
         }
     }
 
-    pub(crate) fn is_addressed(&self, ping: &Ping) -> bool {
+    pub(crate) fn is_recipient_of(&self, ping: &Ping) -> bool {
         ping.node.is_empty() || ping.node == self.local.name
     }
 
     pub(crate) fn handle_ping(&mut self, ping: &Ping, payload: Vec<u8>, source: SocketAddr) {
-        if self.is_addressed(ping) {
+        if self.is_recipient_of(ping) {
             let ack = Message::Ack { sequence: ping.sequence, payload };
             self.send(ping.reply_to.unwrap_or(source), &ack);
         }
@@ -263,6 +269,9 @@ impl Memberlist {
     pub(crate) fn handle_ack(&mut self, sequence: u32, payload: Vec<u8>, now: Duration) {
         if let Some(probe) = self.probes.current.take_if(|probe| probe.ping.sequence == sequence) {
             self.probes.improve_health();
+
+            // After an escalation the ack may have been relayed, which distorts the round-trip
+            // time.
             if probe.escalate_at.is_some() {
                 let time = now.saturating_sub(probe.sent);
                 self.events.push_back(Event::RoundTrip { name: probe.target.name, time, payload });
@@ -300,11 +309,14 @@ impl Memberlist {
     }
 
     pub(crate) fn tick(&mut self, now: Duration) {
+        // A nack tells the requester that this member is reachable although the target is not.
         while let Some(relay) = self.probes.pop_expired_relay(now) {
             if relay.wants_nack {
                 self.send(relay.requester, &Message::Nack { sequence: relay.requester_sequence });
             }
         }
+
+        // Suspects that have not refuted in time are declared dead.
         while let Some((node, is_confirmed)) = self.suspicions.pop_expired(now) {
             if !is_confirmed {
                 self.output(Output::Count("memberlist.degraded.timeout"));
@@ -312,6 +324,8 @@ impl Memberlist {
             let incarnation = self.table.get(&node).map_or(0, |node| node.alive.incarnation);
             self.declare_dead(Accusation { incarnation, node, from: self.local.name.clone() }, now);
         }
+
+        // Escalate or finish the current probe first, because only one runs at a time.
         self.advance_probe(now);
         if !self.has_peers() {
             return;
@@ -390,7 +404,8 @@ impl Memberlist {
 
     /// Probes through other members and over TCP.
     fn escalate(&mut self, probe: &mut Probe, now: Duration) {
-        // A timer that fires late, as after a pause, must not take the helpers' time.
+        // If the timer fired late, for example after a pause of the process, extend the deadline so
+        // that the indirect probes still get their full time.
         let Timing { probe_interval, probe_timeout, .. } = self.timing;
         let allowance = probe_interval.checked_sub(probe_timeout).filter(|time| !time.is_zero());
         probe.deadline = probe.deadline.max(now + allowance.unwrap_or(probe_timeout));

@@ -14,7 +14,7 @@ pub(super) struct Probe {
     pub(super) ping: Ping,
     pub(super) target: Alive,
     pub(super) sent: Duration,
-    /// Time at which other members are asked to help. `None` once they have been.
+    /// Time at which indirect probes are requested. `None` once they have been.
     pub(super) escalate_at: Option<Duration>,
     pub(super) deadline: Duration,
     pub(super) expected_nacks: u32,
@@ -23,8 +23,8 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// Returns the increase of the health score if the probe fails. Helpers that sent a nack show
-    /// that the fault is not with this member.
+    /// Returns the increase of the health score if the probe fails. Only missing nacks count,
+    /// because each received one shows that this member's own network works.
     pub(super) const fn penalty(&self) -> u32 {
         if self.expected_nacks == 0 { 1 } else { self.expected_nacks.saturating_sub(self.nacks) }
     }

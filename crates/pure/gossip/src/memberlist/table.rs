@@ -75,7 +75,7 @@ impl Table {
     ) -> Vec<&Node> {
         let len = self.names.len();
         let node = |index: usize| self.nodes.get(self.names.get(index)?).filter(|n| is_eligible(n));
-        // Random draws often miss a node of a small pool.
+        // Shuffle a small pool, because random draws would often miss an eligible node.
         if len <= 4 * count {
             let mut all: Vec<&Node> = (0..len).filter_map(node).collect();
             random.shuffle(&mut all);
@@ -104,7 +104,8 @@ impl Table {
         None
     }
 
-    /// Reduces the long dead to tombstones, drops expired tombstones and shuffles a new round.
+    /// Shuffles a new round of probes. First drops expired tombstones, and replaces the nodes that
+    /// have been dead for [`GOSSIP_TO_THE_DEAD`] with tombstones.
     pub(super) fn start_round(
         &mut self,
         tombstone_timeout: Duration,

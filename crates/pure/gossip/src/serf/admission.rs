@@ -92,7 +92,8 @@ pub(super) fn check_datacenter(config: &Config, member: &Member) -> Result<(), R
     Err(Rejection::WrongDatacenter { name: member.name.clone(), datacenter })
 }
 
-/// Checks everything but the name, whose rules depend on the way in which the member arrives.
+/// Checks a member's address, datacenter and node ID, and the size of the pool. The caller checks
+/// the name, because joins and gossiped announcements resolve name conflicts differently.
 pub(super) fn check(config: &Config, roster: &Roster, member: &Member) -> Result<(), Rejection> {
     if !config.allows(member.address.ip()) {
         return Err(Rejection::AddressNotAllowed(member.address.ip()));

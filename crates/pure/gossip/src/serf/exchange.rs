@@ -24,12 +24,13 @@ pub enum Admission {
     /// The request was merged. This is the response.
     Accepted(PushPull),
     Rejected(Rejection),
-    /// The caller sends `ping` to `holder` over TCP. An ack means `otherwise`; without one, the
-    /// caller repeats the request with `holder` as unreachable.
+    /// The caller must send `ping` to `holder` over TCP. If it is acknowledged, the caller rejects
+    /// the join with `rejection`. If not, it repeats the request with `holder` listed as
+    /// unreachable.
     Verify {
         holder: Holder,
         ping: Ping,
-        otherwise: Rejection,
+        rejection: Rejection,
     },
 }
 
@@ -67,6 +68,9 @@ impl Pool {
             Ok(found) => found,
             Err(rejection) => return Admission::Rejected(rejection),
         };
+
+        // A conflict with an accusation may be the same agent after a restart at a new address. It
+        // is resolved if the old address is unreachable. Any other conflict rejects the join.
         for conflict in found {
             match conflict {
                 (Rejection::IdInUse { holder, .. }, Some(accusation))
@@ -76,8 +80,8 @@ impl Pool {
                 }
                 (Rejection::IdInUse { id, holder }, Some(_)) => {
                     let ping = self.memberlist.new_ping(holder.name.clone());
-                    let otherwise = Rejection::IdInUse { id, holder: holder.clone() };
-                    return Admission::Verify { holder, ping, otherwise };
+                    let rejection = Rejection::IdInUse { id, holder: holder.clone() };
+                    return Admission::Verify { holder, ping, rejection };
                 }
                 (rejection, _) => return Admission::Rejected(rejection),
             }
@@ -85,10 +89,12 @@ impl Pool {
         for accusation in superseded {
             self.memberlist.handle_suspect(accusation, now);
         }
-        // The response precedes the merge so that the requester does not get its own news back.
+        // Build the response before merging, so that it does not repeat the requester's own state.
         let mut response = self.local_state(remote.join);
         let incarnation = self.memberlist.local().incarnation;
         self.merge(remote, now);
+
+        // If the merge made this member refute something, the response must carry the refutation.
         if self.memberlist.local().incarnation != incarnation {
             response = self.local_state(remote.join);
         }
@@ -103,19 +109,21 @@ impl Pool {
         check_datacenters(self, remote)?;
         // Only a Consul agent responds without having checked for conflicts.
         if remote.join && remote.sender.is_none() {
-            claims_on_local(self, remote).into_iter().try_for_each(|conflict| Err(conflict.0))?;
+            conflicts_with_local(self, remote)
+                .into_iter()
+                .try_for_each(|conflict| Err(conflict.0))?;
         }
         self.merge(remote, now);
         if remote.join && self.state == PoolState::Alive {
             self.broadcast_intent(IntentKind::Join, self.config.name.clone(), now);
-            self.settle(now);
+            self.process_events(now);
         }
         Ok(())
     }
 
     /// Returns `true` if a ping that arrived over TCP is to be acknowledged.
     pub fn accepts_ping(&self, ping: &Ping) -> bool {
-        !self.is_stopped() && self.memberlist.is_addressed(ping)
+        !self.is_stopped() && self.memberlist.is_recipient_of(ping)
     }
 
     /// Handles the ack to a [`crate::Dial::Ping`].
@@ -127,7 +135,7 @@ impl Pool {
     pub fn handle_stream_user(&mut self, body: Vec<u8>, now: Duration) -> Result<(), DecodeError> {
         if !self.is_stopped() {
             self.handle_user(body, now)?;
-            self.settle(now);
+            self.process_events(now);
         }
         Ok(())
     }
@@ -146,12 +154,12 @@ impl Pool {
                     self.memberlist.handle_dead(left, None, now);
                 }
             }
-            self.settle(now);
+            self.process_events(now);
         }
         let is_from_peer = remote.sender.as_ref() != Some(&self.config.name);
         if let Some(state) = SerfState::decode(&remote.serf_state).ok().filter(|_| is_from_peer) {
             self.merge_serf_state(state, now);
-            self.settle(now);
+            self.process_events(now);
         }
     }
 
@@ -171,7 +179,7 @@ impl Pool {
             } else {
                 (IntentKind::Join, time)
             };
-            // Intents about unknown members are not held: the member list of this exchange has
+            // Intents about unknown members are not buffered: the member list of this exchange has
             // been merged, so they concern members that are gone.
             if self.roster.is_newer(name, time) {
                 self.apply_intent(&Intent { kind, time, name: name.into() }, now);
@@ -183,12 +191,13 @@ impl Pool {
     }
 }
 
-/// A rejection, and the suspicion that lifts it if the holder turns out to be unreachable.
+/// A rejection, and the accusation to apply instead if the holder turns out to be unreachable.
 type Conflict = (Rejection, Option<Accusation>);
 
 fn check_datacenters(pool: &Pool, remote: &PushPull) -> Result<(), Rejection> {
-    let news = remote.nodes.iter().filter(|(alive, _)| pool.memberlist.is_news(alive));
-    news.filter_map(|(alive, _)| admission::parse(alive).ok())
+    let changed = remote.nodes.iter().filter(|(alive, _)| pool.memberlist.has_effect(alive));
+    changed
+        .filter_map(|(alive, _)| admission::parse(alive).ok())
         .try_for_each(|member| admission::check_datacenter(&pool.config, &member))
 }
 
@@ -198,6 +207,8 @@ fn conflicts(pool: &Pool, remote: &PushPull) -> Result<Vec<Conflict>, Rejection>
     if !remote.join {
         return Ok(Vec::new());
     }
+
+    // Consul does not name the sender, which is then known only if it lists no other node.
     let sender = match (&remote.sender, &remote.nodes[..]) {
         (Some(name), nodes) => nodes.iter().find(|(alive, _)| alive.name == *name),
         (None, [only]) => Some(only),
@@ -214,12 +225,12 @@ fn conflicts(pool: &Pool, remote: &PushPull) -> Result<Vec<Conflict>, Rejection>
             conflicts.push((rejection, node.map(|n| pool.memberlist.accusation(&n.alive))));
         }
     }
-    conflicts.extend(claims_on_local(pool, remote));
+    conflicts.extend(conflicts_with_local(pool, remote));
     Ok(conflicts)
 }
 
 /// Returns the conflicts between this member and the living members of another pool.
-fn claims_on_local(pool: &Pool, remote: &PushPull) -> Vec<Conflict> {
+fn conflicts_with_local(pool: &Pool, remote: &PushPull) -> Vec<Conflict> {
     let Some(local) = pool.roster.get(&pool.config.name) else { return Vec::new() };
     let is_known = |name: &str, meta: &[u8]| {
         *name != *local.name && pool.memberlist.node(name).is_some_and(|n| *n.alive.meta == *meta)

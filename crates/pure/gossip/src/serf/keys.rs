@@ -184,6 +184,8 @@ impl KeyReport {
                 report.failures += 1;
             }
         }
+
+        // For each distinct key, count the members that have it and those that encrypt with it.
         for key in succeeded.iter().flat_map(|(_, response)| &response.keys) {
             if report.keys.iter().any(|usage| usage.key == *key) {
                 continue;

@@ -54,7 +54,7 @@ impl<T: PartialEq> Recent<T> {
         self.min_time = self.min_time.max(time);
     }
 
-    /// Records a message. Returns `false` if it is a duplicate or too old to tell.
+    /// Records a message. Returns `false` if it is a duplicate, or older than the window.
     pub(super) fn admit(&mut self, time: u64, message: T) -> bool {
         self.clock.witness(time);
         let horizon = self.clock.time().saturating_sub(WINDOW);
@@ -64,6 +64,8 @@ impl<T: PartialEq> Recent<T> {
         }
         self.seen.entry(time).or_default().push(message);
         self.len += 1;
+
+        // Evict the oldest messages. Raising `min_time` keeps them from being delivered again.
         while let Some(oldest) = self.seen.first_entry()
             && (*oldest.key() < horizon || self.len > MAX_RECENT)
         {

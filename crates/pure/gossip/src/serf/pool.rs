@@ -110,12 +110,12 @@ impl Pool {
             next_reconnect: None,
         };
         pool.memberlist.events.push_back(Event::Up(local));
-        pool.settle(now);
+        pool.process_events(now);
         Ok(pool)
     }
 
-    /// Takes over the members of a pool that already lists this one, sharing their memory. This
-    /// lets a simulation start with thousands of converged members.
+    /// Copies the members of a pool that already lists this one, sharing their memory. This lets a
+    /// simulation start with thousands of converged members.
     pub fn copy_members(&mut self, other: &Self, now: Duration) {
         self.memberlist.copy_table(&other.memberlist, now);
         self.roster = other.roster.clone();
@@ -198,7 +198,7 @@ impl Pool {
                 self.send_with_broadcasts(target, Vec::new());
             }
         }
-        self.settle(now);
+        self.process_events(now);
     }
 
     /// Handles the payload of a packet. An undecodable message does not affect the others in the
@@ -216,7 +216,7 @@ impl Pool {
         for part in Message::split(payload)? {
             let handled = Message::decode(part).and_then(|m| self.handle_message(m, source, now));
             result = result.and(handled);
-            self.settle(now);
+            self.process_events(now);
         }
         result
     }
@@ -227,7 +227,7 @@ impl Pool {
             self.state = PoolState::Leaving;
             self.leaving = Some((LeaveStep::Intent, now + BROADCAST_TIMEOUT));
             self.broadcast_intent(IntentKind::Leave, self.config.name.clone(), now);
-            self.settle(now);
+            self.process_events(now);
         }
     }
 
@@ -257,14 +257,14 @@ impl Pool {
     pub fn force_leave_unresponsive(&mut self, name: &str, prune: bool, now: Duration) {
         let kind = if prune { IntentKind::Prune } else { IntentKind::Leave };
         self.broadcast_intent(kind, name.into(), now);
-        self.settle(now);
+        self.process_events(now);
     }
 
     pub fn set_tags(&mut self, tags: Tags, now: Duration) -> Result<(), ConfigError> {
         let meta = tags::encode(&tags).ok_or(ConfigError::TagsTooLarge)?;
         self.config.tags = tags;
         self.memberlist.set_meta(meta.into(), now);
-        self.settle(now);
+        self.process_events(now);
         Ok(())
     }
 
@@ -340,7 +340,7 @@ impl Pool {
 
     /// Passes an announcement to memberlist if the member may enter the pool.
     pub(super) fn handle_alive(&mut self, alive: Alive, now: Duration) {
-        if !self.memberlist.is_news(&alive) {
+        if !self.memberlist.has_effect(&alive) {
             return;
         }
         let checked = admission::parse(&alive).and_then(|member| {
@@ -353,6 +353,9 @@ impl Pool {
                 return self.outputs.push_back(Output::Notice(notice));
             }
         };
+
+        // If a living member has the name at another address, the announcement is stale, a change
+        // of address, or a name conflict.
         let holder = self.roster.get(&alive.name);
         if let Some(holder) = holder.filter(|h| is_living(h) && h.address != alive.address) {
             let known = holder.address;
@@ -362,8 +365,8 @@ impl Pool {
             if node.is_some_and(|node| alive.incarnation < node.alive.incarnation) {
                 return;
             }
-            // The same node may move. Outbidding its other address here would start a contest
-            // between two copies of an agent, so the local member never does.
+            // Another member may change its address if it keeps its node ID. The local member never
+            // refutes such a move, because two copies of one agent would refute each other forever.
             if !is_same_node || is_local {
                 let notice = Notice::NameConflict { name: alive.name, known, other: alive.address };
                 self.outputs.push_back(Output::Notice(notice));
@@ -376,7 +379,7 @@ impl Pool {
         self.memberlist.handle_alive(alive, now);
     }
 
-    /// Returns `true` if the intent is news to pass on.
+    /// Applies an intent. Returns `true` if it is new and must be rebroadcast.
     pub(super) fn apply_intent(&mut self, intent: &Intent, now: Duration) -> bool {
         self.clock.witness(intent.time);
         if intent.name == self.config.name {
@@ -384,6 +387,8 @@ impl Pool {
             if self.state != PoolState::Alive {
                 return false;
             }
+
+            // This member is still running, so it refutes the leave with a newer join.
             if is_leave && self.roster.is_newer(&intent.name, intent.time) {
                 self.broadcast_intent(IntentKind::Join, intent.name.clone(), now);
                 return false;
@@ -416,17 +421,19 @@ impl Pool {
     }
 
     /// Applies the effects of memberlist and the roster, and arms the timers that they call for.
-    pub(super) fn settle(&mut self, now: Duration) {
+    pub(super) fn process_events(&mut self, now: Duration) {
         self.advance_leave(now);
         while let Some(event) = self.memberlist.events.pop_front() {
             match event {
                 Event::Send(to, parts) => self.send_with_broadcasts(to, parts),
                 Event::Up(alive) => {
-                    admission::parse(&alive).into_iter().for_each(|m| self.roster.up(m, now));
+                    admission::parse(&alive)
+                        .into_iter()
+                        .for_each(|m| self.roster.mark_alive(m, now));
                 }
                 Event::Down { name, has_left } => {
                     self.vivaldi.forget(&name);
-                    self.roster.down(&name, has_left, now);
+                    self.roster.mark_departed(&name, has_left, now);
                 }
                 Event::RoundTrip { name, time, payload } => {
                     let is_measured = self.config.coordinates && !payload.is_empty();
@@ -453,6 +460,8 @@ impl Pool {
                 LeaveStep::Dead => self.memberlist.broadcasts.has_subject(name),
                 LeaveStep::Linger => true,
             };
+
+            // Wait for the step to finish, unless it has timed out or no other member is alive.
             if is_pending && now < deadline && self.roster.living().any(|m| m.name != *name) {
                 return;
             }

@@ -109,6 +109,8 @@ impl Pool {
         if message.len() > MAX_MESSAGE_LEN {
             return Err(QueryError::TooLarge);
         }
+
+        // Only the members that are alive now are expected to respond.
         let responses: BTreeMap<_, _> =
             self.roster.living().map(|m| (m.name.clone(), None)).collect();
         let time = query.time;
@@ -129,7 +131,7 @@ impl Pool {
         self.send_response(query, Some(payload))
     }
 
-    /// Returns `true` if the query is to be passed on.
+    /// Handles a query. Returns `true` if it must be rebroadcast.
     pub(super) fn handle_query(&mut self, query: Query) -> bool {
         if !self.queries.recent.admit(query.time, query.id) {
             return false;
@@ -141,13 +143,14 @@ impl Pool {
         let Query { time, id, reply_to, source, relay_factor, name, payload, .. } = query;
         let payload = Secret::new(payload);
         let incoming = IncomingQuery { name, payload, time, id, source, reply_to, relay_factor };
-        // Neither response can exceed the size limit by itself, and the sender handles silence.
+        // Errors are ignored: neither an ack nor a vote exceeds the size limit by itself, and the
+        // sender tolerates a missing response.
         if query.wants_ack {
             let _ = self.send_response(&incoming, None);
         }
         if *incoming.name == *CONFLICT_QUERY {
             let name = str::from_utf8(incoming.payload.expose()).unwrap_or_default();
-            // The claimants have no vote.
+            // The members that claim the name do not vote.
             if *name != *self.config.name {
                 let holder = encode_holder(self.roster.get(name).map(|member| &**member));
                 let _ = self.send_response(&incoming, Some(holder));
@@ -185,7 +188,7 @@ impl Pool {
     pub(super) fn start_name_vote(&mut self, now: Duration) {
         if self.config.resolve_name_conflicts && self.queries.name_vote.is_none() {
             let name = self.config.name.as_bytes().to_vec();
-            // The next announcement of the other claimant retries a vote that cannot start.
+            // If the query cannot start, the next conflicting announcement tries again.
             self.queries.name_vote = self.query(CONFLICT_QUERY, name, <_>::default(), now).ok();
         }
     }
@@ -196,6 +199,9 @@ impl Pool {
             let result = QueryResult { id, responses: Secret::new(responses), acks };
             return self.outputs.push_back(Output::QueryFinished(result));
         }
+
+        // This was the vote on a name conflict. If any member voted, keeping the name takes a
+        // majority.
         let votes: Vec<_> = responses.values().flatten().filter_map(|r| decode_holder(r)).collect();
         let in_favor = votes.iter().filter(|address| **address == self.config.address).count();
         self.outputs
@@ -221,6 +227,8 @@ impl Pool {
             return Ok(());
         }
         self.send(query.reply_to, Message::User(direct).encode());
+
+        // Also send the response through other members, in case the direct packet is lost.
         let relay = SerfMessage::Relay { to: query.reply_to, name: query.source.clone(), response };
         let relay = relay.encode();
         if query.relay_factor > 0 && relay.len() <= MAX_MESSAGE_LEN {

@@ -18,7 +18,7 @@ use crate::{config::Config, output::Output};
 
 /// Tag with which a member overrides `reconnect_timeout` for itself.
 const RECONNECT_TIMEOUT_TAG: &str = "rc_tm";
-/// Time for which an intent about an unknown member awaits that member.
+/// Time for which an intent about an unknown member is buffered, in case the member appears.
 const EARLY_INTENT_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_EARLY_INTENTS: usize = 8_192;
 /// A member that returns within this time after failing is flapping.
@@ -83,7 +83,7 @@ impl Roster {
     }
 
     /// Adds or updates a member that memberlist reports as alive.
-    pub(super) fn up(&mut self, mut member: Member, now: Duration) {
+    pub(super) fn mark_alive(&mut self, mut member: Member, now: Duration) {
         let early = self.early_intents.remove(&member.name);
         let early = early.filter(|(_, _, arrived)| now < *arrived + EARLY_INTENT_TIMEOUT);
         let mut intent_time = 0;
@@ -92,6 +92,7 @@ impl Roster {
         if let Some(old) = self.records.get(&member.name) {
             intent_time = old.intent_time;
             if is_living(&old.member) {
+                // A change of tags or address does not cancel a leave in progress.
                 member.status = old.member.status;
                 prune = old.prune;
                 counter = "serf.member.update";
@@ -102,6 +103,7 @@ impl Roster {
                 self.outputs.push_back(Output::Count("serf.member.flap"));
             }
         } else if let Some((kind, time, _)) = early {
+            // The member's intent arrived before its announcement.
             intent_time = time;
             if kind != IntentKind::Join {
                 member.status = MemberStatus::Leaving;
@@ -113,7 +115,7 @@ impl Roster {
     }
 
     /// Marks a member that memberlist reports as dead.
-    pub(super) fn down(&mut self, name: &Str, has_left: bool, now: Duration) {
+    pub(super) fn mark_departed(&mut self, name: &Str, has_left: bool, now: Duration) {
         let Some(record) = self.records.get(name).cloned() else { return };
         let has_left = has_left || record.member.status == MemberStatus::Leaving;
         self.departed.insert(name.clone(), now);
@@ -128,12 +130,13 @@ impl Roster {
         self.records.get(name).is_some_and(|record| time > record.intent_time)
     }
 
-    /// Applies an intent. Returns `true` if it is news to pass on.
+    /// Applies an intent. Returns `true` if it is new and must be rebroadcast.
     pub(super) fn apply(&mut self, intent: &Intent, now: Duration) -> bool {
         let Some(record) = self.records.get(&intent.name) else {
-            return self.hold(intent.name.clone(), intent.kind, intent.time, now);
+            return self.buffer_intent(intent.name.clone(), intent.kind, intent.time, now);
         };
-        // State exchanges raise the intent time of left members, which must not outdate a prune.
+        // A member that has left is pruned regardless of the intent's time, because state exchanges
+        // keep raising that member's intent time.
         let prunes_left =
             intent.kind == IntentKind::Prune && record.member.status == MemberStatus::Left;
         if intent.time <= record.intent_time && !prunes_left {
@@ -171,9 +174,10 @@ impl Roster {
         expired.into_iter().for_each(|name| self.forget(name, now));
     }
 
-    fn hold(&mut self, name: Str, kind: IntentKind, time: u64, now: Duration) -> bool {
-        if let Some((_, held, _)) = self.early_intents.get(&name) {
-            if time <= *held {
+    /// Stores an intent about an unknown member. Returns `true` if it must be rebroadcast.
+    fn buffer_intent(&mut self, name: Str, kind: IntentKind, time: u64, now: Duration) -> bool {
+        if let Some((_, buffered, _)) = self.early_intents.get(&name) {
+            if time <= *buffered {
                 return false;
             }
         } else if self.early_intents.len() >= MAX_EARLY_INTENTS {
@@ -218,8 +222,9 @@ impl Roster {
     fn forget(&mut self, name: Str, now: Duration) {
         self.departed.remove(&name);
         if let Some(record) = self.records.remove(&name) {
-            // Echoes of the last intent must neither circulate nor apply to a returning member.
-            self.hold(name.clone(), IntentKind::Join, record.intent_time, now);
+            // Keep the time of the last intent, so that late copies of it are neither rebroadcast
+            // nor applied to the member if it rejoins.
+            self.buffer_intent(name.clone(), IntentKind::Join, record.intent_time, now);
             self.outputs.push_back(Output::Forgotten(name));
         }
     }

@@ -18,10 +18,11 @@ const MAX_ERROR: f64 = 1.5;
 /// The paper's c_e and c_c: the weight of one sample for the error and for the position.
 const ERROR_GAIN: f64 = 0.25;
 const POSITION_GAIN: f64 = 0.25;
-/// In seconds, as are the next two.
+/// Minimum height of a coordinate, in seconds.
 const MIN_HEIGHT: f64 = 10e-6;
+/// Threshold below which a distance counts as zero, in seconds.
 const EPSILON: f64 = 1e-6;
-/// Distance from the origin at which gravity pulls by one second.
+/// Distance from the origin at which gravity moves a coordinate by one second, in seconds.
 const GRAVITY_RHO: f64 = 150.0;
 const ADJUSTMENT_WINDOW: usize = 20;
 const LATENCY_FILTER_LEN: usize = 3;
@@ -63,20 +64,25 @@ impl Vivaldi {
         let measured = self.median_latency(name, round_trip.as_secs_f64()).max(EPSILON);
         let own = &mut self.coordinate;
 
+        // Move towards the measured distance. The sample counts for more if this member's error is
+        // large compared to the other's.
         let estimated = own.distance_to(&other);
         let weight = own.error / (own.error + other.error).max(EPSILON);
         let relative_error = (estimated - measured).abs() / measured;
         own.error = (own.error + ERROR_GAIN * weight * (relative_error - own.error)).min(MAX_ERROR);
-        push(own, &other, POSITION_GAIN * weight * (measured - estimated), random);
+        apply_force(own, &other, POSITION_GAIN * weight * (measured - estimated), random);
 
+        // The adjustment absorbs the error that Euclidean distance cannot express. It is half the
+        // mean residual, because an estimate adds the adjustments of both members.
         let unadjusted = norm(&difference(own, &other)) + own.height + other.height;
         self.residuals.rotate_left(1);
         self.residuals[ADJUSTMENT_WINDOW - 1] = measured - unadjusted;
         own.adjustment = self.residuals.iter().sum::<f64>() / (2 * ADJUSTMENT_WINDOW) as f64;
 
+        // Gravity keeps the coordinates of the pool from drifting away from the origin together.
         let origin = Coordinate::default();
         let gravity = (origin.distance_to(own) / GRAVITY_RHO).powi(2);
-        push(own, &origin, -gravity, random);
+        apply_force(own, &origin, -gravity, random);
 
         if own.validate().is_err() {
             *self = Self { resets: self.resets + 1, ..Self::default() };
@@ -95,7 +101,7 @@ impl Vivaldi {
 }
 
 /// Moves `own` away from `other` by `force` seconds, in a random direction if they coincide.
-fn push(own: &mut Coordinate, other: &Coordinate, force: f64, random: &mut SplitMix64) {
+fn apply_force(own: &mut Coordinate, other: &Coordinate, force: f64, random: &mut SplitMix64) {
     let mut direction = difference(own, other);
     let distance = norm(&direction);
     if distance > EPSILON {

@@ -270,10 +270,10 @@ impl Network {
             match self.call(host, |pool, now| pool.merge_request(&state, &unreachable, now)) {
                 Admission::Accepted(local) => return Some(StreamMessage::PushPull(local)),
                 Admission::Rejected(rejection) => break rejection,
-                Admission::Verify { holder, ping, otherwise } => {
+                Admission::Verify { holder, ping, rejection } => {
                     let target = self.route(host, holder.address);
                     if target.is_some_and(|target| self.hosts[target].pool.accepts_ping(&ping)) {
-                        break otherwise;
+                        break rejection;
                     }
                     unreachable.push(holder);
                 }

@@ -21,9 +21,9 @@ pub struct Cluster {
     pub description: Str,
     pub discovery: Discovery,
     pub protocol: Protocol,
-    /// `None` adds no encryption.
+    /// TLS that the proxy originates. With `None`, it forwards the bytes unchanged.
     pub tls: Option<UpstreamTls>,
-    /// Includes the TLS handshake.
+    /// Timeout for connecting to an endpoint, including the TLS handshake.
     pub connect_timeout: Duration,
     pub load_balancer: Option<LoadBalancer>,
     pub limits: Option<UpstreamLimits>,
@@ -34,8 +34,8 @@ pub struct Cluster {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Discovery {
     Query(EndpointsQuery),
-    /// Endpoints that are known with the plan. A cluster that cannot be called has none, and the
-    /// reason as their error.
+    /// Endpoints that are part of the plan. If the cluster cannot be called, the list is empty and
+    /// its error gives the reason.
     Static(Endpoints),
     Application(ApplicationAddress),
     /// Other clusters, none of which is a failover cluster. The first with a healthy endpoint is
@@ -60,7 +60,7 @@ pub enum UpstreamTls {
         identity: Identity,
         /// The peer whose roots verify the server; empty for the local roots.
         peer: Str,
-        /// In lowercase.
+        /// The server name to send, in lowercase.
         sni: Str,
         /// The server's certificate must have one of these URIs. Never empty. Local IDs are
         /// compared without regard to ASCII case, as the catalog compares service names.

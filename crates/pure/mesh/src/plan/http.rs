@@ -15,7 +15,8 @@ use super::cluster::Protocol;
 pub struct Http {
     /// Never [`Protocol::Tcp`].
     pub protocol: Protocol,
-    /// Consul's name for the route configuration. Equal names in a plan have equal hosts.
+    /// Consul's name for the route configuration. Filter chains of a plan that share the name also
+    /// have the same virtual hosts.
     pub route_name: Str,
     pub virtual_hosts: Vec<VirtualHost>,
     pub client_cert_header: ClientCertHeader,
@@ -55,7 +56,7 @@ pub struct Route {
     pub matching: HttpRouteMatch,
     /// Never empty.
     pub clusters: Vec<WeightedCluster>,
-    /// Empty for none.
+    /// Replacement for the matched prefix of the path. If empty, the path is not rewritten.
     pub prefix_rewrite: Str,
     /// Sets `Host` to the host name of the chosen endpoint.
     pub rewrites_host: bool,

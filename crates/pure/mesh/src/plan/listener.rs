@@ -63,7 +63,7 @@ pub enum ChainMatch {
     Any,
     /// Server names of the ClientHello, in lowercase and sorted.
     ServerNames(Vec<Str>),
-    /// The original destination of a redirected connection. No addresses match every address.
+    /// The original destination of a redirected connection. An empty list matches every address.
     Destination {
         addresses: Vec<IpAddr>,
         port: Option<u16>,

@@ -83,7 +83,8 @@ impl<'r> Builder<'r> {
         for EnvoyExtension { name, .. } in extensions.filter(|it| !it.is_protective()) {
             self.warn(format!("Envoy extension {name:?} has no effect: it is not supported"));
         }
-        // Merging replaces a registration's extensions, which must not drop a protection.
+        // Check the registration itself, because merging replaces its extensions and could hide one
+        // that protects the service.
         let protective = registered.envoy_extensions.iter().find(|it| it.is_protective());
         self.unenforced_registration =
             protective.map(|it| unenforced_extension(it, "the proxy's registration"));

@@ -26,14 +26,16 @@ const DEFAULT_REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The way in which a proxy uses a discovery chain.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ChainOptions {
-    /// The client certificate. `None` forwards the caller's own TLS, and to local services only.
+    /// The client certificate. With `None`, the proxy passes the caller's TLS through, and can
+    /// reach only local services.
     pub(super) identity: Option<Identity>,
     /// Prefix of the cluster names, such as `exported~`.
     pub(super) prefix: &'static str,
     /// Name of the route configuration and of its virtual host.
     pub(super) route_name: Str,
-    /// Set for a mesh gateway, which must not lend its identity to calls that leave its partition.
-    /// Other failover targets are skipped, and other primary targets have no endpoints.
+    /// `true` for a mesh gateway, which must not present its certificate outside its partition. A
+    /// failover target outside the partition is skipped, and such a primary target has no
+    /// endpoints.
     pub(super) is_local_only: bool,
     pub(super) settings: UpstreamOptions,
 }
@@ -41,7 +43,7 @@ pub(super) struct ChainOptions {
 /// The cluster of a resolver node.
 struct Resolved {
     cluster: Str,
-    /// In the terms of [`Route::timeout`].
+    /// The request timeout, with the same meaning as [`Route::timeout`].
     timeout: Option<Duration>,
 }
 
@@ -86,6 +88,7 @@ impl Builder<'_> {
 
     /// Adds the clusters of a chain, and returns the routes to them.
     pub(super) fn add_routes(&mut self, chain: &Chain, options: &ChainOptions) -> Vec<Route> {
+        // Add one cluster for each resolver node first, because several routes may share it.
         let mut resolved = BTreeMap::new();
         for (key, node) in &chain.nodes {
             if let ChainNode::Resolver { resolver, load_balancer, .. } = node
@@ -94,6 +97,8 @@ impl Builder<'_> {
                 resolved.insert(key, cluster);
             }
         }
+
+        // Without a router, a single route matches every request.
         let Some(ChainNode::Router { routes, .. }) = chain.nodes.get(&chain.start_node) else {
             return route_to(chain, &chain.start_node, &resolved).into_iter().collect();
         };
@@ -132,6 +137,8 @@ impl Builder<'_> {
             .filter_map(|id| chain.targets.get(id))
             .filter(|target| !options.is_local_only || self.is_in_partition(target));
         let targets: Vec<&ChainTarget> = std::iter::once(target).chain(fallbacks).collect();
+
+        // Build a cluster for each target, in failover order, with the resolver's settings.
         let mut clusters: Vec<NamedCluster> =
             targets.iter().map(|target| self.target_cluster(target, options)).collect();
         clusters.extend(self.replace_other_datacenters(chain, &targets, options));
@@ -144,14 +151,18 @@ impl Builder<'_> {
         });
         let mut primary = clusters.next()?;
         let fallbacks = clusters.map(|named| named.cluster).collect();
+
+        // As in Consul, the hash of an upstream's overrides is part of the cluster's name.
         let prefix = options.prefix;
         let hash = &chain.customization_hash;
         let separator = if hash.is_empty() { "" } else { "~" };
         primary.name = format!("{prefix}{hash}{separator}{}", primary.name);
-        // The exporter's timeouts limit a request to a peer, unless the importer sets its own. A
-        // route has one timeout for all targets, so the local ones are limited by their sidecars.
-        let unset = targets.iter().any(|target| !target.peer.is_empty()).then_some(Duration::ZERO);
-        let timeout = route_timeout(resolver.request_timeout.0).or(unset);
+        // If a target is at a peer, disable the default timeout so that the exporter's applies. A
+        // route has one timeout for all targets, so local targets then rely on their sidecars'
+        // timeouts.
+        let default_timeout =
+            targets.iter().any(|target| !target.peer.is_empty()).then_some(Duration::ZERO);
+        let timeout = route_timeout(resolver.request_timeout.0).or(default_timeout);
         Some(Resolved { cluster: self.add_failover(primary, fallbacks), timeout })
     }
 
@@ -162,11 +173,11 @@ impl Builder<'_> {
         target: &ChainTarget,
     ) -> Option<Duration> {
         let timeout = resolver.connect_timeout.to_std().filter(|it| !it.is_zero())?;
-        let is_written = || {
+        let is_explicit = || {
             let entry = self.reader.entry_as::<ServiceResolver>(&tenancy(target), &target.service);
             entry.is_some_and(|entry| entry.connect_timeout == resolver.connect_timeout)
         };
-        (timeout != Cluster::DEFAULT_CONNECT_TIMEOUT || is_written()).then_some(timeout)
+        (timeout != Cluster::DEFAULT_CONNECT_TIMEOUT || is_explicit()).then_some(timeout)
     }
 
     /// Warns of targets in other datacenters, which cannot be called. If there is no other target,

@@ -124,6 +124,7 @@ impl Builder<'_> {
         let Some(PeerMeta { sni, mut spiffe_id, protocol }) =
             imported_meta(self.reader, &scope, namespace, name)
         else {
+            // Repeat the read without ACLs to tell a missing permission from a missing import.
             let is_hidden = self.reader.filtered_by_acls() && {
                 let unrestricted = Reader::new(self.reader.store());
                 imported_meta(&unrestricted, &scope, namespace, name).is_some()
@@ -132,6 +133,8 @@ impl Builder<'_> {
                 if is_hidden { UpstreamError::FilteredByAcls } else { UpstreamError::NoInstance };
             return NamedCluster::unavailable(cluster_name, &description, error);
         };
+
+        // The peer chooses these IDs, so drop those of another cluster that shares its CA.
         spiffe_id.retain(|uri| self.plan.trust.may_export(peer, uri));
         if spiffe_id.is_empty() {
             let error = UpstreamError::TrustDomainConflict;
@@ -167,8 +170,8 @@ impl Builder<'_> {
         cluster
     }
 
-    /// Returns `true` if the partition has a mesh gateway, and warns otherwise. A gateway that is
-    /// unhealthy, or hidden from the token, is no reason to bypass it.
+    /// Returns `true` if the partition has a mesh gateway, and warns otherwise. Gateways that are
+    /// unhealthy or filtered by ACLs count too, so that calls do not bypass them.
     fn check_local_gateway(&mut self, partition: &Str) -> bool {
         let exists = state::exports::has_mesh_gateway(self.reader, partition);
         if !exists {

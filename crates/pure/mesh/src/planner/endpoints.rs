@@ -52,6 +52,8 @@ impl EndpointsQuery {
     /// Returns the endpoints of the instances that the reader may see.
     pub fn read(&self, reader: &Reader<'_>) -> Endpoints {
         let mut found = self.read_visible(reader);
+
+        // Report ACLs as the cause only if an unfiltered read has a different result.
         if found.error.is_some()
             && reader.filtered_by_acls()
             && self.read_visible(&Reader::new(reader.store())) != found
@@ -107,7 +109,7 @@ pub(super) fn imported_meta(
 /// Returns an imported instance's metadata, if it suffices to verify the instance.
 fn peer_meta(instance: &CheckServiceNode) -> Option<&PeerMeta> {
     let meta = instance.service.connect.peer_meta.as_ref();
-    // Envoy rejects a whole update for one name that it cannot use, and a peer chooses these.
+    // The peer chooses these names, and one invalid name would make Envoy reject the whole update.
     let is_sni = |sni: &Str| {
         (1..=MAX_SNI_LEN).contains(&sni.len()) && !sni.contains(|letter: char| letter.is_control())
     };
@@ -173,7 +175,8 @@ fn apply_linked_health(
     let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
     let defaults = reader.service_defaults(&tenancy, name);
     let visible = reader.query(linked);
-    // A destination has no instances, and a filter must reveal nothing about hidden ones.
+    // Assume that the service works if it is a `Destination`, which has no instances, or if some
+    // instances are filtered by ACLs, because evaluating the filter would reveal their data.
     let may_work = defaults.is_some_and(|it| it.destination.is_some())
         || visible.len() < reader.query_unfiltered(linked).len()
         || subset(visible, scope, filter, only_passing)
@@ -194,7 +197,7 @@ fn prepared(
     reader
         .retain_prepared_query_matches(partition, query, &mut instances)
         .map_err(|_| UpstreamError::UnknownQuery)?;
-    // The prepared query has judged the instances' health, and may ignore a failing check.
+    // The prepared query has already filtered by health, and may ignore a failing check.
     let weight = |instance: &CheckServiceNode| match instance.status() {
         CheckStatus::Warning => instance.service.weights.warning,
         _ => instance.service.weights.passing,

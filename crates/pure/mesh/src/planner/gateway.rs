@@ -57,6 +57,8 @@ pub(super) fn binds(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Bin
         named.push((name.as_str().into(), address, opaque::number(&fields, "port").unwrap_or(0)));
     }
     named.sort();
+
+    // Apply the default address and port. Of several names for one address, the first is used.
     let mut binds: Vec<Bind> = Vec::new();
     for (name, address, port) in named {
         let address = if address.is_empty() { "0.0.0.0".into() } else { address };
@@ -166,7 +168,7 @@ pub(super) fn is_exact_server_name(name: &str) -> bool {
 pub(super) struct NamedChains(BTreeMap<Str, FilterChain>);
 
 impl NamedChains {
-    /// Adds a chain for `server_name`, unless the name is invalid or has one.
+    /// Adds a chain for `server_name`, unless the name is invalid or already has a chain.
     pub(super) fn add(&mut self, builder: &mut Builder<'_>, server_name: &str, chain: FilterChain) {
         let name = Str::from(server_name.to_ascii_lowercase());
         if !is_exact_server_name(&name) {

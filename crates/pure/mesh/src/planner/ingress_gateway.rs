@@ -101,7 +101,7 @@ fn dns_names(builder: &mut Builder<'_>, entry: &IngressGateway) -> Vec<Str> {
         names.insert(format!("{INGRESS_WILDCARD}{namespace}{datacenter}.consul"));
         names.extend(service.hosts.iter().map(|host| certified_name(host)));
     }
-    // One name that the CA rejects would cost the gateway its whole certificate.
+    // Omit invalid names, because the CA would reject the whole certificate for one of them.
     let (valid, invalid): (Vec<String>, Vec<String>) = names.into_iter().partition(|name| {
         is_server_name_pattern(name)
             && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"*-._".contains(&byte))
@@ -126,13 +126,15 @@ fn or(value: &Str, fallback: &Str) -> Str {
 impl<'a> Ingress<'a> {
     /// Returns the listener's services that the token may read.
     fn services(&self, builder: &mut Builder<'_>, links: &[GatewayService]) -> Vec<Exposed<'a>> {
-        let is_here = |link: &&GatewayService| {
+        let is_on_listener = |link: &&GatewayService| {
             &*link.gateway_kind == INGRESS_GATEWAY && link.port == self.listener.port
         };
         let mut services = Vec::new();
-        for link in links.iter().filter(is_here) {
+        for link in links.iter().filter(is_on_listener) {
             let id = ServiceId::from(link.service.clone());
             let own = &builder.plan.tenancy;
+
+            // Find the item of the config entry that produced the link, which has the settings.
             let listed_as = if link.from_wildcard { ANY_SERVICE } else { &*id.name };
             let Some(settings) = self.listener.services.iter().find(|it| {
                 &*it.name == listed_as
@@ -142,6 +144,7 @@ impl<'a> Ingress<'a> {
                 continue;
             };
             if !builder.may_read(&id.tenancy, &id.name) {
+                // A warning must not reveal the name of a service that only a wildcard selects.
                 if !link.from_wildcard {
                     builder.warn(format!(
                         "{id} is not served: the gateway's token needs service:read on it"
@@ -236,6 +239,9 @@ impl<'a> Ingress<'a> {
         for service in services {
             let Exposed { id, settings, options, .. } = service;
             let host = self.virtual_host(builder, service, &mut domains);
+
+            // A service with its own certificate needs a filter chain that matches its hosts by
+            // SNI.
             let sds = settings.tls.as_ref().and_then(|tls| tls.sds.as_ref());
             let sds = sds.filter(|sds| !sds.cert_resource.is_empty());
             let names = settings.hosts.iter().filter(|_| sds.is_some());
@@ -278,6 +284,8 @@ impl<'a> Ingress<'a> {
             });
         }
         domains.retain(|it| !it.is_empty() && it.bytes().all(|byte| byte.is_ascii_graphic()));
+
+        // Clients may include the listener's port in `Host`, so match both forms.
         let without_port = domains.iter().filter(|domain| !domain.contains(':'));
         let with_port: Vec<String> =
             without_port.map(|domain| format!("{domain}:{}", self.listener.port)).collect();

@@ -52,6 +52,8 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &Local
                 .to_owned(),
         );
     }
+
+    // Add the clusters once. The listeners of all bind addresses share them.
     let mut exports = NamedChains::default();
     for export in builder.reader.mesh_exports(&builder.plan.tenancy.partition.clone()) {
         add_export(builder, &export, &mut exports);
@@ -71,7 +73,8 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &Local
             let name = format!("{}.{}", bind.name, builder.plan.datacenter);
             pass(builder, servers, "mesh_gateway_local_peering_server.", &name);
         }
-        // Local proxies and servers dial the LAN address, so outsiders need no way to the peers.
+        // Only local proxies and servers call peers through the gateway, and they dial its LAN
+        // address. A separate WAN listener therefore does not forward to peers.
         if !(has_lan && &*bind.name == "wan") {
             for to in &peer_servers {
                 pass(builder, to, "mesh_gateway_remote_peering_servers.", &to.server_name);
@@ -143,6 +146,8 @@ fn check_permissions(
         (false, false) => builder
             .warn(format!("some calls to export {id} fail: the gateway's token needs {READ}")),
     }
+
+    // TCP passes through encrypted. To route HTTP, the gateway needs its own certificate.
     if !Protocol::from_name(&chain.protocol).is_http() {
         return Ok(None);
     }
@@ -183,6 +188,9 @@ fn imports(builder: &mut Builder<'_>, service: &NodeService) -> Vec<Passthrough>
         let Ok(bundle) = builder.peer_bundle(&partition, peer) else { continue };
         let suffix = format!(".external.{}", bundle.trust_domain).to_ascii_lowercase();
         let scope = Scope::peer(&partition, peer);
+
+        // Accept only server names in the peer's trust domain, so that the peer cannot attract the
+        // traffic of another cluster.
         let mut services = BTreeMap::new();
         let mut rejected = BTreeSet::new();
         for instance in builder.reader.imported_mesh_instances(&scope) {

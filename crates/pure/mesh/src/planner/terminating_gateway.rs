@@ -33,8 +33,8 @@ struct Linked<'a> {
     resolver: Option<&'a ServiceResolver>,
 }
 
-/// The local server name whose filter chain also serves a peer's server name. Of several claims to
-/// one name, the least wins.
+/// The local server name whose filter chain also serves a peer's server name. If several services
+/// claim one name, the export's primary target is preferred, and then the first by `local_name`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Claim {
     is_indirect: bool,
@@ -61,7 +61,7 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. 
         let service = Service { name, tenancy };
         let required = Identity::Service(service.clone()).required_permission();
         if reader.missing_permission(&required).is_some() {
-            // The token may not even know the names that a wildcard covers.
+            // The warning must not reveal the name of a service that only a wildcard links.
             let name = if link.from_wildcard { "a service that * links" } else { &*service.name };
             builder.warn(format!(
                 "{name} is not served: the gateway's token needs service:write on it"
@@ -80,6 +80,8 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. 
         linked.add_instances(builder, &mut chains);
         linked.claim_exports(builder, &mut claims);
     }
+
+    // Peers use their own server names, each of which gets a copy of the local filter chain.
     for (server_name, Claim { local_name, .. }) in claims {
         if let Some(chain) = chains.get(&local_name).cloned() {
             chains.add(builder, &server_name, chain);
@@ -202,7 +204,8 @@ impl Linked<'_> {
             let mut id = ServiceId { name: export.service.name, ..own.clone() };
             id.tenancy.namespace = export.service.namespace;
             let Ok(chain) = builder.compile(&id, Overrides::default()) else { continue };
-            // A router's last route is its default, and a splitter has no default.
+            // Find the export's primary target. For a router, that is the target of its last route,
+            // which is the default. A splitter has no primary target.
             let start = match chain.nodes.get(&chain.start_node) {
                 Some(ChainNode::Router { routes, .. }) => {
                     routes.last().and_then(|route| chain.nodes.get(&route.next_node))

@@ -72,6 +72,8 @@ pub(super) fn add(builder: &mut Builder<'_>, proxy: &ConnectProxy) {
     }
     outbound.add_passthroughs(builder);
     outbound.add_destinations(builder, proxy);
+
+    // Any other connection goes to its original address, unless the `mesh` entry forbids that.
     let mesh = builder.reader.mesh(&builder.plan.tenancy.partition);
     if !mesh.is_some_and(|mesh| mesh.transparent_proxy.mesh_destinations_only) {
         let cluster = Cluster::new("the original address".into(), Discovery::OriginalDestination);
@@ -102,6 +104,8 @@ fn targets(builder: &Builder<'_>, proxy: &ConnectProxy) -> BTreeSet<Target> {
         !upstream.centrally_configured && !is_query(upstream) && bind_address(upstream).is_none()
     });
     let mut targets: BTreeSet<Target> = unbound.map(|it| Target::of(it, proxy, local)).collect();
+
+    // Add the services that have a virtual IP: all imported ones, and the permitted local ones.
     let peerings = reader.query_unfiltered(&PeeringList { partition: local.partition.clone() });
     let peers = peerings.iter().filter(|row| row.peering.state.is_live());
     for peer in peers.map(|row| row.peering.name.clone()).chain([Str::default()]) {
@@ -287,6 +291,8 @@ impl Outbound {
                 let named = builder.local_cluster(Some(&identity), service, None, Some(&name));
                 let cluster =
                     builder.add_cluster(&name, named.configured(protocol, &options).cluster);
+
+                // A TCP destination is recognized by its IP address or, for a host name, by SNI.
                 if !protocol.is_http() {
                     let matching = match ip {
                         Some(ip) => {
@@ -297,6 +303,9 @@ impl Outbound {
                     self.chains.push(tcp_chain(matching, &name, cluster));
                     continue;
                 }
+
+                // HTTP destinations on one port share a filter chain, with a virtual host for each
+                // address.
                 let shared = builder.service_id(&target.service.tenancy, &"~http".into());
                 let route_name = names::destination(&shared, &port.to_string());
                 let mut http =

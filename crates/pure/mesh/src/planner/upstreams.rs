@@ -137,6 +137,8 @@ impl<'u> Destination<'u> {
                 builder.add_chain(chain, &options)
             }
             Err(error) => {
+                // Without a discovery chain, the cluster has no endpoints and reports the error. If
+                // the chain is merely invalid, the built-in proxy calls the service directly.
                 let mut id = builder.service_id(&self.tenancy, name);
                 id.datacenter = datacenter;
                 let cluster = match *error {
@@ -286,7 +288,8 @@ impl<'u> Destination<'u> {
         } else {
             NamedCluster::unavailable(String::new(), &self.id, UpstreamError::FilteredByAcls)
         };
-        // A local gateway chooses among a peer's instances itself.
+        // Apply the prepared query's filters to the endpoints. That is impossible for calls through
+        // a local gateway, which chooses among the peer's instances itself.
         if let Discovery::Query(EndpointsQuery::Connect { scope, namespace, name, .. }) =
             named.cluster.discovery.clone()
         {

@@ -86,8 +86,8 @@ impl RequestSpec {
 /// Brings a received request into canonical form: the target is a path, `Host` and
 /// `x-forwarded-proto` are set, and only an upgrade's hop-by-hop headers and `TE: trailers` remain.
 ///
-/// Hop-by-hop headers go first, so that `Connection` cannot remove a header that an intention has
-/// already seen.
+/// Hop-by-hop headers are removed before authorization, so that `Connection` cannot remove a header
+/// that an intention has already matched.
 ///
 /// # Errors
 /// Fails if the request has no path, no unambiguous host, or an unknown transfer coding.
@@ -99,6 +99,8 @@ pub fn sanitize(head: &mut Parts, is_tls: bool) -> Result<(), Rejection> {
     if has_unknown_coding(headers) {
         return Err(Rejection::BadRequest("the only supported transfer coding is chunked"));
     }
+
+    // Remove all hop-by-hop headers, and then restore the ones that the next hop needs.
     let upgrade = upgrade_protocol(head.version, headers);
     let accepts_trailers = tokens(headers, &TE).any(|token| token.eq_ignore_ascii_case("trailers"));
     remove_hop_by_hop(headers);
@@ -109,6 +111,8 @@ pub fn sanitize(head: &mut Parts, is_tls: bool) -> Result<(), Rejection> {
     if accepts_trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
     }
+
+    // Join repeated headers as Envoy does, so that conditions see the same values in both proxies.
     if headers.len() > headers.keys_len() {
         for name in JOINED_HEADERS.split(' ') {
             join_values(headers, HeaderName::from_static(name), b",");

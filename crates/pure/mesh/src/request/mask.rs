@@ -8,8 +8,8 @@
 //! client ─► Masker ─► hyper ─► rules, which call `unmask` ─► hyper ─► Unmasker ─► server
 //! ```
 //!
-//! A client that sends a mask itself has sent the character, for the rules and the server alike.
-//! HTTP/2 compresses its targets, so its connections pass unchanged.
+//! If a client sends one of these noncharacters itself, both the rules and the server see the
+//! character that it stands for. HTTP/2 compresses its targets, so its connections are not masked.
 
 use std::{borrow::Cow, collections::VecDeque};
 
@@ -116,8 +116,8 @@ pub struct Unmasker {
 }
 
 impl Unmasker {
-    /// Returns the bytes to write in place of `unwritten`, or `None` if it has no mask. They may
-    /// stand for only its beginning. A target must lie within one slice, as hyper's do.
+    /// Returns the bytes to write in place of `unwritten`, or `None` if it has no mask. The result
+    /// covers only the first non-empty slice. A target must not span slices, and hyper's never do.
     pub fn unmask<'b>(
         &mut self,
         mut unwritten: impl Iterator<Item = &'b [u8]> + Clone,

@@ -13,7 +13,7 @@ use crate::plan::{ClientCertHeader, FilterChain, Forwarding};
 /// Returns the cluster to which an HTTP chain may relay other protocols, or `None` if its settings
 /// need requests. The caller's intention must also allow the connection as a whole.
 ///
-/// Timeouts, retries and hash policies protect nothing, so they do not count.
+/// Timeouts, retries and hash policies do not restrict access, so they do not prevent relaying.
 pub fn opaque_cluster(chain: &FilterChain) -> Option<&Str> {
     let Forwarding::Http(http) = &chain.forwarding else { return None };
     let [host] = &*http.virtual_hosts else { return None };
@@ -25,6 +25,8 @@ pub fn opaque_cluster(chain: &FilterChain) -> Option<&Str> {
         ClientCertHeader::AppendForward => chain.authorization.is_some(),
         ClientCertHeader::SanitizeSet => false,
     };
+
+    // The only route must match every request, and forward it unchanged.
     let any_path = HttpRouteMatch { path_prefix: "/".into(), ..HttpRouteMatch::default() };
     let modifiers = [
         [&host.request_headers, &host.response_headers],

@@ -5,8 +5,8 @@
 //! the proxy then rejects it: servers variously accept leading blank lines, any method, any white
 //! space, and a request line without a version.
 
-/// Length at which an undecided opening is decided by its first word, in bytes. It exceeds the
-/// longest request line of Python's servers, which accept methods that are not tokens.
+/// Maximum number of bytes to inspect. If they are inconclusive, the first word decides. The limit
+/// exceeds the longest request line of Python's servers, which accept methods that are not tokens.
 const MAX_OPENING_BYTES: usize = 65 * 1024;
 
 /// The protocol of a connection, as far as its first bytes reveal it.
@@ -27,7 +27,7 @@ impl Opening {
         let first = lines.next().unwrap_or_default();
         let mut words = first.split(is_space).filter(|word| !word.is_empty());
         let [method, target, third] = [(); 3].map(|()| words.next().unwrap_or_default());
-        let undecided = match bytes.len() {
+        let fallback = match bytes.len() {
             ..MAX_OPENING_BYTES => Self::Incomplete,
             _ if is_token(method) => Self::Http,
             _ => Self::Other,
@@ -36,18 +36,20 @@ impl Opening {
             return Self::Http;
         }
         if !first.ends_with(b"\n") {
-            return undecided;
+            return fallback;
         }
-        // A target may contain spaces.
+        // The version may come later in the line, because some servers accept spaces in a target.
         if is_token(method) && words.any(is_plain_version) {
             return Self::Http;
         }
-        // HTTP/0.9, or RTSP, which Node's parser accepts. Without headers, it may also be Redis.
+        // A line without an HTTP version may be HTTP/0.9, or RTSP, which Node's parser accepts. It
+        // may also be a Redis command, so it counts as HTTP only once a header or an empty line
+        // follows.
         let is_request = method == b"GET" || is_usual_method(method) && is_target(target);
         if !is_request {
             return Self::Other;
         }
-        if lines.any(is_header_or_end) { Self::Http } else { undecided }
+        if lines.any(is_header_or_end) { Self::Http } else { fallback }
     }
 
     /// Classifies the bytes of a server that did not wait for a complete request. An HTTP/2 server
@@ -95,7 +97,8 @@ fn is_version(word: &[u8]) -> bool {
     word.get(..5).is_some_and(|name| name.eq_ignore_ascii_case(b"HTTP/"))
 }
 
-/// Excludes the quoted request line in an access log.
+/// Returns `true` for a version that ends with a digit. In a forwarded access log, it ends with a
+/// quote.
 fn is_plain_version(word: &[u8]) -> bool {
     is_version(word) && word.last().is_some_and(u8::is_ascii_digit)
 }

@@ -83,8 +83,8 @@ impl Authorizer {
         }
     }
 
-    /// Returns the reason that a client may send no request at all. A mesh gateway has none,
-    /// because its requests have different callers.
+    /// Returns the reason that a client may send no request at all. A local mesh gateway is never
+    /// denied as a whole, because each of its requests names its own caller.
     pub fn connection_denial(&self, uri: &str) -> Option<String> {
         let access = self.access(uri);
         (access.denies_all() && !self.is_local_gateway(uri)).then(|| match access.0 {

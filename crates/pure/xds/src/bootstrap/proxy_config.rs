@@ -65,7 +65,7 @@ impl ProxyConfig {
         self.get(key).map(|value| scalar(key, value)).transpose()
     }
 
-    /// A template may contain protective settings, so ignoring it would be unsafe.
+    /// Fails if a bootstrap template is set. Ignoring it could drop settings that restrict access.
     pub(super) fn reject_template(&self) -> Result<(), BootstrapError> {
         let problem = "is not supported; remove it, and use the envoy_extra_*_json keys or edit \
                        the output of -bootstrap";

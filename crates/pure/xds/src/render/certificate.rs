@@ -29,7 +29,7 @@ type Value<'a> = (u8, &'a [u8]);
 
 #[derive(Debug)]
 pub(super) struct Certificate {
-    /// Encoded anew, because Envoy's PEM parser is stricter about lines than ours.
+    /// The certificate, re-encoded because Envoy's PEM parser is stricter about lines than ours.
     pub(super) pem: String,
     /// DER-encoded.
     pub(super) subject: Vec<u8>,
@@ -99,7 +99,11 @@ fn check_certificate(der: &[u8]) -> Option<()> {
 
 fn check_fields(fields: &[Value<'_>]) -> Option<()> {
     let [(INTEGER, serial), sequences @ ..] = fields else { return None };
+
+    // DER requires the shortest encoding of an integer.
     require(!matches!(serial, [] | [0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..]))?;
+
+    // The fields are the signature algorithm, issuer, validity, subject and public key.
     let checks = [check_algorithm, check_name, check_validity, check_name, check_key];
     require(sequences.len() == checks.len())?;
     let mut pairs = sequences.iter().zip(checks);

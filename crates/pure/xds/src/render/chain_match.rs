@@ -45,7 +45,8 @@ impl Conditions {
                 }
             }
         }
-        // Once a port matches, Envoy ignores the chains that name no port.
+        // Once a port matches, Envoy ignores the chains that name no port. Repeat those chains for
+        // each port, so that they still apply.
         let ports: BTreeSet<u16> = conditions.keys().filter_map(|key| key.port).collect();
         let mut portless = conditions.clone();
         portless.retain(|key, _| key.port.is_none() && *key != Condition::default());
@@ -162,7 +163,7 @@ fn all_ports_except(ports: &[u16]) -> ListenerPredicate {
         ListenerPredicate { destination_port_range: Some(range), ..Default::default() }
     };
     let listed = match ports {
-        // A set needs two members.
+        // Envoy rejects an `or_match` with fewer than two rules.
         [port] => only(port),
         _ => ListenerPredicate {
             or_match: Some(ListenerPredicateSet { rules: ports.iter().map(only).collect() }),

@@ -9,7 +9,8 @@ use crate::proto::{
     PredicateList, RbacAction, SinglePredicate, TypedExtensionConfig, ValueMatcher, ValueRegex,
 };
 
-/// Envoy joins a certificate's URIs with commas, so a second SPIFFE ID shows as a second `//`.
+/// Pattern for exactly one SPIFFE ID. Envoy joins a certificate's URIs with commas, so a second ID
+/// would add a second `//`.
 const ONE_ID: &str = r"spiffe:/(?:/[!-.0-~]+)+";
 /// Also excludes `"`, `,` and `;`. Envoy writes the URI into `x-forwarded-client-cert` without
 /// quotes, so the next proxy would take the service `web,x` for `web`.

@@ -25,11 +25,13 @@ const HTTP_OPTIONS: &str = "envoy.extensions.upstreams.http.v3.HttpProtocolOptio
 /// Name of the cluster of a sidecar's own service.
 const LOCAL_APP: &str = "local_app";
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// In percent. With Envoy's default of 140, a failover cluster would receive calls as soon as 29 %
-/// of the preferred endpoints are unhealthy.
+/// Overprovisioning factor that delays failover, in percent. With Envoy's default of 140, a
+/// failover cluster would receive calls as soon as 29 % of the preferred endpoints are unhealthy.
 const OVERPROVISIONING_FACTOR: u32 = 100_000;
-/// Envoy's default minimum, and its limit, for the size of a hash ring.
-const RING_SIZES: (u64, u64) = (1024, 8 << 20);
+/// Envoy's default for the minimum size of a hash ring.
+const DEFAULT_MIN_RING_SIZE: u64 = 1024;
+/// Envoy's limit on the size of a hash ring.
+const MAX_RING_SIZE: u64 = 8 << 20;
 /// Probes an idle connection after a minute, before NAT devices and load balancers forget it.
 const KEEPALIVE: proto::TcpKeepalive = proto::TcpKeepalive {
     keepalive_time: Some(60),
@@ -56,7 +58,8 @@ pub(super) fn render(
         Ok(socket) => message.transport_socket = socket,
         Err(reason) => {
             output.warn(format!("{} cannot be called: {reason}", cluster.description));
-            // A static cluster without endpoints waits for nothing, and fails every call.
+            // Render a static cluster without endpoints, which needs no secret and fails every
+            // call.
             output.add(ResourceType::Cluster, name, &message);
             return;
         }
@@ -102,7 +105,7 @@ fn set_endpoints(
     if let Some(balancer) = &cluster.load_balancer {
         set_load_balancer(message, balancer);
     }
-    // Otherwise Envoy calls unhealthy endpoints once they are the majority.
+    // Disable panic mode, in which Envoy calls unhealthy endpoints once they are the majority.
     let healthy_panic_threshold = Some(proto::Percent { value: 0.0 });
     message.common_lb_config = Some(proto::CommonLbConfig { healthy_panic_threshold });
     message.upstream_connection_options =
@@ -153,7 +156,7 @@ fn set_failover(message: &mut proto::Cluster, clusters: &[Str]) {
     });
 }
 
-/// Selects the kind of DNS cluster that uses every name, and also takes IP addresses.
+/// Selects strict DNS, which resolves every endpoint's host name and also accepts IP addresses.
 fn set_dns(message: &mut proto::Cluster) {
     message.set_type(DiscoveryType::StrictDns);
     message.set_dns_lookup_family(DnsLookupFamily::V4Preferred);
@@ -216,8 +219,9 @@ fn circuit_breakers(limits: &UpstreamLimits) -> proto::CircuitBreakers {
 }
 
 fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDetection {
-    // No check sees the path to a peer, so its gateways are ejected by their failures. Ejecting the
-    // last one starts a failover, but without a fallback it would fail all calls for 30 seconds.
+    // No health check covers the network path to a peer, so Envoy must eject the gateways that
+    // fail. It may eject all of them only if that starts a failover. Without a fallback, all calls
+    // would fail for 30 seconds.
     let peer_percent = if has_fallback { 100 } else { 50 };
     let is_peer =
         matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_empty());
@@ -246,9 +250,11 @@ fn set_load_balancer(message: &mut proto::Cluster, balancer: &LoadBalancer) {
     }
     if let (LbPolicy::RingHash, Some(config)) = (policy, &balancer.ring_hash_config) {
         let or = |size: u64, default: u64| if size == 0 { default } else { size };
-        let maximum = or(config.maximum_ring_size, RING_SIZES.1).min(RING_SIZES.1);
+        let maximum = or(config.maximum_ring_size, MAX_RING_SIZE).min(MAX_RING_SIZE);
         message.ring_hash_lb_config = Some(proto::RingHashLbConfig {
-            minimum_ring_size: Some(or(config.minimum_ring_size, RING_SIZES.0).min(maximum)),
+            minimum_ring_size: Some(
+                or(config.minimum_ring_size, DEFAULT_MIN_RING_SIZE).min(maximum),
+            ),
             maximum_ring_size: Some(maximum),
         });
     }

@@ -50,7 +50,8 @@ pub(super) fn filter(
     let (forwarding, details) = match http.client_cert_header {
         ClientCertHeader::Sanitize if rbac.is_empty() => (ForwardClientCertDetails::Sanitize, None),
         ClientCertHeader::Sanitize => {
-            // The manager would remove the header before the RBAC filter could read it.
+            // In `Sanitize` mode, Envoy would remove the header before the RBAC filter reads it.
+            // Forward it instead, and remove it in a later filter.
             request_rules.push(remove_client_cert_header());
             let only_uri = ClientCertDetails { uri: true, ..Default::default() };
             (ForwardClientCertDetails::AppendForward, Some(only_uri))
@@ -63,6 +64,7 @@ pub(super) fn filter(
     manager.set_forward_client_cert_details(forwarding);
     manager.set_current_client_cert_details = details;
 
+    // Filters run in order: RBAC must precede the removal of the header, and the router is last.
     let filters = &mut manager.http_filters;
     if http.protocol == Protocol::Grpc {
         let statistics = proto::GrpcStats { stats_for_all_methods: Some(true) };

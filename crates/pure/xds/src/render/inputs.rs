@@ -22,13 +22,13 @@ impl Inputs {
     /// Returns `true` if a leaf certificate appeared or disappeared.
     pub(super) fn merge(&mut self, update: &Update) -> bool {
         self.endpoints.extend(update.endpoints.iter().cloned());
-        let mut has_other_leaves = false;
+        let mut has_leaf_set_changed = false;
         for (identity, leaf) in &update.leaves {
-            has_other_leaves |= match leaf {
+            has_leaf_set_changed |= match leaf {
                 Some(leaf) => self.leaves.insert(identity.clone(), Arc::clone(leaf)).is_none(),
                 None => self.leaves.remove(identity).is_some(),
             };
         }
-        has_other_leaves
+        has_leaf_set_changed
     }
 }

@@ -87,6 +87,8 @@ impl<'a> ListenerRenderer<'a> {
                 proto::FilterChain::default()
             }));
         }
+
+        // Envoy gets one copy of a chain for each of its server names and addresses.
         let conditions = Conditions::new(listener, self.output);
         let matched = conditions.0.iter().filter_map(|(condition, index)| {
             let chain = chains.get(*index)?.clone();
@@ -189,7 +191,8 @@ impl<'a> ListenerRenderer<'a> {
                     secrets::caller_validator(&plan.trust_for(peers), self.output)
                 });
                 let validator = validator.as_ref().ok_or("there is no valid CA root")?;
-                // The name must not depend on the peers, or a new one would change the chain.
+                // The secret's name must not depend on the peers. Otherwise adding a peer would
+                // change the filter chain and drain its connections.
                 let owner = match &chain.matching {
                     ChainMatch::ServerNames(names) if names.len() == 1 => names.first(),
                     _ => None,
@@ -219,6 +222,8 @@ impl<'a> ListenerRenderer<'a> {
             Some(DownstreamTls::Mutual { peers, .. }) if !self.denies_all => {
                 rbac::rules(authorization, &self.plan.trust_for(peers), layer, self.output)
             }
+
+            // Empty rules deny every caller.
             _ => Default::default(),
         };
         let destination = secrets::service_path(&authorization.destination);

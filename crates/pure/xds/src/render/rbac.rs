@@ -120,6 +120,8 @@ pub(super) fn rules(
         DefaultPolicy::Explicit(allows) => allows,
         DefaultPolicy::Implied(allows) => allows && !pattern.is_peer(),
     };
+
+    // List the callers of each intention in precedence order, followed by the default policy.
     let mut intentions = Vec::new();
     for rule in &authorization.rules {
         let verdict = verdict(rule, layer, output);
@@ -136,11 +138,13 @@ pub(super) fn rules(
     // The earlier patterns whose callers are not allowed outright.
     let mut restricted: Vec<&Pattern> = Vec::new();
     for (pattern, verdict) in &intentions {
+        // Skip an intention if an earlier one already matches all of its callers.
         if pattern.covering().any(|wider| seen.contains(&wider)) {
             continue;
         }
         seen.insert(pattern.clone());
-        // An earlier pattern that overlaps an exact one covers it.
+        // A wildcard must exclude the callers that earlier intentions restrict. An exact pattern
+        // has no such exceptions, because any overlap would have skipped it above.
         let exceptions = || {
             if pattern.is_exact() {
                 Vec::new()
@@ -173,6 +177,8 @@ pub(super) fn rules(
         }
         grants.insert(pattern.clone(), grant);
     }
+
+    // All callers that are allowed without L7 permissions share one policy.
     let mut principals = callers.principals(&allowed);
     principals.append(&mut allowed_with_exceptions);
     if !principals.is_empty() {

@@ -198,7 +198,7 @@ fn is_one_line(text: &str) -> bool {
     !text.contains(['\0', '\r', '\n'])
 }
 
-/// Envoy protects `Host` and the pseudo-headers.
+/// Returns `false` for invalid names, and for `Host` and pseudo-headers, which Envoy cannot modify.
 fn is_modifiable(name: &str) -> bool {
     is_token(name) && name.len() <= MAX_HEADER_BYTES && !name.eq_ignore_ascii_case("host")
 }

@@ -27,8 +27,8 @@ const SPIFFE_VALIDATOR: &str =
 /// trust domains in its handshake, which fails for every caller if they exceed 64 KiB.
 const MAX_SUBJECT_BYTES: usize = 8 << 10;
 
-/// The names of the secrets that are available. Envoy waits for a secret that it is told to use, so
-/// nothing may refer to another.
+/// The names of the secrets that are available. No resource may refer to a missing secret, because
+/// Envoy would wait for it.
 #[derive(Debug, Default)]
 pub(super) struct Secrets {
     leaves: BTreeMap<Identity, Str>,
@@ -96,7 +96,7 @@ impl Secrets {
 /// is no valid root.
 pub(super) fn caller_validator(trust: &Trust, output: &mut Output) -> Option<Any> {
     // Envoy takes one bundle for each trust domain, but each partition of a peer's cluster sends
-    // its own. Only their common roots may speak for all of them.
+    // its own. Trust only their common roots, so that one partition cannot impersonate another.
     let mut bundles = BTreeMap::<String, TrustBundle>::new();
     for bundle in trust.inbound_bundles() {
         let common = bundles.entry(bundle.trust_domain.to_ascii_lowercase());

@@ -47,7 +47,7 @@ pub(super) struct Subscription {
     /// Absent resources whose removal must be sent.
     removals: BTreeSet<Str>,
     /// Envoy does not finish starting without a first response to a wildcard, even an empty one.
-    owes_response: bool,
+    needs_first_response: bool,
     in_flight: VecDeque<InFlight>,
     answered_nonce: u64,
     /// Names whose last answered response was rejected.
@@ -89,7 +89,7 @@ impl Subscription {
             sent: BTreeMap::new(),
             upserts: BTreeSet::new(),
             removals: BTreeSet::new(),
-            owes_response: false,
+            needs_first_response: false,
             in_flight: VecDeque::new(),
             answered_nonce: 0,
             rejected: BTreeSet::new(),
@@ -102,8 +102,9 @@ impl Subscription {
             this.subscribe_to_all(resources);
         }
         this.update(request, resources)?;
-        // A parent may have been waiting for its child when the last stream broke, or be about to
-        // change, so children are always sent again.
+        // Ignore the reported versions of endpoints and routes, so that they are sent again. Their
+        // cluster or listener may have been waiting for them when the last stream broke, or be
+        // about to change.
         let is_child = matches!(kind, ResourceType::Endpoints | ResourceType::Route);
         for (name, version) in &request.initial_resource_versions {
             let name = this.intern(name, resources);
@@ -156,7 +157,7 @@ impl Subscription {
     fn subscribe_to_all(&mut self, resources: &Resources) {
         if matches!(self.kind, ResourceType::Cluster | ResourceType::Listener) {
             self.is_wildcard = true;
-            self.owes_response = true;
+            self.needs_first_response = true;
             resources.of(self.kind).keys().for_each(|name| self.classify(name, resources));
         }
     }
@@ -219,6 +220,7 @@ impl Subscription {
         nonce: u64,
         now: Duration,
     ) -> Option<Batch<'r>> {
+        // Let changes accumulate while Envoy is processing the previous response.
         if self.in_flight.back().is_some_and(|last| now < last.sent_at + COALESCE_TIMEOUT) {
             return None;
         }
@@ -229,7 +231,9 @@ impl Subscription {
         if with_removals {
             names.extend(mem::take(&mut self.removals));
         }
-        if !mem::take(&mut self.owes_response) && names.is_empty() {
+
+        // Rejected resources are retried only when there is nothing new to send.
+        if !mem::take(&mut self.needs_first_response) && names.is_empty() {
             names = self.next_retry(now)?;
         }
         let mut batch = Batch { upserts: Vec::new(), removals: Vec::new() };
@@ -324,6 +328,8 @@ impl Subscription {
         if !self.awaits(nonce) {
             return None;
         }
+
+        // Envoy responds in order, so the earlier responses count as accepted.
         self.settle_up_to(nonce - 1);
         let InFlight { last_nonce, mut names, .. } = self.in_flight.pop_front()?;
         self.answered_nonce = last_nonce;
@@ -334,14 +340,20 @@ impl Subscription {
             self.rejected.remove(name);
             self.sent.contains_key(name) || repeats_removals && self.wants(name)
         });
+
+        // Take this response's names out of the queued retries, because they are regrouped below.
         for group in &mut self.retries {
             group.retain(|name| self.rejected.contains(name));
         }
         self.retries.retain(|group| !group.is_empty());
+
+        // Envoy may have applied any part of the response, so its versions are now unknown.
         for name in &names {
             self.sent.insert(name.clone(), None);
             self.rejected.insert(name.clone());
         }
+
+        // Bisect the response until the invalid resource is rejected alone.
         if names.len() > 1 {
             self.retries.push_back(names.split_off(names.len() / 2));
             self.retries.push_back(names);
@@ -368,7 +380,7 @@ impl Subscription {
     }
 
     pub(super) fn has_unsent(&self) -> bool {
-        self.owes_response || self.has_upserts() || self.has_removals()
+        self.needs_first_response || self.has_upserts() || self.has_removals()
     }
 
     pub(super) fn has_upserts(&self) -> bool {
@@ -381,7 +393,7 @@ impl Subscription {
 
     /// Returns `true` if nothing but removals is unsent, and nothing is unanswered.
     pub(super) fn is_settled(&self) -> bool {
-        !self.owes_response
+        !self.needs_first_response
             && self.upserts.is_empty()
             && self.in_flight.is_empty()
             && self.retries.iter().flatten().all(|name| !self.rejected.contains(name))

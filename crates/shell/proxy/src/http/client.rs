@@ -1,4 +1,4 @@
-//! The client of an HTTP connection: its authorization, and its place in `x-forwarded-client-cert`.
+//! The client of an HTTP connection: its authorization, and its `x-forwarded-client-cert` element.
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -67,7 +67,7 @@ impl Client {
             return Ok(());
         }
         let forwarded = cached.forwarded.as_ref().and_then(|_| forwarded_uri(&head.headers));
-        // The path and the query may contain credentials.
+        // The message omits the path and the query, which may contain credentials.
         let caller = forwarded.unwrap_or(&self.uri);
         let reason = cached.access.decide(head).reason;
         Err(format!("denied {} request from {caller:?}: {reason}", head.method))

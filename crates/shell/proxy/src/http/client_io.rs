@@ -115,7 +115,8 @@ impl AsyncWrite for ClientIo {
             let timer = Box::pin(sleep(LINGER_IDLE_TIME));
             self.linger = Some((timer, Instant::now() + MAX_LINGER_TIME));
         }
-        // Also while the response is unsent: some clients read only after they have sent it all.
+        // Discard input even while the response is still being written, because some clients read
+        // only after they have sent their whole request.
         let has_ended = self.poll_discard(cx).is_ready();
         match &mut self.linger {
             None => Poll::Pending,

@@ -128,8 +128,8 @@ impl Session {
 
     /// Brings the request into the form in which it is forwarded, and authorizes that form.
     ///
-    /// Returns the target if it is not a plain path, and no rule needs one. It is then forwarded
-    /// verbatim, so that the application can be a forward proxy.
+    /// Returns the original target if it is not a plain path and no intention or route depends on
+    /// the path. That target is forwarded verbatim, so that the application can be a forward proxy.
     fn admit(
         &self,
         chain: &Arc<Chain>,
@@ -158,7 +158,8 @@ impl Session {
         Ok(target)
     }
 
-    /// Clears `is_body_abandoned` if the upstream has the whole body, or may still read the rest.
+    /// Routes an authorized request and sends it to the upstream. Clears `is_body_abandoned` if the
+    /// upstream has received the whole body, or may still read the rest.
     async fn forward(
         &self,
         rules: &HttpRules,
@@ -168,11 +169,16 @@ impl Session {
         is_body_abandoned: &mut bool,
     ) -> Result<Response<ResponseBody>, LocalReply> {
         let in_progress = self.activity.begin();
+
+        // Copy the head of an upgrade before the route edits it, because the tunnel is authorized
+        // again after each change of intentions.
         let upgrade = head.extensions.remove::<OnUpgrade>();
         let upgrade = upgrade
             .filter(|_| head.headers.contains_key(UPGRADE) || head.method == Method::CONNECT)
             .map(|upgrade| (upgrade, Box::new(head.clone())));
         self.client.forward_certificate(rules.client_cert_header, &mut head.headers);
+
+        // Choose the route and the cluster, and apply their changes to the request.
         let route = rules.router.route(head).ok_or(LocalReply::NoRoute)?;
         let destination = route.destination(rand::random).ok_or(LocalReply::NoUpstream)?;
         route.rewrite_path(head)?;
@@ -180,6 +186,7 @@ impl Session {
         let affinity = route.affinity(head, self.client.ip, rand::random);
         set_framing(head, &body);
 
+        // Send the request. The start of its body is buffered, so that it can be sent again.
         let mut deadline = Deadline::new(route);
         let progress = deadline.as_ref().map(|deadline| Arc::clone(&deadline.progress));
         let capacity = if route.retry.max_retries > 0 { MAX_RETRY_BYTES } else { MAX_RESEND_BYTES };
@@ -196,15 +203,17 @@ impl Session {
             connections: &self.connections,
         };
         let result = delivery.run(deadline.as_mut()).await;
-        let is_read_on = |(response, _): &(Response<_>, _)| {
+        let may_keep_reading = |(response, _): &(Response<_>, _)| {
             response.status().is_success() && !closes_connection(response)
         };
-        *is_body_abandoned = !body.has_ended() && !result.as_ref().is_ok_and(is_read_on);
+        *is_body_abandoned = !body.has_ended() && !result.as_ref().is_ok_and(may_keep_reading);
         let (mut response, lease) = result?;
-        if head.method == Method::CONNECT && is_false_tunnel(&response) {
+        if head.method == Method::CONNECT && is_connect_ignored(&response) {
             return Err(LocalReply::ProtocolError);
         }
 
+        // Prepare the response for the client's connection. A 101 keeps its hop-by-hop headers,
+        // which name the new protocol.
         *response.version_mut() = Version::HTTP_11;
         let is_upgraded = opens_tunnel(&head.method, response.status());
         let headers = response.headers_mut();
@@ -222,6 +231,8 @@ impl Session {
             let forward = |body| ForwardedBody::new(body, lease, deadline, in_progress);
             return Ok(response.map(|body| Either::Left(forward(body))));
         }
+
+        // The tunnel starts after hyper has sent this response and released the connection.
         let (downstream, head) = upgrade.ok_or(LocalReply::ProtocolError)?;
         let upstream = hyper::upgrade::on(&mut response);
         let idle_timeout = route.idle_timeout;
@@ -238,7 +249,7 @@ fn opens_tunnel(method: &Method, status: StatusCode) -> bool {
 
 /// Returns `true` if a server has answered `CONNECT` like any other request, and awaits the next.
 /// In a tunnel, that request would keep the caller's own `x-forwarded-client-cert`.
-fn is_false_tunnel(response: &Response<Incoming>) -> bool {
+fn is_connect_ignored(response: &Response<Incoming>) -> bool {
     let headers = response.headers();
     let has_body = headers.contains_key(CONTENT_LENGTH) || headers.contains_key(TRANSFER_ENCODING);
     response.status().is_success() && has_body && !closes_connection(response)

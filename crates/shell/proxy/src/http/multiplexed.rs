@@ -36,8 +36,8 @@ pub(super) struct Multiplexed {
 }
 
 impl Multiplexed {
-    /// Waits for the server's settings, so that no request goes to a server that cannot take it.
-    /// The error is what the server has shown instead.
+    /// Opens a connection and waits for the server's `SETTINGS`, so that no request is sent to a
+    /// server without HTTP/2. On failure, returns the protocol that was detected instead.
     pub(super) async fn open(
         upstream: Upstream,
         executor: Executor,

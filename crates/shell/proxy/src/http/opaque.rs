@@ -1,8 +1,10 @@
-//! Detection and relaying of connections that do not carry HTTP, where no rule needs requests.
+//! Detection and relaying of connections that do not carry HTTP, on filter chains whose intentions
+//! and routes do not need to inspect requests.
 //!
-//! Bytes decide, and never a timer, so a slow HTTP client is still served as HTTP. While the
-//! client's bytes leave the question open, the upstream gets its chance to answer them. It sees no
-//! header in that time, and its connection is dropped if a request arrives after all.
+//! The protocol is detected from the bytes and never from a timeout, so a slow HTTP client is still
+//! served as HTTP. While the client's bytes are inconclusive, they are copied to the upstream,
+//! whose reply may reveal the protocol. Those bytes contain no header, and the upstream connection
+//! is dropped if they turn out to start a request.
 
 use std::{io, time::Duration};
 
@@ -21,8 +23,8 @@ use crate::{
     stream::Stream,
 };
 
-/// Silence of a new client after which the upstream gets its chance to speak first.
-const SILENCE: Duration = Duration::from_millis(20);
+/// Time after which the upstream is dialed for a silent client, in case the server speaks first.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_millis(20);
 /// Time for which the start of a request line is withheld from the upstream, and that a client has
 /// to send a request after the upstream proved unreachable.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,6 +69,8 @@ impl Undetected<'_> {
             Detected::Other(None) => Box::pin(dialer.connect(&cluster)).await.ok(),
             Detected::Unreachable => None,
         };
+
+        // Check again, because the configuration may have changed during detection.
         let Some(chain) = handle.current().filter(|chain| may_relay(chain, uri)) else {
             return false;
         };
@@ -95,7 +99,8 @@ impl Undetected<'_> {
     }
 }
 
-/// Resets the connection of a client that may send nothing and does not speak HTTP, as with TCP.
+/// Resets the connection, as a TCP chain would, if the client is denied entirely and does not speak
+/// HTTP. Returns `true` if it did.
 async fn deny_unless_http(
     stream: &mut Stream,
     uri: &str,
@@ -123,8 +128,9 @@ async fn deny_unless_http(
     true
 }
 
-/// Returns `true` if the client's bytes need no inspection, also after a change to TCP. An
-/// intention with permissions allows no connection, and none allows a mesh gateway's.
+/// Returns `true` if the client's bytes may be relayed without inspection, which includes a chain
+/// that has changed to TCP. Returns `false` for a caller whose intention has L7 permissions, and
+/// for a mesh gateway, because both are authorized per request.
 pub(super) fn may_relay(chain: &Chain, uri: &str) -> bool {
     chain.http.as_ref().is_none_or(|rules| rules.opaque_cluster.is_some())
         && chain.config.authorization.as_ref().is_none_or(|intentions| {
@@ -148,8 +154,10 @@ async fn wait_for_other_cluster(mut handle: ChainHandle, uri: &str, cluster: &St
 
 async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected {
     let mut upstream = None;
+
+    // Wait for the client's first bytes, or for the greeting of a server that speaks first.
     let greeting = async {
-        sleep(SILENCE).await;
+        sleep(FIRST_BYTE_TIMEOUT).await;
         if let Ok(dialed) = Box::pin(dialer.connect(cluster)).await {
             let server = &mut upstream.insert(Box::new(dialed)).stream;
             if has_more(server.peek_more().await).is_some() {
@@ -170,6 +178,7 @@ async fn detect(client: &mut Stream, dialer: &Dialer, cluster: &str) -> Detected
         Some(Opening::Http) => Detected::Http,
         Some(Opening::Other) => Detected::Other(upstream),
         Some(Opening::Incomplete) => {
+            // The client may be waiting for a reply, so pass its bytes to the server.
             if upstream.is_none() {
                 upstream = Box::pin(dialer.connect(cluster)).await.ok().map(Box::new);
             }

@@ -45,11 +45,12 @@ use crate::{
 /// Maximum number of idle HTTP/1 connections per endpoint.
 const MAX_IDLE: usize = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum idle time of a connection to an application that carries a request which cannot be
-/// repeated. It is below the keep-alive timeouts of servers, so the two never race.
+/// Maximum idle time after which a connection to an application is still used for a request that
+/// cannot be repeated. It is below common keep-alive timeouts, so that the server does not close
+/// the connection while the request is in flight.
 const MAX_IDLE_FOR_UNSAFE: Duration = Duration::from_secs(1);
 /// Time for which an endpoint gets only its declared HTTP version after it rejected the other.
-const REJECTION_TIME: Duration = Duration::from_secs(60);
+const VERSION_FALLBACK_TIME: Duration = Duration::from_secs(60);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// Default for the requests that wait for a connection under `MaxConnections`, as in Envoy.
 const MAX_PENDING: u64 = 1_024;
@@ -69,16 +70,17 @@ pub(crate) struct Pool {
 struct Connections {
     /// Idle connections, oldest first.
     http1: VecDeque<(http1::SendRequest<RequestBody>, Instant)>,
-    http2: Vec<(Arc<Shared>, Instant)>,
-    /// The end of the time in which only the declared HTTP version is used.
+    http2: Vec<(Arc<SharedHttp2>, Instant)>,
+    /// Deadline until which only the declared HTTP version is used.
     declared_until: Option<Instant>,
 }
 
 impl Connections {
-    /// A rejection of HTTP/1 also holds while an HTTP/2 connection shows that the server has not
-    /// restarted, because trying again puts a request at risk.
+    /// Returns `true` while only the declared HTTP version may be used. An open HTTP/2 connection
+    /// extends the deadline: it shows that the server has not restarted, so HTTP/1 would fail
+    /// again.
     fn needs_declared_version(&mut self) -> bool {
-        let is_open = |(shared, _): &(Arc<Shared>, _)| matches!(shared.get(), Some(Ok(Some(it))) if !it.sender.is_closed());
+        let is_open = |(shared, _): &(Arc<SharedHttp2>, _)| matches!(shared.get(), Some(Ok(Some(it))) if !it.sender.is_closed());
         self.declared_until
             .take_if(|end| *end <= Instant::now() && !self.http2.iter().any(is_open));
         self.declared_until.is_some()
@@ -87,17 +89,17 @@ impl Connections {
 
 /// An HTTP/2 connection, or the attempt to open it that its first requests share. Every request
 /// holds one reference. `None` if the endpoint is declared as HTTP/1 and has rejected HTTP/2.
-type Shared = OnceCell<Result<Option<Multiplexed>, DialError>>;
+type SharedHttp2 = OnceCell<Result<Option<Multiplexed>, DialError>>;
 
 /// The kind of connection that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Need {
+pub(super) struct Requirements {
     pub(super) prefers_http2: bool,
-    pub(super) http1: Http1Need,
+    pub(super) http1: Http1Connection,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Http1Need {
+pub(super) enum Http1Connection {
     Pooled {
         is_repeatable: bool,
     },
@@ -120,7 +122,7 @@ pub(super) struct Lease {
 
 #[derive(Debug)]
 enum Sender {
-    /// With the server's protocol, if the connection is new.
+    /// A pooled HTTP/1 connection. A new one also reports the protocol of the server's reply.
     Http1(http1::SendRequest<RequestBody>, Option<watch::Receiver<ServerProtocol>>),
     /// The connection may outlive hyper's task, so the lease holds its permit.
     Dedicated {
@@ -129,7 +131,7 @@ enum Sender {
     },
     Http2 {
         sender: http2::SendRequest<RequestBody>,
-        shared: Arc<Shared>,
+        shared: Arc<SharedHttp2>,
         _stream: GaugeGuard,
     },
 }
@@ -170,7 +172,7 @@ impl Pool {
         self: &Arc<Self>,
         dialer: &Dialer,
         target: &Target,
-        need: Need,
+        required: Requirements,
     ) -> Result<Lease, DialError> {
         let stats = target.stats();
         let overflow = || {
@@ -182,7 +184,7 @@ impl Pool {
             .transpose()?;
         let mut pending = None;
         loop {
-            match self.sender(dialer, target, need).await {
+            match self.sender(dialer, target, required).await {
                 Err(DialError::Overflow) => {}
                 result => {
                     let (sender, is_reused) = result?;
@@ -191,6 +193,8 @@ impl Pool {
                     return Ok(Lease { pool, target, sender, is_reused, _request: request });
                 }
             }
+
+            // The cluster is at `MaxConnections`. Wait, unless too many requests already do.
             if pending.is_none() {
                 let max = limit(target, |limits| limits.max_pending_requests).or(Some(MAX_PENDING));
                 pending = Some(stats.pending.acquire(max).ok_or_else(overflow)?);
@@ -209,9 +213,9 @@ impl Pool {
         &self,
         dialer: &Dialer,
         target: &Target,
-        need: Need,
+        required: Requirements,
     ) -> Result<(Sender, bool), DialError> {
-        while self.uses_http2(target, need) {
+        while self.uses_http2(target, required) {
             let shared = self.multiplexed(target);
             let is_reused = shared.initialized();
             let opened = shared.get_or_init(|| Box::pin(self.open_http2(dialer, target))).await;
@@ -222,36 +226,37 @@ impl Pool {
                 return Ok((Sender::Http2 { sender, shared, _stream }, is_reused));
             }
         }
-        if let Http1Need::Pooled { is_repeatable } = need.http1
+        if let Http1Connection::Pooled { is_repeatable } = required.http1
             && let Some(sender) = self.take_idle(target, is_repeatable)
         {
             return Ok((Sender::Http1(sender, None), true));
         }
-        Ok((Box::pin(self.open_http1(dialer, target, need.http1)).await?, false))
+        Ok((Box::pin(self.open_http1(dialer, target, required.http1)).await?, false))
     }
 
-    fn uses_http2(&self, target: &Target, need: Need) -> bool {
+    fn uses_http2(&self, target: &Target, required: Requirements) -> bool {
         let declared = declares_http2(target);
         let needs_declared = || {
             let mut endpoints = self.endpoints.lock();
             let connections = endpoints.as_mut().and_then(|all| all.get_mut(target));
             connections.is_some_and(Connections::needs_declared_version)
         };
-        if need.http1 == Http1Need::Dedicated {
+        if required.http1 == Http1Connection::Dedicated {
             false
-        } else if need.prefers_http2 == declared || needs_declared() {
+        } else if required.prefers_http2 == declared || needs_declared() {
             declared
         } else {
-            need.prefers_http2
+            required.prefers_http2
         }
     }
 
-    /// Records that the endpoint has rejected a version. If that is the declared one, it gets its
-    /// clients' versions again.
+    /// Records that the endpoint has rejected an HTTP version. Requests then use the declared
+    /// version or, if that is the rejected one, their client's version.
     fn record_rejection(&self, target: &Target, is_http2: bool) {
         if let Some(endpoints) = &mut *self.endpoints.lock() {
-            endpoints.entry(target.clone()).or_default().declared_until =
-                (is_http2 != declares_http2(target)).then(|| Instant::now() + REJECTION_TIME);
+            endpoints.entry(target.clone()).or_default().declared_until = (is_http2
+                != declares_http2(target))
+            .then(|| Instant::now() + VERSION_FALLBACK_TIME);
         }
     }
 
@@ -269,7 +274,7 @@ impl Pool {
     }
 
     /// Returns an HTTP/2 connection with capacity for one more request. It may not be open yet.
-    fn multiplexed(&self, target: &Target) -> Arc<Shared> {
+    fn multiplexed(&self, target: &Target) -> Arc<SharedHttp2> {
         let mut endpoints = self.endpoints.lock();
         let Some(endpoints) = &mut *endpoints else { return Arc::default() };
         let all = &mut endpoints.entry(target.clone()).or_default().http2;
@@ -278,7 +283,7 @@ impl Pool {
                 .get()
                 .is_none_or(|result| matches!(result, Ok(Some(it)) if !it.sender.is_closed()))
         });
-        let has_capacity = |shared: &Arc<Shared>| match shared.get() {
+        let has_capacity = |shared: &Arc<SharedHttp2>| match shared.get() {
             Some(Ok(Some(connection))) => connection.has_capacity(),
             _ => Arc::strong_count(shared) <= MAX_STREAMS as usize,
         };
@@ -295,7 +300,7 @@ impl Pool {
         &self,
         dialer: &Dialer,
         target: &Target,
-        need: Http1Need,
+        required: Http1Connection,
     ) -> Result<Sender, DialError> {
         let Upstream { stream, permit, .. } = connect(dialer, target).await?;
         let (io, protocol) = ServerIo::new(stream);
@@ -305,7 +310,7 @@ impl Pool {
             .handshake(TokioIo::new(io));
         let (sender, connection) =
             handshake.await.map_err(|error| DialError::Failed(error.to_string()))?;
-        let (sender, permit) = if need == Http1Need::Dedicated {
+        let (sender, permit) = if need == Http1Connection::Dedicated {
             (Sender::Dedicated { sender, _permit: permit }, None)
         } else {
             (Sender::Http1(sender, Some(protocol)), Some(permit))
@@ -320,13 +325,13 @@ impl Pool {
         target: &Target,
     ) -> Result<Option<Multiplexed>, DialError> {
         let upstream = connect(dialer, target).await?;
-        let shown = match Multiplexed::open(upstream, Executor::new(&self.connections)).await {
+        let detected = match Multiplexed::open(upstream, Executor::new(&self.connections)).await {
             Ok(connection) => return Ok(Some(connection)),
-            Err(shown) => shown,
+            Err(detected) => detected,
         };
-        // Some applications reject HTTP/2 by closing. So does one that stops, which must get
-        // HTTP/2 again after its restart.
-        let has_answered = shown == ServerProtocol::Other;
+        // Record a rejection only if the server replied. Some applications reject HTTP/2 by closing
+        // the connection, but so does an HTTP/2 server that is restarting.
+        let has_answered = detected == ServerProtocol::Other;
         if has_answered {
             self.record_rejection(target, true);
         }
@@ -413,8 +418,8 @@ impl Lease {
         }
     }
 
-    /// Keeps further requests off the connection, and off an HTTP version that its server rejects.
-    /// Those in progress continue.
+    /// Stops using the connection for new requests, and records if its server rejected the HTTP
+    /// version. Requests in progress continue.
     pub(super) fn retire(&self) {
         if self.is_version_rejected() {
             self.pool.record_rejection(&self.target, false);

@@ -19,7 +19,8 @@ pub(super) type BodyError = Box<dyn std::error::Error + Send + Sync>;
 /// Maximum size of a request body that a route's retry policy can send again, in bytes. Equal to
 /// Envoy's buffer limit.
 pub(super) const MAX_RETRY_BYTES: usize = 1 << 20;
-/// The same limit without a retry policy, for requests that meet a closing connection.
+/// Maximum size of a request body that is sent again without a retry policy, in bytes. That happens
+/// if the connection was closing.
 pub(super) const MAX_RESEND_BYTES: usize = 64 << 10;
 /// Minimum size that a recorded chunk counts as, in bytes, because it retains a whole read buffer.
 const MIN_CHUNK_COST: usize = 4 * 1024;
@@ -105,7 +106,8 @@ impl BodySource {
         RequestBody { recording: self.0.clone(), attempt, next_chunk: 0 }
     }
 
-    /// Takes the body from the current attempt, if the next one can send it from its beginning.
+    /// Detaches the current attempt from the body, so that the next one can send it from the start.
+    /// Returns `false` if the body is no longer buffered.
     pub(super) fn rewind(&self) -> bool {
         let Some(recording) = &self.0 else { return true };
         let mut recording = recording.lock();
@@ -139,7 +141,8 @@ impl Recording {
             Some(Ok(frame)) if frame.is_data() => frame.into_data().ok(),
             Some(Ok(frame)) => {
                 self.trailers = frame.into_trailers().ok();
-                // Some servers merge trailers into the headers.
+                // Some servers merge trailers into the headers, which would let a client forge its
+                // identity.
                 if let Some(trailers) = &mut self.trailers {
                     trailers.remove(FORWARDED_CLIENT_CERT);
                 }

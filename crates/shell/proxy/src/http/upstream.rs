@@ -27,7 +27,7 @@ use tokio::time::sleep;
 
 use super::{
     deadline::Deadline,
-    pool::{Http1Need, Lease, Need, Pool},
+    pool::{Http1Connection, Lease, Pool, Requirements},
     reply::LocalReply,
     request_body::{BodySource, RequestBody},
 };
@@ -65,7 +65,7 @@ enum Failure {
     InvalidBody,
 }
 
-/// The endpoints that a request was meant for.
+/// The endpoint of the current attempt, and those of earlier attempts.
 #[derive(Default)]
 struct Attempts {
     current: Option<Target>,
@@ -73,8 +73,9 @@ struct Attempts {
 }
 
 impl Delivery<'_> {
-    /// Obtains the head of the response. Like Envoy, counts one status for the cluster, whether
-    /// the upstream sent it or it stands for the upstream's failure.
+    /// Sends the request and waits for the head of the response. Like Envoy, counts one status in
+    /// the cluster's statistics: the upstream's, or the 5xx that the proxy generates for its
+    /// failure.
     pub(super) async fn run(
         &self,
         mut deadline: Option<&mut Deadline>,
@@ -126,6 +127,8 @@ impl Delivery<'_> {
                     Failure::InvalidBody => Rejection::BadRequest("invalid request body").into(),
                 });
             }
+
+            // Release the connection before the backoff, and prefer another endpoint for the retry.
             drop(result);
             let failed = attempts.current.clone().filter(|it| !attempts.retried.contains(it));
             attempts.retried.extend(failed);
@@ -142,8 +145,8 @@ impl Delivery<'_> {
         let failures = &self.connections.failures;
         let mut resends = 0;
         loop {
-            let need = self.need(resends > 0);
-            let mut lease = self.lease(need, attempts).await.map_err(Failure::Dial)?;
+            let required = self.requirements(resends > 0);
+            let mut lease = self.lease(required, attempts).await.map_err(Failure::Dial)?;
             if lease.may_reject_version() {
                 self.body.expect_resend();
             }
@@ -162,6 +165,9 @@ impl Delivery<'_> {
                 Err(_) if self.body.has_failed() => return Err(Failure::InvalidBody),
                 Err(error) => (error.message().is_some(), error.into_error()),
             };
+
+            // Resend without a retry policy only if that is safe: the server did not process the
+            // request, or a pooled connection was closed and the method is idempotent.
             let is_unprocessed = is_unsent || is_refused(&error) || lease.is_version_rejected();
             let is_stale = lease.is_reused && is_disconnect(&error);
             if is_unprocessed || is_stale && self.head.method.is_idempotent() {
@@ -197,12 +203,16 @@ impl Delivery<'_> {
     }
 
     /// Obtains a connection, trying other endpoints if the first is unreachable.
-    async fn lease(&self, need: Need, attempts: &mut Attempts) -> Result<Lease, DialError> {
+    async fn lease(
+        &self,
+        required: Requirements,
+        attempts: &mut Attempts,
+    ) -> Result<Lease, DialError> {
         let mut tried = Vec::new();
         let mut target = self.select(&tried, &attempts.retried)?;
         loop {
             attempts.current = Some(target.clone());
-            let error = match self.pool.lease(self.dialer, &target, need).await {
+            let error = match self.pool.lease(self.dialer, &target, required).await {
                 Err(error @ DialError::Failed(_)) => error,
                 result => return result,
             };
@@ -216,16 +226,18 @@ impl Delivery<'_> {
         }
     }
 
-    fn need(&self, is_resend: bool) -> Need {
+    fn requirements(&self, is_resend: bool) -> Requirements {
         let head = self.head;
         let http1 = if head.headers.contains_key(UPGRADE) || self.verbatim_target.is_some() {
-            Http1Need::Dedicated
+            Http1Connection::Dedicated
         } else if is_resend {
-            Http1Need::New
+            Http1Connection::New
         } else {
-            Http1Need::Pooled { is_repeatable: head.method.is_idempotent() && self.body.is_empty() }
+            Http1Connection::Pooled {
+                is_repeatable: head.method.is_idempotent() && self.body.is_empty(),
+            }
         };
-        Need { prefers_http2: head.version == Version::HTTP_2, http1 }
+        Requirements { prefers_http2: head.version == Version::HTTP_2, http1 }
     }
 
     fn request(&self, target: &Target, is_http2: bool) -> Request<RequestBody> {
@@ -242,6 +254,8 @@ impl Delivery<'_> {
             headers.insert(HOST, host);
         }
         if is_http2 {
+            // HTTP/2 carries the scheme and the host in pseudo-headers, which hyper takes from the
+            // URI.
             let is_https = headers.get(FORWARDED_PROTO).is_some_and(|proto| proto == "https");
             let host =
                 headers.remove(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());

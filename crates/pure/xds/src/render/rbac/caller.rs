@@ -16,11 +16,12 @@ use crate::{
 
 /// Maximum number of service names in one expression, which keeps it far below RE2's size limit.
 const MAX_NAMES: usize = 64;
-/// The escapes that a wildcard matches: all but those of letters, digits and `-._~`. No CA writes
-/// these, and `%77eb` must not pass as a service other than `web`.
+/// The percent escapes that a wildcard matches. Escaped letters, digits and `-._~` are excluded: no
+/// CA writes them, and `%77eb` must not bypass an intention for `web`.
 const ESCAPE: &str = "%(?i:[0189a-f][0-9a-f]|2[0-9a-cf]|3[a-f]|40|5[b-e]|60|7[b-df])";
 /// Capitals that are not the uppercase form of their own lowercase form, such as the Kelvin sign.
-const SECOND_CAPITALS: &str = "\u{212a}\u{212b}\u{2126}\u{1e9e}\u{3f4}\u{1c5}\u{1c8}\u{1cb}\u{1f2}";
+const ALTERNATE_CAPITALS: &str =
+    "\u{212a}\u{212b}\u{2126}\u{1e9e}\u{3f4}\u{1c5}\u{1c8}\u{1cb}\u{1f2}";
 
 /// A set of services in one cluster. `None` is a wildcard.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,7 +51,7 @@ pub(super) struct Callers<'a> {
 
 /// The place where Envoy finds a caller's ID.
 #[derive(Clone, Copy)]
-enum Carrier {
+enum IdSource {
     Certificate,
     Header,
 }
@@ -111,6 +112,9 @@ impl<'a> Callers<'a> {
                 namespace: None,
                 name: None,
             };
+
+            // Resolve a sample ID, so that Envoy admits only the peers that `Trust` would
+            // recognize.
             let names = trust.callers(&service_uri(&any_service)).unwrap_or_default();
             if names.iter().any(|name| name.peer == bundle.peer_name) {
                 peers.push((bundle.peer_name.to_ascii_lowercase(), pattern));
@@ -128,7 +132,7 @@ impl<'a> Callers<'a> {
         let name = exact(&service.name.to_lowercase());
         let partition = service.tenancy.partition;
         if peer.is_empty() {
-            // The partition of a caller is in lowercase.
+            // A caller's partition is always in lowercase, so a source with capitals matches none.
             let can_match = partition.to_lowercase() == *partition;
             let pattern = Pattern { partition: Some(partition), namespace, name, ..self.local() };
             return can_match.then_some(pattern).into_iter().collect();
@@ -171,12 +175,15 @@ impl<'a> Callers<'a> {
         let mut principals = Vec::new();
         for (group, names) in &groups {
             for names in names.chunks(MAX_NAMES) {
-                let direct = self.service_regex(group, names, Carrier::Certificate);
+                let direct = self.service_regex(group, names, IdSource::Certificate);
                 principals.push(authenticated(direct));
+
+                // A peer's request may also come from a local mesh gateway, which names the caller
+                // in `x-forwarded-client-cert`.
                 let Some(partition) = self.gateway_partition.filter(|_| group.is_peer()) else {
                     continue;
                 };
-                let id = forwarded_uri_pattern(&self.service_regex(group, names, Carrier::Header));
+                let id = forwarded_uri_pattern(&self.service_regex(group, names, IdSource::Header));
                 let id = matcher::string(matcher::regex(id), false);
                 let header = matcher::header(FORWARDED_CLIENT_CERT.as_str(), Some(id), false);
                 let both = vec![self.gateway(partition), wrap(Identifier::Header(header))];
@@ -188,24 +195,24 @@ impl<'a> Callers<'a> {
 
     fn gateway(&self, partition: &str) -> Principal {
         let partition = partition.to_lowercase();
-        let prefix = prefix_regex(self.local_domain, Some(&partition), Carrier::Certificate);
-        let datacenter = datacenter_regex(self.local_datacenter, Carrier::Certificate);
+        let prefix = prefix_regex(self.local_domain, Some(&partition), IdSource::Certificate);
+        let datacenter = datacenter_regex(self.local_datacenter, IdSource::Certificate);
         authenticated(format!("{prefix}/gateway/mesh/dc/{datacenter}"))
     }
 
-    fn service_regex(&self, group: &Pattern, names: &[Option<&str>], carrier: Carrier) -> String {
+    fn service_regex(&self, group: &Pattern, names: &[Option<&str>], source: IdSource) -> String {
         let domain = group.peer_domain.as_deref().unwrap_or(self.local_domain);
-        let prefix = prefix_regex(domain, group.partition.as_deref(), carrier);
-        let namespace = segment_regex(group.namespace.as_deref(), false, carrier);
+        let prefix = prefix_regex(domain, group.partition.as_deref(), source);
+        let namespace = segment_regex(group.namespace.as_deref(), false, source);
         let names: Vec<String> =
-            names.iter().map(|name| segment_regex(*name, true, carrier)).collect();
+            names.iter().map(|name| segment_regex(*name, true, source)).collect();
         let names = names.join("|");
-        let datacenter = datacenter_regex(group.datacenter.as_ref(), carrier);
+        let datacenter = datacenter_regex(group.datacenter.as_ref(), source);
         format!("{prefix}/ns/{namespace}/dc/{datacenter}/svc/(?i:{names})")
     }
 }
 
-impl Carrier {
+impl IdSource {
     /// Returns the characters that end a segment of an ID.
     const fn delimiters(self) -> &'static str {
         match self {
@@ -215,24 +222,25 @@ impl Carrier {
     }
 }
 
-fn datacenter_regex(datacenter: Option<&Str>, carrier: Carrier) -> String {
+fn datacenter_regex(datacenter: Option<&Str>, source: IdSource) -> String {
     match datacenter {
-        Some(name) => format!("(?i:{})", segment_regex(Some(name), false, carrier)),
-        None => format!("[^{}]+", carrier.delimiters()),
+        Some(name) => format!("(?i:{})", segment_regex(Some(name), false, source)),
+        None => format!("[^{}]+", source.delimiters()),
     }
 }
 
-fn prefix_regex(domain: &str, partition: Option<&str>, carrier: Carrier) -> String {
-    let domain = segment_regex(Some(domain), false, carrier);
+fn prefix_regex(domain: &str, partition: Option<&str>, source: IdSource) -> String {
+    let domain = segment_regex(Some(domain), false, source);
     let optional = if matches!(partition, None | Some(DEFAULT)) { "?" } else { "" };
-    let partition = segment_regex(partition, true, carrier);
+    let partition = segment_regex(partition, true, source);
     format!("(?i:spiffe://{domain})(?:/ap/(?i:{partition})){optional}")
 }
 
-/// Returns an expression for a percent-encoded segment. With `folds_case` it lists the capitals
-/// outside ASCII, and the caller adds the flag for the others.
-fn segment_regex(text: Option<&str>, folds_case: bool, carrier: Carrier) -> String {
-    let delimiters = carrier.delimiters();
+/// Returns an expression for a percent-encoded segment, or for any segment if `text` is `None`.
+/// With `folds_case`, it also matches uppercase forms outside ASCII. The caller adds `(?i)` for
+/// ASCII.
+fn segment_regex(text: Option<&str>, folds_case: bool, source: IdSource) -> String {
+    let delimiters = source.delimiters();
     let Some(text) = text else { return format!("(?:[^%{delimiters}]|{ESCAPE})+") };
     let mut regex = String::new();
     for character in text.chars() {
@@ -247,7 +255,7 @@ fn segment_regex(text: Option<&str>, folds_case: bool, carrier: Carrier) -> Stri
             forms.push(format!(r"\x{:02x}", u32::from(character)));
         }
         if folds_case {
-            let capitals = character.to_uppercase().chain(SECOND_CAPITALS.chars());
+            let capitals = character.to_uppercase().chain(ALTERNATE_CAPITALS.chars());
             let is_capital = |other: &char| {
                 !other.is_ascii() && *other != character && other.to_lowercase().eq([character])
             };

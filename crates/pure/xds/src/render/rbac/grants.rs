@@ -25,7 +25,7 @@ impl Grants {
     /// Returns `true` if no caller has lost access since `earlier`. Any change to a caller's HTTP
     /// permissions counts as a loss.
     pub(in crate::render) fn includes(&self, earlier: &Self) -> bool {
-        // Patterns are nested or disjoint, so each caller is treated like one of them.
+        // Patterns are nested or disjoint, so comparing the grant of each one covers every caller.
         self.0.keys().chain(earlier.0.keys()).all(|pattern| {
             let before = earlier.get(pattern);
             let now = self.get(pattern);

@@ -31,8 +31,9 @@ pub(super) fn allowed(
     combine(Rule::AndRules, [allowed, is_resolved].into_iter())
 }
 
-/// Splits the list in halves. Nesting each step in the previous one would exceed protobuf's depth
-/// limit, and repeating all earlier denials in each step would take quadratic space.
+/// Returns the requests for which the first matching step allows, by recursing on both halves of
+/// the list. Nesting each step in the previous one would exceed protobuf's depth limit, and
+/// repeating all earlier denials in each step would take quadratic space.
 fn first_match(steps: &[(Permission, bool)]) -> Option<Permission> {
     let (earlier, later) = match steps {
         [] => return None,
