@@ -67,7 +67,7 @@ pub(crate) fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolic
         let rule = &rules[index];
         return Decision { allowed: rule.allows(), reason: match_reason(rule), rule: Some(index) };
     }
-    let peer_caller = names.iter().find(|caller| !caller.peer.is_empty());
+    let peer_caller = names.iter().find(|caller| !caller.peer.is_local());
     let (allowed, reason) = match (default, peer_caller) {
         (DefaultPolicy::Explicit(allows), _) => (allows, "Default intention policy".into()),
         (DefaultPolicy::Implied(_), Some(Caller { peer, service })) => {

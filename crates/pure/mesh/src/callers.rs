@@ -112,10 +112,9 @@ impl InboundPolicy {
         if self.requires_jwt {
             return Err(REQUIRES_JWT.into());
         }
-        let peer = &*caller.peer;
-        let is_exported =
-            |trust: &Trust| trust.callers.iter().any(|name| name.eq_ignore_ascii_case(peer));
-        if peer.is_empty() || self.trust.as_ref().is_some_and(is_exported) {
+        let peer = &caller.peer;
+        let is_exported = |trust: &Trust| trust.callers.iter().any(|name| name.matches(peer));
+        if peer.is_local() || self.trust.as_ref().is_some_and(is_exported) {
             return Ok(());
         }
         Err(format!("The service is not exported to peer {peer:?}, or there is no such peer"))
@@ -144,7 +143,7 @@ impl Query for CallersQuery {
             if let Some(trust) = &mut policy.trust {
                 trust.peers.clear();
                 trust.datacenters.clear();
-                trust.callers.retain(|peer| peer.eq_ignore_ascii_case(&source.peer));
+                trust.callers.retain(|peer| peer.matches(&source.peer));
             }
         }
         Arc::new(policy)

@@ -5,7 +5,9 @@ use std::{
     sync::Arc,
 };
 
-use model::{Str, intention::Service, mesh::discovery_chain::ServiceId, peering::TrustBundle};
+use model::{
+    PeerName, Str, intention::Service, mesh::discovery_chain::ServiceId, peering::TrustBundle,
+};
 use state::{
     Reader,
     query::{
@@ -60,7 +62,7 @@ pub(crate) fn local_trust(
     let mut datacenters = BTreeMap::new();
     for ca in SharedCa::read_all(reader).into_iter().filter(SharedCa::spans_clusters) {
         if let Some(datacenter) = datacenter.filter(|_| ca.is_local) {
-            datacenters.insert(Str::default(), datacenter.to_ascii_lowercase().into());
+            datacenters.insert(PeerName::local(), datacenter.to_ascii_lowercase().into());
         }
         let peers = ca.peers.into_iter().filter(|(bundle, _)| *bundle.partition == *partition);
         datacenters.extend(peers.map(|(bundle, name)| (bundle.peer_name.clone(), name)));
@@ -69,7 +71,7 @@ pub(crate) fn local_trust(
 }
 
 /// Returns the peers of every export that can resolve to the service.
-pub(crate) fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet<Str> {
+pub(crate) fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet<PeerName> {
     let Service { name, tenancy } = service.clone();
     reader.consumer_peers(&ServiceId { tenancy, name })
 }
@@ -78,7 +80,7 @@ pub(crate) fn consumer_peers(reader: &Reader<'_>, service: &Service) -> BTreeSet
 pub(crate) fn peer_bundle(
     reader: &Reader<'_>,
     partition: &Str,
-    peer: &Str,
+    peer: &PeerName,
 ) -> Result<Arc<TrustBundle>, UpstreamError> {
     let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
     let Some(row) = reader.query_unfiltered(&query) else { return Err(UpstreamError::UnknownPeer) };

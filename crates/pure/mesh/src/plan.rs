@@ -13,7 +13,7 @@ mod update;
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    Str, Tenancy,
+    PeerName, ServiceName, Str, Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
     catalog::AccessLogs,
     config_entry::MeshTls,
@@ -38,7 +38,7 @@ pub struct Plan {
     pub kind: ProxyKind,
     /// The service that a sidecar represents, or a gateway's own name. The proxy's token needs
     /// `service:write` on it.
-    pub service: Str,
+    pub service: ServiceName,
     pub tenancy: Tenancy,
     pub datacenter: Str,
     /// The local roots, and the roots of every peer that a listener or cluster names.
@@ -153,8 +153,8 @@ impl Plan {
     }
 
     /// Returns the trust of a filter chain that accepts callers from `peers`.
-    pub fn trust_for(&self, peers: &BTreeSet<Str>) -> Trust {
-        let bundle = |peer: &Str| Some((peer.clone(), self.trust.peers.get(peer)?.clone()));
+    pub fn trust_for(&self, peers: &BTreeSet<PeerName>) -> Trust {
+        let bundle = |peer: &PeerName| Some((peer.clone(), self.trust.peers.get(peer)?.clone()));
         Trust {
             local: self.trust.local.clone(),
             peers: peers.iter().filter_map(bundle).collect(),

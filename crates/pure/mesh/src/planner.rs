@@ -36,11 +36,7 @@ mod terminating_gateway;
 mod ipv6;
 
 use model::{
-    Str,
-    acl::Required,
-    catalog::{CONNECT_PROXY, INGRESS_GATEWAY, MESH_GATEWAY, TERMINATING_GATEWAY},
-    intention::Service,
-    mesh::central_config::merge_central_config,
+    ServiceKind, Str, acl::Required, intention::Service, mesh::central_config::merge_central_config,
 };
 use serde::{Deserialize, Serialize};
 use state::{
@@ -168,7 +164,7 @@ impl Plan {
 ///
 /// Fails if the proxy is not registered, the cluster has no CA, or the token lacks permission.
 pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
-    let not_registered = |(node, id)| PlanError::ProxyNotRegistered { node, id };
+    let not_registered = |(node, id)| PlanError::ProxyNotRegistered { node: Str::from(node), id };
     let registered = query.proxy.read(reader).map_err(not_registered)?;
     let LocalProxy { node, service, .. } = &registered;
     let merged = merge_central_config(reader, service)
@@ -188,12 +184,14 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     if reader.missing_permission(&access.required_permission()).is_some() {
         return Err(PlanError::Denied(access));
     }
-    let (kind, add_listeners): (_, fn(&mut Builder<'_>, &LocalProxy)) = match &*service.kind {
-        CONNECT_PROXY => (ProxyKind::Sidecar, plan_sidecar),
-        MESH_GATEWAY => (ProxyKind::MeshGateway, mesh_gateway::plan),
-        TERMINATING_GATEWAY => (ProxyKind::TerminatingGateway, terminating_gateway::plan),
-        INGRESS_GATEWAY => (ProxyKind::IngressGateway, ingress_gateway::plan),
-        _ => return Err(PlanError::UnsupportedKind(service.kind.clone())),
+    let (kind, add_listeners): (_, fn(&mut Builder<'_>, &LocalProxy)) = match service.kind {
+        ServiceKind::ConnectProxy => (ProxyKind::Sidecar, plan_sidecar),
+        ServiceKind::MeshGateway => (ProxyKind::MeshGateway, mesh_gateway::plan),
+        ServiceKind::TerminatingGateway => {
+            (ProxyKind::TerminatingGateway, terminating_gateway::plan)
+        }
+        ServiceKind::IngressGateway => (ProxyKind::IngressGateway, ingress_gateway::plan),
+        _ => return Err(PlanError::UnsupportedKind(service.kind.as_str().into())),
     };
     let is_built_in = query.implementation == Implementation::BuiltIn;
     let mut builder =

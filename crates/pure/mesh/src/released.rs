@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use model::{Scope, Str, Tenancy, acl::Required};
+use model::{PeerName, Scope, ServiceName, Str, Tenancy, acl::Required};
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
@@ -34,7 +34,7 @@ pub struct ReleasedPlanQuery(pub PlanQuery);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ReleasedPlan {
-    service: Str,
+    service: ServiceName,
     tenancy: Tenancy,
     inbound: Option<Inbound>,
     upstreams: Vec<Upstream>,
@@ -141,7 +141,10 @@ impl ReleasedPlanQuery {
                 (rows.and_then(|(node, row)| Sidecar::from_registration(&node, &row)), node, id)
             }
         };
-        found.ok_or_else(|| PlanError::ProxyNotRegistered { node: node.clone(), id: id.clone() })
+        found.ok_or_else(|| PlanError::ProxyNotRegistered {
+            node: node.clone().into(),
+            id: id.clone(),
+        })
     }
 }
 
@@ -204,7 +207,7 @@ fn resolve(
     reader: &Reader<'_>,
     plan: &Plan,
     spec: &UpstreamSpec,
-) -> Result<(Str, EndpointGroup), UpstreamError> {
+) -> Result<(PeerName, EndpointGroup), UpstreamError> {
     let cluster = main_cluster(plan, spec).ok_or(UpstreamError::NoInstance)?;
     let Discovery::Failover(members) = &cluster.discovery else {
         return healthy_endpoints(reader, cluster);
@@ -236,7 +239,7 @@ fn main_cluster<'p>(plan: &'p Plan, spec: &UpstreamSpec) -> Option<&'p Cluster> 
 fn healthy_endpoints(
     reader: &Reader<'_>,
     cluster: &Cluster,
-) -> Result<(Str, EndpointGroup), UpstreamError> {
+) -> Result<(PeerName, EndpointGroup), UpstreamError> {
     let found = match &cluster.discovery {
         Discovery::Query(query) => query.read(reader),
         Discovery::Static(endpoints) => endpoints.clone(),

@@ -34,7 +34,7 @@ pub fn rules<'e>(
     // first so that it takes precedence.
     intentions.sort_by_cached_key(|intention| {
         let Source { precedence, peer, name, .. } = intention.source;
-        (Reverse(*precedence), peer.to_lowercase(), name.to_lowercase(), intention.allows())
+        (Reverse(*precedence), peer.unicode_key(), name.key(), intention.allows())
     });
     intentions
         .into_iter()
@@ -51,7 +51,7 @@ impl Rule {
     /// local services.
     pub fn matches_caller(&self, caller: &Caller) -> bool {
         matches_name(&self.source.name, &caller.service.name)
-            && self.source.peer.eq_ignore_ascii_case(&caller.peer)
+            && self.source.peer.matches(&caller.peer)
             && Caller::from_source(&self.source, &self.tenancy)
                 .service
                 .tenancy_matches(&caller.service)
@@ -88,7 +88,7 @@ impl fmt::Display for Rule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Caller { peer, service: Service { name, tenancy } } =
             Caller::from_source(&self.source, &self.tenancy);
-        if !peer.is_empty() {
+        if !peer.is_local() {
             write!(f, "peer:{peer}/")?;
         }
         let namespace = self.tenancy.namespace();

@@ -4,7 +4,7 @@
 use std::{fmt, time::Duration};
 
 use model::{
-    Node, NodeService, Str, Tenancy,
+    Node, NodeService, PeerName, ServiceKind, ServiceName, Str, Tenancy,
     acl::{
         Access::{Read, Write},
         Permission, Required, Resource,
@@ -19,7 +19,7 @@ use serde_json::{Map, Value};
 #[serde(rename_all = "PascalCase")]
 pub struct Sidecar {
     /// Service whose identity the proxy presents.
-    pub service: Str,
+    pub service: ServiceName,
     /// Partition and namespace of the service.
     pub tenancy: Tenancy,
     /// Address on which other proxies connect; `None` for an outbound-only proxy.
@@ -70,13 +70,13 @@ pub enum ApplicationAddress {
 #[serde(rename_all = "PascalCase")]
 pub struct UpstreamSpec {
     /// Name of the destination service or prepared query.
-    pub name: Str,
+    pub name: ServiceName,
     /// Partition and namespace of the destination. For a destination in a peer, the partition is
     /// the local partition that contains the peering.
     pub tenancy: Tenancy,
     /// Peer that the destination is imported from; empty for the local cluster.
     #[serde(default)]
-    pub peer: Str,
+    pub peer: PeerName,
     /// Datacenter of the destination; empty if unspecified.
     #[serde(default)]
     pub datacenter: Str,
@@ -100,15 +100,15 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// because their service is not known in advance; their results are filtered by ACLs instead.
 pub(crate) fn plan_accesses<'w>(
     tenancy: &Tenancy,
-    service: &Str,
+    service: &ServiceName,
     upstreams: impl Iterator<Item = &'w UpstreamSpec>,
 ) -> impl Iterator<Item = ServiceAccess> {
-    let access = |tenancy: &Tenancy, service: &Str, is_write| ServiceAccess {
+    let access = |tenancy: &Tenancy, service: &ServiceName, is_write| ServiceAccess {
         tenancy: tenancy.clone(),
         service: service.clone(),
         is_write,
     };
-    let upstreams = upstreams.filter(|upstream| upstream.peer.is_empty() && !upstream.is_query);
+    let upstreams = upstreams.filter(|upstream| upstream.peer.is_local() && !upstream.is_query);
     let reads = upstreams.map(move |upstream| access(&upstream.tenancy, &upstream.name, false));
     std::iter::once(access(tenancy, service, true)).chain(reads)
 }
@@ -117,16 +117,16 @@ pub(crate) fn plan_accesses<'w>(
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceAccess {
     tenancy: Tenancy,
-    service: Str,
+    service: ServiceName,
     is_write: bool,
 }
 
 impl ServiceAccess {
-    pub(crate) fn read(tenancy: &Tenancy, service: &Str) -> Self {
+    pub(crate) fn read(tenancy: &Tenancy, service: &ServiceName) -> Self {
         Self { tenancy: tenancy.clone(), service: service.clone(), is_write: false }
     }
 
-    pub(crate) fn write(tenancy: &Tenancy, service: &Str) -> Self {
+    pub(crate) fn write(tenancy: &Tenancy, service: &ServiceName) -> Self {
         Self { is_write: true, ..Self::read(tenancy, service) }
     }
 
@@ -146,7 +146,7 @@ impl Sidecar {
     /// Builds the configuration from a registered instance. Returns `None` unless it is a
     /// `connect-proxy`.
     pub fn from_registration(node: &Node, service: &NodeService) -> Option<Self> {
-        if &*service.kind != "connect-proxy" {
+        if service.kind != ServiceKind::ConnectProxy {
             return None;
         }
         let tenancy =
@@ -186,7 +186,7 @@ impl UpstreamSpec {
         Self {
             name: name.into(),
             tenancy: Tenancy::default(),
-            peer: "".into(),
+            peer: PeerName::local(),
             datacenter: "".into(),
             is_query: false,
             listen: BindAddress::Tcp(listen),
@@ -253,7 +253,7 @@ impl fmt::Display for UpstreamSpec {
     /// Formats as `db` or `db at peer east`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
-        if self.peer.is_empty() { Ok(()) } else { write!(f, " at peer {}", self.peer) }
+        if self.peer.is_local() { Ok(()) } else { write!(f, " at peer {}", self.peer) }
     }
 }
 

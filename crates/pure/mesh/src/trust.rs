@@ -10,7 +10,7 @@ use std::{
 };
 
 use model::{
-    Str, Tenancy,
+    PeerName, Str, Tenancy,
     connect::{ServiceId, SpiffeId},
     intention::{Caller, Service},
     peering::TrustBundle,
@@ -27,14 +27,14 @@ pub struct Trust {
     #[serde(rename = "Own")]
     pub local: Arc<TrustBundle>,
     /// Peer bundles by local peer name.
-    pub peers: BTreeMap<Str, Arc<TrustBundle>>,
+    pub peers: BTreeMap<PeerName, Arc<TrustBundle>>,
     /// Peers whose services may connect to the proxy. These are the peers that the proxy's service
     /// is exported to.
-    pub callers: BTreeSet<Str>,
+    pub callers: BTreeSet<PeerName>,
     /// The datacenter of each cluster that shares its trust domain with another, in lowercase, by
     /// peer name. The empty name is the local cluster. An empty datacenter matches no caller.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub datacenters: BTreeMap<Str, Str>,
+    pub datacenters: BTreeMap<PeerName, Str>,
 }
 
 /// Reason that a certificate's URI does not identify a caller.
@@ -86,8 +86,8 @@ impl Trust {
         }
         let ServiceId { host, partition, namespace, name, datacenter } = id;
         if self.is_local(&host) && self.has_datacenter("", &datacenter) {
-            let service = Service { name, tenancy: Tenancy { partition, namespace } };
-            return Ok(vec![Caller { peer: "".into(), service }]);
+            let service = Service { name: name.into(), tenancy: Tenancy { partition, namespace } };
+            return Ok(vec![Caller { peer: PeerName::local(), service }]);
         }
 
         // The caller is not local. Find the peers that have its trust domain.
@@ -107,7 +107,10 @@ impl Trust {
         }
 
         // Each peering is with one remote partition, so the peer's name replaces the partition.
-        let service = Service { name, tenancy: Tenancy { partition: default_name(), namespace } };
+        let service = Service {
+            name: name.into(),
+            tenancy: Tenancy { partition: default_name(), namespace },
+        };
         let peerings = claims
             .iter()
             .filter(|bundle| partition.eq_ignore_ascii_case(exported_partition(bundle)));
@@ -153,7 +156,7 @@ impl Trust {
     /// empty or in the local trust domain. Returns `None` if the peer has no bundle, or cannot be
     /// told apart from the local cluster.
     pub fn upstream_bundle(&self, peer: &str) -> Option<&Arc<TrustBundle>> {
-        if peer.is_empty() {
+        if PeerName::of(peer).is_local() {
             return Some(&self.local);
         }
         let bundle = self.peers.get(peer).filter(|bundle| self.is_distinct(bundle))?;

@@ -9,7 +9,7 @@ use std::{
 };
 
 use mesh::plan::Direction;
-use model::Str;
+use model::{ServiceName, Str};
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::sleep};
 
@@ -165,7 +165,7 @@ pub(crate) struct ClusterEntry {
 /// The listeners and clusters of the current plan.
 #[derive(Debug, Default)]
 pub(crate) struct Registry {
-    pub(crate) service: Str,
+    pub(crate) service: ServiceName,
     pub(crate) listeners: Vec<ListenerEntry>,
     pub(crate) clusters: Vec<ClusterEntry>,
     pub(crate) warnings: Vec<String>,

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use model::{
-    Str,
+    NodeName, Str,
     member::{Member, MemberStatus, tag},
 };
 
@@ -115,7 +115,7 @@ pub(super) fn check_pair(holder: &Member, claimant: &Member) -> Result<(), Rejec
     match shared_id(holder, claimant) {
         Some(id) => Err(Rejection::IdInUse { id: id.into(), holder: Holder::of(holder) }),
         // The catalog ignores the case of node names.
-        None if holder.name.eq_ignore_ascii_case(&claimant.name) => {
+        None if NodeName::of(&holder.name).matches_ascii(&claimant.name) => {
             Err(Rejection::NameInUse(Holder::of(holder)))
         }
         None => Ok(()),

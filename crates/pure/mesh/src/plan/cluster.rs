@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{
-    Str,
+    PeerName, Str,
     config_entry::{LoadBalancer, PassiveHealthCheck, UpstreamLimits},
 };
 use serde::{Deserialize, Serialize};
@@ -59,7 +59,7 @@ pub enum UpstreamTls {
     Mutual {
         identity: Identity,
         /// The peer whose roots verify the server; empty for the local roots.
-        peer: Str,
+        peer: PeerName,
         /// The server name to send, in lowercase.
         sni: Str,
         /// The server's certificate must have one of these URIs. Never empty. Local IDs are
@@ -89,15 +89,22 @@ impl Cluster {
     }
 }
 
-impl Protocol {
-    /// Parses the protocol of a config entry. Like Consul, treats an unknown one as TCP.
-    pub fn from_name(name: &str) -> Self {
-        match name.to_ascii_lowercase().as_str() {
-            "http" => Self::Http,
-            "http2" => Self::Http2,
-            "grpc" => Self::Grpc,
-            _ => Self::Tcp,
+impl From<&model::Protocol> for Protocol {
+    /// Like Consul, ignores case and treats an unknown protocol as TCP.
+    fn from(protocol: &model::Protocol) -> Self {
+        match protocol.folded() {
+            model::Protocol::Http => Self::Http,
+            model::Protocol::Http2 => Self::Http2,
+            model::Protocol::Grpc => Self::Grpc,
+            model::Protocol::Unset | model::Protocol::Tcp | model::Protocol::Other(_) => Self::Tcp,
         }
+    }
+}
+
+impl Protocol {
+    /// Parses the `protocol` key of an opaque `Config`.
+    pub fn from_name(name: &str) -> Self {
+        Self::from(&model::Protocol::from(name))
     }
 
     pub const fn is_http(self) -> bool {

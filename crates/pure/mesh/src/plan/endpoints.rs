@@ -1,6 +1,6 @@
 //! The endpoints of a cluster, and the queries that name them.
 
-use model::{Scope, Str, Tenancy};
+use model::{Scope, ServiceName, Str, Tenancy};
 use serde::{Deserialize, Serialize};
 
 /// A query for endpoints. Proxies that call the same service share its result.
@@ -8,15 +8,15 @@ use serde::{Deserialize, Serialize};
 pub enum EndpointsQuery {
     /// The sidecars, Connect-native instances and terminating gateways of a service. For an
     /// imported service, the WAN addresses that the peer exports.
-    Connect { scope: Scope, namespace: Str, name: Str, filter: Str, only_passing: bool },
+    Connect { scope: Scope, namespace: Str, name: ServiceName, filter: Str, only_passing: bool },
     /// The instances of a service behind a terminating gateway.
-    Service { tenancy: Tenancy, name: Str, filter: Str, only_passing: bool },
+    Service { tenancy: Tenancy, name: ServiceName, filter: Str, only_passing: bool },
     /// The local mesh gateways, for an imported service in `local` mode. They are unhealthy while
     /// the imported service is, so that failover needs no failed call.
-    LocalGateways { scope: Scope, namespace: Str, name: Str },
+    LocalGateways { scope: Scope, namespace: Str, name: ServiceName },
     /// The result of [`Self::Connect`] for one target of the prepared query `query` in `partition`,
     /// without the instances that the prepared query rejects.
-    Prepared { partition: Str, query: Str, scope: Scope, namespace: Str, name: Str },
+    Prepared { partition: Str, query: Str, scope: Scope, namespace: Str, name: ServiceName },
     /// The gRPC TLS ports of the local servers.
     Servers,
 }

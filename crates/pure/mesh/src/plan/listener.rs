@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
-use model::{Str, config_entry::MeshDirectionalTls, intention::Service};
+use model::{PeerName, Str, config_entry::MeshDirectionalTls, intention::Service};
 use serde::{Deserialize, Serialize};
 
 use super::{Identity, http::Http};
@@ -82,7 +82,7 @@ pub enum ChainMatch {
 pub enum DownstreamTls {
     /// Requires a client certificate from the local CA or from one of `peers`. See
     /// [`Plan::trust_for`](super::Plan::trust_for).
-    Mutual { identity: Identity, peers: BTreeSet<Str> },
+    Mutual { identity: Identity, peers: BTreeSet<PeerName> },
     /// An ingress listener, which asks for no client certificate.
     Server { identity: Identity, parameters: MeshDirectionalTls },
     /// An ingress listener whose certificate comes from the operator's SDS server.

@@ -6,7 +6,7 @@ use std::{
 };
 
 use model::{
-    Str, Tenancy,
+    PeerName, ProxyMode, ServiceName, Str, Tenancy,
     catalog::{ConnectProxy, EnvoyExtension},
     config_entry::{Entries, EntryKind, MeshHttp, RequestNormalization, ServiceIntentions},
     connect::ServiceId,
@@ -106,7 +106,7 @@ impl<'r> Builder<'r> {
 
     /// Returns `true` if the sidecar takes redirected connections.
     pub(super) fn is_transparent(&self, proxy: &ConnectProxy) -> bool {
-        &*proxy.mode == "transparent" && !self.is_built_in_sidecar
+        proxy.mode == ProxyMode::Transparent && !self.is_built_in_sidecar
     }
 
     pub(super) fn service(&self) -> Service {
@@ -119,18 +119,18 @@ impl<'r> Builder<'r> {
     }
 
     /// Returns the SPIFFE ID of a service in this datacenter.
-    pub(super) fn service_id(&self, tenancy: &Tenancy, name: &Str) -> ServiceId {
+    pub(super) fn service_id(&self, tenancy: &Tenancy, name: &ServiceName) -> ServiceId {
         ServiceId {
             host: self.plan.trust.local.trust_domain.clone(),
             partition: tenancy.partition.clone(),
             namespace: tenancy.namespace.clone(),
             datacenter: self.plan.datacenter.clone(),
-            name: name.clone(),
+            name: name.clone().into(),
         }
     }
 
     /// Returns `true` if the token has `service:read` on a local service.
-    pub(super) fn may_read(&self, tenancy: &Tenancy, name: &Str) -> bool {
+    pub(super) fn may_read(&self, tenancy: &Tenancy, name: &ServiceName) -> bool {
         let required = ServiceAccess::read(tenancy, name).required_permission();
         self.reader.missing_permission(&required).is_none()
     }
@@ -164,7 +164,7 @@ impl<'r> Builder<'r> {
     pub(super) fn peer_bundle(
         &mut self,
         partition: &Str,
-        peer: &Str,
+        peer: &PeerName,
     ) -> Result<Arc<TrustBundle>, UpstreamError> {
         let bundle = peer_bundle(self.reader, partition, peer)?;
         let trust = &mut self.plan.trust;
@@ -182,14 +182,14 @@ impl<'r> Builder<'r> {
     pub(super) fn mutual_tls(
         &mut self,
         identity: Identity,
-        peers: impl IntoIterator<Item = Str>,
+        peers: impl IntoIterator<Item = PeerName>,
     ) -> DownstreamTls {
         let partition = self.plan.tenancy.partition.clone();
         // Exports match peer names case-sensitively, as the peering stream does.
-        let has_bundle = |peer: &Str| {
+        let has_bundle = |peer: &PeerName| {
             self.peer_bundle(&partition, peer).is_ok_and(|bundle| bundle.peer_name == *peer)
         };
-        let peers: BTreeSet<Str> = peers.into_iter().filter(has_bundle).collect();
+        let peers: BTreeSet<PeerName> = peers.into_iter().filter(has_bundle).collect();
         self.plan.trust.callers.extend(peers.iter().cloned());
         DownstreamTls::Mutual { identity, peers }
     }

@@ -65,7 +65,7 @@ impl Builder<'_> {
     /// Adds the clusters of a chain, and returns the forwarding to them.
     pub(super) fn add_chain(&mut self, chain: &Chain, options: &ChainOptions) -> Forwarding {
         let routes = self.add_routes(chain, options);
-        self.forwarding(Protocol::from_name(&chain.protocol), &options.route_name, routes)
+        self.forwarding(Protocol::from(&chain.protocol), &options.route_name, routes)
     }
 
     /// Returns the forwarding along `routes`. TCP has one route to one cluster.
@@ -130,7 +130,7 @@ impl Builder<'_> {
         load_balancer: &Option<LoadBalancer>,
         options: &ChainOptions,
     ) -> Option<Resolved> {
-        let protocol = Protocol::from_name(&chain.protocol);
+        let protocol = Protocol::from(&chain.protocol);
         let target = chain.targets.get(&resolver.target)?;
         let fallbacks = resolver.failover.iter().flat_map(|failover| &failover.targets);
         let fallbacks = fallbacks
@@ -161,7 +161,7 @@ impl Builder<'_> {
         // route has one timeout for all targets, so local targets then rely on their sidecars'
         // timeouts.
         let default_timeout =
-            targets.iter().any(|target| !target.peer.is_empty()).then_some(Duration::ZERO);
+            targets.iter().any(|target| !target.peer.is_local()).then_some(Duration::ZERO);
         let timeout = route_timeout(resolver.request_timeout.0).or(default_timeout);
         Some(Resolved { cluster: self.add_failover(primary, fallbacks), timeout })
     }
@@ -205,11 +205,11 @@ impl Builder<'_> {
     }
 
     fn is_in_other_datacenter(&self, target: &ChainTarget) -> bool {
-        target.peer.is_empty() && target.datacenter != self.plan.datacenter
+        target.peer.is_local() && target.datacenter != self.plan.datacenter
     }
 
     fn is_in_partition(&self, target: &ChainTarget) -> bool {
-        target.peer.is_empty()
+        target.peer.is_local()
             && target.datacenter == self.plan.datacenter
             && target.partition == self.plan.tenancy.partition
     }
@@ -228,7 +228,7 @@ impl Builder<'_> {
             return unavailable(UpstreamError::NotLocal);
         }
         let identity = options.identity.as_ref();
-        if peer.is_empty() {
+        if peer.is_local() {
             let subset =
                 (!service_subset.is_empty()).then_some((&**service_subset, &target.subset));
             return self.local_cluster(identity, (&tenancy, service), subset, Some(&target.sni));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{
-    Scope, Str, Tenancy,
+    MeshGatewayMode, PeerName, Scope, ServiceName, Str, Tenancy,
     catalog::PeerMeta,
     config_entry::{PassiveHealthCheck, Subset, UpstreamLimits},
     connect::service_sni,
@@ -38,10 +38,10 @@ pub(super) struct NamedCluster {
 /// An imported service. The partition is the local one that holds the peering.
 pub(super) struct Import<'a> {
     pub(super) tenancy: &'a Tenancy,
-    pub(super) name: &'a Str,
-    pub(super) peer: &'a Str,
+    pub(super) name: &'a ServiceName,
+    pub(super) peer: &'a PeerName,
     /// The mesh gateway mode. All but `local` dial the addresses that the peer exports.
-    pub(super) gateway_mode: &'a str,
+    pub(super) gateway_mode: &'a MeshGatewayMode,
 }
 
 impl NamedCluster {
@@ -65,7 +65,7 @@ impl Builder<'_> {
     pub(super) fn local_cluster(
         &self,
         identity: Option<&Identity>,
-        (tenancy, name): (&Tenancy, &Str),
+        (tenancy, name): (&Tenancy, &ServiceName),
         subset: Option<(&str, &Subset)>,
         sni: Option<&str>,
     ) -> NamedCluster {
@@ -87,7 +87,7 @@ impl Builder<'_> {
         };
         let tls = identity.map(|identity| UpstreamTls::Mutual {
             identity: identity.clone(),
-            peer: Str::default(),
+            peer: PeerName::local(),
             sni: sni.unwrap_or(&cluster_name).to_ascii_lowercase().into(),
             spiffe_ids: vec![service_uri(&id).into()],
         });
@@ -142,12 +142,13 @@ impl Builder<'_> {
         }
         let namespace = namespace.clone();
         let name = name.clone();
-        let query = if gateway_mode == "local" && self.check_local_gateway(partition) {
-            EndpointsQuery::LocalGateways { scope, namespace, name }
-        } else {
-            let filter = Str::default();
-            EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
-        };
+        let query =
+            if *gateway_mode == MeshGatewayMode::Local && self.check_local_gateway(partition) {
+                EndpointsQuery::LocalGateways { scope, namespace, name }
+            } else {
+                let filter = Str::default();
+                EndpointsQuery::Connect { scope, namespace, name, filter, only_passing: false }
+            };
         let tls = UpstreamTls::Mutual {
             identity: identity.clone(),
             peer: peer.clone(),
@@ -155,7 +156,7 @@ impl Builder<'_> {
             spiffe_ids: spiffe_id,
         };
         let cluster = Cluster {
-            protocol: Protocol::from_name(&protocol),
+            protocol: Protocol::from(&protocol),
             tls: Some(tls),
             ..self.query_cluster(&description, query)
         };

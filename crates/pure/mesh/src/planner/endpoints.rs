@@ -3,11 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    CheckServiceNode, CheckStatus, Scope, Str, Tenancy,
+    CheckServiceNode, CheckStatus, Scope, ServiceKind, ServiceName, Str, Tenancy,
     acl::Required,
-    catalog::{
-        CONSUL_SERVICE_NAME, MESH_GATEWAY, PeerMeta, TERMINATING_GATEWAY, selectors::InstanceFilter,
-    },
+    catalog::{CONSUL_SERVICE_NAME, PeerMeta, selectors::InstanceFilter},
     config_entry::Entries,
     member::tag::{GRPC_TLS_PORT, READ_REPLICA},
     tenancy::{DEFAULT, default_name},
@@ -117,7 +115,7 @@ fn peer_meta(instance: &CheckServiceNode) -> Option<&PeerMeta> {
     meta.filter(|meta| meta.sni.first().is_some_and(is_sni) && has_ids(&meta.spiffe_id))
 }
 
-fn lookup(scope: &Scope, namespace: &Str, name: &Str, connect: bool) -> ServiceQuery {
+fn lookup(scope: &Scope, namespace: &Str, name: &ServiceName, connect: bool) -> ServiceQuery {
     let scope = scope.clone();
     let namespace = namespace.clone();
     let name = name.clone();
@@ -128,7 +126,7 @@ fn mesh_instances(
     reader: &Reader<'_>,
     scope: &Scope,
     namespace: &Str,
-    name: &Str,
+    name: &ServiceName,
 ) -> Vec<CheckServiceNode> {
     let mut instances = reader.query(&lookup(scope, namespace, name, true));
     instances.retain(|instance| scope.is_local() || peer_meta(instance).is_some());
@@ -148,7 +146,7 @@ fn subset(
     for instance in instances {
         // A terminating gateway applies the filter to the instances behind it.
         if let Some(filter) = &filter
-            && &*instance.service.kind != TERMINATING_GATEWAY
+            && instance.service.kind != ServiceKind::TerminatingGateway
             && !filter.matches(&instance).ok_or(UpstreamError::InvalidFilter)?
         {
             continue;
@@ -168,7 +166,7 @@ fn apply_linked_health(
     only_passing: bool,
 ) {
     let ServiceQuery { scope, namespace, name, .. } = linked;
-    let is_gateway = |it: &CheckServiceNode| &*it.service.kind == TERMINATING_GATEWAY;
+    let is_gateway = |it: &CheckServiceNode| it.service.kind == ServiceKind::TerminatingGateway;
     if !scope.is_local() || !instances.iter().any(is_gateway) {
         return;
     }
@@ -207,13 +205,18 @@ fn prepared(
     if endpoints.is_empty() { Err(UpstreamError::EmptyQueryResult) } else { Ok(endpoints) }
 }
 
-fn local_gateways(reader: &Reader<'_>, scope: &Scope, namespace: &Str, name: &Str) -> Endpoints {
+fn local_gateways(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &Str,
+    name: &ServiceName,
+) -> Endpoints {
     let endpoints = |instances: Vec<CheckServiceNode>, scope: &Scope| {
         collect(instances.iter().filter_map(|it| endpoint(it, scope, weight(it, false))).collect())
     };
     let imported = endpoints(mesh_instances(reader, scope, namespace, name), scope);
     let local = Scope::local(&scope.partition);
-    let query = InstancesOfKind { scope: local.clone(), kind: MESH_GATEWAY.into() };
+    let query = InstancesOfKind { scope: local.clone(), kind: ServiceKind::MeshGateway };
     let mut gateways = reader.query(&query);
     state::exports::retain_verified_gateways(reader, &mut gateways);
     let mut gateways = endpoints(gateways, &local);

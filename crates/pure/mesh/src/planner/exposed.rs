@@ -47,7 +47,7 @@ fn add_path(
             "exposed path {path:?} is ignored: it needs a leading slash and a ListenerPort"
         ));
     }
-    let is_http2 = protocol.eq_ignore_ascii_case("http2");
+    let is_http2 = Protocol::from(protocol) == Protocol::Http2;
     let protocol = if is_http2 { Protocol::Http2 } else { Protocol::Http };
     let is_local_app = local_path_port == proxy.local_service_port
         && builder.plan.clusters.get(LOCAL_APP).is_some_and(|cluster| {

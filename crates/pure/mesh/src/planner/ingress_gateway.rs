@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    GatewayService, NodeService, Str,
-    catalog::INGRESS_GATEWAY,
+    GatewayService, NodeService, ServiceKind, Str,
     config_entry::{
         Entries, GatewayTls, GatewayTlsSds, IngressGateway, IngressListener, IngressService,
         MeshDirectionalTls, PassiveHealthCheck, UpstreamLimits,
@@ -69,7 +68,7 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. 
     for listener in entry.listeners.iter() {
         let ingress = Ingress { gateway, entry, listener, identity: &identity };
         let services = ingress.services(builder, &links);
-        let planned = match Protocol::from_name(&listener.protocol) {
+        let planned = match Protocol::from(&listener.protocol) {
             Protocol::Tcp => services.first().map(|only| ingress.tcp_chain(builder, only)),
             protocol => Some(ingress.http_chains(builder, protocol, &services)),
         };
@@ -127,7 +126,7 @@ impl<'a> Ingress<'a> {
     /// Returns the listener's services that the token may read.
     fn services(&self, builder: &mut Builder<'_>, links: &[GatewayService]) -> Vec<Exposed<'a>> {
         let is_on_listener = |link: &&GatewayService| {
-            &*link.gateway_kind == INGRESS_GATEWAY && link.port == self.listener.port
+            link.gateway_kind == ServiceKind::IngressGateway && link.port == self.listener.port
         };
         let mut services = Vec::new();
         for link in links.iter().filter(is_on_listener) {
@@ -137,7 +136,7 @@ impl<'a> Ingress<'a> {
             // Find the item of the config entry that produced the link, which has the settings.
             let listed_as = if link.from_wildcard { ANY_SERVICE } else { &*id.name };
             let Some(settings) = self.listener.services.iter().find(|it| {
-                &*it.name == listed_as
+                it.name == listed_as
                     && or(&it.namespace, &own.namespace) == id.tenancy.namespace
                     && or(&it.partition, &own.partition) == id.tenancy.partition
             }) else {
@@ -154,7 +153,7 @@ impl<'a> Ingress<'a> {
             }
             let overrides = Overrides {
                 protocol: self.listener.protocol.clone(),
-                mesh_gateway: self.gateway.proxy.mesh_gateway.mode.clone(),
+                mesh_gateway: self.gateway.proxy.mesh_gateway.mode.as_str().into(),
                 ..Overrides::default()
             };
             let options = ChainOptions {
@@ -266,7 +265,7 @@ impl<'a> Ingress<'a> {
         if chains.is_empty() || !shared.is_empty() {
             chains.push(chain(port.to_string(), shared, None));
         }
-        (self.listener.protocol.clone(), chains)
+        (self.listener.protocol.as_str().into(), chains)
     }
 
     /// Returns a service's virtual host, with those of its domains that are not yet `taken`.

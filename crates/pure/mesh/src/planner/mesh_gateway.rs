@@ -135,7 +135,7 @@ fn check_permissions(
     const READ: &str = "service:read on the services behind it, also in other namespaces";
     let partition = &id.tenancy.partition;
     let local =
-        chain.targets.values().filter(|it| it.peer.is_empty() && it.partition == *partition);
+        chain.targets.values().filter(|it| it.peer.is_local() && it.partition == *partition);
     let (readable, hidden): (Vec<_>, Vec<_>) = local.partition(|target| {
         let tenancy = Tenancy { partition: partition.clone(), namespace: target.namespace.clone() };
         builder.may_read(&tenancy, &target.service)
@@ -148,7 +148,7 @@ fn check_permissions(
     }
 
     // TCP passes through encrypted. To route HTTP, the gateway needs its own certificate.
-    if !Protocol::from_name(&chain.protocol).is_http() {
+    if !Protocol::from(&chain.protocol).is_http() {
         return Ok(None);
     }
     let identity = Identity::MeshGateway { partition: partition.clone() };

@@ -7,8 +7,9 @@ use std::{
 };
 
 use model::{
-    Node, NodeService, Nullable, Scope, Str, Tenancy,
-    catalog::{CONNECT_PROXY, ExposePath, Upstream},
+    Node, NodeName, NodeService, Nullable, PeerName, ProxyMode, Scope, ServiceKind, ServiceName,
+    Str, Tenancy,
+    catalog::{ExposePath, Upstream},
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,7 +24,7 @@ use crate::sidecar::{
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum ProxyRef {
     /// A proxy that is, or will be, registered in the catalog.
-    Registered { tenancy: Tenancy, node: Str, id: Str },
+    Registered { tenancy: Tenancy, node: NodeName, id: Str },
     /// An unregistered sidecar that is configured by flags.
     Inline(Sidecar),
     /// A proxy as its agent knows it, which need not have reached the catalog.
@@ -67,7 +68,7 @@ impl ProxyRef {
     }
 
     /// Returns the registration, or the node and ID of a proxy that the catalog lacks.
-    pub(super) fn read(&self, reader: &Reader<'_>) -> Result<LocalProxy, (Str, Str)> {
+    pub(super) fn read(&self, reader: &Reader<'_>) -> Result<LocalProxy, (NodeName, Str)> {
         match self {
             Self::Registered { tenancy, node, id } => {
                 let scope = Scope::local(&tenancy.partition);
@@ -86,9 +87,9 @@ impl ProxyRef {
 
 impl LocalProxy {
     /// Returns the service that a sidecar represents, or a gateway's own name.
-    pub fn service_name(&self) -> &Str {
-        match &*self.service.kind {
-            CONNECT_PROXY => &self.service.proxy.destination_service_name,
+    pub fn service_name(&self) -> &ServiceName {
+        match self.service.kind {
+            ServiceKind::ConnectProxy => &self.service.proxy.destination_service_name,
             _ => &self.service.service,
         }
     }
@@ -103,17 +104,17 @@ impl From<&Sidecar> for LocalProxy {
     fn from(sidecar: &Sidecar) -> Self {
         let Tenancy { partition, namespace } = sidecar.tenancy.clone();
         let mut service = NodeService {
-            kind: CONNECT_PROXY.into(),
+            kind: ServiceKind::ConnectProxy,
             partition: partition.clone(),
             namespace,
-            ..NodeService::new(Str::default(), Str::default())
+            ..NodeService::new(Str::default(), ServiceName::default())
         };
         if let Some(listen) = &sidecar.listen {
             service.address = listen.address.clone();
             service.port = listen.port;
         }
         let proxy = &mut service.proxy;
-        proxy.mode = "direct".into();
+        proxy.mode = ProxyMode::Direct;
         proxy.destination_service_name = sidecar.service.clone();
         proxy.upstreams = sidecar.upstreams.iter().map(upstream).collect();
         match &sidecar.application {
@@ -132,11 +133,11 @@ impl From<&Sidecar> for LocalProxy {
         }
         let node = Node {
             id: Str::default(),
-            node: Str::default(),
+            node: NodeName::default(),
             address: Str::default(),
             datacenter: Str::default(),
             partition,
-            peer_name: Str::default(),
+            peer_name: PeerName::local(),
             tagged_addresses: Nullable::default(),
             meta: Nullable::default(),
             locality: None,

@@ -4,8 +4,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    GatewayService, NodeService, Str,
-    catalog::TERMINATING_GATEWAY,
+    GatewayService, NodeService, ServiceKind, Str,
     config_entry::{Destination, Entries, ServiceResolver, Subset},
     connect::{peered_sni, service_sni},
     intention::Service,
@@ -46,7 +45,7 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. 
     let plan = &builder.plan;
     let query = GatewayServices { tenancy: plan.tenancy.clone(), gateway: plan.service.clone() };
     let mut links = reader.query_unfiltered(&query);
-    links.retain(|link| &*link.gateway_kind == TERMINATING_GATEWAY);
+    links.retain(|link| link.gateway_kind == ServiceKind::TerminatingGateway);
     if links.is_empty() {
         builder.warn(format!(
             "no service is linked to the gateway: write a terminating-gateway config entry named \
@@ -69,9 +68,9 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service: gateway, .. 
             continue;
         }
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
-        let own = defaults.map(|it| &*it.protocol).filter(|protocol| !protocol.is_empty());
+        let own = defaults.map(|it| it.protocol.clone()).filter(|protocol| !protocol.is_empty());
         let global = || reader.proxy_defaults(&service.tenancy.partition).map(|it| it.protocol());
-        let protocol = Protocol::from_name(own.or_else(global).unwrap_or_default());
+        let protocol = Protocol::from(&own.or_else(global).unwrap_or_default());
         let resolver = reader.service_resolver(&service.tenancy, &service.name);
         let linked = Linked { gateway, link, service, protocol, resolver };
         if let Some(destination) = defaults.and_then(|it| it.destination.as_ref()) {
@@ -194,10 +193,10 @@ impl Linked<'_> {
     fn claim_exports(&self, builder: &Builder<'_>, claims: &mut BTreeMap<Str, Claim>) {
         let Service { name, tenancy } = &self.service;
         let is_own = |target: &&ChainTarget| {
-            target.peer.is_empty()
+            target.peer.is_local()
                 && target.partition == tenancy.partition
                 && target.namespace == tenancy.namespace
-                && target.service.eq_ignore_ascii_case(name)
+                && target.service.matches_ascii(name)
         };
         let own = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
         for export in builder.reader.exports_reaching(&own) {

@@ -11,8 +11,8 @@ use std::{
 };
 
 use model::{
-    Scope, Str, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, ConnectProxy, ServiceName, Upstream},
+    PeerName, ProxyMode, Scope, Str, Tenancy,
+    catalog::{CONSUL_SERVICE_NAME, CompoundServiceName, ConnectProxy, Upstream},
     config_entry::{Entries, EntryKind, ServiceDefaults},
     intention::{Caller, Service},
     mesh::discovery_chain::{self, Chain, ChainTarget},
@@ -44,7 +44,7 @@ const CLUSTER_IP_TAG: &str = "virtual";
 /// A local or imported service.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Target {
-    peer: Str,
+    peer: PeerName,
     service: Service,
 }
 
@@ -61,7 +61,7 @@ struct Outbound {
 
 pub(super) fn add(builder: &mut Builder<'_>, proxy: &ConnectProxy) {
     if !builder.is_transparent(proxy) {
-        if &*proxy.mode == "transparent" {
+        if proxy.mode == ProxyMode::Transparent {
             builder.warn(TRANSPARENT_PROXY.to_owned());
         }
         return;
@@ -108,13 +108,13 @@ fn targets(builder: &Builder<'_>, proxy: &ConnectProxy) -> BTreeSet<Target> {
     // Add the services that have a virtual IP: all imported ones, and the permitted local ones.
     let peerings = reader.query_unfiltered(&PeeringList { partition: local.partition.clone() });
     let peers = peerings.iter().filter(|row| row.peering.state.is_live());
-    for peer in peers.map(|row| row.peering.name.clone()).chain([Str::default()]) {
+    for peer in peers.map(|row| row.peering.name.clone()).chain([PeerName::local()]) {
         for row in reader.virtual_addresses(&Scope::peer(&local.partition, &peer)) {
-            let ServiceName { name, namespace, .. } = row.service.service_name.clone();
+            let CompoundServiceName { name, namespace, .. } = row.service.service_name.clone();
             let tenancy = Tenancy { partition: local.partition.clone(), namespace };
             let target = Target { peer: peer.clone(), service: Service { name, tenancy } };
             let is_listed = targets.contains(&target);
-            if !is_listed && (!peer.is_empty() || may_call(builder, &target.service)) {
+            if !is_listed && (!peer.is_local() || may_call(builder, &target.service)) {
                 targets.insert(target);
             }
         }
@@ -124,9 +124,9 @@ fn targets(builder: &Builder<'_>, proxy: &ConnectProxy) -> BTreeSet<Target> {
 
 /// Returns `true` if the token may read `service` and intentions allow at least some calls to it.
 fn may_call(builder: &Builder<'_>, service: &Service) -> bool {
-    let caller = Caller { peer: Str::default(), service: builder.service() };
+    let caller = Caller { peer: PeerName::local(), service: builder.service() };
     if *service == caller.service
-        || &*service.name == CONSUL_SERVICE_NAME
+        || service.name == CONSUL_SERVICE_NAME
         || !builder.may_read(&service.tenancy, &service.name)
     {
         return false;
@@ -158,7 +158,7 @@ impl Target {
         let mut services = proxy.upstreams.iter().filter(|upstream| !is_query(upstream));
         let own = services.clone().find(|upstream| Self::of(upstream, proxy, local) == *self);
         let defaults =
-            || services.find(|it| it.centrally_configured && &*it.destination_name == "*");
+            || services.find(|it| it.centrally_configured && it.destination_name.is_wildcard());
         Upstream {
             destination_name: self.service.name.clone(),
             destination_namespace: self.service.tenancy.namespace.clone(),
@@ -262,14 +262,14 @@ impl Outbound {
             let Some(external) = &entry.destination else { continue };
             let Ok(port) = u16::try_from(external.port) else { continue };
             let tenancy = Tenancy { namespace: entry.tenancy.namespace().clone(), ..local.clone() };
-            let service = Service { name: entry.name.clone(), tenancy };
+            let service = Service { name: entry.name.clone().into(), tenancy };
             if !may_call(builder, &service) {
                 continue;
             }
             let global = reader.proxy_defaults(&local.partition);
-            let protocol = Protocol::from_name(&discovery_chain::protocol(Some(entry), global));
+            let protocol = Protocol::from(&discovery_chain::protocol(Some(entry), global));
             let id = builder.service_id(&service.tenancy, &service.name);
-            let target = Target { peer: Str::default(), service };
+            let target = Target { peer: PeerName::local(), service };
             let upstream = target.upstream(proxy, &local);
             let options = Destination::new(&upstream, proxy, &local).options(builder);
             for address in &external.addresses {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use model::{
-    Str, Tenancy,
+    MeshGatewayMode, Str, Tenancy,
     catalog::{ConnectProxy, Upstream},
     config_entry::{PassiveHealthCheck, UpstreamLimits},
     connect::service_sni,
@@ -34,7 +34,7 @@ pub(super) struct Destination<'u> {
     pub(super) tenancy: Tenancy,
     /// Consul's ID of the upstream, which names its listener and routes: `db?peer=east`.
     id: Str,
-    gateway_mode: Str,
+    gateway_mode: MeshGatewayMode,
 }
 
 /// The filter chain of an upstream, and the discovery chain that it follows, if any.
@@ -108,7 +108,10 @@ impl<'u> Destination<'u> {
             ("", datacenter) => format!("{kind}{name}?dc={datacenter}"),
             (peer, _) => format!("{kind}{name}?peer={peer}"),
         };
-        let gateway_mode = or(&upstream.mesh_gateway.mode, &proxy.mesh_gateway.mode);
+        let gateway_mode = match &upstream.mesh_gateway.mode {
+            MeshGatewayMode::Unset => proxy.mesh_gateway.mode.clone(),
+            mode => mode.clone(),
+        };
         Self { upstream, tenancy, id: id.into(), gateway_mode }
     }
 
@@ -118,7 +121,7 @@ impl<'u> Destination<'u> {
         if is_query(self.upstream) {
             return Planned { filter_chain: self.prepared_query(builder, &options), chain: None };
         }
-        if !self.upstream.destination_peer.is_empty() {
+        if !self.upstream.destination_peer.is_local() {
             return Planned { filter_chain: self.imported(builder, &options), chain: None };
         }
         let Upstream { destination_name: name, datacenter, .. } = self.upstream;
@@ -214,8 +217,8 @@ impl<'u> Destination<'u> {
         let protocol = opaque::text(&self.upstream.config, "protocol").unwrap_or_default();
         let nanoseconds = connect_timeout.and_then(|it| i64::try_from(it.as_nanos()).ok());
         let overrides = Overrides {
-            mesh_gateway: self.gateway_mode.clone(),
-            protocol: protocol.to_ascii_lowercase().into(),
+            mesh_gateway: self.gateway_mode.as_str().into(),
+            protocol: model::Protocol::from(protocol).folded(),
             connect_timeout: nanoseconds.unwrap_or(0),
         };
         let service = ServiceId { tenancy: self.tenancy.clone(), name: name.clone() };
@@ -278,9 +281,9 @@ impl<'u> Destination<'u> {
         let ServiceQuery { scope, namespace, name, .. } = target;
         let tenancy = Tenancy { partition: scope.partition, namespace };
         let identity = builder.identity();
-        let mut named = if !scope.peer.is_empty() {
+        let mut named = if !scope.peer.is_local() {
             let peer = &scope.peer;
-            let gateway_mode = &*self.gateway_mode;
+            let gateway_mode = &self.gateway_mode;
             let import = Import { tenancy: &tenancy, name: &name, peer, gateway_mode };
             builder.peer_cluster(&identity, &import)
         } else if builder.may_read(&tenancy, &name) {
@@ -294,7 +297,7 @@ impl<'u> Destination<'u> {
             named.cluster.discovery.clone()
         {
             let partition = self.tenancy.partition.clone();
-            let query = self.upstream.destination_name.clone();
+            let query = self.upstream.destination_name.clone().into();
             let query = EndpointsQuery::Prepared { partition, query, scope, namespace, name };
             named.cluster.discovery = Discovery::Query(query);
         }

@@ -97,7 +97,7 @@ impl Authorizer {
     /// through a gateway, so its certificate cannot be used to pose as a local service.
     pub fn forwarded_access(&self, headers: &HeaderMap) -> Access {
         match forwarded_uri(headers).map(|uri| self.trust.callers(uri)) {
-            Some(Ok(names)) if names.iter().all(|name| !name.peer.is_empty()) => {
+            Some(Ok(names)) if names.iter().all(|name| !name.peer.is_local()) => {
                 self.access_of(&names)
             }
             Some(Ok(_)) => Access::denied("A mesh gateway may forward only a peer's calls".into()),

@@ -224,7 +224,7 @@ fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDet
     // would fail for 30 seconds.
     let peer_percent = if has_fallback { 100 } else { 50 };
     let is_peer =
-        matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_empty());
+        matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_local());
     let check = cluster.passive_health_check.clone().unwrap_or_default();
     let positive =
         |time: Option<Duration>| time.filter(|time| !time.is_zero()).map(proto::duration);

@@ -13,7 +13,7 @@ use mesh::{
         Plan, Protocol,
     },
 };
-use model::Str;
+use model::PeerName;
 
 use super::{
     access_log::AccessLogs,
@@ -41,7 +41,7 @@ struct ListenerRenderer<'a> {
     revocations: &'a mut Revocations,
     logs: AccessLogs,
     /// Validators by the peers that they accept. A gateway's exports have few different sets.
-    validators: BTreeMap<&'a BTreeSet<Str>, Option<Any>>,
+    validators: BTreeMap<&'a BTreeSet<PeerName>, Option<Any>>,
     output: &'a mut Output,
 }
 

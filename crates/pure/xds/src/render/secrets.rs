@@ -6,7 +6,7 @@ use mesh::{
     Trust,
     plan::{Identity, Plan, UpstreamTls},
 };
-use model::{Str, intention::Service, peering::TrustBundle};
+use model::{PeerName, Str, intention::Service, peering::TrustBundle};
 
 use super::{
     certificate::{Certificate, PEM_END},
@@ -33,7 +33,7 @@ const MAX_SUBJECT_BYTES: usize = 8 << 10;
 pub(super) struct Secrets {
     leaves: BTreeMap<Identity, Str>,
     /// Secret names of the trust bundles, keyed by peer name. The local bundle has the empty key.
-    roots: BTreeMap<Str, Str>,
+    roots: BTreeMap<PeerName, Str>,
 }
 
 impl Secrets {
@@ -56,7 +56,7 @@ impl Secrets {
         for peer in peers.collect::<BTreeSet<_>>() {
             let Some(bundle) = plan.trust.upstream_bundle(peer) else { continue };
             let Some(roots) = concatenate(&valid_roots(bundle, output)) else { continue };
-            let name = if peer.is_empty() {
+            let name = if peer.is_local() {
                 Str::from("roots/local")
             } else {
                 format!("roots/peer/{peer}").into()

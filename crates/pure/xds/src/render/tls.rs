@@ -49,7 +49,7 @@ pub(super) fn upstream(
             if spiffe_ids.is_empty() {
                 return Err("its identity is unknown");
             }
-            let names = spiffe_ids.iter().map(|id| san(SanType::Uri, id, peer.is_empty()));
+            let names = spiffe_ids.iter().map(|id| san(SanType::Uri, id, peer.is_local()));
             let validation = CombinedValidationContext {
                 default_validation_context: Some(CertificateValidationContext {
                     match_typed_subject_alt_names: names.collect(),

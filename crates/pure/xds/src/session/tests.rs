@@ -215,12 +215,12 @@ fn members_are_added_before_an_aggregate_cluster_and_removed_after_it() {
         pair.resources.insert(Cluster, aggregate);
         pair.session.invalidate(&Changes::from([(Cluster, "a".into())]), &pair.resources);
         assert_eq!(pair.take_log(), ["Cluster +member"]);
-        pair.advance(USERS_TIMEOUT / 2);
+        pair.advance(DEPENDENTS_TIMEOUT / 2);
         assert_eq!(pair.take_log(), [""; 0]);
         if is_answered {
             drop(pair.answer_one())
         } else {
-            pair.advance(USERS_TIMEOUT / 2)
+            pair.advance(DEPENDENTS_TIMEOUT / 2)
         }
         assert!(pair.take_log().contains(&"Cluster +a".to_owned()), "{is_answered}");
         pair.answer_all();

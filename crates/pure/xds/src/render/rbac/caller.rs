@@ -7,7 +7,7 @@ use mesh::{
     identity::{ServiceId, service_uri},
     request::{FORWARDED_CLIENT_CERT, forwarded_uri_pattern},
 };
-use model::{Str, intention::Caller, tenancy::DEFAULT};
+use model::{PeerName, Str, intention::Caller, tenancy::DEFAULT};
 
 use crate::{
     proto::{Authenticated, Principal, PrincipalSet, principal::Identifier},
@@ -42,9 +42,9 @@ pub(super) struct Pattern {
 pub(super) struct Callers<'a> {
     local_domain: &'a str,
     local_datacenter: Option<&'a Str>,
-    /// All services of each peer, by its name in lowercase. Peerings with the same partition of one
-    /// cluster have the same pattern.
-    peers: Vec<(String, Pattern)>,
+    /// The pattern for all services of each peer. Peerings with the same partition of one cluster
+    /// have the same pattern.
+    peers: Vec<(PeerName, Pattern)>,
     /// Partition of the mesh gateways that may name a peer's caller; `None` if none may.
     gateway_partition: Option<&'a str>,
 }
@@ -117,7 +117,7 @@ impl<'a> Callers<'a> {
             // recognize.
             let names = trust.callers(&service_uri(&any_service)).unwrap_or_default();
             if names.iter().any(|name| name.peer == bundle.peer_name) {
-                peers.push((bundle.peer_name.to_ascii_lowercase(), pattern));
+                peers.push((bundle.peer_name.clone(), pattern));
             }
         }
         let local_datacenter = trust.datacenters.get("");
@@ -129,16 +129,16 @@ impl<'a> Callers<'a> {
         let Caller { peer, service } = Caller::from_source(&rule.source, &rule.tenancy);
         let exact = |name: &str| (name != "*").then(|| Str::from(name));
         let namespace = exact(&service.tenancy.namespace);
-        let name = exact(&service.name.to_lowercase());
+        let name = exact(&service.name.key());
         let partition = service.tenancy.partition;
-        if peer.is_empty() {
+        if peer.is_local() {
             // A caller's partition is always in lowercase, so a source with capitals matches none.
             let can_match = partition.to_lowercase() == *partition;
             let pattern = Pattern { partition: Some(partition), namespace, name, ..self.local() };
             return can_match.then_some(pattern).into_iter().collect();
         }
-        let clusters = self.peers.iter().filter(|(known, _)| known.eq_ignore_ascii_case(&peer));
-        let narrow = |(_, all): &(String, Pattern)| Pattern {
+        let clusters = self.peers.iter().filter(|(known, _)| known.matches(&peer));
+        let narrow = |(_, all): &(PeerName, Pattern)| Pattern {
             namespace: namespace.clone(),
             name: name.clone(),
             ..all.clone()
