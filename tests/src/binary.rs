@@ -42,6 +42,15 @@ pub fn path(build: Build) -> Result<PathBuf, String> {
         .clone()
 }
 
+/// Returns the Consul binary that `CONSUL_ORACLE` names.
+///
+/// # Panics
+/// Panics if there is none. Mark the calling test `#[cfg_attr(not(oracle), ignore = "…")]`.
+pub fn oracle() -> PathBuf {
+    let path = path_from_env("CONSUL_ORACLE").expect("set CONSUL_ORACLE to a Consul binary");
+    path.unwrap_or_else(|error| panic!("{error}"))
+}
+
 /// Builds the release binary with jemalloc, for long-running tests.
 pub fn build_optimized() -> Result<PathBuf, String> {
     cargo_build(&["--release", "--features", "jemalloc"], "optimized")

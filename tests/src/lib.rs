@@ -34,6 +34,8 @@ pub mod log;
 pub mod mesh;
 pub mod mirror;
 pub mod namespace;
+pub mod notice;
+pub mod openssl;
 pub mod peers;
 pub mod poll;
 pub mod ports;
@@ -44,7 +46,6 @@ pub mod reaper;
 pub mod scratch;
 pub mod serve_http;
 
-mod notice;
 mod programs;
 
 pub use notice::print_notice;

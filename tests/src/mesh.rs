@@ -24,7 +24,7 @@ mod proxy;
 mod service;
 mod traffic;
 
-pub use cluster::{ClusterSpec, MANAGEMENT_TOKEN, MeshCluster, Token, oracle, peer};
+pub use cluster::{ClusterSpec, MANAGEMENT_TOKEN, MeshCluster, Token, peer};
 pub use proxy::{GatewaySpec, Proxy, RunningProxy};
 pub use service::{Service, ServiceSpec};
 pub use traffic::{Tally, Traffic};

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::{print_notice, programs};
+use crate::{notice, programs};
 
 /// Environment variable that holds the network namespace which the test process has left.
 const OUTER_NAMESPACE_ENV: &str = "PRODUCT_TESTS_OUTER_NAMESPACE";
@@ -45,8 +45,8 @@ fn check_isolation() -> Result<(), String> {
 }
 
 /// Runs the calling test again in a new process and new namespaces, where `body` is called with
-/// only the loopback interface up. If the machine does not allow this, fails in CI and prints a
-/// notice elsewhere.
+/// only the loopback interface up. If the machine does not allow this, fails in CI and skips the
+/// test elsewhere.
 pub fn isolate(body: impl FnOnce()) {
     if is_isolated() {
         return body();
@@ -54,7 +54,7 @@ pub fn isolate(body: impl FnOnce()) {
     match check_isolation() {
         Ok(()) => run_again(&ROOT_FLAGS),
         Err(cause) if std::env::var_os("CI").is_some_and(|ci| ci == "true") => panic!("{cause}"),
-        Err(cause) => print_notice(&format!("skipped: {cause}")),
+        Err(cause) => notice::skip(&cause),
     }
 }
 
@@ -104,7 +104,7 @@ fn run_again(flags: &[&str]) {
     // The test harness names each thread after its test.
     let test = std::thread::current().name().unwrap_or_default().to_owned();
     let output = std::env::current_exe().and_then(|program| {
-        let arguments = ["--exact", &test, "--nocapture"];
+        let arguments = ["--exact", &test, "--include-ignored", "--nocapture"];
         unshare(flags)
             .arg(program)
             .args(arguments)

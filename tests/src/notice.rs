@@ -2,8 +2,23 @@
 
 use std::io::Write;
 
-/// Prints a line to stdout even if the test harness captures output. Used, for example, to explain
-/// why a check was skipped on this machine.
+/// Environment variable that `cargo xtask test` sets, because it counts the notices of [`skip`].
+pub const COUNTS_SKIPS_ENV: &str = "PRODUCT_TESTS_COUNTS_SKIPS";
+
+/// Text that precedes the reason in the notice of [`skip`].
+pub const SKIP_PREFIX: &str = "test skipped: ";
+
+/// Prints a line to stdout even if the test harness captures output.
 pub fn print_notice(line: &str) {
     drop(std::io::stdout().write_all(format!("{line}\n").as_bytes()));
+}
+
+/// Reports that this machine cannot run the calling test, which must then return.
+///
+/// # Panics
+/// Panics under plain `cargo test`, which would report the test as passed.
+#[track_caller]
+pub fn skip(reason: &str) {
+    assert!(std::env::var_os(COUNTS_SKIPS_ENV).is_some(), "cannot run this test: {reason}");
+    print_notice(&format!("{SKIP_PREFIX}{reason}"));
 }

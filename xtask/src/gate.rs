@@ -6,17 +6,18 @@ mod inventory;
 mod jobs;
 mod passed;
 mod pool;
+mod summary;
 mod upgrade;
 
-use std::collections::BTreeSet;
 use std::time::Instant;
 
 use product_tests::project::root;
-use product_tests::{browser, clients, curl, dig, mesh, namespace, promtool};
+use product_tests::{browser, clients, curl, dig, mesh, namespace, openssl, promtool};
 
 use crate::{arguments, step, tidy};
 use jobs::Selection;
 use pool::Outcome;
+use summary::Summary;
 
 const USAGE: &str = "cargo xtask test [--quick | --upgrade]";
 
@@ -32,6 +33,7 @@ pub(crate) fn test(args: &[String]) -> Result<(), String> {
     };
     let start = Instant::now();
     curl::require()?;
+    openssl::require()?;
     let selection = if quick {
         check_style()?;
         Selection::Quick
@@ -84,21 +86,18 @@ fn check_tool_available<T>(prepared: Result<T, String>) -> Result<bool, String> 
     }
 }
 
-/// Prints the log of each failed job, and the reasons for tests that were skipped on this machine.
+/// Prints the log of each failed job, and the numbers of passed, failed and skipped tests.
 /// Fails if any job failed.
 fn report_outcomes(outcomes: &[Outcome]) -> Result<(), String> {
-    let lines = outcomes.iter().flat_map(|outcome| outcome.log.lines());
-    let skipped: BTreeSet<_> =
-        lines.filter_map(|line| line.split_once("skipped: ")).map(|s| s.1).collect();
-    for reason in skipped {
-        println!("Skipped on this machine: {reason}");
-    }
     let mut failed = Vec::new();
     for Outcome { name, log, .. } in outcomes.iter().filter(|outcome| !outcome.passed) {
         step::print_heading(&format!("output of {name}"));
         log.lines().filter(|line| !line.ends_with(" ... ok")).for_each(|line| println!("{line}"));
         failed.push(name.as_str());
     }
+    let mut summary = Summary::default();
+    outcomes.iter().for_each(|outcome| summary.add(&outcome.log));
+    println!("\n{summary}");
     if failed.is_empty() { Ok(()) } else { Err(format!("\nFailed: {}", failed.join(", "))) }
 }
 

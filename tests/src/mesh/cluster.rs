@@ -14,15 +14,6 @@ use crate::{peers, poll, ports, print_notice};
 /// The initial management token of every cluster with ACLs.
 pub const MANAGEMENT_TOKEN: &str = "7e57f00d-0000-4000-8000-00000000e570";
 
-/// Returns the Consul binary that `CONSUL_ORACLE` names. Prints a notice if it is not set.
-pub fn oracle() -> Option<PathBuf> {
-    let oracle = std::env::var_os("CONSUL_ORACLE").map(PathBuf::from);
-    if oracle.is_none() {
-        print_notice("skipped: CONSUL_ORACLE is not set");
-    }
-    oracle
-}
-
 /// Startup parameters of a cluster. The default is one server without ACLs.
 #[derive(Debug, Clone)]
 pub struct ClusterSpec {
@@ -49,7 +40,7 @@ impl ClusterSpec {
         }
     }
 
-    /// Runs the agents and proxies with another binary, such as [`oracle`].
+    /// Runs the agents and proxies with another binary, such as [`crate::binary::oracle`].
     pub fn with_binary(self, binary: &Path) -> Self {
         Self { binary: Some(binary.to_owned()), ..self }
     }

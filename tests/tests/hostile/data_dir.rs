@@ -11,9 +11,9 @@ use product_tests::agent::{self, Agent, AgentSpec};
 use product_tests::poll::WAIT_TIMEOUT;
 use product_tests::scratch::Scratch;
 
+use crate::consul_binary;
 use crate::startup_errors::{startup_error, startup_error_for_command};
 use crate::subject::{SeededAgent, dump_state};
-use crate::{consul_binary, report_skipped};
 
 /// Returns the contents of every file under `directory`, by path.
 pub(crate) fn read_dir_contents(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -125,7 +125,7 @@ fn permission_enforcing_prelude(dir: &Path) -> Option<&'static str> {
 fn rejects_unwritable_data_dir() {
     let scratch = Scratch::new("hostile-read-only").unwrap();
     let Some(prelude) = permission_enforcing_prelude(scratch.dir()) else {
-        report_skipped(
+        product_tests::notice::skip(
             "this user bypasses file permissions and cannot drop that privilege on this machine",
         );
         return;

@@ -9,9 +9,9 @@ use product_tests::scratch::Scratch;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 use serde_json::Value;
 
+use crate::consul_binary;
 use crate::startup_errors::startup_error_for_command;
 use crate::subject::{SeededAgent, dump_state};
-use crate::{consul_binary, report_skipped};
 
 /// Returns a shell prelude that limits file sizes. It ignores SIGXFSZ, which a real full disk would
 /// not send.
@@ -72,7 +72,7 @@ fn full_disk_rejects_writes_serves_reads_and_loses_nothing() {
     let spec = AgentSpec::new(&consul_binary(), "subject", "dc1");
     let agent = start_with_size_limit(&scratch, spec, 12_000);
     if let Err(error) = lift_size_limit(std::process::id()) {
-        report_skipped(&format!("limits cannot be raised here: {error}"));
+        product_tests::notice::skip(&format!("limits cannot be raised here: {error}"));
         return;
     }
     let subject = SeededAgent::from_agent(scratch, agent);

@@ -9,11 +9,11 @@ use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 
+use crate::consul_binary;
 use crate::sockets::{
     connect, connect_from, raise_open_file_limit, read_until_closed, send_raw_request,
 };
 use crate::subject::{SeededAgent, probe_read};
-use crate::{consul_binary, report_skipped};
 
 /// Default of `limits.http_max_conns_per_client`, as in Consul.
 const MAX_CONNS_PER_CLIENT: usize = 200;
@@ -148,7 +148,7 @@ fn ten_thousand_partial_heads_use_bounded_memory() {
         / MAX_CONNS_PER_CLIENT;
     let source_count = source_count.min(50);
     if source_count < 50 {
-        report_skipped(&format!(
+        product_tests::print_notice(&format!(
             "using only {source_count} source addresses, because this machine allows {file_limit} \
              open files"
         ));

@@ -43,14 +43,8 @@ mod tokens;
 use std::path::PathBuf;
 
 use product_tests::binary::{self, Build};
-use product_tests::print_notice;
 
 /// Returns the path of the binary under test, built with default features.
 fn consul_binary() -> PathBuf {
     binary::path(Build::Plain).unwrap_or_else(|error| panic!("{error}"))
-}
-
-/// Reports that a check was skipped because this machine does not support it.
-fn report_skipped(description: &str) {
-    print_notice(&format!("skipped: {description}"));
 }

@@ -8,7 +8,6 @@ use wire::type_url::{EXPORTED_SERVICE, SERVER_ADDRESSES, TRUST_BUNDLE};
 
 use crate::fake_acceptor::{MockAcceptor, encode_token};
 use crate::guarded::GuardedCluster;
-use crate::report_skipped;
 use crate::session::assert_status;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -136,7 +135,7 @@ async fn dials_server_addresses_received_from_peer() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_ipv6_with_and_without_brackets() {
     if let Err(error) = std::net::TcpListener::bind("[::1]:0") {
-        report_skipped(&format!("IPv6 is unavailable: {error}"));
+        product_tests::notice::skip(&format!("IPv6 is unavailable: {error}"));
         return;
     }
     let guarded = GuardedCluster::start("ipv6");

@@ -12,7 +12,6 @@ use std::path::Path;
 use product_tests::{
     agent::{Agent, AgentSpec},
     poll::{self, WAIT_TIMEOUT},
-    print_notice,
     random::Random,
     scratch::Scratch,
 };
@@ -103,13 +102,11 @@ fn read_env_number(name: &str, default: u64) -> u64 {
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn generated_policies_grant_no_more_than_in_consul() {
-    let Some(oracle) = std::env::var_os("CONSUL_ORACLE") else {
-        print_notice("skipped: CONSUL_ORACLE is not set");
-        return;
-    };
+    let oracle = product_tests::binary::oracle();
     let scratch = Scratch::new("acl-policies").unwrap();
-    let consul = AclServers::start(&scratch, Path::new(&oracle), "oracle");
+    let consul = AclServers::start(&scratch, &oracle, "oracle");
     let proconsul = AclServers::start(&scratch, &crate::consul_binary(), "ours");
     let mut random = Random::seeded(read_env_number("ACL_POLICY_SEED", 1));
     let probes = permission_probes();

@@ -14,7 +14,7 @@ mod tenancy;
 use product_tests::agent::{Agent, AgentSpec};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
-use product_tests::{dig, ports, print_notice};
+use product_tests::{dig, notice, ports};
 
 use crate::consul_binary;
 use crate::peers::Cluster;
@@ -70,11 +70,11 @@ impl Resolver {
     }
 }
 
-/// Returns `true` and prints a notice if `dig` is not installed.
+/// Returns `true` and skips the test if `dig` is not installed.
 fn skip_without_dig() -> bool {
     let is_missing = !dig::is_installed();
     if is_missing {
-        print_notice("skipped: dig is not installed");
+        notice::skip("dig is not installed");
     }
     is_missing
 }

@@ -4,26 +4,31 @@
 use std::path::PathBuf;
 
 use product_tests::scratch::Scratch;
-use product_tests::{log, print_notice};
+use product_tests::{binary, log};
 
 use crate::consul_binary;
 use crate::peers::Cluster;
 
 /// Generates three tests that run a scenario: between two Proconsul clusters, with Consul as the
-/// acceptor, and with Consul as the dialer.
+/// acceptor, and with Consul as the dialer. `proconsul_dials` omits the third.
 macro_rules! for_each_pair {
-    ($story:path) => {
+    ($story:path, proconsul_dials) => {
         #[test]
         fn proconsul_dials_proconsul() {
             $story($crate::interop::Pairing::BOTH_PROCONSUL);
         }
 
         #[test]
+        #[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
         fn proconsul_dials_consul() {
             $story($crate::interop::Pairing::PROCONSUL_DIALS);
         }
+    };
+    ($story:path) => {
+        for_each_pair!($story, proconsul_dials);
 
         #[test]
+        #[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
         fn consul_dials_proconsul() {
             $story($crate::interop::Pairing::CONSUL_DIALS);
         }
@@ -64,30 +69,25 @@ impl Pairing {
     const CONSUL_DIALS: Self =
         Self { acceptor: Implementation::Proconsul, dialer: Implementation::Consul };
 
-    /// Starts both clusters without peering them. Prints a notice and returns `None` if one cluster
-    /// must run Consul but `CONSUL_ORACLE` is not set.
-    fn start(self, purpose: &str) -> Option<Clusters> {
-        let acceptor = self.acceptor.binary()?;
-        let dialer = self.dialer.binary()?;
+    /// Starts both clusters without peering them.
+    fn start(self, purpose: &str) -> Clusters {
+        let acceptor = self.acceptor.binary();
+        let dialer = self.dialer.binary();
         let scratch = Scratch::new(purpose).unwrap();
-        Some(Clusters {
+        Clusters {
             pair: self,
             acceptor: Cluster::start(&scratch, &acceptor, "alpha", "to-beta"),
             dialer: Cluster::start(&scratch, &dialer, "beta", "to-alpha"),
-        })
+        }
     }
 }
 
 impl Implementation {
-    fn binary(self) -> Option<PathBuf> {
-        if self == Self::Proconsul {
-            return Some(consul_binary());
+    fn binary(self) -> PathBuf {
+        match self {
+            Self::Proconsul => consul_binary(),
+            Self::Consul => binary::oracle(),
         }
-        let oracle = std::env::var_os("CONSUL_ORACLE").map(PathBuf::from);
-        if oracle.is_none() {
-            print_notice("skipped: CONSUL_ORACLE is not set");
-        }
-        oracle
     }
 }
 

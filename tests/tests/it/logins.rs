@@ -152,10 +152,9 @@ fn never_more_permissive_than_recorded_consul() {
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn never_more_permissive_than_live_consul() {
-    let Some(binary) = env::var_os("CONSUL_ORACLE").map(PathBuf::from) else {
-        return print_notice("skipped: CONSUL_ORACLE is not set");
-    };
+    let binary = product_tests::binary::oracle();
     let seed =
         env::var("LOGINS_SEED").map_or_else(|_| Random::fresh_seed(), |s| s.parse().unwrap());
     print_notice(&format!("LOGINS_SEED={seed}"));

@@ -103,10 +103,20 @@ fn register_services(cluster: &MeshCluster) {
 
 /// Covers mesh/E-19.
 #[test]
+fn generated_bootstraps_are_valid() {
+    check_generated_bootstraps(None);
+}
+
+#[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn generated_bootstraps_are_valid_and_equal_consuls() {
+    check_generated_bootstraps(Some(&product_tests::binary::oracle()));
+}
+
+fn check_generated_bootstraps(oracle: Option<&Path>) {
     let scratch = Scratch::new("bootstrap").unwrap();
     let cluster = ClusterSpec::new("dc1").with_grpc_tls().start(&scratch);
-    let (ours, oracle) = (cluster.agent().spec.binary.clone(), mesh::oracle());
+    let ours = cluster.agent().spec.binary.clone();
     register_services(&cluster);
     scratch.write("token", "from-a-file\n").unwrap();
     let variables = [("HOST_IP", "127.0.0.1"), ("SINK", "unix:///run/dogstatsd.sock")];
@@ -135,7 +145,7 @@ fn generated_bootstraps_are_valid_and_equal_consuls() {
         let resources = &bootstrap["static_resources"];
         let has_duplicates =
             resources["secrets"].is_array() && resources["listeners"][1].is_object();
-        let Some(oracle) = oracle.as_ref().filter(|_| !has_duplicates) else { continue };
+        let Some(oracle) = oracle.filter(|_| !has_duplicates) else { continue };
         let registrations = cluster.get("/v1/agent/services");
         let expected = stdout(&connect(&cluster, oracle, &line, &variables));
         let service = &mut bootstrap["dynamic_resources"]["ads_config"]["grpc_services"];

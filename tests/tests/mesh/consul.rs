@@ -104,7 +104,7 @@ fn assert_diagnosis_advises_consul(ours: &Side, theirs: &Side) {
 }
 
 fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
-    let Some(oracle) = mesh::oracle() else { return };
+    let oracle = product_tests::binary::oracle();
     let scratch = Scratch::new(name).unwrap();
     let spec = ClusterSpec::new("theirs").with_binary(&oracle);
     let theirs = spec.with_hcl("disable_update_check = true").start(&scratch);
@@ -145,21 +145,25 @@ fn peer_and_call(name: &str, proxy: Proxy, consul_dials: bool) {
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn envoys_call_and_serve_a_consul_that_accepts() {
     peer_and_call("mesh-consul-accepts-envoy", Proxy::Envoy, false);
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn envoys_call_and_serve_a_consul_that_dials() {
     peer_and_call("mesh-consul-dials-envoy", Proxy::Envoy, true);
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn builtin_proxies_call_and_serve_a_consul_that_accepts() {
     peer_and_call("mesh-consul-accepts-builtin", Proxy::BuiltIn, false);
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn builtin_proxies_call_and_serve_a_consul_that_dials() {
     peer_and_call("mesh-consul-dials-builtin", Proxy::BuiltIn, true);
 }

@@ -186,8 +186,17 @@ fn redirects_calls_to_virtual_names_and_from_outside() {
 }
 
 #[test]
+fn rules_are_replaced_atomically() {
+    check_rule_replacement(None);
+}
+
+#[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn rules_are_replaced_atomically_and_equal_consuls() {
-    let oracle = mesh::oracle();
+    check_rule_replacement(Some(&product_tests::binary::oracle()));
+}
+
+fn check_rule_replacement(oracle: Option<&std::path::Path>) {
     namespace::isolate(|| {
         let scratch = Scratch::new("redirect-rules").unwrap();
         let neighbour = set_up_network(&scratch);
@@ -225,7 +234,7 @@ fn rules_are_replaced_atomically_and_equal_consuls() {
             assert_eq!(run(ours, flags), applied);
             let rejected = run(ours, "-proxy-inbound-port 3 -exclude-uid no-such-user");
             assert_eq!((rejected.0, &rejected.2), (Some(1), &applied.2));
-            if let Some(oracle) = &oracle {
+            if let Some(oracle) = oracle {
                 iptables("-F");
                 iptables("-X");
                 assert_eq!(run(oracle, flags), applied, "{flags}");

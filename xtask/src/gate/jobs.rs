@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use product_tests::binary;
+use product_tests::{binary, notice};
 
 use super::build::{Artifacts, Suite};
 use super::pool::Job;
@@ -102,6 +102,7 @@ fn suite_job(root: &Path, Suite { package, target, executable }: &Suite) -> Job 
     let mut command = Command::new(executable);
     command.arg(format!("--test-threads={}", core_count() * THREADS_PER_CORE));
     command.current_dir(&folder).env("CARGO_MANIFEST_DIR", &folder);
+    command.env(notice::COUNTS_SKIPS_ENV, "1");
     let package = package.rsplit('/').next().unwrap_or(package);
     Job { name: format!("{package} {target}"), command }
 }

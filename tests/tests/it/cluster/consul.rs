@@ -4,14 +4,14 @@
 //! `CONSUL_ORACLE_SECONDS` sets the time for which a shared pool is watched for suspicions (20).
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use product_tests::agent::{Agent, Role};
 use product_tests::cluster::{Datacenter, FAST_TIMERS};
 use product_tests::peers::exported_services_entry;
 use product_tests::scratch::Scratch;
-use product_tests::{log, mirror, poll, print_notice};
+use product_tests::{binary, log, mirror, poll};
 use serde_json::{Value, json};
 
 use crate::consul_binary;
@@ -31,14 +31,6 @@ const SUSPICIONS: [&str; 7] = [
     "[err] memberlist",
     "[error] agent.client.memberlist",
 ];
-
-fn oracle() -> Option<PathBuf> {
-    let binary = std::env::var_os("CONSUL_ORACLE").map(PathBuf::from);
-    if binary.is_none() {
-        print_notice("skipped: CONSUL_ORACLE is not set");
-    }
-    binary
-}
 
 fn strings(rows: &Value, field: &str) -> BTreeSet<String> {
     let rows = rows.as_array().into_iter().flatten();
@@ -147,16 +139,18 @@ fn assert_peering_survives_elections(mut sides: [Side; 2]) {
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn peering_dialed_by_proconsul_survives_elections() {
-    let Some(oracle) = oracle() else { return };
+    let oracle = binary::oracle();
     let scratch = Scratch::new("cluster-dials-consul").unwrap();
     let acceptor = Side::start(&scratch, "east", Some(&oracle));
     assert_peering_survives_elections([acceptor, Side::start(&scratch, "west", None)]);
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn peering_dialed_by_consul_survives_elections() {
-    let Some(oracle) = oracle() else { return };
+    let oracle = binary::oracle();
     let scratch = Scratch::new("cluster-consul-dials").unwrap();
     let dialer = Side::start(&scratch, "west", Some(&oracle));
     assert_peering_survives_elections([Side::start(&scratch, "east", None), dialer]);
@@ -194,9 +188,10 @@ fn find_suspicion(agent: &Agent) -> Option<String> {
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn consul_clients_stay_in_the_pool_and_learn_that_rpc_is_not_served() {
     const NOTICE: &str = "Proconsul servers do not support HashiCorp Consul agents";
-    let Some(oracle) = oracle() else { return };
+    let oracle = binary::oracle();
     let seconds = std::env::var("CONSUL_ORACLE_SECONDS").map_or(20, |text| text.parse().unwrap());
     let scratch = Scratch::new("cluster-consul-clients").unwrap();
     // The gossip timers keep their defaults.
@@ -258,9 +253,10 @@ fn raft_addresses(agent: &Agent) -> Result<BTreeSet<String>, String> {
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn consul_server_never_enters_the_quorum() {
     const SERVERS: [&str; 3] = ["dc1-s1", "dc1-s2", "dc1-s3"];
-    let Some(oracle) = oracle() else { return };
+    let oracle = binary::oracle();
     let scratch = Scratch::new("cluster-consul-server").unwrap();
     let hcl = [FAST_TIMERS, OFFLINE, ENCRYPT].concat();
     let mut dc = Datacenter::new(&scratch, &consul_binary(), "dc1", 3, &hcl);

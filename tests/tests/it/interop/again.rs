@@ -3,7 +3,7 @@
 
 use product_tests::scratch::Scratch;
 
-use super::{Implementation, Pairing};
+use super::Pairing;
 use crate::consul_binary;
 use crate::peers::{Cluster, connect_with_retry};
 
@@ -12,21 +12,18 @@ mod after_the_end_was_seen {
 }
 
 mod at_once {
-    for_each_pair!(super::immediate_scenario);
+    for_each_pair!(super::immediate_scenario, proconsul_dials);
 }
 
 mod with_another_cluster {
-    for_each_pair!(super::other_cluster_scenario);
+    for_each_pair!(super::other_cluster_scenario, proconsul_dials);
 }
 
 /// Establishes the peering with a different cluster under the same peer name, while the stream to
-/// the first cluster is still healthy. Skipped if the dialer is Consul, which would keep the old
+/// the first cluster is still healthy. Not run if the dialer is Consul, which would keep the old
 /// stream.
 fn other_cluster_scenario(pair: Pairing) {
-    if pair.dialer == Implementation::Consul {
-        return;
-    }
-    let Some(clusters) = pair.start("other") else { return };
+    let clusters = pair.start("other");
     let (first, dialer) = (&clusters.acceptor, &clusters.dialer);
     clusters.connect();
     assert_replication(clusters.both_directions(), &[], "first");
@@ -43,13 +40,10 @@ fn other_cluster_scenario(pair: Pairing) {
 }
 
 /// Establishes a new peering before the dialer learns that the previous peering was deleted. The
-/// late termination message must not end the new peering. Skipped if the dialer is Consul, which
+/// late termination message must not end the new peering. Not run if the dialer is Consul, which
 /// does end the new peering.
 fn immediate_scenario(pair: Pairing) {
-    if pair.dialer == Implementation::Consul {
-        return;
-    }
-    let Some(clusters) = pair.start("hasty") else { return };
+    let clusters = pair.start("hasty");
     clusters.connect();
     // Nothing was exported, so the peering is removed before the stream ends.
     clusters.acceptor.delete_peering();
@@ -60,7 +54,7 @@ fn immediate_scenario(pair: Pairing) {
 }
 
 fn scenario(pair: Pairing) {
-    let Some(clusters) = pair.start("again") else { return };
+    let clusters = pair.start("again");
     let (acceptor, dialer) = (&clusters.acceptor, &clusters.dialer);
     clusters.connect();
     assert_replication(clusters.both_directions(), &[], "first");

@@ -17,7 +17,7 @@ for_each_pair!(scenario);
 /// Suspends the acceptor with SIGSTOP and checks the dialer's behavior. Covers peering/I-9 in
 /// `docs/internals/peering-tests.md`.
 fn scenario(pair: Pairing) {
-    let Some(clusters) = pair.start("freeze") else { return };
+    let clusters = pair.start("freeze");
     clusters.connect();
     let (frozen, watcher) = (&clusters.acceptor, &clusters.dialer);
     let watcher_is_proconsul = pair.dialer == Implementation::Proconsul;

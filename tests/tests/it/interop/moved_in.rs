@@ -14,11 +14,13 @@ use crate::consul_binary;
 use crate::peers::{self, Cluster};
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn migrates_dialer_from_consul_snapshot() {
     scenario(|acceptor, dialer| (dialer, acceptor));
 }
 
 #[test]
+#[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn migrates_acceptor_from_consul_snapshot() {
     scenario(|acceptor, dialer| (acceptor, dialer));
 }
@@ -26,7 +28,7 @@ fn migrates_acceptor_from_consul_snapshot() {
 /// Migrates one of two peered Consul clusters to Proconsul. `roles` maps (acceptor, dialer) to
 /// (cluster to migrate, cluster that stays on Consul).
 fn scenario(roles: fn(Cluster, Cluster) -> (Cluster, Cluster)) {
-    let Some(oracle) = Implementation::Consul.binary() else { return };
+    let oracle = Implementation::Consul.binary();
     let scratch = Scratch::new("moved-in").unwrap();
     let acceptor = Cluster::start(&scratch, &oracle, "alpha", "to-beta");
     let dialer = Cluster::start(&scratch, &oracle, "beta", "to-alpha");

@@ -11,7 +11,7 @@ const CA_CONFIG_PATH: &str = "/v1/connect/ca/configuration";
 const ROTATING_CA_CONFIG: &str = r#"{"Provider": "consul", "Config": {"PrivateKeyBits": 384}}"#;
 
 fn scenario(pair: Pairing) {
-    let Some(Clusters { pair, acceptor, mut dialer }) = pair.start("new-root") else { return };
+    let Clusters { pair, acceptor, mut dialer } = pair.start("new-root");
     acceptor.export(&["web"]);
     acceptor.register("web", 80);
     connect_with_retry(&acceptor, &dialer);

@@ -7,7 +7,7 @@ use super::Pairing;
 for_each_pair!(scenario);
 
 fn scenario(pair: Pairing) {
-    let Some(clusters) = pair.start("respelled") else { return };
+    let clusters = pair.start("respelled");
     clusters.connect();
     for (exporter, importer) in clusters.proconsul_sides() {
         exporter.register("web", 8080);

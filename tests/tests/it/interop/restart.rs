@@ -16,7 +16,7 @@ const INSTANCES_PER_SERVICE: usize = 3;
 for_each_pair!(scenario);
 
 fn scenario(pair: Pairing) {
-    let Some(Clusters { pair, mut acceptor, mut dialer }) = pair.start("restart") else { return };
+    let Clusters { pair, mut acceptor, mut dialer } = pair.start("restart");
     let names: Vec<String> = (0..SERVICE_COUNT).map(|number| format!("service-{number}")).collect();
     acceptor.export(&names);
     dialer.export(&names);

@@ -14,7 +14,7 @@ for_each_pair!(scenario);
 
 /// Covers peering/I-13 in `docs/internals/peering-tests.md`.
 fn scenario(pair: Pairing) {
-    let Some(clusters) = pair.start("many") else { return };
+    let clusters = pair.start("many");
     let names: Vec<String> =
         (0..SERVICE_COUNT).map(|number| format!("service-{number:03}")).collect();
     let writers =

@@ -11,7 +11,7 @@ const CHANGE_COUNT: usize = 25;
 for_each_pair!(scenario);
 
 fn scenario(pair: Pairing) {
-    let Some(clusters) = pair.start("synced") else { return };
+    let clusters = pair.start("synced");
     let names: Vec<String> =
         (0..SERVICE_COUNT).map(|number| format!("service-{number:02}")).collect();
     let mut exports: Vec<&str> = names.iter().map(String::as_str).collect();

@@ -15,23 +15,23 @@ mod the_dialer_deletes {
 /// Covers peering/T-43, peering/I-1, peering/I-2, peering/I-10 and peering/I-21 in
 /// `docs/internals/peering-tests.md`.
 fn acceptor_deletes_scenario(pair: Pairing) {
-    let Some(clusters) = run_lifecycle(pair) else { return };
+    let clusters = run_lifecycle(pair);
     check_deletion(&clusters, &clusters.acceptor, &clusters.dialer);
 }
 
 /// Covers peering/I-21 in `docs/internals/peering-tests.md`.
 fn dialer_deletes_scenario(pair: Pairing) {
-    let Some(clusters) = run_lifecycle(pair) else { return };
+    let clusters = run_lifecycle(pair);
     check_deletion(&clusters, &clusters.dialer, &clusters.acceptor);
 }
 
-fn run_lifecycle(pair: Pairing) -> Option<Clusters> {
-    let clusters = pair.start("walk")?;
+fn run_lifecycle(pair: Pairing) -> Clusters {
+    let clusters = pair.start("walk");
     clusters.connect();
     for (exporter, importer) in clusters.both_directions() {
         check_export_lifecycle(exporter, importer, &service_name(exporter));
     }
-    Some(clusters)
+    clusters
 }
 
 fn service_name(exporter: &Cluster) -> String {
