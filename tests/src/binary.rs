@@ -32,10 +32,13 @@ pub fn path(build: Build) -> Result<PathBuf, String> {
     static PLAIN: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     static FAILPOINTS: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let (cache, variable, arguments, name): (_, _, &[&str], _) = match build {
-        Build::Plain => (&PLAIN, BINARY_ENV, &[], "plain"),
-        Build::Failpoints => {
-            (&FAILPOINTS, FAILPOINTS_BINARY_ENV, &["--features", "failpoints"], "failpoints")
-        }
+        Build::Plain => (&PLAIN, BINARY_ENV, &["--quiet"], "plain"),
+        Build::Failpoints => (
+            &FAILPOINTS,
+            FAILPOINTS_BINARY_ENV,
+            &["--quiet", "--features", "failpoints"],
+            "failpoints",
+        ),
     };
     cache
         .get_or_init(|| path_from_env(variable).unwrap_or_else(|| cargo_build(arguments, name)))
@@ -68,18 +71,11 @@ pub fn path_from_env(variable: &str) -> Option<Result<PathBuf, String>> {
 }
 
 /// Runs `cargo build` with extra `arguments` and copies the binary to `products/<name>` in the
-/// build directory.
+/// build directory. Cargo shows its progress unless `arguments` has `--quiet`.
 fn cargo_build(arguments: &[&str], name: &str) -> Result<PathBuf, String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
-        .args([
-            "build",
-            "--quiet",
-            "--package",
-            "consul",
-            "--message-format",
-            "json-render-diagnostics",
-        ])
+        .args(["build", "--package", "consul", "--message-format", "json-render-diagnostics"])
         .args(arguments)
         .current_dir(project::root())
         .stderr(Stdio::inherit())

@@ -26,17 +26,24 @@ use tarball::Member;
 
 const USAGE: &str = "cargo xtask package [--binary=PATH]";
 
+/// Budget for the binary's code, which determines the build time and most of an idle agent's memory.
+/// Exceeding it is only a warning, because users package with other compilers and architectures.
+const CODE_BUDGET_MB: u64 = 40;
+
 pub(crate) fn run(args: &[String]) -> Result<(), String> {
     let binary = match parse_binary_argument(args)? {
         Some(path) => path,
         None => {
-            println!("Building consul for distribution; this takes about 28 CPU-minutes …");
+            println!("Building consul for distribution …");
             binary::build_for_distribution()?
         }
     };
     let bytes = std::fs::read(&binary).map_err(|e| format!("{}: {e}", binary.display()))?;
     let release =
         Release::from_binary(&bytes).map_err(|e| format!("{} is {e}", binary.display()))?;
+    if let Some(size) = executable::code_size(&bytes) {
+        println!("{}", describe_code_size(size));
+    }
     let mut contents = Contents::read(&root())?;
     let manual = generate_manual(&binary)?;
     let packed =
@@ -55,6 +62,18 @@ pub(crate) fn run(args: &[String]) -> Result<(), String> {
         write_archive(&folder, &name, &bytes)?;
     }
     Ok(())
+}
+
+fn describe_code_size(bytes: u64) -> String {
+    let megabytes = bytes.div_ceil(1_000_000);
+    if megabytes <= CODE_BUDGET_MB {
+        format!("The binary has {megabytes} MB of code.")
+    } else {
+        format!(
+            "Warning: the binary has {megabytes} MB of code, which exceeds the budget of \
+             {CODE_BUDGET_MB} MB; see \"Code size\" in docs/internals/performance.md."
+        )
+    }
 }
 
 fn parse_binary_argument(args: &[String]) -> Result<Option<PathBuf>, String> {

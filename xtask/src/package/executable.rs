@@ -1,4 +1,4 @@
-//! Reads the architecture and library requirements from an ELF binary.
+//! Reads the architecture, library requirements and code size from an ELF binary.
 
 use std::collections::BTreeMap;
 
@@ -59,6 +59,12 @@ impl Executable {
     }
 }
 
+/// Returns the size of the `.text` section, in bytes.
+pub(super) fn code_size(bytes: &[u8]) -> Option<u64> {
+    let file = ElfBytes::<AnyEndian>::minimal_parse(bytes).ok()?;
+    Some(file.section_header_by_name(".text").ok()??.sh_size)
+}
+
 /// Splits a symbol version such as `GLIBC_2.34` into family and numbers.
 fn parse_symbol_version(name: &str) -> Option<(String, Vec<u32>)> {
     let (family, numbers) = name.rsplit_once('_')?;
@@ -74,6 +80,7 @@ mod tests {
     #[cfg(target_os = "linux")]
     fn reads_architecture_and_libc_version() {
         let executable = std::fs::read(std::env::current_exe().unwrap()).unwrap();
+        assert!((100_000..executable.len() as u64).contains(&code_size(&executable).unwrap()));
         let executable = Executable::read(&executable).unwrap();
         assert_eq!(executable.machine, std::env::consts::ARCH);
         if cfg!(target_env = "gnu") {
