@@ -22,6 +22,7 @@
 //! use named MessagePack, so fields may only be added, and must have defaults. A [`Secret`] is
 //! redacted in `Debug` and cannot be serialized as JSON.
 
+mod buffered;
 mod indexed;
 mod label;
 mod nullable;

@@ -1,10 +1,14 @@
 //! Serialization and content hashing of config entries. In JSON, the hash precedes the Raft
 //! indexes.
+//!
+//! The derived code for all kinds is large. Both directions pass through an intermediate value, so
+//! that it is compiled once, in this crate, instead of for each format in each dependent crate.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error};
 use serde_json::{Value, value};
 
 use super::ConfigEntry;
+use crate::buffered::Buffered;
 
 const INDEX_FIELDS: [&str; 2] = ["CreateIndex", "ModifyIndex"];
 
@@ -15,24 +19,23 @@ impl ConfigEntry {
         self.to_json_value().map_or(0, |fields| hash_content(&fields))
     }
 
+    #[inline(never)]
     fn to_json_value(&self) -> serde_json::Result<Value> {
         Self::serialize(self, value::Serializer)
+    }
+
+    #[inline(never)]
+    fn from_buffered(value: Buffered<'_>) -> serde_json::Result<Self> {
+        Self::deserialize(value)
     }
 }
 
 /// Includes `Hash` in human-readable formats, but not in the Raft log or snapshots.
 impl Serialize for ConfigEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if !serializer.is_human_readable() {
-            return Self::serialize(self, serializer);
-        }
         let mut entry = self.to_json_value().map_err(S::Error::custom)?;
-        let hash = hash_content(&entry);
-        if let Some(fields) = entry.as_object_mut() {
-            let indexes = INDEX_FIELDS.map(|name| (name, fields.shift_remove(name)));
-            fields.insert("Hash".to_owned(), hash.into());
-            let present = indexes.into_iter().filter_map(|(name, index)| Some((name, index?)));
-            fields.extend(present.map(|(name, index)| (name.to_owned(), index)));
+        if serializer.is_human_readable() {
+            insert_hash(&mut entry);
         }
         entry.serialize(serializer)
     }
@@ -40,7 +43,17 @@ impl Serialize for ConfigEntry {
 
 impl<'de> Deserialize<'de> for ConfigEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Self::deserialize(deserializer)
+        Self::from_buffered(Buffered::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
+fn insert_hash(entry: &mut Value) {
+    let hash = hash_content(entry);
+    if let Some(fields) = entry.as_object_mut() {
+        let indexes = INDEX_FIELDS.map(|name| (name, fields.shift_remove(name)));
+        fields.insert("Hash".to_owned(), hash.into());
+        let present = indexes.into_iter().filter_map(|(name, index)| Some((name, index?)));
+        fields.extend(present.map(|(name, index)| (name.to_owned(), index)));
     }
 }
 

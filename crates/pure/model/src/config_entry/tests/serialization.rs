@@ -44,6 +44,32 @@ fn every_kind_round_trips_through_msgpack() {
 }
 
 #[test]
+fn intermediate_values_preserve_the_stored_bytes() {
+    let opaque = valid_entry(json!({
+        "Kind": "proxy-defaults",
+        "Meta": {"$serde_json::private::RawValue": "{"},
+        "Config": {"z": [1.0, -1, u64::MAX, null], "a": {}},
+    }));
+    for entry in all().into_iter().chain([opaque]) {
+        // The inherent function is the derived encoder, without the intermediate value.
+        let mut direct = rmp_serde::Serializer::new(Vec::new()).with_struct_map();
+        ConfigEntry::serialize(&entry, &mut direct).unwrap();
+        let bytes = direct.into_inner();
+        assert_eq!(rmp_serde::to_vec_named(&entry).unwrap(), bytes, "{}", entry.kind());
+        assert_eq!(from_msgpack::<ConfigEntry>(&bytes), entry);
+    }
+}
+
+#[test]
+fn deserializes_kind_in_any_position_and_rejects_duplicate_fields() {
+    let parse = serde_json::from_str::<ConfigEntry>;
+    let entry = parse(r#"{"Name": "web", "Kind": "service-defaults"}"#).unwrap();
+    assert_eq!(entry.kind(), "service-defaults");
+    let error = parse(r#"{"Kind": "service-defaults", "Name": "a", "Name": "b"}"#).unwrap_err();
+    assert!(error.to_string().starts_with("duplicate field `Name`"), "{error}");
+}
+
+#[test]
 fn legacy_intention_fields_round_trip_through_msgpack() {
     let ConfigEntry::ServiceIntentions(mut intentions) = parse_sample(samples::SERVICE_INTENTIONS)
     else {
