@@ -121,18 +121,18 @@ pub struct NodeCoordinate {
 /// Estimated round-trip times from one node to all other nodes, in seconds, keyed by lowercased
 /// node name.
 #[derive(Clone, Debug, Default)]
-pub struct Distances(BTreeMap<String, f64>);
+pub struct Distances(BTreeMap<NodeName, f64>);
 
 impl Distances {
     /// Computes the distances from the node named `from` to all nodes. Returns `None` if `from` has
     /// no coordinate.
     pub fn new(from: &str, all: &[Arc<NodeCoordinate>]) -> Option<Self> {
-        let mut nodes: BTreeMap<String, BTreeMap<&str, &Coordinate>> = BTreeMap::new();
+        let mut nodes: BTreeMap<NodeName, BTreeMap<&str, &Coordinate>> = BTreeMap::new();
         for row in all {
-            nodes.entry(row.node.to_lowercase()).or_default().insert(&row.segment, &row.coord);
+            nodes.entry(row.node.folded()).or_default().insert(&row.segment, &row.coord);
         }
-        let origin = nodes.get(&from.to_lowercase())?;
-        let distance = |(name, other): (&String, &BTreeMap<&str, &Coordinate>)| {
+        let origin = nodes.get(&*NodeName::of(from).key())?;
+        let distance = |(name, other): (&NodeName, &BTreeMap<&str, &Coordinate>)| {
             let (first, other) = coordinates_in_common_segment(origin, other)?;
             Some((name.clone(), first.distance_to(other)))
         };
@@ -151,7 +151,7 @@ impl Distances {
 
     /// Returns the distance to `node` in seconds, if known.
     pub fn distance_to(&self, node: &str) -> Option<f64> {
-        self.0.get(&node.to_lowercase()).copied()
+        self.0.get(&*NodeName::of(node).key()).copied()
     }
 }
 

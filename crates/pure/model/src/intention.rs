@@ -70,7 +70,7 @@ impl Caller {
         callers_made::increment();
         let Source { name, peer, partition, namespace, .. } = source;
         let or = |name: &Str, fallback: &Str| if name.is_empty() { fallback } else { name }.clone();
-        let tenancy = match peer.is_empty() {
+        let tenancy = match peer.is_local() {
             true if !source.sameness_group.is_empty() => Tenancy {
                 partition: entry_tenancy.partition().clone(),
                 namespace: or(namespace, &default_name()),
@@ -147,7 +147,7 @@ impl Intention<'_> {
         let entry_tenancy = &self.entry.tenancy;
         let (partition, namespace) =
             (entry_tenancy.partition().clone(), entry_tenancy.namespace().clone());
-        Service { name: self.entry.name.clone(), tenancy: Tenancy { partition, namespace } }
+        Service { name: self.entry.name.clone().into(), tenancy: Tenancy { partition, namespace } }
     }
 
     /// Returns `true` if the intention's source equals `caller` and its destination equals

@@ -56,7 +56,7 @@ macro_rules! name {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(transparent)]
-        pub struct $name<S = Str>(S);
+        pub struct $name<S = Str>(pub(crate) S);
 
         impl<S: Deref<Target = str>> $name<S> {
             pub fn as_str(&self) -> &str {

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use crate::{
-    Timestamp,
+    Str, Timestamp,
     acl::Link,
     label, sanitize_name, shape,
-    tenancy::{DEFAULT, Str, default_name},
+    tenancy::{DEFAULT, default_name},
 };
 
 /// An admin partition, with its own nodes, services, keys, config entries and peerings. The fields

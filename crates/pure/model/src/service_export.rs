@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use syntax::decoder::Fields;
 
 use crate::{
-    Indexed, Str, Tenancy,
+    Indexed, PeerName, Str, Tenancy,
     config_entry::{Consumer, EntryTenancy, ExportedService, ExportedServices},
     shape,
 };
@@ -66,7 +66,7 @@ impl ServiceExport {
         let data = fields.nested("data", |fields| {
             let services = fields.strings("services");
             let consumers = fields.objects("consumers", |fields| Consumer {
-                peer: fields.text("peer"),
+                peer: fields.text("peer").into(),
                 partition: fields.text("partition"),
                 sameness_group: Str::default(),
             });
@@ -100,7 +100,7 @@ impl ServiceExport {
             return Some("invalid \"services\" field: at least one service must be set".to_owned());
         }
         self.consumers.iter().enumerate().find_map(|(index, consumer)| {
-            let fields = [&consumer.peer, &consumer.partition];
+            let fields: [&str; 2] = [&consumer.peer, &consumer.partition];
             let count = fields.iter().filter(|name| !name.is_empty()).count();
             let text = match count {
                 1 if &*consumer.peer == "local" => "the peer name \"local\" is reserved",
@@ -125,7 +125,7 @@ impl ServiceExport {
         partition: &Str,
         exports: impl IntoIterator<Item = &'e Self>,
     ) -> ExportedServices {
-        let mut consumers: BTreeMap<(&Str, &Str), BTreeSet<(&Str, &Str)>> = BTreeMap::new();
+        let mut consumers: BTreeMap<(&Str, &Str), BTreeSet<(&PeerName, &Str)>> = BTreeMap::new();
         for export in exports {
             for service in &export.services {
                 let service_consumers = consumers.entry((&export.namespace, service)).or_default();
@@ -137,13 +137,13 @@ impl ServiceExport {
         let services =
             consumers.into_iter().filter(|(_, service_consumers)| !service_consumers.is_empty());
         let services = services.map(|((namespace, name), service_consumers)| {
-            let consumer = |(peer, partition): (&Str, &Str)| Consumer {
+            let consumer = |(peer, partition): (&PeerName, &Str)| Consumer {
                 peer: peer.clone(),
                 partition: partition.clone(),
                 sameness_group: Str::default(),
             };
             let service_consumers = service_consumers.into_iter().map(consumer).collect();
-            ExportedService::new(name.clone(), namespace.clone(), service_consumers)
+            ExportedService::new(name.into(), namespace.clone(), service_consumers)
         });
         ExportedServices {
             name: partition.clone(),

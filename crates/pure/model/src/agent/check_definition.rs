@@ -106,7 +106,7 @@ impl CheckDefinition {
         Self {
             id: non_empty_or(fields.text("ID"), || fields.text("CheckID")),
             name: fields.text("Name"),
-            status: fields.text("Status"),
+            status: fields.text("Status").into(),
             notes: fields.text("Notes"),
             service_id: fields.text("ServiceID"),
             token: Secret::new(fields.text("Token").to_string()),

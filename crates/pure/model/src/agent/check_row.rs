@@ -47,7 +47,7 @@ impl CheckDefinition {
 
     /// Returns `true` if `Status` is empty or a value that clients may set.
     pub(super) fn has_settable_status(&self) -> bool {
-        self.status.is_empty() || CheckStatus::parse_settable(&self.status).is_some()
+        self.status.is_empty() || CheckStatus::parse_settable(self.status.as_str()).is_some()
     }
 
     /// Returns the ID of a standalone check, which defaults to its name. Node checks always belong

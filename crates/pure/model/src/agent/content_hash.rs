@@ -18,7 +18,7 @@ use crate::{
 pub fn content_hash(service: &AgentService) -> u64 {
     let connect = service.connect.map(|connect| hash_connect(connect.native));
     let fields = StructHash::named("AgentService")
-        .field("Kind", hash_str(&service.kind))
+        .field("Kind", hash_str(service.kind.as_str()))
         .field("ID", hash_str(&service.id))
         .field("Service", hash_str(&service.service))
         .field("Tags", hash_list(service.tags.iter().map(|tag| hash_str(tag))))
@@ -83,7 +83,7 @@ fn hash_proxy(proxy: &AgentProxy) -> u64 {
         .field("LocalServiceAddress", hash_str(&proxy.local_service_address))
         .field("LocalServicePort", hash_i64(proxy.local_service_port.into()))
         .field("LocalServiceSocketPath", hash_str(&proxy.local_service_socket_path))
-        .field("Mode", hash_str(&proxy.mode))
+        .field("Mode", hash_str(proxy.mode.as_str()))
         .field("TransparentProxy", hash_transparent_proxy(&proxy.transparent_proxy))
         .field("Config", hash_object(&proxy.config))
         .field("Upstreams", hash_list(proxy.upstreams.iter().map(hash_upstream)))
@@ -137,7 +137,7 @@ fn hash_upstream(upstream: &AgentUpstream) -> u64 {
 }
 
 fn hash_mesh_gateway(gateway: &MeshGatewayConfig) -> u64 {
-    StructHash::named("MeshGatewayConfig").field("Mode", hash_str(&gateway.mode)).hash
+    StructHash::named("MeshGatewayConfig").field("Mode", hash_str(gateway.mode.as_str())).hash
 }
 
 fn hash_expose(expose: &Expose) -> u64 {
@@ -152,7 +152,7 @@ fn hash_expose_path(path: &ExposePath) -> u64 {
         .field("ListenerPort", hash_i64(path.listener_port.into()))
         .field("Path", hash_str(&path.path))
         .field("LocalPathPort", hash_i64(path.local_path_port.into()))
-        .field("Protocol", hash_str(&path.protocol))
+        .field("Protocol", hash_str(path.protocol.as_str()))
         .field("ParsedFromCheck", hash_bool(false))
         .hash
 }

@@ -18,7 +18,7 @@ pub struct PlannedCheck {
 impl ServiceDefinition {
     /// Returns the instance ID, which defaults to the service name.
     pub(crate) fn instance_id(&self) -> &crate::Str {
-        if self.id.is_empty() { &self.name } else { &self.id }
+        if self.id.is_empty() { self.name.as_shared() } else { &self.id }
     }
 
     /// Builds the instance's catalog row, filling in the default ID, weights and tagged addresses

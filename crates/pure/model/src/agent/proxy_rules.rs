@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{ServiceDefinition, check_row::name_or_default};
-use crate::{catalog::Upstream, tenancy::DEFAULT};
+use crate::{Protocol, ServiceKind, catalog::Upstream, tenancy::DEFAULT};
 
 /// Returns the validation errors of a `connect-proxy`.
 pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {
@@ -50,7 +50,7 @@ fn upstream_problems(service: &ServiceDefinition) -> Vec<String> {
 fn upstream_problem(upstream: &Upstream, partition: &str) -> Option<String> {
     let Upstream { destination_type, destination_name, destination_peer, datacenter, .. } =
         upstream;
-    let peered = !destination_peer.is_empty();
+    let peered = !destination_peer.is_local();
     let destination = match &*upstream.destination_partition {
         "" if peered => partition,
         "" => DEFAULT,
@@ -118,8 +118,8 @@ fn expose_problems(service: &ServiceDefinition) -> Vec<String> {
         if path.listener_port == 0 {
             problems.push("expose.paths: invalid listener port: 0".to_owned());
         }
-        let protocol = path.protocol.to_ascii_lowercase();
-        if !matches!(protocol.as_str(), "" | "http" | "http2") {
+        let protocol = path.protocol.folded();
+        if !matches!(protocol, Protocol::Unset | Protocol::Http | Protocol::Http2) {
             problems.push(format!(
                 "protocol '{protocol}' not supported for path: {}, must be in: [http http2]",
                 path.path
@@ -133,7 +133,7 @@ fn expose_problems(service: &ServiceDefinition) -> Vec<String> {
 pub(super) fn gateway_problems(service: &ServiceDefinition) -> Vec<String> {
     let (kind, proxy) = (&service.kind, &service.proxy);
     let mut problems = Vec::new();
-    if service.port == 0 && !matches!(&**kind, "ingress-gateway" | "api-gateway") {
+    if service.port == 0 && !matches!(kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway) {
         problems.push(format!("Port must be non-zero for a {kind}"));
     }
     if service.connect.sidecar_service.is_some() {

@@ -87,9 +87,9 @@ impl ServiceDefinition {
         let connect = fields.nested("Connect", read_connect);
         let (port, ports) = ServicePort::read_all(fields);
         Self {
-            kind: fields.text("Kind"),
+            kind: fields.text("Kind").into(),
             id: fields.text("ID"),
-            name: fields.text("Name"),
+            name: fields.text("Name").into(),
             has_empty_tags: fields.is_empty_collection("Tags"),
             tags: fields.strings("Tags"),
             address: fields.text("Address"),

@@ -194,8 +194,8 @@ fn weights_problem(weights: RawWeights) -> Option<&'static str> {
     }
 }
 
-fn validate_service_meta(kind: &str, meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
-    if kind == ServiceKind::MeshGateway && meta.contains_key(WAN_FEDERATION_META_KEY) {
+fn validate_service_meta(kind: &ServiceKind, meta: &BTreeMap<Str, Str>) -> Result<(), MetaError> {
+    if *kind == ServiceKind::MeshGateway && meta.contains_key(WAN_FEDERATION_META_KEY) {
         let mut meta = meta.clone();
         meta.remove(WAN_FEDERATION_META_KEY);
         return validate_meta(&meta);

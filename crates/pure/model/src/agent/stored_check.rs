@@ -31,7 +31,7 @@ impl CheckDefinition {
         let texts = [
             ("CheckID", &*self.id),
             ("Name", &self.name),
-            ("Status", &self.status),
+            ("Status", self.status.as_str()),
             ("Notes", &self.notes),
             ("ServiceID", &self.service_id),
             ("HTTP", &self.http),

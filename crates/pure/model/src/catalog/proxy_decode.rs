@@ -27,12 +27,12 @@ impl ConnectProxy {
                 .unwrap_or_default(),
             access_logs: fields.nested("AccessLogs", AccessLogs::read).unwrap_or_default(),
             envoy_extensions: fields.objects("EnvoyExtensions", EnvoyExtension::read),
-            destination_service_name: fields.text("DestinationServiceName"),
+            destination_service_name: fields.text("DestinationServiceName").into(),
             destination_service_id: fields.text("DestinationServiceID"),
             local_service_address: fields.text("LocalServiceAddress"),
             local_service_port: fields.number("LocalServicePort"),
             local_service_socket_path: fields.text("LocalServiceSocketPath"),
-            mode: fields.text("Mode"),
+            mode: fields.text("Mode").into(),
             config: fields.object("Config"),
             upstreams: fields.objects("Upstreams", Upstream::read),
             mesh_gateway: MeshGatewayConfig::read_from_parent(fields),
@@ -50,8 +50,8 @@ impl Upstream {
             destination_type: fields.text("DestinationType"),
             destination_namespace: fields.text("DestinationNamespace"),
             destination_partition: fields.text("DestinationPartition"),
-            destination_peer: fields.text("DestinationPeer"),
-            destination_name: fields.text("DestinationName"),
+            destination_peer: fields.text("DestinationPeer").into(),
+            destination_name: fields.text("DestinationName").into(),
             datacenter: fields.text("Datacenter"),
             local_bind_address: fields.text("LocalBindAddress"),
             local_bind_port: fields.number("LocalBindPort"),
@@ -67,7 +67,7 @@ impl Upstream {
 impl MeshGatewayConfig {
     /// Reads the `MeshGateway` key of the enclosing object.
     pub(crate) fn read_from_parent(fields: &mut Fields<'_, '_>) -> Self {
-        let mode = fields.nested("MeshGateway", |fields| Self { mode: fields.text("Mode") });
+        let mode = fields.nested("MeshGateway", |fields| Self { mode: fields.text("Mode").into() });
         mode.unwrap_or_default()
     }
 }
@@ -83,7 +83,7 @@ impl Expose {
                     listener_port: fields.number("ListenerPort"),
                     path: fields.text("Path"),
                     local_path_port: fields.number("LocalPathPort"),
-                    protocol: fields.text("Protocol"),
+                    protocol: fields.text("Protocol").into(),
                 }
             }),
         }

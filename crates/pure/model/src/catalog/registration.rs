@@ -111,10 +111,10 @@ impl Registration {
             if check.node.is_empty() {
                 check.node = self.node.node.clone();
             }
-            if !check.node.eq_ignore_ascii_case(&self.node.node) {
+            if !check.node.matches_ascii(&self.node.node) {
                 return Err(RegistrationError::NodeMismatch {
-                    check: check.node.clone(),
-                    node: self.node.node.clone(),
+                    check: check.node.clone().into(),
+                    node: self.node.node.clone().into(),
                 });
             }
             if check.status.is_empty() {

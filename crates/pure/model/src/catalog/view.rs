@@ -135,41 +135,41 @@ impl CheckServiceNode {
     /// data.
     pub fn approximate_bytes(&self) -> usize {
         let Self { node, service, checks } = self;
-        let proxied =
+        let proxied: [&str; 2] =
             [&service.proxy.destination_service_name, &service.proxy.destination_service_id];
         let peer_meta = service.connect.peer_meta.as_ref().map_or(0, |meta| {
             estimate_strings_size(&meta.sni)
                 + estimate_strings_size(&meta.spiffe_id)
-                + estimate_strings_size([&meta.protocol])
+                + estimate_fields_size(&[meta.protocol.as_str()])
         });
         let tagged_addresses = service.tagged_addresses.iter();
         ROW_OVERHEAD_BYTES
-            + estimate_strings_size([&node.id, &node.node, &node.address, &node.datacenter])
+            + estimate_fields_size(&[&node.id, &node.node, &node.address, &node.datacenter])
             + estimate_map_size(&node.meta)
             + estimate_map_size(&node.tagged_addresses)
             + estimate_locality_size(node.locality.as_ref())
-            + estimate_strings_size([&service.kind, &service.id, &service.service])
-            + estimate_strings_size([&service.address, &service.socket_path])
+            + estimate_fields_size(&[service.kind.as_str(), &service.id, &service.service])
+            + estimate_fields_size(&[&service.address, &service.socket_path])
             + estimate_map_size(&service.meta)
             + service.ports.iter().map(|entry| entry.name.len() + 32).sum::<usize>()
             // Tags count twice, because the instance's checks also store them.
             + 2 * estimate_strings_size(&service.tags)
             + tagged_addresses.map(|(key, location)| key.len() + location.address.len() + 64).sum::<usize>()
             + estimate_locality_size(service.locality.as_ref())
-            + estimate_strings_size(proxied)
+            + estimate_fields_size(&proxied)
             + peer_meta
             + checks.iter().map(|check| estimate_check_size(check)).sum::<usize>()
     }
 }
 
 fn estimate_check_size(check: &HealthCheck) -> usize {
-    256 + estimate_strings_size([
+    256 + estimate_fields_size(&[
         &check.node,
         &check.check_id,
         &check.service_id,
         &check.service_name,
-    ]) + estimate_strings_size([&check.name, &check.status, &check.notes, &check.output])
-        + estimate_strings_size([&check.kind, &check.interval, &check.timeout])
+    ]) + estimate_fields_size(&[&check.name, check.status.as_str(), &check.notes, &check.output])
+        + estimate_fields_size(&[&check.kind, &check.interval, &check.timeout])
         + estimate_strings_size(&check.service_tags)
 }
 
@@ -181,8 +181,12 @@ fn estimate_map_size(map: &BTreeMap<Str, Str>) -> usize {
     map.iter().map(|(key, value)| key.len() + value.len() + 8).sum()
 }
 
-fn estimate_strings_size<'a>(strings: impl IntoIterator<Item = &'a Str>) -> usize {
-    strings.into_iter().map(|text| text.len() + 4).sum()
+fn estimate_fields_size(fields: &[&str]) -> usize {
+    estimate_strings_size(fields)
+}
+
+fn estimate_strings_size(strings: &[impl AsRef<str>]) -> usize {
+    strings.iter().map(|text| text.as_ref().len() + 4).sum()
 }
 
 #[cfg(test)]

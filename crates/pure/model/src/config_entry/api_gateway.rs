@@ -65,7 +65,7 @@ settings! {
 impl ApiGateway {
     pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         for listener in &mut *self.listeners {
-            listener.protocol = listener.protocol.to_lowercase().into();
+            listener.protocol = listener.protocol.as_str().to_lowercase().into();
             for certificate in &mut *listener.tls.certificates {
                 certificate.set_default_kind(CERTIFICATE_KINDS[0]);
             }
@@ -111,13 +111,13 @@ impl ApiGateway {
 
 impl ApiGatewayListener {
     fn problem(&self) -> Option<String> {
-        let (protocol, host, port) = (&*self.protocol, &*self.hostname, self.port);
-        if !matches!(protocol, "http" | "tcp") {
+        let (protocol, host, port) = (&self.protocol, &*self.hostname, self.port);
+        if !matches!(protocol, Protocol::Http | Protocol::Tcp) {
             return Some(format!(
                 "unsupported listener protocol {protocol:?}, must be one of 'tcp', or 'http'"
             ));
         }
-        if protocol == "tcp" && !host.is_empty() {
+        if *protocol == Protocol::Tcp && !host.is_empty() {
             return Some("hostname specification is not supported when using TCP".to_owned());
         }
         if !(1..=65535).contains(&port) {

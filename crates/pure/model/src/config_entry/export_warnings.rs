@@ -37,12 +37,11 @@ impl ExportedServices {
             }
         };
         for service in &self.services {
-            let name = &*service.name;
-            let is_registered =
-                services.iter().any(|registered| registered.eq_ignore_ascii_case(name));
-            if name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME) {
+            let name = &service.name;
+            let is_registered = services.iter().any(|registered| name.matches_ascii(registered));
+            if name.is_consul() {
                 warn(name, format!("the service {CONSUL_SERVICE_NAME} is never exported"));
-            } else if name != "*" && !is_registered {
+            } else if !name.is_wildcard() && !is_registered {
                 let others = services.iter().copied().filter(|name| *name != CONSUL_SERVICE_NAME);
                 let hint = suggestion_suffix(name, others);
                 warn(name, format!("no service \"{}\" is registered{hint}", sanitize_name(name)));

@@ -106,27 +106,27 @@ impl ExportedServices {
 }
 
 impl ExportedService {
-    pub(crate) const fn new(name: Str, namespace: Str, consumers: Vec<Consumer>) -> Self {
+    pub(crate) const fn new(name: ServiceName, namespace: Str, consumers: Vec<Consumer>) -> Self {
         Self { name, namespace, consumers }
     }
 
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         let consumers = fields.objects("Consumers", Consumer::read);
-        Self { name: fields.text("Name"), namespace: fields.text("Namespace"), consumers }
+        Self { name: fields.text("Name").into(), namespace: fields.text("Namespace"), consumers }
     }
 
     fn problem(&self) -> Option<String> {
         if self.name.is_empty() {
             return Some(": service name cannot be empty".to_owned());
         }
-        if &*self.namespace == "*" && &*self.name != "*" {
+        if &*self.namespace == "*" && !self.name.is_wildcard() {
             return Some(": service name must be wildcard if namespace is wildcard".to_owned());
         }
         if self.consumers.is_empty() {
             return Some(": must have at least one consumer".to_owned());
         }
         self.consumers.iter().enumerate().find_map(|(j, consumer)| {
-            let names = [&consumer.peer, &consumer.partition, &consumer.sameness_group];
+            let names: [&str; 3] = [&consumer.peer, &consumer.partition, &consumer.sameness_group];
             let text = if names.iter().filter(|name| !name.is_empty()).count() > 1 {
                 "must define at most one of Peer, Partition, or SamenessGroup"
             } else if &*consumer.peer == "*" {
@@ -152,7 +152,7 @@ impl Consumer {
             fields.report_conflict("Peer", "PeerName");
         }
         Self {
-            peer: if peer.is_empty() { peer_name } else { peer },
+            peer: if peer.is_empty() { peer_name } else { peer }.into(),
             partition: fields.text("Partition"),
             sameness_group: fields.text("SamenessGroup"),
         }

@@ -79,9 +79,9 @@ settings! {
 impl IngressGateway {
     pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         for listener in &mut *self.listeners {
-            listener.protocol = match &*listener.protocol {
-                "" => "tcp".into(),
-                protocol => protocol.to_lowercase().into(),
+            listener.protocol = match &listener.protocol {
+                Protocol::Unset => Protocol::Tcp,
+                protocol => protocol.as_str().to_lowercase().into(),
             };
         }
         validate_entry_meta(&self.meta)?;
@@ -138,8 +138,8 @@ impl IngressGateway {
 
 impl IngressListener {
     fn problem(&self) -> Option<String> {
-        let (port, protocol) = (self.port, &*self.protocol);
-        if protocol != "tcp" && !protocol.is_http_like() {
+        let (port, protocol) = (self.port, &self.protocol);
+        if *protocol != Protocol::Tcp && !protocol.is_http_like() {
             return Some(format!(
                 "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
             ));
@@ -147,7 +147,7 @@ impl IngressListener {
         if self.services.is_empty() {
             return Some(format!("No service declared for listener with port {port}"));
         }
-        if protocol == "tcp" && self.services.len() > 1 {
+        if *protocol == Protocol::Tcp && self.services.len() > 1 {
             return Some(format!(
                 "Multiple services per listener are only supported for L7 protocols, 'http', 'grpc' and 'http2' \
                  (listener on port {port})"

@@ -5,7 +5,7 @@ use super::{
     SamenessGroup, ServiceResolver, TerminatingGateway,
 };
 use crate::{
-    Str, Tenancy,
+    ServiceName, Str, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
 };
 
@@ -46,53 +46,45 @@ pub fn required_to_read(tenancy: &Tenancy, kind: &str, name: &Str) -> Required {
 pub fn required_to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
     let on_entry = entry_permission(tenancy, entry.kind(), entry.name(), Access::Write);
     let empty = Str::from("");
-    let targets: Vec<[&Str; 4]> = match entry {
+    let targets: Vec<LocalTarget<'_>> = match entry {
         ConfigEntry::ServiceResolver(resolver) => resolver_targets(resolver, &empty),
         ConfigEntry::ServiceRouter(router) => {
             let targets = router.routes.iter().filter_map(|route| route.destination.as_ref());
-            targets
-                .map(|target| [&target.service, &target.namespace, &target.partition, &empty])
-                .collect()
+            targets.map(|target| (&target.service, &target.namespace, &target.partition)).collect()
         }
         ConfigEntry::ServiceSplitter(splitter) => {
             let targets = splitter.splits.iter();
-            targets
-                .map(|target| [&target.service, &target.namespace, &target.partition, &empty])
-                .collect()
+            targets.map(|target| (&target.service, &target.namespace, &target.partition)).collect()
         }
         _ => return on_entry,
     };
     let or = |text: &Str, fallback: &Str| if text.is_empty() { fallback } else { text }.clone();
-    let on_targets = targets.into_iter().filter(|[.., peer]| peer.is_empty()).filter_map(
-        |[service, namespace, partition, _]| {
-            let name = or(service, entry.name());
-            let target_tenancy = Tenancy {
-                partition: or(partition, &tenancy.partition),
-                namespace: or(namespace, &tenancy.namespace),
-            };
-            let is_self = name == *entry.name() && target_tenancy == *tenancy;
-            (!is_self)
-                .then(|| Permission::named(Resource::Service, Access::Read, &target_tenancy, &name))
-        },
-    );
+    let on_targets = targets.into_iter().filter_map(|(service, namespace, partition)| {
+        let name = or(service.as_shared(), entry.name());
+        let target_tenancy = Tenancy {
+            partition: or(partition, &tenancy.partition),
+            namespace: or(namespace, &tenancy.namespace),
+        };
+        let is_self = name == *entry.name() && target_tenancy == *tenancy;
+        (!is_self)
+            .then(|| Permission::named(Resource::Service, Access::Read, &target_tenancy, &name))
+    });
     Required::All([on_entry].into_iter().chain(on_targets).collect())
 }
 
-/// Returns a resolver's redirect and failover targets, each as `[service, namespace, partition,
-/// peer]`. An empty service, namespace or partition stands for the resolver's own.
-fn resolver_targets<'e>(resolver: &'e ServiceResolver, empty: &'e Str) -> Vec<[&'e Str; 4]> {
-    let redirects = resolver.redirect.iter();
-    let mut targets: Vec<[&Str; 4]> = redirects
-        .map(|target| [&target.service, &target.namespace, &target.partition, &target.peer])
-        .collect();
+/// The service, namespace and partition of a target. An empty one stands for the entry's own.
+type LocalTarget<'e> = (&'e ServiceName, &'e Str, &'e Str);
+
+/// Returns a resolver's redirect and failover targets, except those in a peer.
+fn resolver_targets<'e>(resolver: &'e ServiceResolver, empty: &'e Str) -> Vec<LocalTarget<'e>> {
+    let redirects = resolver.redirect.iter().filter(|target| target.peer.is_local());
+    let mut targets: Vec<LocalTarget<'_>> =
+        redirects.map(|target| (&target.service, &target.namespace, &target.partition)).collect();
     for failover in resolver.failover.values() {
-        targets.push([&failover.service, &failover.namespace, empty, empty]);
-        let others = failover.targets.iter();
-        targets.extend(
-            others.map(|target| {
-                [&target.service, &target.namespace, &target.partition, &target.peer]
-            }),
-        );
+        targets.push((&failover.service, &failover.namespace, empty));
+        let others = failover.targets.iter().filter(|target| target.peer.is_local());
+        targets
+            .extend(others.map(|target| (&target.service, &target.namespace, &target.partition)));
     }
     targets
 }

@@ -16,7 +16,7 @@ use super::{
     validation::{reject, reject_all, validate_entry_meta},
 };
 use crate::{
-    Str,
+    Protocol, Str,
     catalog::{AccessLogs, EnvoyExtension},
 };
 
@@ -57,12 +57,12 @@ pub struct ProxyDefaults {
 }
 
 impl ProxyDefaults {
-    /// Returns the default protocol for services that have no protocol in `service-defaults`, or an
-    /// empty string if no default is configured.
-    pub fn protocol(&self) -> &str {
+    /// Returns the default protocol for services that have no protocol in `service-defaults`, in
+    /// the case in which it was written.
+    pub fn protocol(&self) -> Protocol {
         let entry =
             self.config.iter().flatten().find(|(key, _)| key.eq_ignore_ascii_case("protocol"));
-        entry.and_then(|(_, protocol)| protocol.as_str()).unwrap_or_default()
+        entry.and_then(|(_, protocol)| protocol.as_str()).unwrap_or_default().into()
     }
 
     pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {

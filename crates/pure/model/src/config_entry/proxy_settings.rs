@@ -35,8 +35,9 @@ impl ProxySettings {
 
     /// Returns these settings with unset values taken from `fallback`.
     pub(crate) fn with_fallback(&self, fallback: &Self) -> Self {
-        let or =
-            |value: &Str, fallback: &Str| if value.is_empty() { fallback } else { value }.clone();
+        fn or<T: Clone + Default + PartialEq>(value: &T, fallback: &T) -> T {
+            if *value == T::default() { fallback } else { value }.clone()
+        }
         let (transparent, paths) = (&self.transparent_proxy, &self.expose.paths);
         Self {
             mode: or(&self.mode, &fallback.mode),
@@ -61,7 +62,7 @@ impl ProxySettings {
 
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            mode: fields.text("Mode"),
+            mode: fields.text("Mode").into(),
             transparent_proxy: fields
                 .nested("TransparentProxy", TransparentProxy::read)
                 .unwrap_or_default(),

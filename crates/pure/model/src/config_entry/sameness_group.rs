@@ -65,7 +65,7 @@ impl SamenessGroup {
             include_local: read_bool(fields, "IncludeLocal"),
             members: fields.objects("Members", |fields| GroupMember {
                 partition: fields.text("Partition"),
-                peer: fields.text("Peer"),
+                peer: fields.text("Peer").into(),
             }),
             meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
@@ -113,10 +113,10 @@ impl SamenessGroup {
 
 impl GroupMember {
     pub fn partition(name: &Str) -> Self {
-        Self { partition: name.clone(), peer: Str::default() }
+        Self { partition: name.clone(), peer: PeerName::local() }
     }
 
-    pub fn peer(name: &Str) -> Self {
+    pub fn peer(name: &PeerName) -> Self {
         Self { partition: Str::default(), peer: name.clone() }
     }
 }

@@ -76,7 +76,7 @@ impl ServiceDefaults {
     pub(super) fn read(fields: &mut Fields<'_, '_>, problems: &mut Vec<Problem>) -> Self {
         Self {
             name: fields.text("Name"),
-            protocol: fields.text("Protocol"),
+            protocol: fields.text("Protocol").into(),
             proxy: ProxySettings::read(fields),
             external_sni: fields.text("ExternalSNI"),
             upstream_config: fields.nested("UpstreamConfig", UpstreamConfiguration::read),
@@ -113,8 +113,8 @@ impl ServiceDefaults {
             let strategy = &self.balance_inbound_connections;
             problems.push(format!("invalid value for balance_inbound_connections: {strategy}"));
         }
-        if !matches!(&*self.protocol, "" | "http" | "http2" | "grpc" | "tcp") {
-            let note = whitespace::hint_suffix(&self.protocol);
+        if matches!(self.protocol, Protocol::Other(_)) {
+            let note = whitespace::hint_suffix(self.protocol.as_str());
             problems.push(format!("invalid value for protocol: {}{note}", self.protocol));
         }
         if self.upstream_config.is_some() && self.destination.is_some() {

@@ -53,13 +53,12 @@ impl ServiceSplitter {
         }
         let mut seen = BTreeSet::new();
         for split in &self.splits {
-            let service = if split.service.is_empty() { &self.name } else { &split.service };
+            let service: &str = if split.service.is_empty() { &self.name } else { &split.service };
             let (subset, namespace) = (&*split.service_subset, &*split.namespace);
             let partition = &*split.partition;
             // Several splits may have the same destination if they modify headers.
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();
-            if is_plain && !seen.insert((&**service, subset, namespace, partition)) {
-                let service = &**service;
+            if is_plain && !seen.insert((service, subset, namespace, partition)) {
                 return reject(format!(
                     "split destination occurs more than once: service={service:?}, subset={subset:?}, \
                      namespace={namespace:?}, partition={partition:?}"

@@ -169,7 +169,7 @@ fn create(
         return Err(duplicate_error(source, &entry));
     }
     if entry.sources.iter().any(|source| source.legacy_id.is_empty()) {
-        return Err(IntentionError::NotLegacy(destination.name.clone()));
+        return Err(IntentionError::NotLegacy(destination.name.clone().into()));
     }
     let times = (Some(now), Some(now));
     let mut source = source.clone();
@@ -272,13 +272,15 @@ fn source_position_by_id(entry: &ServiceIntentions, id: &str) -> Option<usize> {
 }
 
 fn duplicate_error(source: &Source, entry: &ServiceIntentions) -> IntentionError {
-    let (caller, destination) = (source.name.clone(), entry.name.clone());
-    IntentionError::Duplicate { caller, destination }
+    IntentionError::Duplicate {
+        caller: source.name.clone().into(),
+        destination: entry.name.clone(),
+    }
 }
 
 fn empty_entry(destination: &Service) -> ServiceIntentions {
     ServiceIntentions {
-        name: destination.name.clone(),
+        name: destination.name.clone().into(),
         sources: Vec::new(),
         jwt: None,
         meta: BTreeMap::new(),

@@ -26,8 +26,8 @@ pub fn expand_groups(
         entry.sources.iter().cloned().partition(|source| source.sameness_group.is_empty());
     let caller = |source: &Source| {
         let mut caller = Caller::from_source(source, &entry.tenancy);
-        caller.peer = caller.peer.to_lowercase().into();
-        caller.service.name = caller.service.name.to_lowercase().into();
+        caller.peer = caller.peer.unicode_key().into();
+        caller.service.name = caller.service.name.folded();
         caller
     };
     let mut callers: BTreeSet<Caller> = sources.iter().map(caller).collect();
@@ -58,7 +58,7 @@ pub fn expand_groups(
 /// Builds a member's source, in the normalized form that omits implied names.
 fn for_member(source: &Source, member: GroupMember, entry: &ServiceIntentions) -> Source {
     let GroupMember { partition, peer } = member;
-    if !peer.is_empty() {
+    if !peer.is_local() {
         return Source { peer, partition, ..source.clone() };
     }
     let unless = |name: Str, implied: &Str| if name == *implied { Str::default() } else { name };

@@ -4,13 +4,13 @@
 use std::collections::BTreeMap;
 
 use super::{Intention, Service, WILDCARD, iter_intentions, sort_intentions};
-use crate::ConfigEntry;
+use crate::{ConfigEntry, ServiceName};
 
 /// An index of the intentions from one peer that allow all traffic or have L7 permissions.
 #[derive(Debug)]
 pub struct PeerIntentions<'e> {
     /// Intentions keyed by lowercased destination name, which may be `*`.
-    by_destination: BTreeMap<String, Vec<Intention<'e>>>,
+    by_destination: BTreeMap<ServiceName, Vec<Intention<'e>>>,
 }
 
 impl<'e> PeerIntentions<'e> {
@@ -21,9 +21,12 @@ impl<'e> PeerIntentions<'e> {
             *intention.source.peer == *peer
                 && (intention.allows() || !intention.source.permissions.is_empty())
         };
-        let mut by_destination: BTreeMap<String, Vec<Intention<'e>>> = BTreeMap::new();
+        let mut by_destination: BTreeMap<ServiceName, Vec<Intention<'e>>> = BTreeMap::new();
         for intention in iter_intentions(entries).filter(is_allowing) {
-            by_destination.entry(intention.entry.name.to_lowercase()).or_default().push(intention);
+            by_destination
+                .entry(ServiceName::of(&intention.entry.name).folded())
+                .or_default()
+                .push(intention);
         }
         Self { by_destination }
     }
@@ -31,7 +34,7 @@ impl<'e> PeerIntentions<'e> {
     /// Returns the intentions whose destination matches `service`, in the order of
     /// [`sort_intentions`].
     pub fn for_destination(&self, service: &Service) -> Vec<Intention<'e>> {
-        let exact = (&*service.name != WILDCARD).then(|| service.name.to_lowercase());
+        let exact = (!service.name.is_wildcard()).then(|| service.name.key());
         let names = exact.as_deref().into_iter().chain([WILDCARD]);
         let candidates = names.filter_map(|name| self.by_destination.get(name)).flatten();
         sort_intentions(

@@ -74,8 +74,8 @@ impl Defaults<'_> {
         let mut config = self.global.and_then(|global| global.config.clone()).unwrap_or_default();
         let Some(service) = self.service else { return config };
         let texts = [
-            ("protocol", &service.protocol),
-            ("balance_inbound_connections", &service.balance_inbound_connections),
+            ("protocol", service.protocol.as_str()),
+            ("balance_inbound_connections", &*service.balance_inbound_connections),
         ];
         let numbers = [
             ("max_inbound_connections", service.max_inbound_connections),
@@ -83,7 +83,7 @@ impl Defaults<'_> {
             ("local_request_timeout_ms", service.local_request_timeout_ms),
         ];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
-        config.extend(texts.map(|(key, text)| (key.to_owned(), Value::from(&**text))));
+        config.extend(texts.map(|(key, text)| (key.to_owned(), Value::from(text))));
         let numbers = numbers.into_iter().filter(|(_, number)| *number > 0);
         config.extend(numbers.map(|(key, number)| (key.to_owned(), Value::from(number))));
         config

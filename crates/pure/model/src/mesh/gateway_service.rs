@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ConfigEntry, Indexed, Protocol, ServiceKind, Str,
+    ConfigEntry, Indexed, Protocol, ServiceKind, ServiceName, Str,
     catalog::CompoundServiceName,
     config_entry::{
         IngressGateway, IngressListener, IngressService, LinkedService, TerminatingGateway,
@@ -141,11 +141,11 @@ impl GatewayService {
 
     /// Returns `true` if the row covers every service of a namespace.
     pub fn is_wildcard(&self) -> bool {
-        &*self.service.name == ANY_SERVICE
+        self.service.name.is_wildcard()
     }
 
     /// Expands a wildcard row for the service `name`.
-    pub fn expand_wildcard(&self, name: &Str) -> Self {
+    pub fn expand_wildcard(&self, name: &ServiceName) -> Self {
         let service = CompoundServiceName { name: name.clone(), ..self.service.clone() };
         Self { service, from_wildcard: true, ..self.clone() }
     }

@@ -109,9 +109,9 @@ impl PreparedQuery {
         };
         let service = &mut query.service;
         for (field, text) in [
-            ("Service", &mut service.service),
+            ("Service", &mut service.service.0),
             ("Near", &mut service.near),
-            ("Peer", &mut service.peer),
+            ("Peer", &mut service.peer.0),
             ("Namespace", &mut service.namespace),
             ("Partition", &mut service.partition),
         ] {
@@ -119,7 +119,12 @@ impl PreparedQuery {
         }
         let targets = service.failover.targets.iter_mut();
         let targets = targets.flat_map(|target| {
-            [&mut target.peer, &mut target.datacenter, &mut target.namespace, &mut target.partition]
+            [
+                &mut target.peer.0,
+                &mut target.datacenter,
+                &mut target.namespace,
+                &mut target.partition,
+            ]
         });
         let lists = [
             ("IgnoreCheckIDs", &mut service.ignore_check_ids),

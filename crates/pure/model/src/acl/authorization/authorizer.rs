@@ -5,7 +5,7 @@ use super::{
     rules::{Block, Rules, is_all_namespaces},
     tenancy_pattern::TenancyPattern,
 };
-use crate::{Scope, Str, Tenancy};
+use crate::{NodeName, Scope, ServiceName, Str, Tenancy};
 
 /// The decision when no rule matches, configured by `acl.default_policy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -74,10 +74,10 @@ impl Authorizer {
 
     /// Returns `true` if the node is readable. Imported nodes are not checked by name: they require
     /// `node:read` on all nodes or `service:write` on any service.
-    pub fn can_read_node(&self, scope: &Scope, name: &Str) -> bool {
+    pub fn can_read_node(&self, scope: &Scope, name: &NodeName) -> bool {
         let tenancy = Tenancy::of_partition(&scope.partition);
         if scope.is_local() {
-            self.allows(&permission(Resource::Node, Access::Read, &tenancy, name))
+            self.allows(&permission(Resource::Node, Access::Read, &tenancy, name.as_shared()))
         } else {
             self.can_read_imported(Resource::Node, &scope.partition)
         }
@@ -86,8 +86,8 @@ impl Authorizer {
     /// Returns `true` if the node is readable in a request for `namespace`. Node rules in that
     /// namespace take precedence, because a namespaced token cannot have rules for other
     /// namespaces.
-    pub fn can_read_node_in(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
-        let decision = || self.decide_node(scope, namespace, Names::One(name.clone()));
+    pub fn can_read_node_in(&self, scope: &Scope, namespace: &Str, name: &NodeName) -> bool {
+        let decision = || self.decide_node(scope, namespace, Names::One(name.clone().into()));
         let decision = if scope.is_local() { decision() } else { None };
         decision.unwrap_or_else(|| self.can_read_node(scope, name))
     }
@@ -107,11 +107,11 @@ impl Authorizer {
 
     /// Returns `true` if the service is readable. For imported services, see
     /// [`Self::can_read_node`].
-    pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
+    pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &ServiceName) -> bool {
         let (partition, namespace) = (scope.partition.clone(), namespace.clone());
         if scope.is_local() {
             let tenancy = Tenancy { partition, namespace };
-            self.allows(&permission(Resource::Service, Access::Read, &tenancy, name))
+            self.allows(&permission(Resource::Service, Access::Read, &tenancy, name.as_shared()))
         } else {
             self.can_read_imported(Resource::Service, &partition)
         }

@@ -135,12 +135,12 @@ impl UpstreamSettings {
         let mut set = |key: &str, value: Option<Value>| {
             config.extend(value.map(|value| (key.to_owned(), value)));
         };
-        let text = |text: &Str| (!text.is_empty()).then(|| Value::from(&**text));
+        let text = |text: &str| (!text.is_empty()).then(|| Value::from(text));
         let gateway = &self.mesh_gateway;
         let timeout = self.connect_timeout_ms;
         set("envoy_listener_json", text(&self.envoy_listener_json));
         set("envoy_cluster_json", text(&self.envoy_cluster_json));
-        set("protocol", text(&self.protocol));
+        set("protocol", text(self.protocol.as_str()));
         set("connect_timeout_ms", (timeout != 0).then(|| timeout.into()));
         set("mesh_gateway", (!gateway.mode.is_empty()).then(|| json!(gateway)));
         set("limits", self.limits.as_ref().map(|limits| json!(limits)));
@@ -150,11 +150,11 @@ impl UpstreamSettings {
 
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            name: fields.text("Name"),
-            peer: fields.text("Peer"),
+            name: fields.text("Name").into(),
+            peer: fields.text("Peer").into(),
             envoy_listener_json: fields.text("EnvoyListenerJSON"),
             envoy_cluster_json: fields.text("EnvoyClusterJSON"),
-            protocol: fields.text("Protocol"),
+            protocol: fields.text("Protocol").into(),
             connect_timeout_ms: fields.number("ConnectTimeoutMs"),
             limits: fields.nested("Limits", UpstreamLimits::read),
             passive_health_check: fields.nested("PassiveHealthCheck", PassiveHealthCheck::read),

@@ -98,7 +98,7 @@ impl Source {
         // action to `Deny` so that validation still detects the conflict.
         let invalid_action = (!text.is_empty() && !permissions.is_empty()).then_some(Action::Deny);
         Self {
-            name: fields.text("Name"),
+            name: fields.text("Name").into(),
             action: Action::parse(&text).or(invalid_action),
             permissions,
             precedence: 0,
@@ -110,7 +110,7 @@ impl Source {
             legacy_update_time: read_timestamp(fields, "LegacyUpdateTime", problems),
             namespace: fields.text("Namespace"),
             partition: fields.text("Partition"),
-            peer: fields.text("Peer"),
+            peer: fields.text("Peer").into(),
             sameness_group: fields.text("SamenessGroup"),
         }
     }

@@ -60,7 +60,7 @@ pub struct FailoverTarget {
 impl Failover {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            service: fields.text("Service"),
+            service: fields.text("Service").into(),
             service_subset: fields.text("ServiceSubset"),
             namespace: fields.text("Namespace"),
             datacenters: fields.strings("Datacenters"),
@@ -129,12 +129,12 @@ impl Failover {
 impl FailoverTarget {
     fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            service: fields.text("Service"),
+            service: fields.text("Service").into(),
             service_subset: fields.text("ServiceSubset"),
             partition: fields.text("Partition"),
             namespace: fields.text("Namespace"),
             datacenter: fields.text("Datacenter"),
-            peer: fields.text("Peer"),
+            peer: fields.text("Peer").into(),
         }
     }
 

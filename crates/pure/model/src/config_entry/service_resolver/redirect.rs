@@ -39,12 +39,12 @@ pub struct Redirect {
 impl Redirect {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
-            service: fields.text("Service"),
+            service: fields.text("Service").into(),
             service_subset: fields.text("ServiceSubset"),
             namespace: fields.text("Namespace"),
             partition: fields.text("Partition"),
             datacenter: fields.text("Datacenter"),
-            peer: fields.text("Peer"),
+            peer: fields.text("Peer").into(),
             sameness_group: fields.text("SamenessGroup"),
         }
     }
@@ -54,7 +54,7 @@ impl Redirect {
             ("ServiceSubset", &self.service_subset),
             ("Partition", &self.partition),
             ("Datacenter", &self.datacenter),
-            ("Peer", &self.peer),
+            ("Peer", self.peer.as_shared()),
         ];
         let conflict = group_conflicts.iter().find(|(_, value)| !value.is_empty());
         if let Some((name, _)) = conflict.filter(|_| !self.sameness_group.is_empty()) {

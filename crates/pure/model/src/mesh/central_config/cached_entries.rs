@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use crate::{ConfigEntry, Str, Tenancy, config_entry::Entries};
+use crate::{ConfigEntry, ServiceName, Str, Tenancy, config_entry::Entries};
 
 /// A snapshot of the `proxy-defaults` and `service-defaults` entries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CachedEntries(BTreeMap<EntryKey, Arc<ConfigEntry>>);
 
 /// Cache key of an entry: its kind, partition, namespace and lowercased name.
-type EntryKey = (String, Str, Str, String);
+type EntryKey = (String, Str, Str, ServiceName);
 
 impl CachedEntries {
     /// The entry kinds that affect proxy configuration.
@@ -21,7 +21,12 @@ impl FromIterator<Arc<ConfigEntry>> for CachedEntries {
         let with_id = |entry: Arc<ConfigEntry>| {
             let tenancy = entry.tenancy();
             let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
-            let id = (entry.kind().to_owned(), partition, namespace, entry.name().to_lowercase());
+            let id = (
+                entry.kind().to_owned(),
+                partition,
+                namespace,
+                ServiceName::of(entry.name()).folded(),
+            );
             (id, entry)
         };
         Self(entries.into_iter().map(with_id).collect())
@@ -32,7 +37,7 @@ impl Entries for CachedEntries {
     fn entry(&self, tenancy: &Tenancy, kind: &str, name: &str) -> Option<&ConfigEntry> {
         let Tenancy { partition, namespace } = tenancy.clone();
         self.0
-            .get(&(kind.to_owned(), partition, namespace, name.to_lowercase()))
+            .get(&(kind.to_owned(), partition, namespace, ServiceName::of(name).folded()))
             .map(|entry| &**entry)
     }
 

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::{Defaults, is_zero_json, merge_defaults};
 use crate::{
-    Str, Tenancy,
+    PeerName, ServiceName, Str, Tenancy,
     catalog::{ConnectProxy, MeshGatewayConfig, Upstream},
     config_entry::{Entries, UpstreamSettings},
 };
@@ -27,9 +27,9 @@ const ATOMIC_KEYS: [&str; 2] = ["limits", "passive_health_check"];
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct UpstreamId {
-    peer: Str,
+    peer: PeerName,
     tenancy: Tenancy,
-    name: Str,
+    name: ServiceName,
 }
 
 /// Merges central configuration into the upstreams of `proxy`. A transparent proxy also gets
@@ -155,13 +155,14 @@ fn resolve_upstream_configs(
     let mut configs = BTreeMap::new();
     for id in upstream_ids {
         let mut config = Map::new();
-        let global_protocol = defaults.global.map(|global| global.protocol().to_lowercase());
+        let global_protocol =
+            defaults.global.map(|global| global.protocol().as_str().to_lowercase());
         set_protocol(&mut config, &global_protocol.unwrap_or_default());
         config.extend(wildcard.clone());
         if id.peer.is_local()
             && let Some(target_defaults) = entries.service_defaults(&id.tenancy, &id.name)
         {
-            set_protocol(&mut config, &target_defaults.protocol);
+            set_protocol(&mut config, target_defaults.protocol.as_str());
         }
         set_mesh_gateway_mode(&mut config, &default_gateway);
         if let Some(settings) = &upstream_defaults {
@@ -177,7 +178,10 @@ fn resolve_upstream_configs(
     }
     if upstream_defaults.is_some() || !wildcard.is_empty() {
         let tenancy = tenancy.clone();
-        configs.insert(UpstreamId { peer: "".into(), tenancy, name: WILDCARD.into() }, wildcard);
+        configs.insert(
+            UpstreamId { peer: PeerName::local(), tenancy, name: WILDCARD.into() },
+            wildcard,
+        );
     }
     configs
 }
@@ -190,7 +194,7 @@ fn set_protocol(config: &mut Map<String, Value>, protocol: &str) {
 
 fn set_mesh_gateway_mode(config: &mut Map<String, Value>, gateway: &MeshGatewayConfig) {
     if !gateway.mode.is_empty() {
-        config.insert(MESH_GATEWAY_KEY.to_owned(), json!({"Mode": &*gateway.mode}));
+        config.insert(MESH_GATEWAY_KEY.to_owned(), json!({"Mode": gateway.mode}));
     }
 }
 

@@ -56,7 +56,7 @@ impl RouteVerdict {
 #[derive(Debug)]
 pub struct RouteChecker<'e, E> {
     entries: &'e E,
-    protocols: BTreeMap<ServiceId, Result<Str, InvalidEntry>>,
+    protocols: BTreeMap<ServiceId, Result<Protocol, InvalidEntry>>,
 }
 
 impl<'e, E: Entries> RouteChecker<'e, E> {
@@ -76,7 +76,7 @@ impl<'e, E: Entries> RouteChecker<'e, E> {
             let compile = || compile_for_validation(entries, service).map(|chain| chain.protocol);
             match self.protocols.entry(service.clone()).or_insert_with(compile) {
                 Err(problem) => Some(problem.0.as_str().into()),
-                Ok(protocol) if **protocol != *route.protocol => {
+                Ok(protocol) if *protocol != route.protocol => {
                     Some("route protocol does not match targeted service protocol".into())
                 }
                 Ok(_) => None,
@@ -250,7 +250,7 @@ impl<'e> Gateway<'e> {
     fn listener_ref(&self, listener: &Listener<'_>) -> ResourceReference {
         ResourceReference {
             kind: ApiGateway::KIND.into(),
-            name: self.id.name.clone(),
+            name: self.id.name.clone().into(),
             section_name: listener.settings.name.clone(),
             ..ResourceReference::default()
         }
@@ -260,7 +260,7 @@ impl<'e> Gateway<'e> {
 struct Route<'e> {
     id: ServiceId,
     /// Protocol that the route's listeners and backend services must use.
-    protocol: &'static str,
+    protocol: Protocol,
     parents: &'e [ResourceReference],
     /// Hostnames to match. Empty matches any host.
     hosts: &'e [Str],
@@ -277,7 +277,13 @@ impl<'e> Route<'e> {
                     id.with_overrides(&backend.partition, &backend.namespace, &backend.name)
                 });
                 let (services, hosts) = (services.collect(), route.hostnames.as_slice());
-                Some(Self { id, protocol: "http", parents: &route.parents, hosts, services })
+                Some(Self {
+                    id,
+                    protocol: Protocol::Http,
+                    parents: &route.parents,
+                    hosts,
+                    services,
+                })
             }
             ConfigEntry::TcpRoute(route) => {
                 let id = ServiceId::in_tenancy(&route.tenancy, &route.name);
@@ -286,7 +292,13 @@ impl<'e> Route<'e> {
                     id.with_overrides(&backend.partition, &backend.namespace, &backend.name)
                 });
                 let services = services.collect();
-                Some(Self { id, protocol: "tcp", parents: &route.parents, hosts: &[], services })
+                Some(Self {
+                    id,
+                    protocol: Protocol::Tcp,
+                    parents: &route.parents,
+                    hosts: &[],
+                    services,
+                })
             }
             _ => None,
         }
@@ -352,7 +364,7 @@ impl<'e> Route<'e> {
         let (mut is_bound, mut reason) = (false, format!("no listener named {section:?}"));
         for listener in gateway.listeners.iter_mut().filter(is_selected) {
             let settings = listener.settings;
-            if *settings.protocol != *self.protocol {
+            if settings.protocol != self.protocol {
                 reason =
                     format!("listener {} is not a {} listener", &*settings.name, self.protocol);
             } else if !self.matches_hostname(&settings.hostname) {

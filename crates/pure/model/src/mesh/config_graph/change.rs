@@ -11,7 +11,7 @@ use super::{
     links::{CHAIN_KINDS, ReverseLookup, entry_service_id, linked_services, transitive_referrers},
 };
 use crate::{
-    ConfigEntry, Str, Tenancy,
+    ConfigEntry, Protocol, Str, Tenancy,
     config_entry::{
         Entries, EntryKind, InvalidEntry, Mesh, ServiceIntentions, ServiceResolver, reject,
         reject_all,
@@ -42,7 +42,7 @@ pub fn check_change(
     {
         check_groups_exist(entry, after)?;
     }
-    let changed = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+    let changed = ServiceId { tenancy: tenancy.clone(), name: name.into() };
     let mut chains: Vec<ServiceId> = Vec::new();
     let intentions = match (kind, new) {
         ("exported-services", Some(ConfigEntry::ExportedServices(entry))) => {
@@ -74,7 +74,7 @@ pub fn check_change(
         ("service-defaults" | "service-resolver" | "service-router" | "service-splitter", _) => {
             // Entry names are case-insensitive.
             let is_changed = |other: &ServiceId| {
-                other.tenancy == changed.tenancy && other.name.eq_ignore_ascii_case(&changed.name)
+                other.tenancy == changed.tenancy && other.name.matches_ascii(&changed.name)
             };
             let linked =
                 CHAIN_KINDS.iter().flat_map(|kind| after.entries_referencing(kind, &changed));
@@ -109,7 +109,7 @@ pub(super) fn keeps_chains_valid(
         entries: &impl Entries,
         tenancy: &Tenancy,
         name: Option<&str>,
-    ) -> (String, bool) {
+    ) -> (Protocol, bool) {
         let service_defaults = name.and_then(|name| entries.service_defaults(tenancy, name));
         let is_external = service_defaults
             .is_some_and(|service_defaults| !service_defaults.external_sni.is_empty());
@@ -156,7 +156,7 @@ fn check_chains(
     after: &impl Entries,
     changed: &ServiceId,
     services: Vec<ServiceId>,
-) -> Result<BTreeMap<ServiceId, Str>, InvalidEntry> {
+) -> Result<BTreeMap<ServiceId, Protocol>, InvalidEntry> {
     let mut protocols = BTreeMap::new();
     let mut exports = ExportsByPartition::default();
     let mut exports_before = ExportsByPartition::default();
@@ -194,7 +194,7 @@ fn check_chain<'e>(
     after: &'e impl Entries,
     service: &ServiceId,
     exports: &mut ExportsByPartition<'e>,
-) -> Result<Str, InvalidEntry> {
+) -> Result<Protocol, InvalidEntry> {
     let chain = compile_for_validation(after, service)?;
     let partition = &service.tenancy.partition;
     let exports = exports.entry(partition.clone()).or_insert_with(|| {
@@ -261,7 +261,7 @@ fn check_provider_is_unused(
 fn check_l7_permissions(
     before: &impl Entries,
     entry: &ServiceIntentions,
-    protocols: &BTreeMap<ServiceId, Str>,
+    protocols: &BTreeMap<ServiceId, Protocol>,
 ) -> Result<(), InvalidEntry> {
     let service = ServiceId::from(entry);
     let Some(protocol) = protocols.get(&service) else { return Ok(()) };

@@ -60,14 +60,14 @@ pub fn check_ingress(
     let gateways = match kind {
         "proxy-defaults" => after.entries(IngressGateway::KIND),
         "service-defaults" | "service-resolver" | "service-router" | "service-splitter" => {
-            let changed = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
+            let changed = ServiceId { tenancy: tenancy.clone(), name: name.into() };
             after.entries_referencing(IngressGateway::KIND, &changed)
         }
         _ => return Ok(()),
     };
     let is_affected = |service: &ServiceId| match kind {
         "proxy-defaults" => service.tenancy.partition == tenancy.partition,
-        _ => service.tenancy == *tenancy && service.name.eq_ignore_ascii_case(name),
+        _ => service.tenancy == *tenancy && service.name.matches_ascii(name),
     };
     let mut services =
         gateways.into_iter().filter_map(IngressGateway::of).flat_map(listener_services);
@@ -115,10 +115,10 @@ fn protocol_conflict(
 
 fn protocol_mismatch_message(
     service: &ServiceId,
-    actual_protocol: &str,
+    actual_protocol: &Protocol,
     listener: &IngressListener,
 ) -> String {
-    let (text, expected) = (service.to_string(), &*listener.protocol);
+    let (text, expected) = (service.to_string(), &listener.protocol);
     format!(
         "service {text:?} has protocol {actual_protocol:?}, which does not match defined listener protocol {expected:?}"
     )

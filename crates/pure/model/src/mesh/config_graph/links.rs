@@ -101,5 +101,5 @@ pub(super) fn entry_service_id(entry: &ConfigEntry) -> ServiceId {
 }
 
 fn lowercased(service: ServiceId) -> ServiceId {
-    ServiceId { name: service.name.to_lowercase().into(), ..service }
+    ServiceId { name: service.name.folded(), ..service }
 }

@@ -11,7 +11,7 @@ use super::{
     step::Step,
 };
 use crate::{
-    Str,
+    Protocol, Str,
     config_entry::{
         ChainBudget, Entries, HttpRouteMatch, InvalidEntry, RouteDestination, RouteMatch,
         ServiceResolver, ServiceRoute, ServiceRouter, ServiceSplitter, reject,
@@ -42,7 +42,7 @@ pub(super) fn compile(
 ) -> Result<Chain, InvalidEntry> {
     let budget = entries.chain_budget();
     budget.map_or(Ok(()), ChainBudget::check)?;
-    let override_protocol = &*request.overrides.protocol;
+    let override_protocol = &request.overrides.protocol;
     let default_resolver = ServiceResolver::default();
     let mut compiler = Compiler {
         entries,
@@ -82,7 +82,7 @@ pub(super) struct Compiler<'e, E> {
     /// `false` if a non-HTTP protocol override disables routers and splitters.
     is_routing_enabled: bool,
     /// Protocol of the services visited so far.
-    pub(super) protocol: Option<String>,
+    pub(super) protocol: Option<Protocol>,
     /// The overrides that affected the result.
     pub(super) effective_overrides: Overrides,
     /// Number of failover targets and redirects followed so far.
@@ -205,8 +205,8 @@ impl<E: Entries> Compiler<'_, E> {
             ));
         }
         let override_protocol = &self.request.overrides.protocol;
-        if !override_protocol.is_empty() && **override_protocol != *protocol {
-            protocol = override_protocol.to_string();
+        if !override_protocol.is_empty() && *override_protocol != protocol {
+            protocol = override_protocol.clone();
             self.effective_overrides.protocol = override_protocol.clone();
         }
         let defaults = self.entries.service_defaults(tenancy, name);
@@ -220,7 +220,7 @@ impl<E: Entries> Compiler<'_, E> {
             partition: tenancy.partition.clone(),
             datacenter: self.request.datacenter.clone(),
             customization_hash: self.effective_overrides.hash(),
-            protocol: protocol.into(),
+            protocol,
             service_meta: defaults.map(|defaults| defaults.meta.clone()).unwrap_or_default(),
             envoy_extensions: extensions.chain(service_extensions).cloned().collect(),
             start_node,

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use syntax::{decoder::Fields, duration::GoDuration};
 
 use crate::{
-    Protocol, Str,
+    MeshGatewayMode, Protocol,
     shape::is_zero,
     struct_hash::{StructHash, hash_i64, hash_str},
 };
@@ -14,7 +14,7 @@ use crate::{
 #[serde(rename_all = "PascalCase", default)]
 pub struct Overrides {
     /// Mesh gateway mode for all targets.
-    pub mesh_gateway: Str,
+    pub mesh_gateway: MeshGatewayMode,
     /// Protocol of all services. A non-HTTP protocol disables routers and splitters.
     pub protocol: Protocol,
     /// Connect timeout, in nanoseconds.
@@ -26,17 +26,17 @@ impl Overrides {
     pub fn read(fields: &mut Fields<'_, '_>) -> Self {
         let gateway = fields.nested("OverrideMeshGateway", |fields| fields.text("Mode"));
         Self {
-            mesh_gateway: gateway.unwrap_or_default(),
-            protocol: fields.text("OverrideProtocol"),
+            mesh_gateway: gateway.unwrap_or_default().into(),
+            protocol: fields.text("OverrideProtocol").into(),
             connect_timeout: fields.duration("OverrideConnectTimeout").unwrap_or_default().0,
         }
     }
 
     /// Validates the mesh gateway mode, with Consul's error message.
     pub fn validate(&self) -> Result<(), &'static str> {
-        match &*self.mesh_gateway {
-            "" | "none" | "local" | "remote" => Ok(()),
-            _ => Err("Invalid OverrideMeshGateway.Mode parameter"),
+        match self.mesh_gateway {
+            MeshGatewayMode::Other(_) => Err("Invalid OverrideMeshGateway.Mode parameter"),
+            _ => Ok(()),
         }
     }
 
@@ -46,11 +46,11 @@ impl Overrides {
         if is_zero(self) {
             return String::new();
         }
-        let gateway =
-            StructHash::named("MeshGatewayConfig").field("Mode", hash_str(&self.mesh_gateway));
+        let gateway = StructHash::named("MeshGatewayConfig")
+            .field("Mode", hash_str(self.mesh_gateway.as_str()));
         let hash = StructHash::named("")
             .field("OverrideMeshGateway", gateway.hash)
-            .field("OverrideProtocol", hash_str(&self.protocol))
+            .field("OverrideProtocol", hash_str(self.protocol.as_str()))
             .field("OverrideConnectTimeout", hash_i64(self.connect_timeout))
             .hash;
         let digits = format!("{hash:x}");

@@ -186,7 +186,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
                 let defaults = self.entries.service_defaults(&tenancy, name);
                 protocol(defaults, self.entries.proxy_defaults(partition))
             };
-            !peer.is_empty() || Some(member_protocol()) == self.protocol
+            !peer.is_local() || Some(member_protocol()) == self.protocol
         });
         Some(group)
     }
@@ -257,7 +257,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
         }
         let global = self.entries.proxy_defaults(&tenancy.partition);
         let is_local =
-            peer.is_empty() && tenancy.partition == self.request.service.tenancy.partition;
+            peer.is_local() && tenancy.partition == self.request.service.tenancy.partition;
         let preference = resolver.prioritize_by_locality.as_ref();
         let preference =
             preference.or_else(|| global.and_then(|global| global.prioritize_by_locality.as_ref()));
@@ -290,7 +290,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
     /// because each imported instance carries the SNI to use.
     fn internal_sni(&self, target: &Target) -> Str {
         let Target { service: ServiceId { tenancy, name }, subset, datacenter, peer } = target;
-        if !peer.is_empty() {
+        if !peer.is_local() {
             return "".into();
         }
         let sni = service_sni(&connect::ServiceId {
@@ -298,7 +298,7 @@ impl<'e, E: Entries> Compiler<'e, E> {
             partition: tenancy.partition.clone(),
             namespace: tenancy.namespace.clone(),
             datacenter: datacenter.clone(),
-            name: name.clone(),
+            name: name.clone().into(),
         });
         if subset.is_empty() { sni.into() } else { format!("{subset}.{sni}").into() }
     }

@@ -22,12 +22,17 @@ impl ServiceId {
     /// Returns the ID of the service `name` in an entry's tenancy.
     pub(crate) fn in_tenancy(tenancy: &EntryTenancy, name: &Str) -> Self {
         let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
-        Self { tenancy: Tenancy { partition, namespace }, name: name.clone() }
+        Self { tenancy: Tenancy { partition, namespace }, name: name.into() }
     }
 
     /// Returns a copy in which the partition, namespace and name are replaced by the arguments. An
     /// empty argument keeps the current value.
-    pub(crate) fn with_overrides(&self, partition: &Str, namespace: &Str, name: &Str) -> Self {
+    pub(crate) fn with_overrides(
+        &self,
+        partition: &Str,
+        namespace: &Str,
+        name: &ServiceName,
+    ) -> Self {
         let value = |value: &Str, fallback: &Str| {
             if value.is_empty() { fallback.clone() } else { value.clone() }
         };
@@ -36,7 +41,7 @@ impl ServiceId {
                 partition: value(partition, &self.tenancy.partition),
                 namespace: value(namespace, &self.tenancy.namespace),
             },
-            name: value(name, &self.name),
+            name: if name.is_empty() { &self.name } else { name }.clone(),
         }
     }
 }

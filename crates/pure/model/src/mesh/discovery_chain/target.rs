@@ -3,7 +3,7 @@
 
 use super::{ChainRequest, ServiceId, step::Step};
 use crate::{
-    PeerName, Str, Tenancy,
+    PeerName, ServiceName, Str, Tenancy,
     config_entry::{Failover, FailoverTarget, Redirect},
     tenancy::default_name,
 };
@@ -24,25 +24,25 @@ pub(super) struct Target {
 /// `peer`, which is always replaced.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rewrite {
-    pub(super) service: Str,
+    pub(super) service: ServiceName,
     pub(super) subset: Str,
     pub(super) partition: Str,
     pub(super) namespace: Str,
     pub(super) datacenter: Str,
-    pub(super) peer: Str,
+    pub(super) peer: PeerName,
 }
 
 impl Target {
     pub(super) fn new(step: &Step, chain: &ChainRequest) -> Self {
         let Step { service, subset, .. } = step.clone();
-        Self { service, subset, datacenter: chain.datacenter.clone(), peer: "".into() }
+        Self { service, subset, datacenter: chain.datacenter.clone(), peer: PeerName::local() }
     }
 
     /// Returns the ID used as the target's key and in error messages.
     pub(super) fn id(&self) -> String {
         let Self { service: ServiceId { tenancy, name }, subset, datacenter, peer } = self;
         let Tenancy { partition, namespace } = tenancy;
-        if !peer.is_empty() {
+        if !peer.is_local() {
             return format!("{name}.{namespace}.{partition}.external.{peer}");
         }
         let dot = if subset.is_empty() { "" } else { "." };
@@ -57,7 +57,7 @@ impl Target {
             // Clear the subset, because subset names apply only to the service that defines them.
             target.subset = "".into();
         }
-        let is_set = |text: &Str| !text.is_empty();
+
         let tenancy = &mut target.service.tenancy;
         for (part, replacement) in [
             (&mut target.subset, &rewrite.subset),
@@ -65,12 +65,12 @@ impl Target {
             (&mut tenancy.namespace, &rewrite.namespace),
             (&mut target.datacenter, &rewrite.datacenter),
         ] {
-            if is_set(replacement) {
+            if !replacement.is_empty() {
                 *part = replacement.clone();
             }
         }
         target.peer = rewrite.peer.clone();
-        if is_set(&target.peer) {
+        if !target.peer.is_local() {
             target.datacenter = "".into();
             // Peer names are resolved in the partition of the service whose chain is being
             // compiled.
