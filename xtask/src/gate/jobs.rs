@@ -76,9 +76,12 @@ pub(super) fn plan(
         let is_selected = if job.name == MESH_SUITE { envoy } else { full };
         (job, is_selected)
     };
-    let candidates = suites.into_iter().map(select).chain([
+    let mut candidates: Vec<_> = suites.into_iter().map(select).collect();
+    // The browser tests run one at a time, so a late start would leave the other cores idle.
+    let mesh = candidates.iter().position(|(job, _)| job.name == MESH_SUITE);
+    candidates.insert(mesh.map_or(0, |index| index + 1), (subcommand("browser"), browser));
+    let candidates = candidates.into_iter().chain([
         (subcommand("clients"), clients),
-        (subcommand("browser"), browser),
         (Job { name: "doc tests".to_owned(), command: doc_tests }, full),
     ]);
 
