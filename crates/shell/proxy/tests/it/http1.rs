@@ -289,7 +289,9 @@ async fn no_request_hides_behind_another() {
         let head = server.head().await;
         let [length, coding] = ["content-length", "transfer-encoding"].map(|n| header(&head, n));
         assert_eq!(length.is_none(), coding.is_some(), "{head}");
-        assert!(!head.contains("h2c"), "{head}");
+        // The encoded certificate can contain any short text.
+        let mut lines = head.lines().filter(|line| !line.starts_with("x-forwarded-client-cert:"));
+        assert!(!lines.any(|line| line.contains("h2c")), "{head}");
         let body = server.read_until(&forwarded.replace('\r', "")).await;
         assert_eq!(body.len(), length.map_or(3, |length| length.parse().unwrap()), "{head}");
         server.send("HTTP/1.1 200 OK\nconnection: close\ncontent-length: 0\n\n").await;
