@@ -189,7 +189,7 @@ impl<'e> Gateway<'e> {
             let target = id.with_overrides(
                 &certificate.partition,
                 &certificate.namespace,
-                &certificate.name,
+                &certificate.name.clone().into(),
             );
             entries.entry(&target.tenancy, &certificate.kind, &target.name).is_none()
         };
@@ -324,7 +324,11 @@ impl<'e> Route<'e> {
             }
         }];
         for parent in self.parents {
-            let target = self.id.with_overrides(&parent.partition, &parent.namespace, &parent.name);
+            let target = self.id.with_overrides(
+                &parent.partition,
+                &parent.namespace,
+                &parent.name.clone().into(),
+            );
             let gateway = gateways.iter_mut().find(|gateway| gateway.id == target);
             let bound_condition = |is_true, reason: &str, message: &str| {
                 condition(BOUND, is_true, reason, message, parent.clone())
