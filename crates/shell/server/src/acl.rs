@@ -12,6 +12,7 @@
 //! The resolver needs no explicit invalidation, because it watches the rows that the writers
 //! commit.
 
+mod fetch;
 mod identities;
 mod identity;
 mod login;
@@ -27,7 +28,7 @@ use model::{Str, acl::is_uuid};
 use state::RequestId;
 
 pub use identity::Identity;
-pub(crate) use identity::token_deadline;
+pub(crate) use identity::{check_caller_kind, token_deadline};
 pub(crate) use login::LoginManager;
 pub use login::{BeginOidc, LogIn, LoginCredential};
 pub(crate) use objects::AclObjectWriter;

@@ -10,11 +10,6 @@
 //!
 //! Remote futures are boxed, so that they do not enlarge a server's blocked readers.
 
-pub(crate) mod local;
-mod read_message;
-mod read_service;
-mod remote;
-
 use std::sync::Arc;
 
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation, acl::Required};
@@ -26,15 +21,11 @@ use state::{
 };
 
 use crate::{
-    ArchiveUpload, ClusterStatus, Consistency, Identity, Operate, QueryResult, ReadOptions,
-    RestoreOptions, RpcError, RpcQuery, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
+    ArchiveUpload, ClientOptions, ClusterStatus, Consistency, Identity, Operate, QueryResult,
+    ReadOptions, RestoreOptions, RpcError, RpcLimits, RpcQuery, SaveArchive, SavedArchive,
+    ServerHealth, TxnOutcome, local_backend::LocalBackend, remote_backend::RemoteBackend,
+    rpc_service::read::PageType,
 };
-
-pub(crate) use local::LocalBackend;
-pub(crate) use read_message::READ;
-pub(crate) use read_service::{PageType, serve_read};
-use remote::RemoteBackend;
-pub use remote::{ClientOptions, RpcLimits};
 
 /// A handle for authorized requests to the cluster. Clones share the backend.
 #[derive(Clone, Debug)]
@@ -55,6 +46,14 @@ impl ClusterClient {
         match &self.backend {
             Backend::Local(local) => local,
             Backend::Remote(_) => panic!("a client agent has no local backend"),
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn remote_backend(&self) -> &RemoteBackend {
+        match &self.backend {
+            Backend::Local(_) => panic!("a server has no remote backend"),
+            Backend::Remote(remote) => remote,
         }
     }
 
@@ -311,7 +310,7 @@ impl ClusterClient {
     pub fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
         match &self.backend {
             // A server's agent then acts with its own identity, so this check must be complete.
-            Backend::Local(local) => local.require(caller, required),
+            Backend::Local(local) => local.acl.require(caller, required),
             Backend::Remote(_) => self.identify(caller)?.authorize(caller, required),
         }
     }

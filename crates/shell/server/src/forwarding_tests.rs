@@ -28,7 +28,7 @@ use state::{Command, query};
 use crate::{
     ClusterClient, Consistency, QueryResult, ReadOptions, RpcError, ServerOptions,
     forward::{Forwarder, Route, ServerRoute},
-    remote_writes::RemoteWrites,
+    remote_backend::writes::RemoteWrites,
     test_cluster::TestCluster,
 };
 

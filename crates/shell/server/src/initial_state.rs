@@ -10,9 +10,11 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     acl::maintenance::write_builtin_acl,
-    autopilot::{has_autopilot_config, seed_autopilot_config},
     ca::CaManager,
-    membership::Membership,
+    membership::{
+        autopilot::{has_autopilot_config, seed_autopilot_config},
+        self_registration::SelfRegistration,
+    },
     replica::Replica,
 };
 
@@ -25,7 +27,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) struct InitialState {
     replica: Replica,
-    membership: Membership,
+    self_registration: SelfRegistration,
     ca: Arc<CaManager>,
     /// Signal that is cancelled once this server has attempted to write the initial state, or has
     /// followed a leader that had time to write it.
@@ -33,8 +35,12 @@ pub(crate) struct InitialState {
 }
 
 impl InitialState {
-    pub(crate) fn new(replica: Replica, membership: Membership, ca: Arc<CaManager>) -> Self {
-        Self { initialized: CancellationToken::new(), replica, membership, ca }
+    pub(crate) fn new(
+        replica: Replica,
+        self_registration: SelfRegistration,
+        ca: Arc<CaManager>,
+    ) -> Self {
+        Self { initialized: CancellationToken::new(), replica, self_registration, ca }
     }
 
     /// Waits until the first leader has written the initial state, or has logged why it could not.
@@ -110,14 +116,14 @@ impl InitialState {
         (!options.acl.enabled || has_tokens())
             && (!options.connect || store.ca_state().is_some())
             && has_autopilot_config(&self.replica)
-            && self.membership.is_registered()
+            && self.self_registration.is_registered()
     }
 
     /// Registers this server and initializes the CA. Returns `true` if both succeed.
     pub(crate) async fn register_and_init_ca(&self) -> bool {
         // Register first: once roots exist, a client may generate a peering token, which contains
         // this server's registered address.
-        let registered = self.membership.register_self().await;
+        let registered = self.self_registration.register_self().await;
         if let Err(error) = &registered {
             tracing::error!(%error, "failed to register this server in the catalog; retrying");
         }

@@ -17,9 +17,9 @@
 //! | `ProxyStatuses` | the status that agents report for their proxies | |
 //! | `QueryEngine` | the result cache, blocked readers | stream and proxy status |
 //! | `ServerAdmission` | the cluster secret; the servers that wait for approval | |
-//! | `ServerProbe` | this server's description for other servers | `Membership` |
+//! | `ServerProbe` | this server's description for other servers | `SelfRegistration` |
 //! | `Autopilot` | the health of servers; changes to the Raft configuration | `ServerProbe` |
-//! | `InitialState` | readiness after the first election | `Membership`, `CaManager` |
+//! | `InitialState` | readiness after the first election | `SelfRegistration`, `CaManager` |
 //! | `SnapshotSaver`, `SnapshotRestorer` | concurrency limits | `InitialState`, `PeeringManager` |
 //!
 //! Two types drive the components: `OperationRouter` for each request, and `LeaderTasks` for the
@@ -28,51 +28,33 @@
 
 // Wiring and entry points.
 mod cluster_client;
-mod gateway_certificate;
-mod grpc;
-mod leader_tasks;
-mod operation;
+mod local_backend;
+mod remote_backend;
 mod rpc_service;
 mod server;
 
-// Requests to other agents.
-mod directory;
+// Request paths.
 mod forward;
-mod leader_request;
-mod links;
-mod raft_transport;
-mod remote_writes;
-
-// The read path.
-mod query_engine;
-mod read_barrier;
-mod result_cache;
-mod rpc_query;
+mod leader;
+mod operation;
+mod read;
 
 // Components.
 mod acl;
-mod admission;
 mod archives;
-mod autopilot;
-mod bootstrap;
 mod ca;
-mod departure;
 mod initial_state;
-mod member_catalog;
 mod membership;
 mod peers;
 mod proxy_status;
-mod server_probe;
 mod sessions;
 mod status;
 
 // Modules shared by all components.
 mod applications;
-mod command_metrics;
 mod error;
-mod fetch;
+mod links;
 mod options;
-mod recovery;
 mod replica;
 mod tasks;
 mod throttled_log;
@@ -80,14 +62,14 @@ mod throttled_log;
 pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
 };
-pub use admission::ApproveServer;
 pub use applications::dial_local_applications;
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
 pub use ca::{SetCa, SignLeaf, SignedLeaf};
-pub use cluster_client::{ClientOptions, ClusterClient, RpcLimits};
+pub use cluster_client::ClusterClient;
 pub use error::RpcError;
-pub use leader_request::TxnOutcome;
+pub use leader::request::TxnOutcome;
 pub use links::{AgentToken, ClusterLinks, ClusterSecret, Gossip, JoinOutcome, SecretStore};
+pub use membership::admission::ApproveServer;
 pub use operation::UpdateCoordinate;
 pub use operation::{
     ChangeIntention, Operate, Operation, Outcome, RemoveServer, SetPreparedQuery,
@@ -100,10 +82,13 @@ pub use peers::operations::{
     RequestProof, RetryPeering,
 };
 pub use proxy_status::ReportProxies;
-pub use query_engine::{Consistency, LeaderContact, QueryResult, ReadOptions};
 pub use raft::OpenError;
-pub use result_cache::{CachedResult, Encodings};
-pub use rpc_query::{MAX_BATCH_QUERIES, QueryRequest, QueryResponse, RpcQuery, TopologyQuery};
+pub use read::cache::{CachedResult, Encodings};
+pub use read::engine::{Consistency, LeaderContact, QueryResult, ReadOptions};
+pub use read::rpc_query::{
+    MAX_BATCH_QUERIES, QueryRequest, QueryResponse, RpcQuery, TopologyQuery,
+};
+pub use remote_backend::{ClientOptions, RpcLimits};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
 pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};
@@ -111,8 +96,6 @@ pub use throttled_log::ThrottledLog;
 
 #[cfg(test)]
 mod forwarding_tests;
-#[cfg(test)]
-mod membership_tests;
 #[cfg(test)]
 mod test_cluster;
 #[cfg(test)]

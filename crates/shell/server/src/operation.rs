@@ -31,10 +31,12 @@ use crate::{
         AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginCredential, LoginManager,
         SetAclObject, SetToken, TokenWriter,
     },
-    admission::{ApproveServer, ServerAdmission},
-    autopilot::Autopilot,
     ca::{CaManager, SetCa, SignLeaf, SignedLeaf},
     forward::Effect,
+    membership::{
+        admission::{ApproveServer, ServerAdmission},
+        autopilot::Autopilot,
+    },
     peers::{
         PeeringManager,
         operations::{

@@ -31,6 +31,7 @@ mod channel;
 mod dial_order;
 mod dialer;
 mod gateways;
+pub(crate) mod grpc;
 mod inquiries;
 mod mirror;
 pub(crate) mod operations;

@@ -10,6 +10,10 @@
 //! soon as another server leads. The store caches replies by request ID, so a command that is
 //! committed twice under one ID is applied once.
 
+mod command_metrics;
+mod directory;
+pub(crate) mod raft_transport;
+
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
@@ -25,10 +29,10 @@ use raft::{
 };
 use state::{Accepted, Command, Dependency, Reader, Reply, RequestId, Store};
 
-use crate::{
-    Bootstrap, RpcError, ServerOptions, command_metrics::metric_name, directory::ServerDirectory,
-    raft_transport::RaftTransport,
+use self::{
+    command_metrics::metric_name, directory::ServerDirectory, raft_transport::RaftTransport,
 };
+use crate::{Bootstrap, RpcError, ServerOptions};
 
 /// A handle to the local Raft node and its store. Clones share them.
 #[derive(Clone, Debug)]

@@ -1,20 +1,24 @@
 //! The methods that a server offers to other agents.
 
+pub(crate) mod read;
+
 use std::sync::Arc;
 
 use futures_util::{FutureExt, future::BoxFuture};
 use rpc::{Body, ClusterInfo, LocalServer, Peer, Rejection};
 
 use crate::{
-    admission, archives,
-    cluster_client::{self, LocalBackend, PageType},
+    archives,
     forward::{unary, unary_up_to},
-    leader_request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
+    leader::request::{READ_TXN, READY, ReadTxn, STATUS, SUBMIT},
+    local_backend::LocalBackend,
+    membership::{
+        admission,
+        server_probe::{self, ServerProbe},
+    },
     proxy_status,
-    raft_transport::{self, RAFT},
-    read_barrier::READ_INDEX,
-    rpc_query::MAX_READ_BYTES,
-    server_probe::{self, ServerProbe},
+    read::{barrier::READ_INDEX, message::READ, rpc_query::MAX_READ_BYTES},
+    replica::raft_transport::{self, RAFT},
 };
 
 /// Size limit of a request from a server that may not be admitted.
@@ -25,7 +29,7 @@ const MAX_UNPROVEN_BYTES: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct RpcService {
     pub(crate) backend: Arc<LocalBackend>,
-    pub(crate) pages: PageType,
+    pub(crate) pages: read::PageType,
     pub(crate) probe: Arc<ServerProbe>,
 }
 
@@ -141,9 +145,7 @@ impl RpcService {
                 peer.require_server(method)?;
                 backend.peerings.serve_rpc(method, body)?
             }
-            cluster_client::READ => {
-                cluster_client::serve_read(backend, self.pages.clone(), peer, body)
-            }
+            READ => read::serve_read(backend, self.pages.clone(), peer, body),
             _ => return Err(Rejection::unknown_method(method)),
         })
     }

@@ -11,27 +11,22 @@ use tonic::service::Routes;
 use crate::{
     CachedResult, ClusterClient, RpcError, ServerOptions,
     acl::{AclObjectWriter, AclResolver, LoginManager, TokenWriter},
-    admission::ServerAdmission,
     archives::{SnapshotRestorer, SnapshotSaver},
-    autopilot::Autopilot,
-    bootstrap,
     ca::CaManager,
-    cluster_client::LocalBackend,
-    departure::Departure,
     forward::Forwarder,
-    grpc,
     initial_state::InitialState,
-    leader_tasks::LeaderTasks,
-    membership::Membership,
+    leader::{executor::Executor, tasks::LeaderTasks},
+    local_backend::LocalBackend,
+    membership::{
+        admission::ServerAdmission, autopilot::Autopilot, bootstrap, departure::Departure,
+        recovery, self_registration::SelfRegistration, server_probe::ServerProbe,
+    },
     operation::{CoordinateBatcher, OperationRouter},
-    peers::PeeringManager,
+    peers::{PeeringManager, grpc},
     proxy_status::ProxyStatuses,
-    query_engine::QueryEngine,
-    read_barrier::ReadBarrier,
-    recovery,
+    read::{barrier::ReadBarrier, engine::QueryEngine},
     replica::Replica,
     rpc_service::RpcService,
-    server_probe::ServerProbe,
     sessions::SessionManager,
     status::{LocalStatus, StatusReporter},
     tasks::Tasks,
@@ -49,7 +44,7 @@ pub struct Server {
     rpc_service: Arc<RpcService>,
     ca: Arc<CaManager>,
     peerings: PeeringManager,
-    membership: Membership,
+    self_registration: SelfRegistration,
     departure: Departure,
     status: StatusReporter,
     initial_state: Arc<InitialState>,
@@ -77,11 +72,14 @@ impl Server {
         let peerings = peerings.with_leader_view(queries.leader_view());
         let tokens = TokenWriter::new(replica.clone());
         let logins = Arc::new(LoginManager::new(replica.clone(), tokens.clone()));
-        let membership = Membership::new(replica.clone());
+        let self_registration = SelfRegistration::new(replica.clone());
         let initial_state =
-            Arc::new(InitialState::new(replica.clone(), membership.clone(), ca.clone()));
-        let probe =
-            Arc::new(ServerProbe::new(replica.clone(), membership.clone(), admission.clone()));
+            Arc::new(InitialState::new(replica.clone(), self_registration.clone(), ca.clone()));
+        let probe = Arc::new(ServerProbe::new(
+            replica.clone(),
+            self_registration.clone(),
+            admission.clone(),
+        ));
         let autopilot = Arc::new(Autopilot::new(replica.clone(), probe.clone()));
         let status = StatusReporter::new(
             replica.clone(),
@@ -93,7 +91,7 @@ impl Server {
             replica.clone(),
             forwarder.clone(),
             tasks.clone(),
-            membership.clone(),
+            self_registration.clone(),
             initial_state.clone(),
             peerings.clone(),
         ));
@@ -110,15 +108,17 @@ impl Server {
             sessions: sessions.clone(),
             autopilot: autopilot.clone(),
         });
+        let acl = Arc::new(AclResolver::new(replica.clone()));
+        let executor =
+            Executor::new(replica.clone(), acl.clone(), operations.clone(), status.clone());
         let backend = Arc::new(LocalBackend {
             replica: replica.clone(),
-            acl: AclResolver::new(replica.clone()),
+            acl,
             queries: queries.clone(),
             barrier: ReadBarrier::new(replica.clone(), forwarder.clone()),
             forwarder: forwarder.clone(),
             operations,
-            running: Default::default(),
-            config_trial: Default::default(),
+            executor,
             status: status.clone(),
             peerings: peerings.clone(),
             saver: SnapshotSaver::new(replica.clone()),
@@ -131,7 +131,7 @@ impl Server {
             replica: replica.clone(),
             tasks: tasks.clone(),
             initial_state: initial_state.clone(),
-            membership: membership.clone(),
+            self_registration: self_registration.clone(),
             autopilot,
             sessions: sessions.clone(),
             ca: ca.clone(),
@@ -156,7 +156,7 @@ impl Server {
             rpc_service,
             ca,
             peerings,
-            membership,
+            self_registration,
             initial_state,
             sessions,
             queries,
@@ -195,7 +195,7 @@ impl Server {
 
     /// Returns this server's catalog node.
     pub fn local_node(&self) -> Node {
-        self.membership.local_node()
+        self.self_registration.local_node()
     }
 
     /// Returns the latest published version of the store.

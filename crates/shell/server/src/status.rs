@@ -7,8 +7,8 @@ use raft::{RaftStats, ServerInfo};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    autopilot::{Assessment, Autopilot},
     initial_state::InitialState,
+    membership::autopilot::{Assessment, Autopilot},
     peers::PeeringManager,
     replica::Replica,
 };

@@ -12,7 +12,7 @@ use raft::{
     watch::Registration,
 };
 
-use crate::{RpcError, result_cache::ResultWatch};
+use crate::RpcError;
 
 /// Maximum number of results that an identity records as needing no ACL filtering.
 const MAX_UNFILTERED_RESULTS: usize = 8;
@@ -37,8 +37,8 @@ pub struct Identity {
     /// Watch on the token and its roles and policies.
     registration: Option<Registration>,
     /// Recent cached results that are known to be fully visible to this identity, so that filtering
-    /// can be skipped for them.
-    unfiltered_results: Mutex<Vec<Weak<ResultWatch>>>,
+    /// can be skipped for them. Only their addresses are compared.
+    unfiltered_results: Mutex<Vec<Weak<dyn Send + Sync>>>,
 }
 
 impl Identity {
@@ -134,19 +134,22 @@ impl Identity {
     }
 
     /// Returns `true` if the result is known to be fully visible to this identity.
-    pub(crate) fn is_known_unfiltered(&self, result: &Arc<ResultWatch>) -> bool {
+    pub(crate) fn is_known_unfiltered(&self, result: &Arc<impl Sized>) -> bool {
         let unfiltered_results = self.unfiltered_results.lock();
-        unfiltered_results.iter().any(|entry| std::ptr::eq(entry.as_ptr(), Arc::as_ptr(result)))
+        unfiltered_results
+            .iter()
+            .any(|entry| std::ptr::addr_eq(entry.as_ptr(), Arc::as_ptr(result)))
     }
 
     /// Records that the result is fully visible to this identity.
-    pub(crate) fn mark_unfiltered(&self, result: &Arc<ResultWatch>) {
+    pub(crate) fn mark_unfiltered(&self, result: &Arc<impl Send + Sync + 'static>) {
         let mut unfiltered_results = self.unfiltered_results.lock();
         unfiltered_results.retain(|entry| entry.strong_count() > 0);
         if unfiltered_results.len() == MAX_UNFILTERED_RESULTS {
             unfiltered_results.remove(0);
         }
-        unfiltered_results.push(Arc::downgrade(result));
+        let result = Arc::downgrade(result);
+        unfiltered_results.push(result);
     }
 
     pub(crate) const fn index(&self) -> u64 {
@@ -199,4 +202,10 @@ pub(crate) fn token_deadline(token: &Token, now: Timestamp) -> Option<Instant> {
     let remaining = std::time::Duration::from_nanos(u64::try_from(remaining).unwrap_or(0));
     // An expiry centuries ahead overflows `Instant`; such a token gets no deadline.
     rt::now().checked_add(remaining)
+}
+
+/// Enforces only the agent-only and server-only restrictions, for use when ACLs are disabled.
+pub(crate) fn check_caller_kind(caller: &Caller, required: &Required) -> Result<(), RpcError> {
+    let checked = required.check(caller, &|_| true);
+    checked.map_err(|missing| RpcError::PermissionDenied(missing.message("")))
 }

@@ -9,6 +9,8 @@
 //!
 //! Unknown secrets are not cached. With ACLs disabled, every caller gets one unrestricted identity.
 
+mod spelling;
+
 use std::sync::Arc;
 
 use model::{

@@ -19,7 +19,8 @@ use state::{Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, pack_f
 use super::{settle::settle, upload::LocalUpload};
 use crate::{
     RpcError, acl::maintenance::write_builtin_acl, forward::Forwarder, initial_state::InitialState,
-    membership::Membership, peers::PeeringManager, replica::Replica, tasks::Tasks,
+    membership::self_registration::SelfRegistration, peers::PeeringManager, replica::Replica,
+    tasks::Tasks,
 };
 
 /// Size of each part of a restore that is written to the Raft log, in bytes. Equal to the maximum
@@ -90,7 +91,7 @@ pub(crate) struct SnapshotRestorer {
     replica: Replica,
     forwarder: Forwarder,
     tasks: Tasks,
-    membership: Membership,
+    self_registration: SelfRegistration,
     initial_state: Arc<InitialState>,
     peerings: PeeringManager,
     /// Lock that serializes restores and their cleanup.
@@ -102,7 +103,7 @@ impl SnapshotRestorer {
         replica: Replica,
         forwarder: Forwarder,
         tasks: Tasks,
-        membership: Membership,
+        self_registration: SelfRegistration,
         initial_state: Arc<InitialState>,
         peerings: PeeringManager,
     ) -> Self {
@@ -111,7 +112,7 @@ impl SnapshotRestorer {
             replica,
             forwarder,
             tasks,
-            membership,
+            self_registration,
             initial_state,
             peerings,
         }
@@ -131,7 +132,7 @@ impl SnapshotRestorer {
         let requester = params.node.unwrap_or_else(|| options.node_name.clone());
         let members = options.links.gossip.members().borrow().clone();
         let mut servers = self.other_server_registrations();
-        servers.push(self.membership.local_registration());
+        servers.push(self.self_registration.local_registration());
         let node_grace = u64::try_from(params.node_grace.as_millis()).unwrap_or(u64::MAX);
         let now = rt::unix_millis();
         let until = now.saturating_add(node_grace);

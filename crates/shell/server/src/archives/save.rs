@@ -8,7 +8,7 @@ use raft::rt::{self, channel::Semaphore};
 use state::MAX_STATE_BYTES;
 
 use super::download;
-use crate::{RpcError, query_engine::LeaderContact, replica::Replica};
+use crate::{RpcError, read::engine::LeaderContact, replica::Replica};
 
 /// Time without progress after which a download is aborted.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);

@@ -27,7 +27,7 @@ use super::{
 use crate::{
     RpcError,
     forward::{Credentials, Failure, Forwarder},
-    query_engine::LeaderContact,
+    read::engine::LeaderContact,
 };
 
 pub(crate) const SAVE: &str = "snapshot.save";
@@ -49,7 +49,7 @@ struct SaveHeader {
 #[derive(Serialize, Deserialize)]
 struct BeginRestore {
     credentials: Credentials,
-    /// Set by client agents; see [`crate::leader_request::Forwarded`].
+    /// Set by client agents; see [`crate::leader::request::Forwarded`].
     may_relay: bool,
 }
 

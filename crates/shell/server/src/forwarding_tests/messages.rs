@@ -21,7 +21,7 @@ use crate::{
     Outcome, RemoveServer, RenewSession, RequestProof, RetryPeering, SetAclObject, SetCa,
     SetPreparedQuery, SetToken, SignLeaf, TransferLeadership,
     forward::{decode, encode},
-    leader_request::{Forwarded, LeaderRequest, LeaderResponse},
+    leader::request::{Forwarded, LeaderRequest, LeaderResponse},
 };
 
 /// `Debug` shows what serde drops, and the encoding shows the secrets that `Debug` hides.
@@ -187,7 +187,7 @@ proptest! {
     #[test]
     fn damaged_request_does_not_panic(damage: Vec<(prop::sample::Index, u8)>) {
         let credentials = crate::forward::Credentials::default();
-        let submission = crate::leader_request::Submission::new(7);
+        let submission = crate::leader::request::Submission::new(7);
         let request = LeaderRequest::Command(put("key", 1));
         let forwarded = Forwarded { credentials, submission, may_relay: true, request };
         let mut bytes = encode(&forwarded).unwrap().to_vec();

@@ -9,7 +9,7 @@ use model::{
 use state::AclCommand;
 
 use super::{writes::attempt, *};
-use crate::leader_request::{LeaderRequest, Submission};
+use crate::leader::request::{LeaderRequest, Submission};
 
 #[tokio::test(start_paused = true)]
 async fn reused_request_id_does_not_reveal_hidden_transaction_results() {

@@ -12,9 +12,9 @@ use super::*;
 use crate::{
     BootstrapAcl, Establish, Operate, SetToken,
     forward::Failure,
-    leader_request::{Forwarded, LeaderRequest, LeaderResponse, SUBMIT, Served, Submission},
-    raft_transport::RAFT,
-    read_barrier::READ_INDEX,
+    leader::request::{Forwarded, LeaderRequest, LeaderResponse, SUBMIT, Served, Submission},
+    read::barrier::READ_INDEX,
+    replica::raft_transport::RAFT,
     test_cluster::wait_for,
 };
 

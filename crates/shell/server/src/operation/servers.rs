@@ -4,7 +4,7 @@ use model::Str;
 use raft::ServerInfo;
 use serde::{Deserialize, Serialize};
 
-use crate::{RpcError, autopilot::Autopilot, replica::Replica};
+use crate::{RpcError, membership::autopilot::Autopilot, replica::Replica};
 
 /// A request to remove a server from the Raft configuration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,10 +3,10 @@
 
 use super::*;
 use crate::{
-    ClusterStatus, QueryResponse,
+    ClusterStatus,
     acl::TokenRules,
-    leader_request::{Forwarded, LeaderRequest, Served, TxnResponse},
-    read_barrier::ReadIndex,
+    leader::request::{Forwarded, LeaderRequest, Served, TxnResponse},
+    read::{barrier::ReadIndex, rpc_query::QueryResponse},
     test_recordings::{check_message, check_method},
 };
 
@@ -17,8 +17,8 @@ fn writes_keep_their_released_format() {
 
 #[test]
 fn results_keep_their_released_format() {
-    check_message::<QueryResponse>(cluster_client::READ, "result");
-    check_message::<TokenRules>(cluster_client::READ, "token");
+    check_message::<QueryResponse>(READ, "result");
+    check_message::<TokenRules>(READ, "token");
 }
 
 #[test]

@@ -14,9 +14,11 @@ use super::providers::{
 };
 use crate::{
     RpcError,
-    acl::provider_keys::ProviderKeyCache,
+    acl::{
+        fetch::{FetchRequest, RetryPolicy, redacted_url},
+        provider_keys::ProviderKeyCache,
+    },
     error::invalid_request,
-    fetch::{FetchRequest, RetryPolicy, redacted_url},
 };
 
 /// A request to start an OIDC login.

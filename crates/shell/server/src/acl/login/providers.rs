@@ -8,9 +8,9 @@ use http::{Method as HttpMethod, StatusCode};
 use raft::rt;
 use serde_json::Value;
 
-use crate::{
-    acl::provider_keys::ProviderKeyCache,
+use crate::acl::{
     fetch::{FetchRequest, FetchResponse, RetryPolicy, redacted_url},
+    provider_keys::ProviderKeyCache,
 };
 
 /// Path of the OIDC discovery document.

@@ -1,0 +1,56 @@
+//! Authorizes a write for the stored spellings of its names; see [`state::spelling`].
+
+use std::cell::Cell;
+
+use model::{
+    Caller,
+    acl::{MissingPermission, Names, Permission, Required},
+};
+use state::spelling::{Extent, other_spellings};
+
+use super::AclResolver;
+use crate::{Identity, RpcError};
+
+impl AclResolver {
+    /// Resolves the caller and checks its permissions.
+    pub(crate) fn require(&self, caller: &Caller, required: &Required) -> Result<(), RpcError> {
+        self.authorize_spellings(caller, &*self.resolve(caller)?, required, Extent::Instance)
+    }
+
+    /// Checks `required` as it is written, and then for the other spellings.
+    pub(crate) fn authorize_spellings(
+        &self,
+        caller: &Caller,
+        identity: &Identity,
+        required: &Required,
+        extent: Extent,
+    ) -> Result<(), RpcError> {
+        if identity.authorizer().is_none() || !self.replica.options().acl.enforces_name_spelling {
+            return identity.authorize(caller, required);
+        }
+        let store = self.replica.store();
+        let denied = Cell::new(None);
+        let allows = |permission: &Permission| {
+            let allows_spelling = |name| {
+                let other = Permission { names: Names::One(name), ..permission.clone() };
+                let is_allowed = identity.allows(&other);
+                if !is_allowed {
+                    denied.set(Some(other));
+                }
+                is_allowed
+            };
+            identity.allows(permission)
+                && other_spellings(&store, permission, extent).into_iter().all(allows_spelling)
+        };
+        if required.is_met(caller, &allows) {
+            return Ok(());
+        }
+        identity.authorize(caller, required)?;
+        let missing =
+            denied.take().map_or(MissingPermission::Unnamed, MissingPermission::Permission);
+        Err(RpcError::PermissionDenied(format!(
+            "{}; names are case-insensitive and this one is stored in that spelling, so grant the permission, use another name, or set acl.enforce_name_spelling = false on the servers",
+            missing.message(identity.accessor())
+        )))
+    }
+}

@@ -1,0 +1,6 @@
+//! The leader's work: the [`executor`] runs each [`request`] that an agent sends, and the [`tasks`]
+//! run in the background for one Raft term.
+
+pub(crate) mod executor;
+pub(crate) mod request;
+pub(crate) mod tasks;

@@ -1,0 +1,251 @@
+//! Authorizes and runs a request on the leader, which has the current tokens and the rows on which
+//! the required permissions depend.
+
+mod config_trial;
+mod gateway_certificate;
+mod running;
+mod transact;
+
+use std::sync::{Arc, LazyLock};
+
+use model::{
+    Caller, Tenancy,
+    acl::{Access, Permission, Resource},
+};
+use raft::rt;
+use state::{
+    Accepted, ApplyError, CatalogWrite, Command, GatewayId, Reply, RequestId, Store,
+    UNVERIFIED_GATEWAYS_VERSION, gateway_verification::registered_gateways, spelling::Extent,
+};
+
+use self::{config_trial::ConfigTrial, running::RunningRequests};
+use crate::{
+    Operation, Outcome, RpcError, TxnOutcome,
+    acl::{AclResolver, check_caller_kind},
+    forward::Effect,
+    leader::request::{LeaderRequest, LeaderResponse, Served, Submission},
+    operation::OperationRouter,
+    replica::Replica,
+    status::StatusReporter,
+};
+
+static EMPTY_STORE: LazyLock<Store> = LazyLock::new(Store::default);
+
+/// Runs requests against the local replica, and never forwards them. A read-only transaction needs
+/// no leader, so followers run it here too.
+#[derive(Debug)]
+pub(crate) struct Executor {
+    replica: Replica,
+    acl: Arc<AclResolver>,
+    operations: Arc<OperationRouter>,
+    status: StatusReporter,
+    running: RunningRequests,
+    config_trial: ConfigTrial,
+}
+
+impl Executor {
+    pub(crate) fn new(
+        replica: Replica,
+        acl: Arc<AclResolver>,
+        operations: Arc<OperationRouter>,
+        status: StatusReporter,
+    ) -> Self {
+        Self {
+            replica,
+            acl,
+            operations,
+            status,
+            running: RunningRequests::default(),
+            config_trial: ConfigTrial::default(),
+        }
+    }
+
+    /// Runs one attempt of a request. The caller has checked that this server is a ready leader.
+    pub(crate) async fn lead(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        request: LeaderRequest,
+    ) -> Result<Served, RpcError> {
+        let is_outdated = request.effect() == Effect::Deduplicated
+            && self.replica.store().may_have_evicted(submission.id, submission.known_index);
+        let response = if submission.is_repeat {
+            Box::pin(self.repeat(caller, submission, request)).await?
+        } else if is_outdated {
+            LeaderResponse::Outdated
+        } else {
+            self.execute(caller, submission, request).await?
+        };
+        Ok(Served { index: self.replica.store().index(), response })
+    }
+
+    pub(crate) async fn execute(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        request: LeaderRequest,
+    ) -> Result<LeaderResponse, RpcError> {
+        Ok(match request {
+            LeaderRequest::Command(command) => {
+                LeaderResponse::Command(self.commit_command(caller, submission, &command).await?)
+            }
+            LeaderRequest::Txn(operations) => {
+                LeaderResponse::Txn(self.run_txn(caller, submission, operations).await?)
+            }
+            LeaderRequest::Operation(operation) => LeaderResponse::Operation(
+                self.run_operation(caller, submission.id, operation).await?,
+            ),
+            LeaderRequest::RaftConfiguration => {
+                self.require_operator_read(caller)?;
+                LeaderResponse::RaftConfiguration(self.status.status())
+            }
+            LeaderRequest::ServerHealth => {
+                self.require_operator_read(caller)?;
+                LeaderResponse::ServerHealth(self.status.health())
+            }
+        })
+    }
+
+    pub(crate) async fn commit_command(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        command: &Command,
+    ) -> Result<Accepted, RpcError> {
+        if self.replica.options().acl.enabled {
+            let required = command.required_permissions(&self.replica.store());
+            let extent = match command {
+                Command::Register(_) | Command::Deregister(_) | Command::GatewayVerify(_) => {
+                    Extent::Instance
+                }
+                _ => Extent::Service,
+            };
+            self.acl.authorize_spellings(caller, &*self.acl.resolve(caller)?, &required, extent)?;
+        } else {
+            // With ACLs disabled, only the agent-only and server-only restrictions apply. They do
+            // not depend on stored data, so an empty store suffices.
+            check_caller_kind(caller, &command.required_permissions(&EMPTY_STORE))?;
+        }
+        gateway_certificate::validate_inline_certificate(command)?;
+        // An earlier attempt may still be in the log, so only the log can reject a repeated one.
+        if matches!(command, Command::ConfigPut { .. } | Command::ConfigDelete { .. })
+            && !submission.is_repeat
+        {
+            Box::pin(self.config_trial.run(&self.replica, command)).await?;
+        }
+        let unverified = self.as_unverified(caller, command);
+        let command = unverified.as_deref().unwrap_or(command);
+        self.replica.commit_attempt(submission.id, submission.repeated_after(), command).await
+    }
+
+    /// Returns the command to commit instead, if `command` registers a mesh gateway and the caller
+    /// lacks `mesh:write`.
+    fn as_unverified(&self, caller: &Caller, command: &Command) -> Option<Box<Command>> {
+        let is_permitted = |gateway: &GatewayId| {
+            let partition = Tenancy::of_partition(&gateway.tenancy.partition);
+            let required = Permission::unnamed(Resource::Mesh, Access::Write, &partition);
+            self.acl.require(caller, &required).is_ok()
+        };
+        if registered_gateways(command).iter().all(is_permitted)
+            || !self.replica.options().acl.enforces_gateway_permission
+            || self.replica.store().apply_version() < UNVERIFIED_GATEWAYS_VERSION
+        {
+            return None;
+        }
+        let write = match command {
+            Command::Register(registration) => CatalogWrite::Register(registration.clone().into()),
+            Command::Txn(operations) => CatalogWrite::Txn(operations.clone()),
+            _ => return None,
+        };
+        Some(Box::new(Command::GatewayRegister(write)))
+    }
+
+    /// Checks a request against the permissions of this agent's recovery token.
+    pub(crate) fn authorize_recovery(&self, request: &LeaderRequest) -> Result<(), RpcError> {
+        let (caller, store) = (&Caller::Recovery, self.replica.store());
+        match request {
+            LeaderRequest::Command(command) => {
+                self.acl.require(caller, &command.required_permissions(&store))
+            }
+            LeaderRequest::Operation(operation) => {
+                self.acl.require(caller, &operation.required_permissions(&store))
+            }
+            LeaderRequest::Txn(operations) => operations.iter().try_for_each(|one| {
+                self.acl.require(caller, &store.txn_operation_permissions(one))
+            }),
+            LeaderRequest::RaftConfiguration | LeaderRequest::ServerHealth => {
+                self.require_operator_read(caller)
+            }
+        }
+    }
+
+    fn require_operator_read(&self, caller: &Caller) -> Result<(), RpcError> {
+        let permission = Permission::unnamed(Resource::Operator, Access::Read, &Tenancy::default());
+        self.acl.require(caller, &permission)
+    }
+
+    pub(crate) async fn run_operation(
+        &self,
+        caller: &Caller,
+        request: RequestId,
+        operation: Operation,
+    ) -> Result<Outcome, RpcError> {
+        self.acl.require(caller, &operation.required_permissions(&self.replica.store()))?;
+        if operation.one_time_credential().is_none() {
+            return self.operations.operate(request, operation).await;
+        }
+        // If the connection fails after the credential was used, the operation must still commit,
+        // and its next attempt must wait for that instead of using the credential again.
+        let (running, router) = (self.running.enter(request).await?, Arc::clone(&self.operations));
+        let to_completion = async move {
+            let _running = running;
+            router.operate(request, operation).await
+        };
+        rt::SpawnOnDrop::new(to_completion).await
+    }
+
+    /// Runs a request that may have been applied already. Its own effect can make it fail the
+    /// second time, as when a token deletes itself, so a failure is checked against the reply
+    /// cache.
+    async fn repeat(
+        &self,
+        caller: &Caller,
+        submission: Submission,
+        request: LeaderRequest,
+    ) -> Result<LeaderResponse, RpcError> {
+        if self.replica.store().may_have_evicted(submission.id, submission.known_index) {
+            return Err(raft::ProposeError::ReplyEvicted.into());
+        }
+        let (is_command, credential) = match &request {
+            LeaderRequest::Operation(operation) => (false, operation.one_time_credential()),
+            request => (matches!(request, LeaderRequest::Command(_)), None),
+        };
+        let result = self.execute(caller, submission, request).await;
+        let error = match &result {
+            Ok(LeaderResponse::Txn(Err(_))) => None,
+            Ok(_) => return result,
+            Err(error) if error.is_retry_safe() => return result,
+            Err(RpcError::OutcomeUnknown(_)) => return result,
+            Err(error) => Some(error),
+        };
+        let reply = self.replica.store().cached_reply(submission.id).cloned();
+        match (reply.map(Reply::into_result), error, credential) {
+            (Some(Ok(accepted)), _, _) if is_command => Ok(LeaderResponse::Command(accepted)),
+            (Some(Ok(Accepted::Results(results))), _, _) => {
+                let identity =
+                    self.acl.resolve(caller).map_err(|_| ApplyError::TxnResultEvicted)?;
+                Ok(LeaderResponse::Txn(Ok(TxnOutcome::filtered(results, false, &identity))))
+            }
+            (Some(Err(error @ ApplyError::TxnResultEvicted)), _, _) => Err(error.into()),
+            (Some(Ok(accepted)), Some(error), _) if accepted.is_success() => {
+                Err(RpcError::Internal(format!(
+                    "the request was applied, but its result is no longer available: {error}"
+                )))
+            }
+            (None, Some(error), Some(credential)) => Err(RpcError::Internal(format!(
+                "{error}; an interrupted attempt may have used the {credential}, so get a new one"
+            ))),
+            _ => result,
+        }
+    }
+}

@@ -1,0 +1,293 @@
+//! The backend of a server's own [`crate::ClusterClient`], and of the requests that it receives
+//! from other agents.
+//!
+//! The backend resolves the caller's token and checks the permissions that the request declares, so
+//! the components behind it perform no authorization. A read passes the [`ReadBarrier`], and is
+//! then authorized and answered from the local store. A write goes to the leader (`writes`), whose
+//! [`Executor`] authorizes it. The methods are documented on the client.
+
+mod gateways;
+mod snapshots;
+mod validation;
+mod writes;
+
+use std::sync::Arc;
+
+use model::{Caller, acl::Required};
+use raft::rt;
+use state::{
+    ExecuteRequest, Executed,
+    query::{KeyListPolicy, Query, QueryLookupError, StoreQuery},
+};
+
+use crate::{
+    ClusterStatus, Consistency, Identity, QueryResult, ReadOptions, RpcError,
+    acl::{AclResolver, check_caller_kind},
+    archives::{SnapshotRestorer, SnapshotSaver},
+    forward::Forwarder,
+    leader::executor::Executor,
+    operation::OperationRouter,
+    peers::PeeringManager,
+    read::{
+        barrier::ReadBarrier,
+        engine::{Passed, PollResult, QueryEngine},
+    },
+    replica::Replica,
+    status::StatusReporter,
+};
+
+/// The in-process server components that handle requests.
+#[derive(Debug)]
+pub(crate) struct LocalBackend {
+    pub(crate) replica: Replica,
+    pub(crate) acl: Arc<AclResolver>,
+    pub(crate) queries: Arc<QueryEngine>,
+    pub(crate) barrier: ReadBarrier,
+    pub(crate) forwarder: Forwarder,
+    pub(crate) operations: Arc<OperationRouter>,
+    pub(crate) executor: Executor,
+    pub(crate) status: StatusReporter,
+    pub(crate) peerings: PeeringManager,
+    pub(crate) saver: SnapshotSaver,
+    pub(crate) restorer: Arc<SnapshotRestorer>,
+}
+
+impl LocalBackend {
+    pub(crate) fn acls_enabled(&self) -> bool {
+        self.replica.options().acl.enabled
+    }
+
+    pub(crate) fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
+        self.acl.resolve(caller)
+    }
+
+    pub(crate) async fn query<Q: Query>(
+        &self,
+        caller: &Caller,
+        query: &Q,
+        options: ReadOptions,
+    ) -> Result<QueryResult<Q::Output>, RpcError> {
+        let engine = &self.queries;
+        let mut passed = match self.check_barrier(caller, options.consistency) {
+            Some(passed) => passed,
+            None => Box::pin(self.pass_barrier(caller, options.consistency)).await?,
+        };
+        if Q::READS_STREAMS && options.consistency != Consistency::Stale {
+            self.peerings.refresh_stream_status().await;
+        }
+        let stored_token = self.token_override(query);
+        let caller = stored_token.as_ref().unwrap_or(caller);
+        let mut polled = None;
+        let mut poll = || polled.insert(engine.cached_result(query)).watch().cloned();
+        let (restricted, has_waited) =
+            self.authorize_and_wait(caller, query, options, &mut poll).await?;
+        // This server may have been deposed, paused or cut off during the wait.
+        if has_waited {
+            passed = self.barrier.pass(options.consistency).await?;
+        }
+        let read = engine.read(query, polled, passed);
+        // This follows the read, so that a later registration wakes the caller's next query.
+        let gateway = self.acls_enabled().then(|| query.configured_gateway(&self.replica.store()));
+        if let Some(gateway) = gateway.flatten() {
+            self.verify_gateway(caller, gateway).await?;
+        }
+        let Some(identity) = restricted else { return Ok(read) };
+        // Authorize again after the read, so that data written after a token was revoked is never
+        // returned.
+        let identity = self.reauthorize(caller, query, identity)?;
+        Ok(engine.filter(query, read, &identity))
+    }
+
+    pub(crate) fn query_stale<Q: StoreQuery>(
+        &self,
+        caller: &Caller,
+        query: &Q,
+    ) -> Result<Q::Rows, RpcError> {
+        self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
+        let required = query.required_permissions(KeyListPolicy::Disabled);
+        if !self.acls_enabled() {
+            check_caller_kind(caller, &required)?;
+            return Ok(self.queries.read_stale(query, None));
+        }
+        let identity = self.identify(caller)?;
+        identity.authorize(caller, &required)?;
+        Ok(self.queries.read_stale(query, identity.authorizer()))
+    }
+
+    pub(crate) fn execute_stale(
+        &self,
+        caller: &Caller,
+        execution: &ExecuteRequest,
+    ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
+        self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
+        let stored_token = self.token_override(execution);
+        let identity = self.identify(stored_token.as_ref().unwrap_or(caller))?;
+        Ok(self.queries.read_stale(execution, identity.authorizer()))
+    }
+
+    pub(crate) async fn status(&self) -> Result<ClusterStatus, RpcError> {
+        Ok(Box::pin(self.status.settled_status()).await)
+    }
+
+    pub(crate) async fn wait_ready(&self) -> Result<(), RpcError> {
+        self.barrier.pass(Consistency::Default).await.map(drop)
+    }
+
+    /// Catches up with the leader if the caller's token is unknown here. Without a leader it
+    /// returns at once, so that agent-local endpoints keep answering during an outage.
+    pub(crate) async fn prepare(&self, caller: &Caller) {
+        if self.may_lack_token(caller) && self.replica.consensus().has_leader() {
+            // The next check of the token reports the failure.
+            drop(Box::pin(self.wait_ready()).await);
+        }
+    }
+
+    /// Passes the read barrier. A stale read with an unknown token passes it like a default read,
+    /// because the token may have been created a moment ago.
+    pub(crate) async fn pass_barrier(
+        &self,
+        caller: &Caller,
+        consistency: Consistency,
+    ) -> Result<Passed, RpcError> {
+        if consistency == Consistency::Stale && self.may_lack_token(caller) {
+            self.barrier.pass(Consistency::Default).await
+        } else {
+            self.barrier.pass(consistency).await
+        }
+    }
+
+    /// Passes the barrier like [`Self::pass_barrier`] if that needs no waiting.
+    fn check_barrier(&self, caller: &Caller, consistency: Consistency) -> Option<Passed> {
+        let passed = self.barrier.check(consistency)?;
+        (consistency != Consistency::Stale || !self.may_lack_token(caller)).then_some(passed)
+    }
+
+    /// Returns `true` if the caller's token is unknown here, but another server could know it.
+    fn may_lack_token(&self, caller: &Caller) -> bool {
+        self.acls_enabled()
+            && matches!(caller, Caller::Client(Some(_)))
+            && !self.replica.consensus().is_ready()
+            && !self.replica.is_alone()
+            && matches!(self.identify(caller), Err(RpcError::TokenNotFound { .. }))
+    }
+
+    fn token_override(&self, query: &impl Query) -> Option<Caller> {
+        if !self.acls_enabled() {
+            return None;
+        }
+        let secret = query.token_override(&self.replica.store())?;
+        Some(Caller::Client(Some(secret)))
+    }
+
+    /// Authorizes the query and waits until its result changes or its wait time elapses; a
+    /// non-blocking query returns at once. Returns the identity whose ACLs must filter the result,
+    /// or `None` if no filtering is needed, and `true` if the query has waited.
+    async fn authorize_and_wait(
+        &self,
+        caller: &Caller,
+        query: &dyn AccessRules,
+        options: ReadOptions,
+        poll: &mut PollResult<'_>,
+    ) -> Result<(Option<Arc<Identity>>, bool), RpcError> {
+        match self.restricted_identity(caller, query)? {
+            None => Ok((None, self.queries.wait(options, poll).await)),
+            // Boxed to keep the unrestricted path's future small.
+            Some(identity) => {
+                Box::pin(self.wait_restricted(caller, query, identity, options, poll)).await
+            }
+        }
+    }
+
+    /// Authorizes the query, and returns the caller's identity if ACL rules restrict it.
+    fn restricted_identity(
+        &self,
+        caller: &Caller,
+        query: &dyn AccessRules,
+    ) -> Result<Option<Arc<Identity>>, RpcError> {
+        if !self.acls_enabled() {
+            return check_caller_kind(caller, &query.permissions(KeyListPolicy::Disabled))
+                .map(|()| None);
+        }
+        // Public data, such as the CA roots, is returned even for an unknown token.
+        if !query.needs_filtering()
+            && query.permissions(self.key_list_policy()) == Required::Nothing
+        {
+            return Ok(None);
+        }
+        Ok(Some(self.authorize(caller, query)?).filter(|identity| identity.authorizer().is_some()))
+    }
+
+    /// Waits for a change of the result or of the caller's permissions.
+    async fn wait_restricted(
+        &self,
+        caller: &Caller,
+        query: &dyn AccessRules,
+        mut identity: Arc<Identity>,
+        options: ReadOptions,
+        poll: &mut PollResult<'_>,
+    ) -> Result<(Option<Arc<Identity>>, bool), RpcError> {
+        let deadline = rt::now() + options.wait;
+        let mut has_waited = false;
+        loop {
+            // Changed permissions can change the result although no row has changed.
+            let has_changed = identity.index() > options.min_index;
+            let min_index = if has_changed { 0 } else { options.min_index };
+            let wait = deadline.saturating_duration_since(rt::now());
+            let remaining = ReadOptions { min_index, wait, ..options };
+            tokio::select! {
+                            biased;
+                            waited = self.queries.wait(remaining, poll) => {
+             return Ok((Some(identity), has_waited || waited));
+            }
+                            () = identity.changed() => {}
+                        }
+            has_waited = true;
+            identity = self.reauthorize(caller, query, identity)?;
+        }
+    }
+
+    fn authorize(
+        &self,
+        caller: &Caller,
+        query: &dyn AccessRules,
+    ) -> Result<Arc<Identity>, RpcError> {
+        let identity = self.identify(caller)?;
+        identity.authorize(caller, &query.permissions(self.key_list_policy()))?;
+        Ok(identity)
+    }
+
+    /// Authorizes again if the token or its policies changed since `identity` was resolved.
+    fn reauthorize(
+        &self,
+        caller: &Caller,
+        query: &dyn AccessRules,
+        identity: Arc<Identity>,
+    ) -> Result<Arc<Identity>, RpcError> {
+        if identity.is_current() { Ok(identity) } else { self.authorize(caller, query) }
+    }
+
+    fn key_list_policy(&self) -> KeyListPolicy {
+        if self.replica.options().acl.key_list_policy {
+            KeyListPolicy::Enabled
+        } else {
+            KeyListPolicy::Disabled
+        }
+    }
+}
+
+/// The subset of [`Query`] that authorization needs. It is used as a trait object, so that the
+/// authorization code is not monomorphized for every query type.
+trait AccessRules: Sync {
+    fn permissions(&self, key_list_policy: KeyListPolicy) -> Required;
+    fn needs_filtering(&self) -> bool;
+}
+
+impl<Q: Query> AccessRules for Q {
+    fn permissions(&self, key_list_policy: KeyListPolicy) -> Required {
+        self.required_permissions(key_list_policy)
+    }
+
+    fn needs_filtering(&self) -> bool {
+        self.is_filtered()
+    }
+}

@@ -1,0 +1,299 @@
+//! Autopilot: the leader's management of the Raft configuration.
+//!
+//! In each round the leader asks every server in the gossip pool for its description. `admission`
+//! decides who becomes a learner, `health` judges each server from its description and from Raft's
+//! replication progress, and `plan` decides on promotions and removals. These three modules do no
+//! I/O. `observer` holds what the leader remembers between rounds, for one term only.
+//!
+//! A leader that knows no other server runs no rounds.
+
+mod admission;
+mod configuration;
+mod health;
+mod observer;
+mod plan;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use model::{
+    Str,
+    catalog::Registration,
+    member::{MemberStatus, Members},
+};
+use parking_lot::Mutex;
+use raft::{
+    ServerInfo,
+    rt::{self, Instant, channel::watch},
+};
+use state::Command;
+
+use crate::{
+    RpcError,
+    membership::server_probe::{Description, ServerProbe, other_servers},
+    replica::Replica,
+    throttled_log::ThrottledLog,
+};
+use admission::{Admission, Cluster, admit};
+use observer::Observer;
+use plan::{Step, next_step};
+
+pub(crate) use configuration::{
+    has_autopilot_config, maintain_autopilot_config, seed_autopilot_config,
+};
+pub(crate) use observer::Assessment;
+
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// Time for which a server that an operator removed is not added again.
+const READMISSION_DELAY: Duration = Duration::from_secs(10);
+
+/// A server in the Raft configuration, as the catalog should show it.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct RosterEntry {
+    pub(crate) name: Str,
+    pub(crate) node_id: Str,
+    /// The server's rows and its agent's partition, if it responded in the last round.
+    pub(crate) registration: Option<(Registration, Str)>,
+}
+
+/// Adds, promotes and removes servers, and reports their health.
+#[derive(Debug)]
+pub(crate) struct Autopilot {
+    replica: Replica,
+    probe: Arc<ServerProbe>,
+    members: watch::Receiver<Members>,
+    observer: Mutex<Observer>,
+    /// The times at which servers were removed, by Raft ID.
+    removed: Mutex<BTreeMap<u64, Instant>>,
+    /// `None` until the first round of a term has finished.
+    roster: watch::Sender<Option<Vec<RosterEntry>>>,
+    log: ThrottledLog,
+}
+
+impl Autopilot {
+    pub(crate) fn new(replica: Replica, probe: Arc<ServerProbe>) -> Self {
+        Self {
+            members: replica.options().links.gossip.members(),
+            observer: Mutex::default(),
+            removed: Mutex::default(),
+            roster: watch::Sender::new(None),
+            log: ThrottledLog::default(),
+            replica,
+            probe,
+        }
+    }
+
+    pub(crate) fn roster(&self) -> watch::Receiver<Option<Vec<RosterEntry>>> {
+        self.roster.subscribe()
+    }
+
+    /// Forgets the observations of an earlier term.
+    pub(crate) fn reset(&self) {
+        *self.observer.lock() = Observer::default();
+        self.roster.send_replace(None);
+    }
+
+    /// Judges every server in the Raft configuration now. Meaningful only on the leader.
+    pub(crate) fn assess(&self) -> Vec<Assessment> {
+        let (members, local) = (Members::clone(&self.members.borrow()), self.probe.describe());
+        self.observer.lock().assess(&self.replica, &members, &local)
+    }
+
+    /// Leader task: runs rounds until it is cancelled.
+    pub(crate) async fn run(&self) {
+        let mut members = self.members.clone();
+        loop {
+            members.mark_unchanged();
+            let is_alone = self.round().await;
+            rt::sleep(ROUND_INTERVAL).await;
+            if is_alone && members.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Runs one round. Returns `true` if there is no other server to watch.
+    async fn round(&self) -> bool {
+        self.warn_of_consul_servers();
+        let mut others = other_servers(&self.members, &self.replica.options().node_name);
+        others.retain(|member| member.status != MemberStatus::Failed);
+        let (is_alone, local) = (others.is_empty(), self.probe.describe());
+        let expected_index = self.replica.consensus().applied_index();
+        let servers = self.replica.consensus().configuration();
+        let mut responses = vec![local.clone()];
+        for (name, response) in self.probe.ask_members(others).await {
+            match response {
+                Ok(response) => responses.push(response),
+                Err(error) => {
+                    let is_new = servers.iter().all(|(server, _)| server.name != name);
+                    if is_new && self.log.is_due(&format!("{name} is unreachable")) {
+                        tracing::warn!(server = %name, %error, "failed to reach a new server on its RPC port; retrying");
+                    }
+                }
+            }
+        }
+        self.admit_servers(&local, &responses).await;
+        self.observer.lock().record(expected_index, responses);
+        let assessments = self.assess();
+        self.record_metrics(&local.server, &assessments);
+        let peers: Vec<_> = assessments.iter().map(|it| it.peer).collect();
+        if let Some(step) = next_step(&peers, &configuration::current(&self.replica))
+            && let Err(error) = self.take_step(step, &assessments).await
+            && self.log.is_due(&error.to_string())
+        {
+            tracing::warn!(%error, "failed to change the Raft configuration; retrying");
+        }
+        let roster = Some(self.current_roster());
+        self.roster.send_if_modified(|old| std::mem::replace(old, roster.clone()) != roster);
+        is_alone && self.replica.consensus().configuration().len() <= 1
+    }
+
+    fn current_roster(&self) -> Vec<RosterEntry> {
+        let observer = self.observer.lock();
+        let entry = |(server, _): (ServerInfo, bool)| {
+            let response = observer.response(&server);
+            let registration = response.map(|it| (it.registration.clone(), it.partition.clone()));
+            RosterEntry { name: server.name, node_id: server.node_id, registration }
+        };
+        let mut roster: Vec<_> =
+            self.replica.consensus().configuration().into_iter().map(entry).collect();
+        // A node that returned without its data is listed twice for a while.
+        roster.sort_by_key(|entry| entry.registration.is_none());
+        roster
+    }
+
+    async fn admit_servers(&self, local: &Description, responses: &[Description]) {
+        let consensus = self.replica.consensus();
+        let members = Members::clone(&self.members.borrow());
+        let is_alive = |server: &ServerInfo| {
+            members.get(&server.name).is_some_and(|member| {
+                member.status == MemberStatus::Alive && member.node_id() == Some(&server.node_id)
+            })
+        };
+        let configured = consensus.configuration().into_iter().map(|(server, _)| server);
+        let alive: Vec<u64> = configured.filter(is_alive).map(|server| server.raft_id).collect();
+        for candidate in responses {
+            let (server, servers) = (&candidate.server, consensus.configuration());
+            let apply_version = self.replica.store().apply_version();
+            let cluster = Cluster {
+                id: local.cluster_id,
+                apply_version,
+                servers: &servers,
+                responses,
+                alive: &alive,
+            };
+            let (id, name, address) = (&server.node_id, &server.name, &server.address);
+            let changed = match admit(candidate, cluster) {
+                Admission::Keep => Ok(()),
+                Admission::AddLearner if self.was_just_removed(server.raft_id) => Ok(()),
+                Admission::AddLearner => {
+                    consensus.add_learner(server.clone()).await.inspect(|()| {
+                        tracing::info!(%id, %name, %address, "Added server as a non-voter");
+                    })
+                }
+                Admission::Update => {
+                    tracing::info!(%id, %name, %address, "Updating server");
+                    consensus.update_server(server.clone()).await
+                }
+                Admission::Reject(problem) => {
+                    let mut recovery = None;
+                    if candidate.cluster_id.is_some() && candidate.cluster_id != local.cluster_id {
+                        match Box::pin(consensus.offer_recovery(server)).await {
+                            Ok(true) => continue,
+                            Ok(false) => {}
+                            Err(reason) => recovery = Some(reason),
+                        }
+                    }
+                    if self.log.is_due(&problem) {
+                        tracing::error!(recovery, "not adding Raft peer: {problem}");
+                    }
+                    Ok(())
+                }
+            };
+            if let Err(error) = changed
+                && self.log.is_due(&error.to_string())
+            {
+                tracing::warn!(%name, %error, "failed to change the Raft configuration; retrying");
+            }
+        }
+    }
+
+    async fn take_step(&self, step: Step, servers: &[Assessment]) -> Result<(), RpcError> {
+        let find =
+            |raft_id| servers.iter().map(|it| &it.progress.server).find(|it| it.raft_id == raft_id);
+        let (removed, cause) = match step {
+            Step::Remove { raft_id, cause } => (Some(raft_id), cause),
+            Step::Demote { raft_id } => {
+                if let Some(ServerInfo { node_id, name, .. }) = find(raft_id) {
+                    tracing::warn!(id = %node_id, %name, "Demoting server until it has caught up");
+                }
+                return Ok(self.replica.consensus().demote(raft_id).await?);
+            }
+            Step::Promote { raft_id, replaces } => {
+                if let Some(ServerInfo { node_id, name, address, .. }) = find(raft_id) {
+                    tracing::info!(id = %node_id, %name, %address, "Promoting server");
+                    self.replica.consensus().promote(raft_id).await?;
+                }
+                (replaces, plan::REPLACED)
+            }
+        };
+        let Some(server) = removed.and_then(find) else { return Ok(()) };
+        tracing::info!(id = %server.node_id, name = %server.name, "Removing server, because {cause}");
+        self.replica.consensus().remove_server(server.raft_id).await?;
+        self.forget_dead_member(server).await
+    }
+
+    /// Removes a dead server's node from gossip, and thereby from the catalog.
+    async fn forget_dead_member(&self, server: &ServerInfo) -> Result<(), RpcError> {
+        let servers = self.replica.consensus().configuration();
+        if servers.iter().any(|(successor, _)| successor.name == server.name) {
+            return Ok(());
+        }
+        let member = self.members.borrow().get(&server.name).cloned();
+        match member {
+            Some(it)
+                if it.status == MemberStatus::Failed && it.node_id() == Some(&server.node_id) =>
+            {
+                self.replica.options().links.gossip.remove_failed(&server.name);
+            }
+            Some(_) => {}
+            None => {
+                let (partition, node) = (model::tenancy::default_name(), server.name.clone());
+                self.replica.command(Command::NodeForceLeave { partition, node }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a server at an operator's request.
+    ///
+    /// # Errors
+    /// Fails if the remaining voters could not elect a leader.
+    pub(crate) async fn remove_server(&self, server: &ServerInfo) -> Result<(), RpcError> {
+        self.removed.lock().insert(server.raft_id, rt::now());
+        self.replica.consensus().remove_server(server.raft_id).await?;
+        tracing::warn!(id = %server.node_id, name = %server.name, "removed Raft peer at an operator's request");
+        Ok(())
+    }
+
+    fn was_just_removed(&self, raft_id: u64) -> bool {
+        let (mut removed, now) = (self.removed.lock(), rt::now());
+        removed.retain(|_, at| now.saturating_duration_since(*at) < READMISSION_DELAY);
+        removed.contains_key(&raft_id)
+    }
+
+    fn warn_of_consul_servers(&self) {
+        let members = Members::clone(&self.members.borrow());
+        for member in members.values().filter(|member| member.is_consul_server()) {
+            if member.status == MemberStatus::Alive && self.log.is_due(&member.name) {
+                tracing::warn!(member = %member.name, "not adding Raft peer: it is a Consul server, whose log is incompatible; move the data with `consul snapshot save` and `restore`");
+            }
+        }
+    }
+
+    fn record_metrics(&self, leader: &ServerInfo, servers: &[Assessment]) {
+        for server in servers.iter().filter(|it| it.peer.is_voter && it.progress.server != *leader)
+        {
+            self.replica.metrics().measure("raft.leader.lastContact", server.last_contact);
+        }
+    }
+}

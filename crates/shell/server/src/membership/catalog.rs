@@ -1,0 +1,169 @@
+//! Leader task that keeps the catalog in agreement with the gossip pool. It is the only source of
+//! the `serfHealth` checks of other nodes.
+//!
+//! A node that gossip does not know is not removed at once, because gossip forgets everything when
+//! the whole cluster restarts. After [`ABSENCE_GRACE`] its check fails, and the store then awaits
+//! its agent for `reconnect_timeout`.
+
+mod plan;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use futures_util::{StreamExt, stream};
+use model::{Str, catalog::Registration, member::Members};
+use raft::rt::{self, Instant};
+use state::{AgentNode, Command, TableId};
+
+use crate::{
+    membership::{
+        autopilot::{Autopilot, RosterEntry},
+        self_registration::SelfRegistration,
+    },
+    replica::Replica,
+    throttled_log::ThrottledLog,
+};
+use plan::{Change, View, failure, plan};
+
+/// Interval between comparisons if nothing changes.
+const RECONCILE_INTERVAL: Duration = Duration::from_secs(60);
+/// Minimum pause between comparisons, each of which visits every member.
+const MIN_PAUSE: Duration = Duration::from_millis(200);
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
+/// Time in which a running agent finds restarted servers. It exceeds the default `retry_interval`.
+const ABSENCE_GRACE: Duration = Duration::from_secs(40);
+/// Maximum number of nodes that are written at once, so that their commits share disk syncs.
+const MAX_CONCURRENT_CHANGES: usize = 32;
+/// Maximum number of nodes in one [`Command::NodesAwait`].
+const AWAIT_BATCH_SIZE: usize = 256;
+
+const WATCHED_TABLES: &[TableId] = &[TableId::Nodes, TableId::AwaitedNodes, TableId::Partitions];
+
+/// The state of the task for one term.
+struct Reconciler<'a> {
+    replica: &'a Replica,
+    self_registration: &'a SelfRegistration,
+    /// See [`View::known`].
+    known: BTreeSet<String>,
+    /// The last description of each server's node that was written in this term.
+    written: BTreeMap<Str, Registration>,
+    /// Time at which each absent node was first missed, by partition and name.
+    absent_since: BTreeMap<(Str, Str), Instant>,
+    log: ThrottledLog,
+}
+
+/// Reconciles the catalog until it is cancelled.
+pub(crate) async fn reconcile_members(
+    replica: &Replica,
+    self_registration: &SelfRegistration,
+    autopilot: &Autopilot,
+) {
+    let (mut members, mut roster) = (replica.options().links.gossip.members(), autopilot.roster());
+    let mut reconciler = Reconciler {
+        replica,
+        self_registration,
+        known: BTreeSet::new(),
+        written: BTreeMap::new(),
+        absent_since: BTreeMap::new(),
+        log: ThrottledLog::default(),
+    };
+    loop {
+        let servers = roster.wait_for(Option::is_some).await.map(|servers| servers.clone());
+        let Ok(Some(servers)) = servers else { return };
+        let current = Members::clone(&members.borrow_and_update());
+        // Without other members no write can need a correction, so writes do not wake this task.
+        let mut rows =
+            (current.len() > 1).then(|| replica.consensus().subscribe_to(WATCHED_TABLES));
+        let next = reconciler.reconcile(&current, &servers).await;
+        rt::sleep(MIN_PAUSE).await;
+        tokio::select! {
+            biased;
+            Ok(()) = members.changed() => {}
+            Ok(()) = roster.changed() => {}
+            Some(_) = async { rows.as_mut()?.next().await } => {}
+            () = rt::sleep_until(next) => {}
+        }
+    }
+}
+
+impl Reconciler<'_> {
+    /// Makes one comparison, and returns the time at which the next is due.
+    async fn reconcile(&mut self, members: &Members, servers: &[RosterEntry]) -> Instant {
+        let described =
+            servers.iter().filter_map(|it| Some((&it.name, &it.registration.as_ref()?.0)));
+        let changed =
+            described.clone().filter(|(name, rows)| self.written.get(*name) != Some(rows));
+        let changed_servers = changed.map(|(name, _)| name.clone()).collect();
+        let plan = plan(View {
+            store: &self.replica.store(),
+            members,
+            servers,
+            leader: &self.self_registration.local_node(),
+            known: &self.known,
+            changed_servers: &changed_servers,
+        });
+        for (member, conflict) in &plan.conflicts {
+            if self.log.is_due(member) {
+                tracing::warn!(%member, "failed to register a member: {conflict}");
+            }
+        }
+        let failed = self.commit(plan.changes).await;
+        // A reaped member stays known until its node is gone.
+        self.known.retain(|name| failed.iter().any(|node| node.to_lowercase() == *name));
+        self.known.extend(members.keys().map(|name| name.to_lowercase()));
+        let written = described.filter(|(name, _)| !failed.contains(*name));
+        self.written = written.map(|(name, rows)| (name.clone(), rows.clone())).collect();
+        let pause = if failed.is_empty() { RECONCILE_INTERVAL } else { RETRY_PAUSE };
+        let next = rt::now() + pause;
+        self.fail_absent_nodes(plan.absent).await.map_or(next, |due| due.min(next))
+    }
+
+    /// Commits the changes, and returns the nodes for which that failed.
+    async fn commit(&self, changes: Vec<Change>) -> BTreeSet<Str> {
+        let commit = |Change { node, event, commands }| async move {
+            for command in commands {
+                if let Err(error) = self.replica.command(command).await {
+                    if self.log.is_due(&node) {
+                        tracing::warn!(member = %node, %error, "failed to reconcile member; retrying");
+                    }
+                    return Some(node);
+                }
+            }
+            tracing::info!(member = %node, "{event}");
+            None
+        };
+        let results = stream::iter(changes).map(commit).buffered(MAX_CONCURRENT_CHANGES);
+        results.collect::<Vec<_>>().await.into_iter().flatten().collect()
+    }
+
+    /// Fails the nodes whose grace has passed. Returns the time at which the next grace ends.
+    async fn fail_absent_nodes(&mut self, mut absent: Vec<AgentNode>) -> Option<Instant> {
+        let (now, before) = (rt::now(), std::mem::take(&mut self.absent_since));
+        let key = |row: &AgentNode| (row.node.partition.clone(), row.node.node.clone());
+        absent.retain(|row| {
+            let since = before.get(&key(row)).copied().unwrap_or(now);
+            self.absent_since.insert(key(row), since);
+            since + ABSENCE_GRACE <= now
+        });
+        let failed = self.commit(absent.iter().filter_map(failure).collect()).await;
+        absent.retain(|row| !failed.contains(&row.node.node));
+        let grace = self.replica.options().reconnect_timeout.as_millis();
+        let grace = u64::try_from(grace).unwrap_or(u64::MAX);
+        for batch in absent.chunks(AWAIT_BATCH_SIZE) {
+            let command = Command::NodesAwait { nodes: batch.iter().map(key).collect(), grace };
+            // Until all servers support the command, the nodes stay failed without a deadline.
+            if command.since() <= self.replica.store().apply_version()
+                && let Err(error) = self.replica.command(command).await
+            {
+                tracing::warn!(%error, "failed to set a deadline for absent nodes; retrying");
+            }
+        }
+        self.absent_since
+            .values()
+            .map(|since| *since + ABSENCE_GRACE)
+            .filter(|due| *due > now)
+            .min()
+    }
+}

@@ -1,0 +1,273 @@
+//! Computes the commands that make the catalog agree with the gossip pool.
+//!
+//! Gossip tags are unauthenticated, so they decide only a node's address and `serfHealth`. The
+//! `consul` service, which peering tokens list, comes from the responses of servers in the Raft
+//! configuration, and no other member can take the name or ID of such a server.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{
+    CheckStatus, HealthCheck, Node, Scope, Str,
+    catalog::{CONSUL_SERVICE_NAME, Deregistration, Registration},
+    member::{CLIENT_ROLE, Member, MemberStatus, Members, tag},
+    tenancy::{DEFAULT, default_name},
+};
+use state::{AgentNode, Command, Store};
+
+use crate::membership::{
+    autopilot::RosterEntry,
+    self_registration::{is_gossip_check, serf_health_check},
+};
+
+/// The inputs of one reconciliation.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct View<'a> {
+    pub(super) store: &'a Store,
+    pub(super) members: &'a Members,
+    /// The servers in the Raft configuration, including the leader.
+    pub(super) servers: &'a [RosterEntry],
+    /// The leader's node, which [`crate::membership::self_registration::SelfRegistration`] maintains.
+    pub(super) leader: &'a Node,
+    /// Lowercase names that gossip has known during this term.
+    pub(super) known: &'a BTreeSet<String>,
+    /// Names of the servers whose own description of their node is still to be written.
+    pub(super) changed_servers: &'a BTreeSet<Str>,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct Plan {
+    pub(super) changes: Vec<Change>,
+    /// Nodes of agents that gossip does not know and that are not yet awaited.
+    pub(super) absent: Vec<AgentNode>,
+    /// Members that cannot be registered, with the cause and the remedy.
+    pub(super) conflicts: Vec<(Str, String)>,
+}
+
+/// The commands for one node, which must be committed in order.
+#[derive(Debug, PartialEq)]
+pub(super) struct Change {
+    pub(super) node: Str,
+    /// The log message.
+    pub(super) event: &'static str,
+    pub(super) commands: Vec<Command>,
+}
+
+const JOINED: &str = "member joined, marking health alive";
+
+pub(super) fn plan(view: View<'_>) -> Plan {
+    let mut plan = Plan::default();
+    let by_name: BTreeMap<String, &Member> =
+        view.members.values().map(|member| (member.name.to_lowercase(), &**member)).collect();
+    for member in view.members.values() {
+        if member.status != MemberStatus::Alive || member.name == view.leader.node {
+            continue;
+        }
+        let is_member = |server: &&RosterEntry| {
+            server.name == member.name && member.node_id() == Some(&server.node_id)
+        };
+        if let Some(server) = view.servers.iter().find(is_member) {
+            plan_server(view, server, &mut plan);
+        } else if member.tag(tag::ROLE) == Some(CLIENT_ROLE)
+            && member.server_address().is_none()
+            && member.tag(tag::DATACENTER) == Some(&view.leader.datacenter)
+        {
+            match plan_client(view, member) {
+                Ok(change) => plan.changes.extend(change),
+                Err(conflict) => plan.conflicts.push((member.name.clone(), conflict)),
+            }
+        }
+    }
+    let replaced: BTreeSet<String> = plan.changes.iter().map(|it| it.node.to_lowercase()).collect();
+    for row in view.store.agent_nodes() {
+        let name = row.node.node.to_lowercase();
+        if !replaced.contains(&name) && !row.node.node.eq_ignore_ascii_case(&view.leader.node) {
+            let member = view.members.get(&row.node.node).map(|member| &**member);
+            plan_row(view, row, member.or_else(|| by_name.get(&name).copied()), &mut plan);
+        }
+    }
+    // A node that anti-entropy registered again after its agent left has no `serfHealth` check.
+    for member in view.members.values().filter(|member| member.status == MemberStatus::Left) {
+        if let Some(row) = view.store.agent_node(member.partition(), &member.name)
+            && row.serf_health.is_none()
+            && member.node_id() == Some(&row.node.id)
+        {
+            plan.changes.push(deregistration(&row, "deregistering member that left", ""));
+        }
+    }
+    plan
+}
+
+/// Handles a node that has a `serfHealth` check and whose agent needs no registration.
+fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut Plan) {
+    let node = &row.node;
+    let is_server = view.servers.iter().any(|it| it.node_id == node.id && it.name == node.node);
+    let is_own_row = |member: &&Member| {
+        member.node_id() == Some(&node.id)
+            && (member.server_address().is_some() || *member.partition() == *node.partition)
+    };
+    let is_maintained = row.serf_health.as_deref().is_some_and(is_gossip_check)
+        && !node.id.is_empty()
+        && !row.is_awaited;
+    let change = match member.filter(is_own_row).map(|member| member.status) {
+        Some(MemberStatus::Left) if !is_server => {
+            Some(deregistration(&row, "deregistering member that left", ""))
+        }
+        Some(_) if row.consul_service.is_some() && !is_server => Some(deregistration(
+            &row,
+            "deregistering the consul service of a server that is not in the Raft configuration",
+            CONSUL_SERVICE_NAME,
+        )),
+        Some(MemberStatus::Failed | MemberStatus::Left) => failure(&row),
+        Some(MemberStatus::Alive | MemberStatus::Leaving) => None,
+        None if !is_maintained => None,
+        None if member.is_none() && view.known.contains(&node.node.to_lowercase()) => {
+            Some(deregistration(&row, "deregistering member that was reaped", ""))
+        }
+        None => return plan.absent.push(row),
+    };
+    plan.changes.extend(change);
+}
+
+fn plan_server(view: View<'_>, server: &RosterEntry, plan: &mut Plan) {
+    let Some((registration, partition)) = &server.registration else { return };
+    let mut registrations = vec![registration.clone()];
+    if **partition != *DEFAULT && view.store.require_partition(partition).is_ok() {
+        let scope = Scope::local(partition);
+        registrations.push(Registration { scope, service: None, ..registration.clone() });
+    }
+    let mut commands = Vec::new();
+    for registration in registrations {
+        let row = view.store.agent_node(&registration.scope.partition, &server.name);
+        let is_current = row.as_ref().is_some_and(|row| {
+            let stored = row.consul_service.as_ref().map(|it| (it.port, &it.meta));
+            let service = registration.service.as_ref().map(|it| (it.port, &it.meta));
+            is_registered(row, &registration.node) && stored == service
+        });
+        if !is_current || view.changed_servers.contains(&server.name) {
+            commands.extend(takeover(row.as_ref(), &registration.node));
+            commands.push(Command::Register(registration));
+        }
+    }
+    if !commands.is_empty() {
+        plan.changes.push(Change { node: server.name.clone(), event: JOINED, commands });
+    }
+}
+
+fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String> {
+    let (scope, name) = (Scope::local(member.partition()), &member.name);
+    let id = member.node_id().filter(|id| !id.is_empty()).ok_or("it has no node ID")?;
+    let row = view.store.agent_node(&scope.partition, name);
+    let mut node = Node {
+        id: id.into(),
+        node: name.clone(),
+        address: member.address.ip().to_string().into(),
+        partition: scope.partition.clone(),
+        tagged_addresses: BTreeMap::new().into(),
+        meta: version_meta(member).into(),
+        locality: None,
+        ..view.leader.clone()
+    };
+    if row.as_ref().is_some_and(|row| is_registered(row, &node)) {
+        return Ok(None);
+    }
+    let is_server = |it: &&RosterEntry| {
+        it.name.eq_ignore_ascii_case(name) || it.node_id.eq_ignore_ascii_case(id)
+    };
+    if let Some(server) = view.servers.iter().find(is_server) {
+        return Err(format!(
+            "its name or node ID belongs to the server {:?}; change them, or remove that server \
+             with `consul operator raft remove-peer`",
+            server.name
+        ));
+    }
+    if view.store.require_partition(&scope.partition).is_err() {
+        return Err(format!("its partition {:?} does not exist; create it", scope.partition));
+    }
+    for holder in state::node_ids::other_nodes_with_id(view.store, &scope, &node) {
+        let member = view.members.get(&holder.node).filter(|it| it.node_id() == Some(id));
+        let row = view.store.agent_node(&scope.partition, &holder.node);
+        if member.is_some_and(|member| member.status == MemberStatus::Alive)
+            || row.is_some_and(|row| row.serf_health.is_none())
+        {
+            return Err(format!(
+                "its node ID is in use by {:?}; if its data directory is a copy, delete the file \
+                 node-id there and restart it",
+                holder.node
+            ));
+        }
+    }
+    if let Some(stored) = row.as_ref().map(|row| &row.node) {
+        let holder = view.members.get(&stored.node).filter(|it| it.node_id() == Some(&stored.id));
+        if holder.is_some_and(|it| it.name != *name && it.status == MemberStatus::Alive) {
+            return Err(format!("its name differs only in case from {:?}; rename it", stored.node));
+        }
+        // The agent's anti-entropy owns these fields.
+        node.tagged_addresses = stored.tagged_addresses.clone();
+        node.meta = stored.meta.clone();
+        node.locality = stored.locality.clone();
+    }
+    let mut commands: Vec<Command> = takeover(row.as_ref(), &node).into_iter().collect();
+    let skip_node_update =
+        row.is_some_and(|row| row.node.id == node.id && row.node.address == node.address);
+    let checks = vec![serf_health_check(name, true)];
+    let registration = Registration { scope, node, skip_node_update, service: None, checks };
+    commands.push(Command::Register(registration));
+    Ok(Some(Change { node: name.clone(), event: JOINED, commands }))
+}
+
+fn version_meta(member: &Member) -> BTreeMap<Str, Str> {
+    let build = member.tag(tag::BUILD).unwrap_or_default();
+    let version = build.split(|it: char| !it.is_ascii_digit() && it != '.').next();
+    let version = version.filter(|version| !version.is_empty());
+    version.map(|version| ("consul-version".into(), version.into())).into_iter().collect()
+}
+
+fn is_registered(row: &AgentNode, node: &Node) -> bool {
+    row.node.id == node.id
+        && row.node.address == node.address
+        && has_status(row, CheckStatus::Passing)
+        && !row.is_awaited
+}
+
+fn has_status(row: &AgentNode, status: CheckStatus) -> bool {
+    row.serf_health.as_deref().is_some_and(|check: &HealthCheck| *check.status == *status.as_str())
+}
+
+/// Fails the previous owner of a name, which releases the name and ends that owner's sessions.
+/// Gossip gives a name to a new node ID only after the previous member has failed or left.
+fn takeover(row: Option<&AgentNode>, node: &Node) -> Option<Command> {
+    let row = row.filter(|row| row.node.id != node.id && !row.is_awaited)?;
+    row.serf_health.as_deref().filter(|check| is_gossip_check(check))?;
+    failure(row)?.commands.pop()
+}
+
+/// Makes `serfHealth` critical, unless it already is. The node and its services stay.
+pub(super) fn failure(row: &AgentNode) -> Option<Change> {
+    (!has_status(row, CheckStatus::Critical)).then(|| Change {
+        node: row.node.node.clone(),
+        event: "member failed, marking health critical",
+        commands: vec![Command::Register(Registration {
+            scope: Scope::local(&row.node.partition),
+            node: Node::clone(&row.node),
+            skip_node_update: true,
+            service: None,
+            checks: vec![serf_health_check(&row.node.node, false)],
+        })],
+    })
+}
+
+/// Removes one service, or the whole node if `service_id` is empty.
+fn deregistration(row: &AgentNode, event: &'static str, service_id: &str) -> Change {
+    let deregistration = Deregistration {
+        scope: Scope::local(&row.node.partition),
+        node: row.node.node.clone(),
+        namespace: default_name(),
+        service_id: service_id.into(),
+        check_id: "".into(),
+    };
+    let commands = vec![Command::Deregister(deregistration)];
+    Change { node: row.node.node.clone(), event, commands }
+}
+
+#[cfg(test)]
+mod tests;

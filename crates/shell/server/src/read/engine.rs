@@ -1,0 +1,353 @@
+//! Query execution against the local store, with caching, blocking and ACL filtering.
+//!
+//! Callers must already be authorized and have passed the read barrier.
+//! The wait loop is not generic, so it is compiled once rather
+//! than for each query type; the generic steps are short and synchronous.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use model::{
+    CheckServiceNode, Str, Timestamp, acl::Authorizer, agent::ScopedId,
+    mesh::proxy_status::ReportedStatus, peering::StoredPeering,
+};
+use raft::rt;
+use serde::{Deserialize, Serialize};
+use state::{
+    Reader,
+    query::{LeaderView, Query},
+};
+
+use crate::{
+    Identity,
+    peers::{SharedView, StreamOverlay},
+    proxy_status::ProxyStatuses,
+    read::cache::{CachedResult, ResultCache, ResultWatch},
+    replica::Replica,
+};
+
+/// Consul's consistency modes for reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub enum Consistency {
+    /// Includes every write that the leader had acknowledged, as far as its lease guarantees.
+    #[default]
+    Default,
+    /// Served by any server from its local store.
+    Stale,
+    /// Like `Default`, but a majority confirms the leader first.
+    Consistent,
+}
+
+/// The blocking and consistency parameters of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct ReadOptions {
+    /// Index that the result must exceed before the query returns; 0 disables blocking.
+    pub min_index: u64,
+    /// Maximum time to block.
+    pub wait: Duration,
+    /// Consistency mode, which determines the servers that may respond.
+    pub consistency: Consistency,
+}
+
+impl ReadOptions {
+    /// A non-blocking read of the local store.
+    pub const STALE: Self =
+        Self { min_index: 0, wait: Duration::ZERO, consistency: Consistency::Stale };
+}
+
+/// The responding server's contact with the leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LeaderContact {
+    pub known_leader: bool,
+    /// Age of the data: the time since the server last applied everything that the leader had
+    /// committed.
+    pub last_contact: Duration,
+}
+
+impl LeaderContact {
+    /// The contact of a read that the leader has served or confirmed.
+    pub const CURRENT: Self = Self { known_leader: true, last_contact: Duration::ZERO };
+}
+
+/// The evidence that a read has passed the read barrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Passed {
+    /// This server leads, and the check needed no round trip.
+    Leading,
+    /// The store includes every write that was acknowledged before this time.
+    Confirmed(Timestamp),
+    /// The store may lag behind the leader's.
+    Stale,
+}
+
+/// The result of a query, with the metadata that becomes Consul's response headers.
+#[derive(Clone, Debug)]
+pub struct QueryResult<T> {
+    /// The cached result, possibly shared with other readers.
+    pub result: Arc<CachedResult<T>>,
+    /// Index to pass to the next blocking query; never 0. The index also increases when the
+    /// caller's permissions change.
+    pub index: u64,
+    /// `true` if the cluster has a leader.
+    pub known_leader: bool,
+    /// Time since the responding server last heard from the leader.
+    pub last_contact: Duration,
+    /// Time of the read on the server's clock. The result includes every write committed before
+    /// this time.
+    pub at: Timestamp,
+    /// Time of the response on the server's clock.
+    pub now: Timestamp,
+    /// `true` if ACLs removed anything from the result. Always `false` for anonymous callers.
+    pub filtered_by_acls: bool,
+}
+
+/// A callback that looks up the current result of a blocking query and returns its watch.
+pub(crate) type PollResult<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
+
+/// The state in a server's memory that queries read besides the store.
+#[derive(Debug)]
+struct Overlay {
+    streams: StreamOverlay,
+    proxies: Arc<ProxyStatuses>,
+    denies_calls_by_default: bool,
+}
+
+impl LeaderView for Overlay {
+    fn now(&self) -> Timestamp {
+        self.streams.now()
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        self.streams.with_live_state(row)
+    }
+
+    fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+        self.streams.with_stream_status(row)
+    }
+
+    fn denies_calls_by_default(&self) -> bool {
+        self.denies_calls_by_default
+    }
+
+    fn proxy_status(&self, proxy: &CheckServiceNode) -> Option<ReportedStatus> {
+        self.proxies.get(proxy)
+    }
+
+    fn withdrawn_proxies(&self, partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
+        self.proxies.withdrawn(partition)
+    }
+}
+
+/// Runs queries against the local store, with caching, blocking and ACL filtering.
+#[derive(Debug)]
+pub(crate) struct QueryEngine {
+    replica: Replica,
+    overlay: Arc<Overlay>,
+    cache: ResultCache,
+    blocked_readers: AtomicU64,
+}
+
+impl QueryEngine {
+    pub(crate) fn new(
+        replica: Replica,
+        streams: StreamOverlay,
+        proxies: Arc<ProxyStatuses>,
+    ) -> Self {
+        let denies_calls_by_default = replica.options().denies_calls_by_default;
+        let overlay = Arc::new(Overlay { streams, proxies, denies_calls_by_default });
+        Self { replica, overlay, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
+    }
+
+    /// Returns the number of blocking queries that are waiting.
+    pub(crate) fn blocked_readers(&self) -> u64 {
+        self.blocked_readers.load(Ordering::Relaxed)
+    }
+
+    /// Counts a client agent's subscription as a blocked reader until the guard is dropped.
+    pub(crate) fn count_blocked_reader(&self) -> impl Send {
+        BlockedReaderGuard::new(&self.blocked_readers)
+    }
+
+    /// Returns the number of distinct rows and ranges watched for blocked readers and cached
+    /// results.
+    pub(crate) fn watched_keys(&self) -> usize {
+        self.replica.consensus().watchers().watched_keys()
+    }
+
+    pub(crate) fn leader_view(&self) -> Arc<dyn SharedView> {
+        self.overlay.clone()
+    }
+
+    /// Returns the current, unfiltered result, shared with all readers of an equal query.
+    pub(crate) fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
+        self.cache.get(query, || {
+            let streams = Q::READS_STREAMS.then(|| self.overlay.streams.watch());
+            let (value, index, registration) =
+                self.replica.read_and_watch(|reader| query.run(reader, &*self.overlay));
+            (value, ResultWatch::new(index, registration, streams))
+        })
+    }
+
+    /// Waits until the index of the polled result exceeds `options.min_index`, or `options.wait`
+    /// has passed. Returns `false` if there was no need to wait.
+    pub(crate) async fn wait(&self, options: ReadOptions, poll: &mut PollResult<'_>) -> bool {
+        self.replica.metrics().count("rpc.query");
+        if options.min_index == 0 {
+            return false;
+        }
+        let (deadline, mut has_waited) = (rt::now() + options.wait, false);
+        while let Some(watch) = poll().filter(|watch| watch.index() <= options.min_index) {
+            has_waited = true;
+            let _blocked = BlockedReaderGuard::new(&self.blocked_readers);
+            // Check the deadline explicitly too: if every result is outdated immediately,
+            // `timeout_at` never reports a timeout.
+            if rt::timeout_at(deadline, watch.changed()).await.is_err() || rt::now() >= deadline {
+                break;
+            }
+        }
+        has_waited
+    }
+
+    /// Returns the current, unfiltered result. `polled` is the last result that [`Self::wait`] saw,
+    /// if any, and is reused if it is still current.
+    pub(crate) fn read<Q: Query>(
+        &self,
+        query: &Q,
+        polled: Option<Arc<CachedResult<Q::Output>>>,
+        passed: Passed,
+    ) -> QueryResult<Q::Output> {
+        let LeaderContact { known_leader, last_contact } = self.leader_contact(passed);
+        let at = match passed {
+            Passed::Confirmed(at) => at,
+            Passed::Leading | Passed::Stale => {
+                let age = i64::try_from(last_contact.as_nanos()).unwrap_or(i64::MAX);
+                Timestamp(self.overlay.now().0.saturating_sub(age))
+            }
+        };
+        let mut result = match polled {
+            Some(polled) if polled.is_current() => polled,
+            None if !query.is_cacheable() => {
+                let store = self.replica.store();
+                let reader = Reader::new(&store);
+                let value = query.run(&reader, &*self.overlay);
+                CachedResult::unshared(value, reader.finish().0)
+            }
+            _ => self.cached_result(query),
+        };
+        let index = result.index();
+        if let Some(live) = Q::with_stream_status(result.value(), &*self.overlay) {
+            result = CachedResult::unshared(live, index);
+        }
+        QueryResult {
+            result,
+            index,
+            known_leader,
+            last_contact,
+            at,
+            now: self.overlay.now(),
+            filtered_by_acls: false,
+        }
+    }
+
+    pub(crate) fn leader_contact(&self, passed: Passed) -> LeaderContact {
+        match passed {
+            Passed::Leading | Passed::Confirmed(_) => LeaderContact::CURRENT,
+            Passed::Stale if self.replica.consensus().has_lease() => LeaderContact::CURRENT,
+            Passed::Stale => LeaderContact {
+                known_leader: self.replica.consensus().has_leader(),
+                last_contact: self.replica.consensus().last_contact(),
+            },
+        }
+    }
+
+    /// Runs a query against the local store and returns its output without an index. The output is
+    /// filtered by `authorizer`, or unfiltered if that is `None`.
+    pub(crate) fn read_stale<Q: Query>(
+        &self,
+        query: &Q,
+        authorizer: Option<&Arc<Authorizer>>,
+    ) -> Q::Output {
+        match authorizer {
+            Some(authorizer) => self.run_restricted(query, authorizer).0,
+            None if query.is_cacheable() => self.cached_result(query).into_value(),
+            None => query.run(&Reader::new(&self.replica.store()), &*self.overlay),
+        }
+    }
+
+    /// Filters a result by the ACLs of `identity`.
+    pub(crate) fn filter<Q: Query>(
+        &self,
+        query: &Q,
+        read: QueryResult<Q::Output>,
+        identity: &Identity,
+    ) -> QueryResult<Q::Output> {
+        let (result, is_filtered) = self.filter_for_identity(query, read.result, identity);
+        let filtered_by_acls = is_filtered && identity.token().is_some();
+        QueryResult { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
+    }
+
+    /// Filters `all` by the ACLs of `identity`, and also returns whether anything was removed.
+    /// Callers that may read everything keep sharing the unfiltered result and its encodings.
+    fn filter_for_identity<Q: Query>(
+        &self,
+        query: &Q,
+        all: Arc<CachedResult<Q::Output>>,
+        identity: &Identity,
+    ) -> (Arc<CachedResult<Q::Output>>, bool) {
+        let Some(authorizer) = identity.authorizer().filter(|_| query.is_filtered()) else {
+            return (all, false);
+        };
+        if Q::SHARES_FILTERED_RESULTS {
+            return all.filtered_results().get_or_compute(authorizer, || {
+                let (value, is_filtered) = self.run_restricted(query, authorizer);
+                (all.filtered(value), is_filtered)
+            });
+        }
+        if all.watch().is_some_and(|watch| identity.is_known_unfiltered(watch)) {
+            return (all, false);
+        }
+        if !query.is_fully_visible(all.value(), authorizer) {
+            let (value, is_filtered) = self.run_restricted(query, authorizer);
+            let value = Q::with_stream_status(&value, &*self.overlay).unwrap_or(value);
+            // The filtered query may have read a newer store, from which a row of `all` that is
+            // hidden from the caller has been deleted. So even if nothing was filtered, `all` is
+            // safe to return only if the two values are equal.
+            if is_filtered || value != *all.value() {
+                return (all.filtered(value), is_filtered);
+            }
+        }
+        if let Some(watch) = all.watch() {
+            identity.mark_unfiltered(watch);
+        }
+        (all, false)
+    }
+
+    /// Runs a query with a token's permissions. Also returns whether ACLs removed anything.
+    fn run_restricted<Q: Query>(&self, query: &Q, authorizer: &Authorizer) -> (Q::Output, bool) {
+        let store = self.replica.store();
+        let reader = Reader::with_authorizer(&store, authorizer);
+        (query.run(&reader, &*self.overlay), reader.filtered_by_acls())
+    }
+}
+
+/// A guard that counts a blocked reader and decrements the count on drop, including when the query
+/// is cancelled.
+struct BlockedReaderGuard<'e>(&'e AtomicU64);
+
+impl<'e> BlockedReaderGuard<'e> {
+    fn new(count: &'e AtomicU64) -> Self {
+        count.fetch_add(1, Ordering::Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for BlockedReaderGuard<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}

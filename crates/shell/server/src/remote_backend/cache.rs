@@ -1,0 +1,117 @@
+//! The bounded set of queries whose results a client agent keeps.
+//!
+//! The least recently used entries are evicted first. Entries with blocked readers are never
+//! evicted and come on top of the limits; the HTTP connection limits bound their number.
+
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use raft::rt::{self, Instant};
+
+use super::entry::Entry;
+
+pub(super) const MAX_ENTRIES: usize = 4_096;
+/// Maximum total size of the keys and encoded results, in bytes.
+const MAX_BYTES: usize = 32 << 20;
+/// Time after its last use at which an entry without a subscription expires.
+const IDLE_TTL: Duration = Duration::from_secs(60);
+
+#[derive(Default)]
+pub(super) struct Cache {
+    /// The key is the encoded target, which includes the token.
+    entries: BTreeMap<Bytes, Slot>,
+    /// Entries and bytes that were added since the last sweep.
+    added: (usize, usize),
+}
+
+struct Slot {
+    entry: Arc<Entry>,
+    used_at: Instant,
+}
+
+impl Cache {
+    pub(super) fn get(&mut self, key: &[u8]) -> Option<Arc<Entry>> {
+        let slot = self.entries.get_mut(key)?;
+        slot.used_at = rt::now();
+        Some(Arc::clone(&slot.entry))
+    }
+
+    pub(super) fn insert(&mut self, key: &[u8], entry: Entry) -> Arc<Entry> {
+        self.added.0 += 1;
+        self.charge(key.len());
+        let slot = Slot { entry: Arc::new(entry), used_at: rt::now() };
+        let entry = Arc::clone(&slot.entry);
+        self.entries.insert(Bytes::copy_from_slice(key), slot);
+        entry
+    }
+
+    /// Records that an entry has grown. A sweep leaves a quarter of each limit free, and the next
+    /// is due when that is used up.
+    pub(super) fn charge(&mut self, bytes: usize) {
+        self.added.1 += bytes;
+        if self.added.0 >= MAX_ENTRIES / 4 || self.added.1 >= MAX_BYTES / 4 {
+            self.sweep();
+        }
+    }
+
+    pub(super) fn sweep(&mut self) {
+        let now = rt::now();
+        let mut idle: Vec<_> =
+            self.entries.iter().filter(|(_, slot)| !slot.entry.has_readers()).collect();
+        // A scan of many keys must not displace the results that have to outlast an outage.
+        idle.sort_by_cached_key(|(_, slot)| (!slot.entry.is_subscribed(), now - slot.used_at));
+        let (mut count, mut bytes, mut evicted) = (0, 0, Vec::new());
+        for (key, slot) in idle {
+            let size = key.len() + slot.entry.size();
+            let is_expired = now - slot.used_at >= IDLE_TTL && !slot.entry.is_subscribed();
+            if is_expired || count >= MAX_ENTRIES / 4 * 3 || bytes + size > MAX_BYTES / 4 * 3 {
+                slot.entry.release();
+                evicted.push(key.clone());
+            } else {
+                (count, bytes) = (count + 1, bytes + size);
+            }
+        }
+        for key in evicted {
+            self.entries.remove(&key);
+        }
+        self.added = (0, 0);
+    }
+}
+
+impl fmt::Debug for Cache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cache").field("entries", &self.entries.len()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        Consistency, RpcError,
+        read::message::{Subject, Target},
+    };
+
+    fn insert(cache: &mut Cache, key: &[u8]) -> Arc<Entry> {
+        let target = Target::anonymous(Subject::Ping);
+        cache.insert(key, Entry::new(target, |_, _| Err(RpcError::NotCached)))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stays_within_its_limits_and_keeps_subscriptions() {
+        let mut cache = Cache::default();
+        let _reader = insert(&mut cache, b"blocked").subscribe(Consistency::Default);
+        drop(insert(&mut cache, b"held").subscribe(Consistency::Stale));
+        for number in 0..3 * MAX_ENTRIES {
+            insert(&mut cache, &number.to_be_bytes());
+            assert!(cache.entries.len() <= MAX_ENTRIES + 1);
+        }
+        for byte in 0..100 {
+            insert(&mut cache, &vec![byte; 1 << 20]);
+            assert!(cache.entries.keys().map(Bytes::len).sum::<usize>() <= MAX_BYTES + (1 << 20));
+        }
+        tokio::time::advance(IDLE_TTL).await;
+        cache.sweep();
+        assert_eq!(cache.entries.keys().collect::<Vec<_>>(), ["blocked", "held"]);
+    }
+}

@@ -1,0 +1,319 @@
+//! Token resolution on a client agent.
+//!
+//! A server sends a token's policies, which are compiled here and used for `acl.token_ttl`. They
+//! govern only what the agent answers itself: a server authorizes each request that it receives
+//! with the token's current rules. If no server answers, `acl.down_policy` applies.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::{StreamExt, stream};
+use model::{
+    Caller, Secret, Str,
+    acl::{ANONYMOUS_SECRET, Authorizer, DefaultPolicy, Rules, fingerprint},
+};
+use parking_lot::Mutex;
+use raft::{
+    rt::{
+        self, Instant,
+        channel::{self, Notify},
+    },
+    watch::Watchers,
+};
+
+use super::{
+    options::ClientOptions,
+    upstream::{SILENCE, Upstream},
+};
+use crate::{
+    Consistency, Identity, RpcError,
+    acl::{RuleCache, TokenRules, token_deadline},
+    forward::decode,
+    read::message::{Subject, Version},
+};
+
+/// Maximum number of cached tokens.
+const MAX_TOKENS: usize = 4_096;
+/// Maximum wait for a server before `acl.down_policy` applies. It allows for a second server.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time after a failure during which requests do not wait for another attempt.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// Maximum number of tokens that are refreshed concurrently in the background.
+const MAX_REFRESHES: usize = 16;
+
+/// `acl.down_policy`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DownPolicy {
+    Allow,
+    Deny,
+    /// Keeps using the expired rules of a cached token, and denies other tokens.
+    ExtendCache,
+    /// Like `ExtendCache`, but requests do not wait for the refresh of an expired token.
+    AsyncCache,
+}
+
+#[derive(Debug)]
+pub(super) struct Tokens {
+    upstream: Arc<Upstream>,
+    is_enabled: bool,
+    ttl: Duration,
+    down_policy: DownPolicy,
+    unrestricted: Arc<Identity>,
+    recovery: Arc<Identity>,
+    rules: RuleCache,
+    /// The source of the registrations through which identities are invalidated.
+    watchers: Watchers,
+    /// The key is the fingerprint of the secret.
+    cache: Mutex<BTreeMap<Str, Arc<CachedToken>>>,
+    refresh_wanted: Notify,
+}
+
+#[derive(Debug)]
+struct CachedToken {
+    secret: Option<Secret<String>>,
+    /// Locked while a server is asked.
+    turn: channel::Mutex<()>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    outcome: Result<Arc<Identity>, RpcError>,
+    /// Version of the rules in `outcome`; `None` if it does not come from a server's rules.
+    version: Option<Version>,
+    /// Time until which `outcome` is used without asking a server.
+    fresh_until: Instant,
+    used_at: Instant,
+    is_wanted: bool,
+    /// Set if an ACL write may have overtaken the last attempt.
+    is_overtaken: bool,
+    /// Numbers of the last attempt that began and of the last that ended.
+    attempts: (u64, u64),
+}
+
+impl Tokens {
+    pub(super) fn new(upstream: Arc<Upstream>, options: &ClientOptions) -> Self {
+        Self {
+            upstream,
+            is_enabled: options.acl.enabled,
+            // The limit keeps deadlines representable.
+            ttl: options.token_ttl.min(Duration::from_secs(365 * 24 * 3_600)),
+            down_policy: match options.acl.down_policy.as_str() {
+                "allow" => DownPolicy::Allow,
+                "extend-cache" => DownPolicy::ExtendCache,
+                "async-cache" => DownPolicy::AsyncCache,
+                _ => DownPolicy::Deny,
+            },
+            unrestricted: Arc::new(Identity::unrestricted()),
+            recovery: Arc::new(Identity::recovery(&options.node_name)),
+            rules: RuleCache::new(options.datacenter.clone(), options.acl.default_policy),
+            watchers: Watchers::default(),
+            cache: Mutex::default(),
+            refresh_wanted: Notify::new(),
+        }
+    }
+
+    pub(super) const fn is_enabled(&self) -> bool {
+        self.is_enabled
+    }
+
+    /// Returns the outcome of the last resolution. An expired one is refreshed in the background.
+    pub(super) fn identify(&self, caller: &Caller) -> Result<Arc<Identity>, RpcError> {
+        let secret = match caller {
+            Caller::Client(secret) if self.is_enabled => secret,
+            Caller::Recovery if self.is_enabled => return Ok(Arc::clone(&self.recovery)),
+            _ => return Ok(Arc::clone(&self.unrestricted)),
+        };
+        let token =
+            self.cache.lock().get(&key(secret.as_ref())).cloned().ok_or(RpcError::NotCached)?;
+        let mut state = token.state.lock();
+        state.used_at = rt::now();
+        if state.used_at >= state.fresh_until && !std::mem::replace(&mut state.is_wanted, true) {
+            self.refresh_wanted.notify_one();
+        }
+        // An identity in the cache has not been invalidated, so only its token can have expired.
+        let current = state.outcome.as_ref().map_err(RpcError::clone)?;
+        let expired = RpcError::TokenNotFound { is_bootstrapped: true };
+        if current.is_current() { Ok(Arc::clone(current)) } else { Err(expired) }
+    }
+
+    /// Returns `true` if results that the caller received earlier may be served to it again while
+    /// no server confirms its permissions.
+    pub(super) fn allows_held_results(&self, caller: &Caller) -> bool {
+        match self.identify(caller) {
+            Ok(identity) => !identity.is_unresolved() || self.down_policy != DownPolicy::Deny,
+            Err(RpcError::NotCached) => self.down_policy != DownPolicy::Deny,
+            Err(_) => false,
+        }
+    }
+
+    pub(super) async fn prepare(&self, caller: &Caller) {
+        let (Caller::Client(secret), true) = (caller, self.is_enabled) else { return };
+        let token = self.entry(secret.as_ref());
+        let is_usable = {
+            let state = token.state.lock();
+            let is_async = self.down_policy == DownPolicy::AsyncCache && state.version.is_some();
+            // A rejection is not reused, because the token may have been created since.
+            state.outcome.is_ok() && (rt::now() < state.fresh_until || is_async)
+        };
+        if is_usable {
+            return self.upstream.metrics.count("acl.token.cache_hit");
+        }
+        self.upstream.metrics.count("acl.token.cache_miss");
+        let start = rt::now();
+        self.refresh(&token).await;
+        self.upstream.metrics.measure("acl.ResolveToken", rt::now() - start);
+    }
+
+    /// Expires every token, after an ACL write through this agent.
+    pub(super) fn expire_all(&self) {
+        let now = rt::now();
+        for token in self.cache.lock().values() {
+            let mut state = token.state.lock();
+            (state.fresh_until, state.is_overtaken) = (now, true);
+        }
+        self.refresh_wanted.notify_one();
+    }
+
+    /// Refreshes the expired tokens that are in use, so that blocked readers and streams learn of a
+    /// revocation. Never returns.
+    pub(super) async fn maintain(&self) {
+        if !self.is_enabled {
+            return std::future::pending().await;
+        }
+        loop {
+            drop(rt::timeout_at(rt::now() + SILENCE, self.refresh_wanted.notified()).await);
+            let now = rt::now();
+            let is_due = |token: &&Arc<CachedToken>| {
+                let state = token.state.lock();
+                let is_held = state.outcome.as_ref().is_ok_and(|one| Arc::strong_count(one) > 1);
+                now >= state.fresh_until && (state.is_wanted || is_held)
+            };
+            let due: Vec<_> = self.cache.lock().values().filter(is_due).cloned().collect();
+            let refresh = |token: Arc<CachedToken>| async move { self.refresh(&token).await };
+            stream::iter(due).for_each_concurrent(MAX_REFRESHES, refresh).await;
+            rt::sleep(SILENCE / 20).await;
+        }
+    }
+
+    fn entry(&self, secret: Option<&Secret<String>>) -> Arc<CachedToken> {
+        let (key, now) = (key(secret), rt::now());
+        let mut cache = self.cache.lock();
+        if cache.len() >= MAX_TOKENS && !cache.contains_key(&key) {
+            evict(&mut cache);
+        }
+        Arc::clone(cache.entry(key).or_insert_with(|| {
+            let state = State {
+                outcome: Err(RpcError::NotCached),
+                version: None,
+                fresh_until: now,
+                used_at: now,
+                is_wanted: false,
+                is_overtaken: false,
+                attempts: (0, 0),
+            };
+            let (secret, turn) = (secret.cloned(), channel::Mutex::default());
+            Arc::new(CachedToken { secret, turn, state: Mutex::new(state) })
+        }))
+    }
+
+    /// Asks a server for the token's rules. Concurrent callers share an attempt.
+    async fn refresh(&self, token: &CachedToken) {
+        let arrival = token.state.lock().attempts;
+        let _turn = token.turn.lock().await;
+        let (attempt, known) = {
+            let mut state = token.state.lock();
+            let has_ended = state.attempts.1 > arrival.1;
+            if state.attempts.1 > arrival.0 || has_ended && rt::now() < state.fresh_until {
+                return;
+            }
+            state.attempts.0 += 1;
+            state.is_overtaken = false;
+            (state.attempts.0, state.version)
+        };
+        let target = self.upstream.target(&Caller::Client(token.secret.clone()), Subject::Token);
+        let start = rt::now();
+        // A stale read also works without a quorum. The server confirms that a token is unknown.
+        let read = Box::pin(self.upstream.read(&target, Consistency::Stale, known));
+        let fetched = rt::timeout_at(start + RESOLVE_TIMEOUT, read).await;
+        let resolved = fetched.unwrap_or(Err(RpcError::NoLeader)).and_then(|fetched| {
+            let identity = fetched.body.map(|body| self.compile(decode(&body.0)?)).transpose()?;
+            Ok((identity, fetched.meta.version))
+        });
+        let mut state = token.state.lock();
+        (state.attempts.1, state.is_wanted) = (attempt, false);
+        match resolved {
+            Ok((identity, version)) => {
+                state.fresh_until = if state.is_overtaken { start } else { start + self.ttl };
+                if let Some(identity) = identity {
+                    state.replace(Ok(identity), Some(version));
+                }
+            }
+            Err(error) if error.is_retry_safe() => self.apply_down_policy(&mut state, &error),
+            Err(error) => {
+                state.fresh_until = rt::now();
+                state.replace(Err(error), None);
+            }
+        }
+    }
+
+    fn apply_down_policy(&self, state: &mut State, error: &RpcError) {
+        // Without servers an attempt fails at once, and the first after a join must not be skipped.
+        let pause = if *error == RpcError::NoServers { Duration::ZERO } else { RETRY_PAUSE };
+        state.fresh_until = rt::now() + pause;
+        let default = match (self.down_policy, &state.outcome, state.version) {
+            (DownPolicy::ExtendCache | DownPolicy::AsyncCache, Ok(_), _)
+            | (_, Ok(_), None)
+            // An outage does not revive a token that was deleted.
+            | (_, Err(RpcError::TokenNotFound { .. }), _) => return,
+            (DownPolicy::Allow, ..) => DefaultPolicy::Allow,
+            _ => DefaultPolicy::Deny,
+        };
+        tracing::warn!(%error, policy = ?default, "cannot resolve a token; applying acl.down_policy");
+        let authorizer = Arc::new(Authorizer::new(Rules::default(), default));
+        let identity = Identity::from_token(None, authorizer, 0, None, self.watchers.register(&[]));
+        state.replace(Ok(Arc::new(identity.into_unresolved())), None);
+    }
+
+    fn compile(&self, rules: Option<TokenRules>) -> Result<Arc<Identity>, RpcError> {
+        let Some(TokenRules { token, policies, index }) = rules else {
+            // With ACLs disabled on the servers, no token can be verified.
+            return Err(RpcError::PermissionDenied(
+                "ACL support disabled: ACLs are enabled on this agent but not on the servers; use \
+                 the same acl.enabled on all agents"
+                    .into(),
+            ));
+        };
+        let authorizer = self.rules.authorizer(&policies)?;
+        let expires_at =
+            token.as_ref().and_then(|token| token_deadline(token, self.upstream.now()));
+        let registration = self.watchers.register(&[]);
+        Ok(Arc::new(Identity::from_token(token, authorizer, index, expires_at, registration)))
+    }
+}
+
+impl State {
+    fn replace(&mut self, outcome: Result<Arc<Identity>, RpcError>, version: Option<Version>) {
+        self.version = version;
+        if let Ok(previous) = std::mem::replace(&mut self.outcome, outcome) {
+            previous.invalidate();
+        }
+    }
+}
+
+fn key(secret: Option<&Secret<String>>) -> Str {
+    fingerprint(secret.map_or(ANONYMOUS_SECRET, |secret| secret.expose()))
+}
+
+/// Evicts a quarter of the tokens: first those without rules, then the least recently used.
+fn evict(cache: &mut BTreeMap<Str, Arc<CachedToken>>) {
+    let rank = |(key, token): (&Str, &Arc<CachedToken>)| {
+        let state = token.state.lock();
+        let is_in_request = Arc::strong_count(token) > 1;
+        (is_in_request, state.version.is_some(), state.used_at, key.clone())
+    };
+    let mut ranked: Vec<_> = cache.iter().map(rank).collect();
+    ranked.sort_unstable();
+    for token in ranked.iter().take(MAX_TOKENS / 4).filter_map(|(.., key)| cache.remove(key)) {
+        token.state.lock().replace(Err(RpcError::NotCached), None);
+    }
+}

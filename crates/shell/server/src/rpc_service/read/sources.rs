@@ -1,0 +1,253 @@
+//! The kinds of data that a client agent can read. They are trait objects, so that the wait loop is
+//! compiled once rather than for each query type.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures_util::{FutureExt, future::BoxFuture};
+use model::{Caller, Tenancy, Timestamp, acl::Required, peering::StoredPeering};
+use raft::rt;
+use serde::Serialize;
+use state::{
+    Reader,
+    query::{KeyListPolicy, LeaderView, NamespaceList, PartitionList, Query},
+};
+
+use crate::{
+    Consistency, QueryResult, ReadOptions, RpcError,
+    forward::encode,
+    local_backend::LocalBackend,
+    read::{
+        cache::{ResultWatch, digest},
+        message::{ClusterView, ReadMeta, Version, namespace_digest, partition_digest},
+    },
+};
+
+/// Interval at which a [`ViewSource`] without a leader checks again. An elected leader is reported
+/// only once the initial state exists, which is no change of leader.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+
+pub(super) trait Source: Send + Sync {
+    /// Reads the current result without blocking.
+    fn read<'a>(
+        &'a self,
+        backend: &'a LocalBackend,
+        caller: &'a Caller,
+        consistency: Consistency,
+    ) -> BoxFuture<'a, Result<Served, RpcError>>;
+
+    /// Returns a future that resolves when the result may have changed since this call.
+    fn changed<'a>(&self, _: &'a LocalBackend, _: &Caller) -> BoxFuture<'a, ()> {
+        std::future::pending().boxed()
+    }
+}
+
+/// A result whose body is produced only if it is needed.
+pub(super) struct Served {
+    pub(super) meta: ReadMeta,
+    pub(super) body: Box<dyn FnOnce() -> Result<Bytes, RpcError> + Send>,
+}
+
+impl Served {
+    fn from_value(backend: &LocalBackend, value: &impl Serialize) -> Result<Self, RpcError> {
+        let (body, now) = (encode(value)?, backend.replica.now());
+        let meta = ReadMeta {
+            version: Version { index: 0, digest: digest(&body) },
+            known_leader: backend.replica.consensus().has_leader(),
+            last_contact: backend.replica.consensus().last_contact(),
+            at: now,
+            now,
+            filtered_by_acls: false,
+            is_volatile: false,
+            covers: 0,
+            applied: 0,
+        };
+        Ok(Self { meta, body: Box::new(|| Ok(body)) })
+    }
+}
+
+pub(super) struct QuerySource<Q: Query> {
+    pub(super) query: Q,
+    pub(super) encode: fn(&Q::Output) -> Result<Bytes, RpcError>,
+}
+
+impl<Q: Query> Source for QuerySource<Q> {
+    fn read<'a>(
+        &'a self,
+        backend: &'a LocalBackend,
+        caller: &'a Caller,
+        consistency: Consistency,
+    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+        Box::pin(async move {
+            let options = ReadOptions { consistency, ..ReadOptions::default() };
+            let read = backend.query(caller, &self.query, options).await?;
+            let QueryResult { result, index, known_leader, last_contact, at, now, .. } = read;
+            let encode = self.encode;
+            let (digest, body) = result.encodings().for_rpc(&|| encode(result.value()))?;
+            let meta = ReadMeta {
+                version: Version { index, digest },
+                known_leader,
+                last_contact,
+                at,
+                now,
+                filtered_by_acls: read.filtered_by_acls,
+                is_volatile: Q::READS_STREAMS
+                    || Q::with_stream_status(result.value(), &NoStreams).is_some(),
+                covers: 0,
+                applied: 0,
+            };
+            let body = Box::new(move || body.map_or_else(|| encode(result.value()), Ok));
+            Ok(Served { meta, body })
+        })
+    }
+
+    fn changed<'a>(&self, backend: &'a LocalBackend, caller: &Caller) -> BoxFuture<'a, ()> {
+        let watch = backend.queries.cached_result(&self.query).watch().cloned();
+        result_or_identity_changed(backend, caller, watch)
+    }
+}
+
+fn result_or_identity_changed<'a>(
+    backend: &'a LocalBackend,
+    caller: &Caller,
+    watch: Option<Arc<ResultWatch>>,
+) -> BoxFuture<'a, ()> {
+    let (identity, caller) = (backend.identify(caller).ok(), caller.clone());
+    Box::pin(async move {
+        let Some(watch) = watch else { return };
+        let _blocked = backend.queries.count_blocked_reader();
+        match identity {
+            Some(identity) => tokio::select! {
+                biased;
+                () = watch.changed() => {}
+                () = identity.changed() => {}
+            },
+            // The token became known during the read, which must be repeated to watch it.
+            None if backend.identify(&caller).is_ok() => {}
+            // Public data is served for an unknown token too.
+            None => watch.changed().await,
+        }
+    })
+}
+
+/// A view without streams, used to find out if a query reports stream status.
+struct NoStreams;
+
+impl LeaderView for NoStreams {
+    fn now(&self) -> Timestamp {
+        Timestamp(0)
+    }
+
+    fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
+        row.clone()
+    }
+
+    fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
+        Arc::clone(row)
+    }
+}
+
+pub(super) struct PingSource;
+
+impl Source for PingSource {
+    fn read<'a>(
+        &'a self,
+        backend: &'a LocalBackend,
+        _: &'a Caller,
+        _: Consistency,
+    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+        Box::pin(async { Served::from_value(backend, &()) })
+    }
+}
+
+pub(super) struct TokenSource;
+
+impl Source for TokenSource {
+    fn read<'a>(
+        &'a self,
+        backend: &'a LocalBackend,
+        caller: &'a Caller,
+        consistency: Consistency,
+    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+        Box::pin(async move {
+            backend.pass_barrier(caller, consistency).await?;
+            Served::from_value(backend, &backend.acl.token_rules(caller)?)
+        })
+    }
+}
+
+pub(super) struct ViewSource;
+
+impl Source for ViewSource {
+    fn read<'a>(
+        &'a self,
+        backend: &'a LocalBackend,
+        _: &'a Caller,
+        consistency: Consistency,
+    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+        Box::pin(async move {
+            let options = ReadOptions { consistency, ..ReadOptions::default() };
+            let tenancies = backend.query(&Caller::ANONYMOUS, &TenancyDigests, options).await?;
+            let view = ClusterView {
+                denies_calls_by_default: Some(backend.replica.options().denies_calls_by_default),
+                leader: backend.status.leader().map(|leader| leader.address),
+                peering: backend.peerings.peering_enabled(),
+                ..tenancies.result.into_value()
+            };
+            Served::from_value(backend, &view)
+        })
+    }
+
+    fn changed<'a>(&self, backend: &'a LocalBackend, _: &Caller) -> BoxFuture<'a, ()> {
+        let tenancies = backend.queries.cached_result(&TenancyDigests);
+        let leader_changed = backend.replica.leader_changed();
+        let has_leader = backend.status.leader().is_some();
+        // The peering switch needs no watch. Only a restore turns it on, which also ends the watch
+        // on the tenancies, and the servers enforce it until the client agent's next read.
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = tenancies.changed() => {}
+                () = leader_changed => {}
+                () = rt::sleep(LEADER_CHECK_INTERVAL), if !has_leader => {}
+            }
+        })
+    }
+}
+
+/// Query for the partitions and namespaces of a [`ClusterView`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct TenancyDigests;
+
+impl Query for TenancyDigests {
+    type Output = ClusterView;
+
+    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> ClusterView {
+        let mut view = ClusterView::default();
+        for row in reader.query_unfiltered(&PartitionList) {
+            let partition = row.name.clone();
+            view.partitions.insert(partition_digest(&partition), row.deleted_at.is_some());
+            for namespace in reader.query_unfiltered(&NamespaceList { partition }) {
+                let (partition, namespace) = (row.name.clone(), namespace.name.clone());
+                view.namespaces.insert(namespace_digest(&Tenancy { partition, namespace }));
+            }
+        }
+        view
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn is_filtered(&self) -> bool {
+        false
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    fn row_count(view: &ClusterView) -> usize {
+        view.namespaces.len()
+    }
+}
