@@ -11,6 +11,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use h2::{RecvStream, server::SendResponse};
 use http::{Request, Response};
 use parking_lot::Mutex;
@@ -128,20 +129,30 @@ impl Acceptor {
 
     /// Serves one connection until it ends or `stop` is cancelled, then cancels and joins its
     /// calls. Failures are logged at a limited rate.
-    pub fn serve<I: Io>(
+    pub fn serve(
         &self,
-        io: I,
+        io: impl Io,
         remote: SocketAddr,
         stop: CancellationToken,
-    ) -> impl Future<Output = ()> + Send + use<I> {
+    ) -> BoxFuture<'static, ()> {
+        self.serve_boxed(Box::new(io), remote, stop)
+    }
+
+    // Not generic, so that the HTTP/2 server is compiled only in this crate.
+    fn serve_boxed(
+        &self,
+        io: Box<dyn Io>,
+        remote: SocketAddr,
+        stop: CancellationToken,
+    ) -> BoxFuture<'static, ()> {
         let shared = Arc::clone(&self.0);
-        async move {
+        Box::pin(async move {
             let mut calls = JoinSet::new();
             // A token of its own spares each wake-up a lock that all connections share.
             let stop = stop.child_token();
-            stop.run_until_cancelled(shared.serve(Box::new(io), remote, &mut calls)).await;
+            stop.run_until_cancelled(shared.serve(io, remote, &mut calls)).await;
             calls.shutdown().await;
-        }
+        })
     }
 }
 

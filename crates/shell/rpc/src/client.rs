@@ -7,7 +7,10 @@
 use std::{collections::BTreeMap, fmt, net::SocketAddr, sync::Arc};
 
 use bytes::Bytes;
-use futures_util::{FutureExt, future::Shared};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
 use h2::{
     Reason, SendStream,
     client::{ResponseFuture, SendRequest},
@@ -135,31 +138,38 @@ impl Client {
     }
 
     /// Asks a server, trusted or not, for its cluster. Returns `None` if its release states none.
-    pub async fn inspect(&self, address: SocketAddr) -> Result<Option<ClusterInfo>, String> {
-        let mut established = self.pool.connect(address).await?;
-        // The server would log a connection that closes before HTTP/2 has started.
-        if let Some(mut pings) = established.driver.ping_pong() {
-            tokio::select! {
-                biased;
-                _ = timeout(SILENCE_TIMEOUT, pings.ping(h2::Ping::opaque())) => {}
-                _ = &mut established.driver => {}
+    pub fn inspect(
+        &self,
+        address: SocketAddr,
+    ) -> BoxFuture<'_, Result<Option<ClusterInfo>, String>> {
+        Box::pin(async move {
+            let mut established = self.pool.connect(address).await?;
+            // The server would log a connection that closes before HTTP/2 has started.
+            if let Some(mut pings) = established.driver.ping_pong() {
+                tokio::select! {
+                    biased;
+                    _ = timeout(SILENCE_TIMEOUT, pings.ping(h2::Ping::opaque())) => {}
+                    _ = &mut established.driver => {}
+                }
             }
-        }
-        Ok(established.server.cluster)
+            Ok(established.server.cluster)
+        })
     }
 
     /// Like [`Self::call`], but also to a server that is not admitted. Returns `true` with the
     /// response if the server has a server certificate or the cluster secret.
-    pub async fn call_unproven(
+    pub fn call_unproven(
         &self,
         address: SocketAddr,
         method: &'static str,
         request: Bytes,
-    ) -> Result<(Bytes, bool), CallError> {
-        let call = self.open((address, Lane::Request), method, Audience::Any).await?;
-        let is_proven = self.pool.trust.is_proof(&call.server.evidence);
-        let response = self.send(call, request.into()).await?;
-        Ok((response.bytes_up_to(MAX_UNPROVEN_BYTES).await?, is_proven))
+    ) -> BoxFuture<'_, Result<(Bytes, bool), CallError>> {
+        Box::pin(async move {
+            let call = self.open((address, Lane::Request), method, Audience::Any).await?;
+            let is_proven = self.pool.trust.is_proof(&call.server.evidence);
+            let response = self.send(call, request.into()).await?;
+            Ok((response.bytes_up_to(MAX_UNPROVEN_BYTES).await?, is_proven))
+        })
     }
 
     /// Makes a call with one request and one response. `method` must be valid in a URL path.
@@ -176,15 +186,17 @@ impl Client {
 
     /// Makes a call whose bodies may be streams, and returns when the response starts. The request
     /// continues to be sent until the response body is dropped.
-    pub async fn stream(
+    pub fn stream(
         &self,
         address: SocketAddr,
         lane: Lane,
         method: &'static str,
         body: Body,
-    ) -> Result<Body, CallError> {
-        let call = self.open((address, lane), method, Audience::Trusted).await?;
-        self.send(call, body).await
+    ) -> BoxFuture<'_, Result<Body, CallError>> {
+        Box::pin(async move {
+            let call = self.open((address, lane), method, Audience::Trusted).await?;
+            self.send(call, body).await
+        })
     }
 
     async fn send(&self, call: OpenCall, body: Body) -> Result<Body, CallError> {
@@ -217,8 +229,8 @@ impl Client {
     }
 
     /// Waits until a connection exists. A caller that gives up during this wait has sent nothing.
-    pub async fn connect(&self, address: SocketAddr, lane: Lane) -> Result<(), CallError> {
-        self.connection((address, lane), Audience::Trusted).await.map(drop)
+    pub fn connect(&self, address: SocketAddr, lane: Lane) -> BoxFuture<'_, Result<(), CallError>> {
+        Box::pin(async move { self.connection((address, lane), Audience::Trusted).await.map(drop) })
     }
 
     /// Returns `true` if a call would not have to wait for a connection.

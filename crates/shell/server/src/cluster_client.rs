@@ -8,10 +8,12 @@
 //! The client assigns each write a request ID, and the write is applied once under that ID however
 //! often it is sent. Forwarding and retries therefore belong in the backends.
 //!
-//! Remote futures are boxed, so that they do not enlarge a server's blocked readers.
+//! An `async fn` is compiled in every crate that awaits it, together with all the futures and codecs
+//! inside it. The methods therefore return boxed futures, and the generic ones only convert types.
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation, acl::Required};
 use raft::rt::channel::watch;
 use serde::{Serialize, de::DeserializeOwned};
@@ -21,9 +23,13 @@ use state::{
 };
 
 use crate::{
-    ArchiveUpload, ClientOptions, ClusterStatus, Consistency, Identity, Operate, QueryResult,
-    ReadOptions, RestoreOptions, RpcError, RpcLimits, RpcQuery, SaveArchive, SavedArchive,
-    ServerHealth, TxnOutcome, local_backend::LocalBackend, remote_backend::RemoteBackend,
+    AnyQuery, AnyResult, ArchiveUpload, ClientOptions, ClusterStatus, Consistency, Identity,
+    Operate, Operation, Outcome, QueryResult, ReadOptions, RestoreOptions, RpcError, RpcLimits,
+    RpcQuery, SaveArchive, SavedArchive, ServerHealth, TxnOutcome, WithMeta,
+    forward::{decode, encode},
+    local_backend::LocalBackend,
+    read::{message::Payload, rpc_query::DecodeOutput},
+    remote_backend::RemoteBackend,
     rpc_service::read::PageType,
 };
 
@@ -65,7 +71,7 @@ impl ClusterClient {
         self.pages.clone()
     }
 
-    /// Lets this server answer the [`Self::query_local`] calls of client agents, whose queries must
+    /// Lets this server answer the [`Self::query_page`] calls of client agents, whose queries must
     /// be of type `Q`. Only the first call has an effect.
     pub fn serve_pages<Q: Query<Output: Serialize> + DeserializeOwned>(&self) {
         self.pages.set::<Q>();
@@ -96,10 +102,10 @@ impl ClusterClient {
     /// Resolves the caller's token with the cluster's help, if necessary. Call it at the start of a
     /// request: [`Self::identify`] and [`Self::require`] then answer without waiting, and report a
     /// failure to resolve the token.
-    pub async fn prepare(&self, caller: &Caller) {
+    pub fn prepare<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, ()> {
         match &self.backend {
-            Backend::Local(local) => local.prepare(caller).await,
-            Backend::Remote(remote) => Box::pin(remote.prepare(caller)).await,
+            Backend::Local(local) => Box::pin(local.prepare(caller)),
+            Backend::Remote(remote) => Box::pin(remote.prepare(caller)),
         }
     }
 
@@ -115,21 +121,23 @@ impl ClusterClient {
 
     /// Makes [`Self::has_partition`] and [`Self::has_namespace`] include what was created a moment
     /// ago through another agent, if there is a leader.
-    pub async fn refresh_tenancies(&self) {
-        match &self.backend {
-            Backend::Local(local) if local.replica.consensus().has_leader() => {
-                drop(Box::pin(local.wait_ready()).await);
+    pub fn refresh_tenancies(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            match &self.backend {
+                Backend::Local(local) if local.replica.consensus().has_leader() => {
+                    drop(local.wait_ready().await);
+                }
+                Backend::Local(_) => {}
+                Backend::Remote(remote) => remote.refresh_tenancies().await,
             }
-            Backend::Local(_) => {}
-            Backend::Remote(remote) => Box::pin(remote.refresh_tenancies()).await,
-        }
+        })
     }
 
     /// Makes a client agent keep the query's result up to date for `?cached`, so that stale reads
     /// get it without a server. A server's store needs no such help.
-    pub fn keep_cached<Q: RpcQuery>(&self, caller: &Caller, query: &Q) {
+    pub fn keep_cached(&self, caller: &Caller, query: AnyQuery<'_>) {
         if let Backend::Remote(remote) = &self.backend {
-            remote.keep_cached(caller, query);
+            remote.keep_cached(caller, query.0);
         }
     }
 
@@ -178,9 +186,22 @@ impl ClusterClient {
         query: &Q,
         options: ReadOptions,
     ) -> Result<QueryResult<Q::Output>, RpcError> {
+        self.query_any(caller, query.erased(), options).await?.downcast()
+    }
+
+    /// Runs a query like [`Self::query`], for callers that handle many types of query.
+    ///
+    /// # Errors
+    /// See [`Self::query`].
+    pub fn query_any<'a>(
+        &'a self,
+        caller: &'a Caller,
+        query: AnyQuery<'a>,
+        options: ReadOptions,
+    ) -> BoxFuture<'a, Result<WithMeta<AnyResult>, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.query(caller, query, options).await,
-            Backend::Remote(remote) => Box::pin(remote.query(caller, query, options)).await,
+            Backend::Local(local) => local.query(caller, query.0, options),
+            Backend::Remote(remote) => Box::pin(remote.query(caller, query.0, options)),
         }
     }
 
@@ -189,16 +210,20 @@ impl ClusterClient {
     ///
     /// # Errors
     /// See [`Self::query`].
-    pub async fn query_local<Q: Query<Output: DeserializeOwned> + Serialize>(
+    pub async fn query_page<Q: Query<Output: DeserializeOwned> + Serialize>(
         &self,
         caller: &Caller,
         query: &Q,
         options: ReadOptions,
     ) -> Result<QueryResult<Q::Output>, RpcError> {
-        match &self.backend {
-            Backend::Local(local) => local.query(caller, query, options).await,
-            Backend::Remote(remote) => Box::pin(remote.query_page(caller, query, options)).await,
-        }
+        let read = match &self.backend {
+            Backend::Local(local) => local.query(caller, query, options),
+            Backend::Remote(remote) => {
+                let decode: DecodeOutput = |body| Ok(Box::new(decode::<Q::Output>(body)?));
+                remote.query_page(caller, Payload(encode(query)?), decode, options)
+            }
+        };
+        read.await?.downcast()
     }
 
     /// Reads the local store or cache without waiting, for synchronous callers such as the DNS
@@ -212,9 +237,13 @@ impl ClusterClient {
         caller: &Caller,
         query: &Q,
     ) -> Result<Q::Rows, RpcError> {
+        self.query_stale_any(caller, query.erased())?.into_value()
+    }
+
+    fn query_stale_any(&self, caller: &Caller, query: AnyQuery<'_>) -> Result<AnyResult, RpcError> {
         match &self.backend {
-            Backend::Local(local) => local.query_stale(caller, query),
-            Backend::Remote(remote) => remote.query_stale(caller, query),
+            Backend::Local(local) => local.query_stale(caller, query.0),
+            Backend::Remote(remote) => remote.query_stale(caller, query.0),
         }
     }
 
@@ -229,10 +258,24 @@ impl ClusterClient {
         caller: &Caller,
         query: &Q,
     ) -> Result<Q::Rows, RpcError> {
-        match &self.backend {
-            Backend::Local(local) => local.query_stale(caller, query),
-            Backend::Remote(remote) => Box::pin(remote.fetch_stale(caller, query)).await,
-        }
+        self.fetch_stale_any(caller, query.erased()).await?.into_value()
+    }
+
+    /// Like [`Self::fetch_stale`], for callers that handle many types of query.
+    ///
+    /// # Errors
+    /// See [`Self::fetch_stale`].
+    pub fn fetch_stale_any<'a>(
+        &'a self,
+        caller: &'a Caller,
+        query: AnyQuery<'a>,
+    ) -> BoxFuture<'a, Result<AnyResult, RpcError>> {
+        Box::pin(async move {
+            match &self.backend {
+                Backend::Local(local) => local.query_stale(caller, query.0),
+                Backend::Remote(remote) => remote.fetch_stale(caller, query.0).await,
+            }
+        })
     }
 
     /// Executes a prepared query against the local store; see [`Self::query_stale`].
@@ -246,8 +289,8 @@ impl ClusterClient {
         execution: &ExecuteRequest,
     ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
         match &self.backend {
-            Backend::Local(local) => local.execute_stale(caller, execution),
-            Backend::Remote(remote) => remote.execute_stale(caller, execution),
+            Backend::Local(local) => local.execute_stale(caller, execution)?.into_value(),
+            Backend::Remote(remote) => remote.execute_stale(caller, execution)?.into_value(),
         }
     }
 
@@ -255,15 +298,19 @@ impl ClusterClient {
     ///
     /// # Errors
     /// See [`Self::fetch_stale`].
-    pub async fn fetch_execution(
-        &self,
-        caller: &Caller,
-        execution: &ExecuteRequest,
-    ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
-        match &self.backend {
-            Backend::Local(local) => local.execute_stale(caller, execution),
-            Backend::Remote(remote) => Box::pin(remote.fetch_execution(caller, execution)).await,
-        }
+    pub fn fetch_execution<'a>(
+        &'a self,
+        caller: &'a Caller,
+        execution: &'a ExecuteRequest,
+    ) -> BoxFuture<'a, Result<Result<Executed, QueryLookupError>, RpcError>> {
+        Box::pin(async move {
+            match &self.backend {
+                Backend::Local(local) => local.execute_stale(caller, execution)?.into_value(),
+                Backend::Remote(remote) => {
+                    remote.fetch_execution(caller, execution).await?.into_value()
+                }
+            }
+        })
     }
 
     /// Authorizes and commits a command. The change is durable on return.
@@ -271,10 +318,14 @@ impl ClusterClient {
     /// # Errors
     /// [`RpcError::PermissionDenied`] if the caller lacks a permission, [`RpcError::Rejected`] if
     /// the store rejects the command, or another variant if the commit fails.
-    pub async fn command(&self, caller: &Caller, command: Command) -> Result<Accepted, RpcError> {
+    pub fn command<'a>(
+        &'a self,
+        caller: &'a Caller,
+        command: Command,
+    ) -> BoxFuture<'a, Result<Accepted, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.command(caller, command).await,
-            Backend::Remote(remote) => Box::pin(remote.command(caller, command)).await,
+            Backend::Local(local) => Box::pin(local.command(caller, command)),
+            Backend::Remote(remote) => Box::pin(remote.command(caller, command)),
         }
     }
 
@@ -287,11 +338,7 @@ impl ClusterClient {
         caller: &Caller,
         operation: O,
     ) -> Result<O::Outcome, RpcError> {
-        let operation = operation.into();
-        let outcome = match &self.backend {
-            Backend::Local(local) => local.operate(caller, operation).await?,
-            Backend::Remote(remote) => Box::pin(remote.operate(caller, operation)).await?,
-        };
+        let outcome = self.operate_any(caller, operation.into()).await?;
         let mismatch = || {
             RpcError::Internal(
                 "the leader returned the result of another operation; please report this bug"
@@ -299,6 +346,17 @@ impl ClusterClient {
             )
         };
         O::outcome(outcome).ok_or_else(mismatch)
+    }
+
+    fn operate_any<'a>(
+        &'a self,
+        caller: &'a Caller,
+        operation: Operation,
+    ) -> BoxFuture<'a, Result<Outcome, RpcError>> {
+        match &self.backend {
+            Backend::Local(local) => Box::pin(local.operate(caller, operation)),
+            Backend::Remote(remote) => Box::pin(remote.operate(caller, operation)),
+        }
     }
 
     /// Checks that the caller has the `required` permissions. Used to authorize access to
@@ -327,10 +385,10 @@ impl ClusterClient {
     ///
     /// # Errors
     /// Fails on a client agent that reaches no server.
-    pub async fn status(&self) -> Result<ClusterStatus, RpcError> {
+    pub fn status(&self) -> BoxFuture<'_, Result<ClusterStatus, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.status().await,
-            Backend::Remote(remote) => Box::pin(remote.status()).await,
+            Backend::Local(local) => Box::pin(local.status()),
+            Backend::Remote(remote) => Box::pin(remote.status()),
         }
     }
 
@@ -356,10 +414,13 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `operator:read`.
-    pub async fn raft_configuration(&self, caller: &Caller) -> Result<ClusterStatus, RpcError> {
+    pub fn raft_configuration<'a>(
+        &'a self,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<ClusterStatus, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.raft_configuration(caller).await,
-            Backend::Remote(remote) => Box::pin(remote.raft_configuration(caller)).await,
+            Backend::Local(local) => Box::pin(local.raft_configuration(caller)),
+            Backend::Remote(remote) => Box::pin(remote.raft_configuration(caller)),
         }
     }
 
@@ -367,10 +428,13 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `operator:read`, or [`RpcError::NoLeader`].
-    pub async fn server_health(&self, caller: &Caller) -> Result<Vec<ServerHealth>, RpcError> {
+    pub fn server_health<'a>(
+        &'a self,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<Vec<ServerHealth>, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.server_health(caller).await,
-            Backend::Remote(remote) => Box::pin(remote.server_health(caller)).await,
+            Backend::Local(local) => Box::pin(local.server_health(caller)),
+            Backend::Remote(remote) => Box::pin(remote.server_health(caller)),
         }
     }
 
@@ -418,10 +482,10 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::NoLeader`] after [`crate::ServerOptions::rpc_hold_timeout`].
-    pub async fn wait_ready(&self) -> Result<(), RpcError> {
+    pub fn wait_ready(&self) -> BoxFuture<'_, Result<(), RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.wait_ready().await,
-            Backend::Remote(remote) => Box::pin(remote.wait_ready()).await,
+            Backend::Local(local) => Box::pin(local.wait_ready()),
+            Backend::Remote(remote) => Box::pin(remote.wait_ready()),
         }
     }
 
@@ -429,17 +493,15 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::NoLeader`], or another variant if the commit fails.
-    pub async fn transact(
-        &self,
-        caller: &Caller,
+    pub fn transact<'a>(
+        &'a self,
+        caller: &'a Caller,
         operations: Vec<TxnOperation>,
         consistency: Consistency,
-    ) -> Result<Result<TxnOutcome, Vec<TxnError>>, RpcError> {
+    ) -> BoxFuture<'a, Result<Result<TxnOutcome, Vec<TxnError>>, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.transact(caller, operations, consistency).await,
-            Backend::Remote(remote) => {
-                Box::pin(remote.transact(caller, operations, consistency)).await
-            }
+            Backend::Local(local) => Box::pin(local.transact(caller, operations, consistency)),
+            Backend::Remote(remote) => Box::pin(remote.transact(caller, operations, consistency)),
         }
     }
 
@@ -449,14 +511,14 @@ impl ClusterClient {
     ///
     /// [`RpcError::PermissionDenied`] without `acl:write`, or [`RpcError::NoLeader`] unless the
     /// request allows a stale read.
-    pub async fn save_archive(
-        &self,
-        caller: &Caller,
+    pub fn save_archive<'a>(
+        &'a self,
+        caller: &'a Caller,
         params: SaveArchive,
-    ) -> Result<SavedArchive, RpcError> {
+    ) -> BoxFuture<'a, Result<SavedArchive, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.save_archive(caller, params).await,
-            Backend::Remote(remote) => Box::pin(remote.save_archive(caller, params)).await,
+            Backend::Local(local) => Box::pin(local.save_archive(caller, params)),
+            Backend::Remote(remote) => Box::pin(remote.save_archive(caller, params)),
         }
     }
 
@@ -465,10 +527,13 @@ impl ClusterClient {
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] without `acl:write`, or [`RpcError::NoLeader`].
-    pub async fn begin_restore(&self, caller: &Caller) -> Result<ArchiveUpload, RpcError> {
+    pub fn begin_restore<'a>(
+        &'a self,
+        caller: &'a Caller,
+    ) -> BoxFuture<'a, Result<ArchiveUpload, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.begin_restore(caller).await,
-            Backend::Remote(remote) => Box::pin(remote.begin_restore(caller)).await,
+            Backend::Local(local) => Box::pin(local.begin_restore(caller)),
+            Backend::Remote(remote) => Box::pin(remote.begin_restore(caller)),
         }
     }
 
@@ -478,17 +543,15 @@ impl ClusterClient {
     /// # Errors
     /// Fails without changing anything if the caller has lost `acl:write`, or the archive is
     /// invalid or cannot be committed in full.
-    pub async fn finish_restore(
-        &self,
-        caller: &Caller,
+    pub fn finish_restore<'a>(
+        &'a self,
+        caller: &'a Caller,
         upload: ArchiveUpload,
         params: RestoreOptions,
-    ) -> Result<Vec<String>, RpcError> {
+    ) -> BoxFuture<'a, Result<Vec<String>, RpcError>> {
         match &self.backend {
-            Backend::Local(local) => local.finish_restore(caller, upload, params).await,
-            Backend::Remote(remote) => {
-                Box::pin(remote.finish_restore(caller, upload, params)).await
-            }
+            Backend::Local(local) => Box::pin(local.finish_restore(caller, upload, params)),
+            Backend::Remote(remote) => Box::pin(remote.finish_restore(caller, upload, params)),
         }
     }
 }

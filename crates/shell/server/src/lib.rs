@@ -83,11 +83,9 @@ pub use peers::operations::{
 };
 pub use proxy_status::ReportProxies;
 pub use raft::OpenError;
-pub use read::cache::{CachedResult, Encodings};
-pub use read::engine::{Consistency, LeaderContact, QueryResult, ReadOptions};
-pub use read::rpc_query::{
-    MAX_BATCH_QUERIES, QueryRequest, QueryResponse, RpcQuery, TopologyQuery,
-};
+pub use read::engine::{Consistency, LeaderContact, QueryResult, ReadOptions, WithMeta};
+pub use read::result::{AnyResult, CachedResult, Encodings};
+pub use read::rpc_query::{AnyQuery, MAX_BATCH_QUERIES, RpcQuery, TopologyQuery};
 pub use remote_backend::{ClientOptions, RpcLimits};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};

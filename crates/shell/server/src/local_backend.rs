@@ -13,15 +13,13 @@ mod writes;
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use model::{Caller, acl::Required};
 use raft::rt;
-use state::{
-    ExecuteRequest, Executed,
-    query::{KeyListPolicy, Query, QueryLookupError, StoreQuery},
-};
+use state::{ExecuteRequest, query::KeyListPolicy};
 
 use crate::{
-    ClusterStatus, Consistency, Identity, QueryResult, ReadOptions, RpcError,
+    AnyResult, ClusterStatus, Consistency, Identity, ReadOptions, RpcError, WithMeta,
     acl::{AclResolver, check_caller_kind},
     archives::{SnapshotRestorer, SnapshotSaver},
     forward::Forwarder,
@@ -30,7 +28,8 @@ use crate::{
     peers::PeeringManager,
     read::{
         barrier::ReadBarrier,
-        engine::{Passed, PollResult, QueryEngine},
+        engine::{Passed, QueryEngine},
+        erased::ErasedQuery,
     },
     replica::Replica,
     status::StatusReporter,
@@ -61,48 +60,57 @@ impl LocalBackend {
         self.acl.resolve(caller)
     }
 
-    pub(crate) async fn query<Q: Query>(
-        &self,
-        caller: &Caller,
-        query: &Q,
+    pub(crate) fn query<'a>(
+        &'a self,
+        caller: &'a Caller,
+        query: &'a dyn ErasedQuery,
         options: ReadOptions,
-    ) -> Result<QueryResult<Q::Output>, RpcError> {
-        let engine = &self.queries;
-        let mut passed = match self.check_barrier(caller, options.consistency) {
-            Some(passed) => passed,
-            None => Box::pin(self.pass_barrier(caller, options.consistency)).await?,
-        };
-        if Q::READS_STREAMS && options.consistency != Consistency::Stale {
-            self.peerings.refresh_stream_status().await;
-        }
-        let stored_token = self.token_override(query);
-        let caller = stored_token.as_ref().unwrap_or(caller);
-        let mut polled = None;
-        let mut poll = || polled.insert(engine.cached_result(query)).watch().cloned();
-        let (restricted, has_waited) =
-            self.authorize_and_wait(caller, query, options, &mut poll).await?;
-        // This server may have been deposed, paused or cut off during the wait.
-        if has_waited {
-            passed = self.barrier.pass(options.consistency).await?;
-        }
-        let read = engine.read(query, polled, passed);
-        // This follows the read, so that a later registration wakes the caller's next query.
-        let gateway = self.acls_enabled().then(|| query.configured_gateway(&self.replica.store()));
-        if let Some(gateway) = gateway.flatten() {
-            self.verify_gateway(caller, gateway).await?;
-        }
-        let Some(identity) = restricted else { return Ok(read) };
-        // Authorize again after the read, so that data written after a token was revoked is never
-        // returned.
-        let identity = self.reauthorize(caller, query, identity)?;
-        Ok(engine.filter(query, read, &identity))
+    ) -> BoxFuture<'a, Result<WithMeta<AnyResult>, RpcError>> {
+        Box::pin(async move {
+            let engine = &self.queries;
+            let mut passed = match self.check_barrier(caller, options.consistency) {
+                Some(passed) => passed,
+                None => Box::pin(self.pass_barrier(caller, options.consistency)).await?,
+            };
+            if query.reads_streams() && options.consistency != Consistency::Stale {
+                self.peerings.refresh_stream_status().await;
+            }
+            let stored_token = self.token_override(query);
+            let caller = stored_token.as_ref().unwrap_or(caller);
+            let mut polled = None;
+            let mut restricted = self.restricted_identity(caller, query)?;
+            let has_waited = match &mut restricted {
+                None => engine.wait(query, options, &mut polled).await,
+                // Boxed to keep the unrestricted path's future small.
+                Some(identity) => {
+                    Box::pin(self.wait_restricted(caller, query, identity, options, &mut polled))
+                        .await?
+                }
+            };
+            // This server may have been deposed, paused or cut off during the wait.
+            if has_waited {
+                passed = self.barrier.pass(options.consistency).await?;
+            }
+            let read = engine.read(query, polled, passed);
+            // This follows the read, so that a later registration wakes the caller's next query.
+            let gateway =
+                self.acls_enabled().then(|| query.configured_gateway(&self.replica.store()));
+            if let Some(gateway) = gateway.flatten() {
+                self.verify_gateway(caller, gateway).await?;
+            }
+            let Some(identity) = restricted else { return Ok(read) };
+            // Authorize again after the read, so that data written after a token was revoked is never
+            // returned.
+            let identity = self.reauthorize(caller, query, identity)?;
+            Ok(engine.filter(query, read, &identity))
+        })
     }
 
-    pub(crate) fn query_stale<Q: StoreQuery>(
+    pub(crate) fn query_stale(
         &self,
         caller: &Caller,
-        query: &Q,
-    ) -> Result<Q::Rows, RpcError> {
+        query: &dyn ErasedQuery,
+    ) -> Result<AnyResult, RpcError> {
         self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
         let required = query.required_permissions(KeyListPolicy::Disabled);
         if !self.acls_enabled() {
@@ -118,7 +126,7 @@ impl LocalBackend {
         &self,
         caller: &Caller,
         execution: &ExecuteRequest,
-    ) -> Result<Result<Executed, QueryLookupError>, RpcError> {
+    ) -> Result<AnyResult, RpcError> {
         self.barrier.check(Consistency::Stale).ok_or(RpcError::NoLeader)?;
         let stored_token = self.token_override(execution);
         let identity = self.identify(stored_token.as_ref().unwrap_or(caller))?;
@@ -171,7 +179,7 @@ impl LocalBackend {
             && matches!(self.identify(caller), Err(RpcError::TokenNotFound { .. }))
     }
 
-    fn token_override(&self, query: &impl Query) -> Option<Caller> {
+    fn token_override(&self, query: &dyn ErasedQuery) -> Option<Caller> {
         if !self.acls_enabled() {
             return None;
         }
@@ -179,53 +187,35 @@ impl LocalBackend {
         Some(Caller::Client(Some(secret)))
     }
 
-    /// Authorizes the query and waits until its result changes or its wait time elapses; a
-    /// non-blocking query returns at once. Returns the identity whose ACLs must filter the result,
-    /// or `None` if no filtering is needed, and `true` if the query has waited.
-    async fn authorize_and_wait(
-        &self,
-        caller: &Caller,
-        query: &dyn AccessRules,
-        options: ReadOptions,
-        poll: &mut PollResult<'_>,
-    ) -> Result<(Option<Arc<Identity>>, bool), RpcError> {
-        match self.restricted_identity(caller, query)? {
-            None => Ok((None, self.queries.wait(options, poll).await)),
-            // Boxed to keep the unrestricted path's future small.
-            Some(identity) => {
-                Box::pin(self.wait_restricted(caller, query, identity, options, poll)).await
-            }
-        }
-    }
-
     /// Authorizes the query, and returns the caller's identity if ACL rules restrict it.
     fn restricted_identity(
         &self,
         caller: &Caller,
-        query: &dyn AccessRules,
+        query: &dyn ErasedQuery,
     ) -> Result<Option<Arc<Identity>>, RpcError> {
         if !self.acls_enabled() {
-            return check_caller_kind(caller, &query.permissions(KeyListPolicy::Disabled))
+            return check_caller_kind(caller, &query.required_permissions(KeyListPolicy::Disabled))
                 .map(|()| None);
         }
         // Public data, such as the CA roots, is returned even for an unknown token.
-        if !query.needs_filtering()
-            && query.permissions(self.key_list_policy()) == Required::Nothing
+        if !query.is_filtered()
+            && query.required_permissions(self.key_list_policy()) == Required::Nothing
         {
             return Ok(None);
         }
         Ok(Some(self.authorize(caller, query)?).filter(|identity| identity.authorizer().is_some()))
     }
 
-    /// Waits for a change of the result or of the caller's permissions.
+    /// Waits for a change of the result or of the caller's permissions, and keeps `identity`
+    /// current. Returns `false` if there was no need to wait.
     async fn wait_restricted(
         &self,
         caller: &Caller,
-        query: &dyn AccessRules,
-        mut identity: Arc<Identity>,
+        query: &dyn ErasedQuery,
+        identity: &mut Arc<Identity>,
         options: ReadOptions,
-        poll: &mut PollResult<'_>,
-    ) -> Result<(Option<Arc<Identity>>, bool), RpcError> {
+        polled: &mut Option<AnyResult>,
+    ) -> Result<bool, RpcError> {
         let deadline = rt::now() + options.wait;
         let mut has_waited = false;
         loop {
@@ -235,24 +225,24 @@ impl LocalBackend {
             let wait = deadline.saturating_duration_since(rt::now());
             let remaining = ReadOptions { min_index, wait, ..options };
             tokio::select! {
-                            biased;
-                            waited = self.queries.wait(remaining, poll) => {
-             return Ok((Some(identity), has_waited || waited));
+                biased;
+                waited = self.queries.wait(query, remaining, polled) => {
+                    return Ok(has_waited || waited);
+                }
+                () = identity.changed() => {}
             }
-                            () = identity.changed() => {}
-                        }
             has_waited = true;
-            identity = self.reauthorize(caller, query, identity)?;
+            *identity = self.reauthorize(caller, query, Arc::clone(identity))?;
         }
     }
 
     fn authorize(
         &self,
         caller: &Caller,
-        query: &dyn AccessRules,
+        query: &dyn ErasedQuery,
     ) -> Result<Arc<Identity>, RpcError> {
         let identity = self.identify(caller)?;
-        identity.authorize(caller, &query.permissions(self.key_list_policy()))?;
+        identity.authorize(caller, &query.required_permissions(self.key_list_policy()))?;
         Ok(identity)
     }
 
@@ -260,7 +250,7 @@ impl LocalBackend {
     fn reauthorize(
         &self,
         caller: &Caller,
-        query: &dyn AccessRules,
+        query: &dyn ErasedQuery,
         identity: Arc<Identity>,
     ) -> Result<Arc<Identity>, RpcError> {
         if identity.is_current() { Ok(identity) } else { self.authorize(caller, query) }
@@ -272,22 +262,5 @@ impl LocalBackend {
         } else {
             KeyListPolicy::Disabled
         }
-    }
-}
-
-/// The subset of [`Query`] that authorization needs. It is used as a trait object, so that the
-/// authorization code is not monomorphized for every query type.
-trait AccessRules: Sync {
-    fn permissions(&self, key_list_policy: KeyListPolicy) -> Required;
-    fn needs_filtering(&self) -> bool;
-}
-
-impl<Q: Query> AccessRules for Q {
-    fn permissions(&self, key_list_policy: KeyListPolicy) -> Required {
-        self.required_permissions(key_list_policy)
-    }
-
-    fn needs_filtering(&self) -> bool {
-        self.is_filtered()
     }
 }

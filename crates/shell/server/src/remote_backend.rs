@@ -14,14 +14,14 @@ mod writes;
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation};
 use parking_lot::Mutex;
 use raft::rt;
-use serde::{Serialize, de::DeserializeOwned};
-use state::{Accepted, ApplyError, Command, ExecuteRequest, query::Query};
+use state::{Accepted, ApplyError, Command, ExecuteRequest};
 
 use self::{
-    entry::{AnyResult, Entry, Snapshot},
+    entry::{Entry, Snapshot},
     reads::Reads,
     servers::Servers,
     tokens::Tokens,
@@ -30,13 +30,12 @@ use self::{
     writes::RemoteWrites,
 };
 use crate::{
-    ArchiveUpload, CachedResult, ClusterStatus, Consistency, Identity, Operation, Outcome,
-    QueryResult, ReadOptions, RestoreOptions, RpcError, RpcQuery, SaveArchive, SavedArchive,
-    ServerHealth, TxnOutcome,
-    forward::{decode, encode},
+    AnyResult, ArchiveUpload, ClusterStatus, Consistency, Identity, Operation, Outcome,
+    ReadOptions, RestoreOptions, RpcError, SaveArchive, SavedArchive, ServerHealth, TxnOutcome,
+    WithMeta,
     read::{
-        cache::ResultParts,
         message::{Payload, ReadMeta, Subject, Target},
+        rpc_query::{DecodeOutput, ListedQuery},
     },
     tasks::Tasks,
 };
@@ -123,60 +122,61 @@ impl RemoteBackend {
         self.tokens.identify(caller)
     }
 
-    pub(crate) async fn query<Q: RpcQuery>(
+    pub(crate) async fn query(
         &self,
         caller: &Caller,
-        query: &Q,
+        query: &dyn ListedQuery,
         options: ReadOptions,
-    ) -> Result<QueryResult<Q::Output>, RpcError> {
+    ) -> Result<WithMeta<AnyResult>, RpcError> {
         // Every result is cached, so that a later stale read at a lagging server cannot go back.
-        let entry = self.reads.entry(self.target(caller, query), decode_query::<Q>)?;
-        self.typed(self.read(caller, &entry, options).await?)
+        let entry = self.reads.entry(self.target(caller, query), query.decoder())?;
+        self.read(caller, &entry, options).await.map(with_meta)
     }
 
-    pub(crate) async fn query_page<Q: Query<Output: DeserializeOwned> + Serialize>(
-        &self,
-        caller: &Caller,
-        page: &Q,
+    pub(crate) fn query_page<'a>(
+        &'a self,
+        caller: &'a Caller,
+        page: Payload,
+        decode: DecodeOutput,
         options: ReadOptions,
-    ) -> Result<QueryResult<Q::Output>, RpcError> {
-        let target = self.upstream.target(caller, Subject::Page(Payload(encode(page)?)));
-        let entry = self.reads.entry(target, |body, parts| {
-            Ok(CachedResult::from_parts(decode::<Q::Output>(body)?, parts))
-        })?;
-        self.typed(self.read(caller, &entry, options).await?)
+    ) -> BoxFuture<'a, Result<WithMeta<AnyResult>, RpcError>> {
+        Box::pin(async move {
+            let entry =
+                self.reads.entry(self.upstream.target(caller, Subject::Page(page)), decode)?;
+            self.read(caller, &entry, options).await.map(with_meta)
+        })
     }
 
-    pub(crate) fn keep_cached<Q: RpcQuery>(&self, caller: &Caller, query: &Q) {
+    pub(crate) fn keep_cached(&self, caller: &Caller, query: &dyn ListedQuery) {
         // The read that follows reports a query that cannot be encoded.
-        if let Ok(entry) = self.reads.entry(self.target(caller, query), decode_query::<Q>) {
+        if let Ok(entry) = self.reads.entry(self.target(caller, query), query.decoder()) {
             self.reads.hold(&entry, CACHED_HOLD);
         }
     }
 
-    pub(crate) fn query_stale<Q: RpcQuery>(
+    pub(crate) fn query_stale(
         &self,
         caller: &Caller,
-        query: &Q,
-    ) -> Result<Q::Output, RpcError> {
+        query: &dyn ListedQuery,
+    ) -> Result<AnyResult, RpcError> {
         let entry = self.reads.find(&self.target(caller, query))?.ok_or(RpcError::NotCached)?;
         let is_allowed = |held: &entry::Held| {
             held.interrupted_for.is_none() || self.tokens.allows_held_results(caller)
         };
         let held = entry.held().filter(is_allowed).ok_or(RpcError::NotCached)?;
         entry.extend_hold(LOOKUP_HOLD);
-        Ok(self.typed(held.snapshot)?.result.into_value())
+        Ok(held.snapshot.result)
     }
 
-    pub(crate) async fn fetch_stale<Q: RpcQuery>(
+    pub(crate) async fn fetch_stale(
         &self,
         caller: &Caller,
-        query: &Q,
-    ) -> Result<Q::Output, RpcError> {
-        let entry = self.reads.entry(self.target(caller, query), decode_query::<Q>)?;
+        query: &dyn ListedQuery,
+    ) -> Result<AnyResult, RpcError> {
+        let entry = self.reads.entry(self.target(caller, query), query.decoder())?;
         let snapshot = self.read(caller, &entry, ReadOptions::STALE).await?;
         self.reads.hold(&entry, LOOKUP_HOLD);
-        Ok(self.typed(snapshot)?.result.into_value())
+        Ok(snapshot.result)
     }
 
     /// Each execution has its own order of instances, so a held result serves only while no server
@@ -185,7 +185,7 @@ impl RemoteBackend {
         &self,
         caller: &Caller,
         execution: &ExecuteRequest,
-    ) -> Result<<ExecuteRequest as Query>::Output, RpcError> {
+    ) -> Result<AnyResult, RpcError> {
         let unseeded = ExecuteRequest { seed: 0, ..execution.clone() };
         let held = self.reads.find(&self.target(caller, &unseeded))?.and_then(|entry| entry.held());
         let is_outage = held.and_then(|held| held.interrupted_for) > Some(upstream::SILENCE);
@@ -196,15 +196,15 @@ impl RemoteBackend {
         &self,
         caller: &Caller,
         execution: &ExecuteRequest,
-    ) -> Result<<ExecuteRequest as Query>::Output, RpcError> {
+    ) -> Result<AnyResult, RpcError> {
         let unseeded = ExecuteRequest { seed: 0, ..execution.clone() };
-        let decode = decode_query::<ExecuteRequest>;
+        let decode = execution.decoder();
         let entry = Arc::new(Entry::new(self.target(caller, execution), decode));
         match self.read(caller, &entry, ReadOptions::STALE).await {
             Ok(snapshot) => {
                 let fallback = self.reads.entry(self.target(caller, &unseeded), decode)?;
                 self.reads.hold(&fallback, LOOKUP_HOLD);
-                Ok(self.typed(snapshot)?.result.into_value())
+                Ok(snapshot.result)
             }
             Err(error) if error.is_retry_safe() => {
                 self.query_stale(caller, &unseeded).or(Err(error))
@@ -342,8 +342,8 @@ impl RemoteBackend {
         Ok(warnings)
     }
 
-    fn target<Q: RpcQuery>(&self, caller: &Caller, query: &Q) -> Target {
-        self.upstream.target(caller, Subject::Query(query.clone().into()))
+    fn target(&self, caller: &Caller, query: &dyn ListedQuery) -> Target {
+        self.upstream.target(caller, Subject::Query(query.to_request()))
     }
 
     async fn read(
@@ -354,34 +354,21 @@ impl RemoteBackend {
     ) -> Result<Snapshot, RpcError> {
         self.reads.query(entry, options, &|| self.tokens.allows_held_results(caller)).await
     }
+}
 
-    fn typed<T: Send + Sync + 'static>(
-        &self,
-        snapshot: Snapshot,
-    ) -> Result<QueryResult<T>, RpcError> {
-        let ReadMeta { version, known_leader, last_contact, at, now, filtered_by_acls, .. } =
-            snapshot.meta;
-        let age = i64::try_from((rt::now() - snapshot.received_at).as_nanos()).unwrap_or(i64::MAX);
-        Ok(QueryResult {
-            result: snapshot.result.downcast().map_err(|_| mismatch())?,
-            index: version.index,
-            known_leader,
-            last_contact,
-            at,
-            now: Timestamp(now.0.saturating_add(age)),
-            filtered_by_acls,
-        })
+fn with_meta(snapshot: Snapshot) -> WithMeta<AnyResult> {
+    let ReadMeta { version, known_leader, last_contact, at, now, filtered_by_acls, .. } =
+        snapshot.meta;
+    let age = i64::try_from((rt::now() - snapshot.received_at).as_nanos()).unwrap_or(i64::MAX);
+    WithMeta {
+        result: snapshot.result,
+        index: version.index,
+        known_leader,
+        last_contact,
+        at,
+        now: Timestamp(now.0.saturating_add(age)),
+        filtered_by_acls,
     }
-}
-
-fn decode_query<Q: RpcQuery>(body: &[u8], parts: ResultParts) -> Result<AnyResult, RpcError> {
-    Ok(CachedResult::from_parts(Q::from_response(decode(body)?).ok_or_else(mismatch)?, parts))
-}
-
-fn mismatch() -> RpcError {
-    RpcError::Internal(
-        "a server returned the result of another query; please report this bug".into(),
-    )
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::BoxFuture;
 use model::Node;
 use pki::PeeringCertificate;
 use raft::{OpenError, rt::PlantedBug};
@@ -57,7 +58,12 @@ impl Server {
     ///
     /// # Errors
     /// Fails if the data directory is in use, corrupt or not writable.
-    pub async fn open(options: ServerOptions) -> Result<Self, OpenError> {
+    pub fn open(options: ServerOptions) -> BoxFuture<'static, Result<Self, OpenError>> {
+        // Boxed, so that the server's tasks are compiled in this crate instead of the caller's.
+        Box::pin(Self::start(options))
+    }
+
+    async fn start(options: ServerOptions) -> Result<Self, OpenError> {
         let (links, metrics) = (options.links.clone(), Arc::clone(&options.metrics));
         let forwarder = Forwarder::new(links, options.rpc_hold_timeout, metrics);
         let replica = Replica::open(options).await?;
@@ -219,8 +225,8 @@ impl Server {
 
     /// Waits until the cluster has a leader, which has written the initial state or has logged why
     /// it could not.
-    pub async fn initialized(&self) {
-        self.initial_state.initialized().await;
+    pub fn initialized(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.initial_state.initialized())
     }
 
     /// Returns the number of sessions with a running TTL timer.
@@ -239,8 +245,14 @@ impl Server {
     }
 
     /// Returns the current shared result of a query, without ACL checks.
-    pub fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
-        self.queries.cached_result(query)
+    ///
+    /// # Errors
+    /// See [`crate::AnyResult::downcast`].
+    pub fn cached_result<Q: Query>(
+        &self,
+        query: &Q,
+    ) -> Result<Arc<CachedResult<Q::Output>>, RpcError> {
+        self.queries.cached_result(query).downcast()
     }
 
     /// Returns this server's own view of Raft.
@@ -255,16 +267,16 @@ impl Server {
 
     /// Prepares a planned stop: a leader hands its role to another voter, and keeps its vote. Logs
     /// a failure, and returns within seconds.
-    pub async fn step_down(&self) {
-        self.departure.step_down().await;
+    pub fn step_down(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.departure.step_down())
     }
 
     /// Checks that the other voters would have a quorum after [`Self::leave`].
     ///
     /// # Errors
     /// [`RpcError::Conflict`] if too few of them respond.
-    pub async fn check_leave(&self) -> Result<(), RpcError> {
-        self.departure.check_leave().await
+    pub fn check_leave(&self) -> BoxFuture<'_, Result<(), RpcError>> {
+        Box::pin(self.departure.check_leave())
     }
 
     /// Transfers leadership and waits until this server is removed from the Raft configuration. The
@@ -273,8 +285,8 @@ impl Server {
     /// # Errors
     /// Fails like [`Self::check_leave`], or if no leader removes this server in time. The server
     /// may then stop nevertheless, and counts as failed.
-    pub async fn leave(&self) -> Result<(), RpcError> {
-        self.departure.leave().await
+    pub fn leave(&self) -> BoxFuture<'_, Result<(), RpcError>> {
+        Box::pin(self.departure.leave())
     }
 
     /// Signals the server's tasks to stop, which closes peering streams so that listeners can
@@ -284,9 +296,11 @@ impl Server {
     }
 
     /// Ends streams and leader tasks, then closes the log.
-    pub async fn shutdown(&self) {
-        self.tasks.shutdown().await;
-        self.replica.consensus().shutdown().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.tasks.shutdown().await;
+            self.replica.consensus().shutdown().await;
+        })
     }
 }
 

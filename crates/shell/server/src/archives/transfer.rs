@@ -11,7 +11,7 @@
 use std::{io, net::SocketAddr};
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use model::Caller;
 use raft::rt::channel::mpsc;
 use rpc::{Body, Peer, Rejection};
@@ -84,16 +84,20 @@ impl ArchiveUpload {
     ///
     /// # Errors
     /// Fails if the archive is too large, or cannot be written to the leader's data directory.
-    pub async fn append(self, bytes: &[u8]) -> Result<Self, RpcError> {
-        match self.0 {
-            Destination::Local(upload) => Ok(Self(Destination::Local(upload.append(bytes).await?))),
-            Destination::Remote(mut upload) => {
-                for part in bytes.chunks(MAX_FRAME_BYTES) {
-                    upload.send(frames::data(part)?).await?;
+    pub fn append(self, bytes: &[u8]) -> BoxFuture<'_, Result<Self, RpcError>> {
+        Box::pin(async move {
+            match self.0 {
+                Destination::Local(upload) => {
+                    Ok(Self(Destination::Local(upload.append(bytes).await?)))
                 }
-                Ok(Self(Destination::Remote(upload)))
+                Destination::Remote(mut upload) => {
+                    for part in bytes.chunks(MAX_FRAME_BYTES) {
+                        upload.send(frames::data(part)?).await?;
+                    }
+                    Ok(Self(Destination::Remote(upload)))
+                }
             }
-        }
+        })
     }
 
     /// Finishes an upload that [`upload_to`] began.

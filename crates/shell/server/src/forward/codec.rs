@@ -1,4 +1,7 @@
 //! The bodies of RPC calls: msgpack with named fields, so that releases can add fields.
+//!
+//! A message's encoder and decoder are large, so they are never inlined. Call them only from
+//! non-generic functions or boxed futures; otherwise each calling crate may compile its own copy.
 
 use bytes::Bytes;
 use rpc::{Body, Rejection};
@@ -10,12 +13,14 @@ use crate::RpcError;
 /// Capacity that fits a small write or its reply, in bytes.
 const INITIAL_CAPACITY: usize = 512;
 
+#[inline(never)]
 pub(crate) fn encode(message: &impl Serialize) -> Result<Bytes, RpcError> {
     let failed = |error| RpcError::Internal(format!("failed to encode an RPC message: {error}"));
     msgpack::write(Vec::with_capacity(INITIAL_CAPACITY), message).map(Bytes::from).map_err(failed)
 }
 
 /// Decodes an untrusted message. The error does not quote it, because it may hold secrets.
+#[inline(never)]
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, RpcError> {
     msgpack::read(bytes).map_err(|error| {
         RpcError::InvalidRequest(format!(

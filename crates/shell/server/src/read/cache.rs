@@ -1,26 +1,20 @@
 //! Query result cache. A result is computed once and shared by equal queries until one of its
 //! dependencies changes. All blocking readers of a query wait on one watch registration.
-//!
-//! The cache erases the types of queries and results.
-
-mod cached_result;
-mod filtered_results;
 
 use std::{
-    any::{Any, TypeId},
     collections::{HashMap, VecDeque},
-    fmt::Debug,
-    hash::{Hash, Hasher},
+    fmt,
     sync::Arc,
     time::Duration,
 };
 
 use parking_lot::Mutex;
 use raft::rt::{self, Instant};
-use state::query::Query;
 
-pub use cached_result::{CachedResult, Encodings};
-pub(crate) use cached_result::{EncodingBudget, ResultParts, ResultWatch, digest};
+use super::{
+    erased::ErasedQuery,
+    result::{AnyResult, EncodingBudget, Output, ResultState, ResultWatch},
+};
 
 /// Maximum total number of rows that cached results may hold or watch. A watched row takes about
 /// 200 bytes.
@@ -47,103 +41,60 @@ impl Default for ResultCache {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Entries {
-    by_query: HashMap<Arc<dyn Key>, Entry>,
+    by_query: HashMap<Arc<dyn ErasedQuery>, Entry>,
     /// Keys with their insertion times, oldest first.
-    order: VecDeque<(Instant, Arc<dyn Key>)>,
+    order: VecDeque<(Instant, Arc<dyn ErasedQuery>)>,
     /// Sum of the entries' costs.
     cost: usize,
 }
 
-#[derive(Debug)]
+impl fmt::Debug for Entries {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Entries").field("cost", &self.cost).finish_non_exhaustive()
+    }
+}
+
 struct Entry {
-    slot: Arc<AnySlot>,
+    slot: Arc<Slot>,
     cost: usize,
 }
 
 /// The latest result of one query. It is computed under the lock, so concurrent readers wait for it
 /// instead of repeating the work.
-type Slot<T> = Mutex<Option<Arc<CachedResult<T>>>>;
-
-/// A type-erased [`Slot`]. Its concrete type is determined by the query under which it is stored.
-type AnySlot = dyn Any + Send + Sync;
-
-/// A type-erased query used as a map key. Lookups borrow the query; only insertions clone it.
-trait Key: Any + Debug + Send + Sync {
-    fn equals(&self, other: &dyn Key) -> bool;
-    fn hash_into(&self, hasher: &mut dyn Hasher);
-    fn new_entry(&self) -> (Arc<dyn Key>, Arc<AnySlot>);
-}
-
-impl<Q: Query> Key for Q {
-    fn equals(&self, other: &dyn Key) -> bool {
-        (other as &dyn Any).downcast_ref() == Some(self)
-    }
-
-    fn hash_into(&self, mut hasher: &mut dyn Hasher) {
-        (TypeId::of::<Q>(), self).hash(&mut hasher);
-    }
-
-    fn new_entry(&self) -> (Arc<dyn Key>, Arc<AnySlot>) {
-        (Arc::new(self.clone()), Arc::new(Slot::<Q::Output>::default()))
-    }
-}
-
-impl PartialEq for dyn Key {
-    fn eq(&self, other: &Self) -> bool {
-        self.equals(other)
-    }
-}
-
-impl Eq for dyn Key {}
-
-impl Hash for dyn Key {
-    fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.hash_into(hasher);
-    }
-}
+type Slot = Mutex<Option<AnyResult>>;
 
 impl ResultCache {
     /// Returns the cached result of `query` if it is current. Otherwise calls `run`, and caches and
     /// returns its result.
-    pub(crate) fn get<Q: Query>(
+    pub(crate) fn get(
         &self,
-        query: &Q,
-        run: impl FnOnce() -> (Q::Output, ResultWatch),
-    ) -> Arc<CachedResult<Q::Output>> {
-        let compute = || {
-            let (value, watch) = run();
-            CachedResult::from_parts(
-                value,
-                ResultParts { watch, budget: self.encoding_budget.clone() },
-            )
-        };
-        let erased = self.slot(query);
-        // Equal keys have the same query type, so the downcast always succeeds.
-        let Some(slot) = erased.downcast_ref::<Slot<Q::Output>>() else { return compute() };
+        query: &dyn ErasedQuery,
+        run: impl FnOnce() -> (Box<dyn Output>, ResultWatch),
+    ) -> AnyResult {
+        let slot = self.slot(query);
         let mut cached = slot.lock();
-        if let Some(current) = cached.as_ref().filter(|result| result.is_current()) {
-            return Arc::clone(current);
+        if let Some(current) = cached.as_ref().filter(|result| result.state().is_current()) {
+            return current.clone();
         }
-        let result = compute();
-        let outdated = cached.replace(Arc::clone(&result));
+        let (output, watch) = run();
+        let result = output.into_result(ResultState::shared(watch, self.encoding_budget.clone()));
+        let outdated = cached.replace(result.clone());
         drop(cached);
         drop(outdated);
-        self.record_cost_and_evict(
-            query,
-            &erased,
-            result.watched_keys() + Q::row_count(result.value()),
-        );
+        let rows = result.state().watched_keys() + query.row_count(result.output());
+        self.record_cost_and_evict(query, &slot, rows);
         result
     }
 
-    fn slot(&self, query: &dyn Key) -> Arc<AnySlot> {
+    fn slot(&self, query: &dyn ErasedQuery) -> Arc<Slot> {
         let mut entries = self.entries.lock();
         if let Some(entry) = entries.by_query.get(query) {
             return Arc::clone(&entry.slot);
         }
-        let (key, slot) = query.new_entry();
+        let key = query.to_shared();
+        let slot = Arc::new(Slot::default());
         entries.by_query.insert(Arc::clone(&key), Entry { slot: Arc::clone(&slot), cost: 0 });
         entries.order.push_back((rt::now(), key));
         slot
@@ -152,7 +103,7 @@ impl ResultCache {
     /// Records the cost of a new result. Then evicts expired entries, and evicts the oldest entries
     /// until the cache is within budget. Blocked readers keep their own reference to an evicted
     /// result.
-    fn record_cost_and_evict(&self, query: &dyn Key, slot: &Arc<AnySlot>, rows: usize) {
+    fn record_cost_and_evict(&self, query: &dyn ErasedQuery, slot: &Arc<Slot>, rows: usize) {
         let mut entries = self.entries.lock();
         let entry = entries.by_query.get_mut(query).filter(|entry| Arc::ptr_eq(&entry.slot, slot));
         let Some(entry) = entry else { return };
@@ -183,10 +134,16 @@ mod tests {
     use state::query::{CoordinateList, PeeringList, Rows, StoreQuery};
 
     use super::*;
+    use crate::read::result::{CachedResult, digest};
+
+    fn get_any<Q: StoreQuery>(cache: &ResultCache, query: &Q) -> AnyResult {
+        let registration = Watchers::default().register(&[]);
+        let output: Box<dyn Output> = Box::new(Q::Rows::denied());
+        cache.get(query, || (output, ResultWatch::new(1, registration, None)))
+    }
 
     fn get<Q: StoreQuery>(cache: &ResultCache, query: &Q) -> Arc<CachedResult<Q::Rows>> {
-        let registration = Watchers::default().register(&[]);
-        cache.get(query, || (Q::Rows::denied(), ResultWatch::new(1, registration, None)))
+        get_any(cache, query).downcast().unwrap()
     }
 
     fn peerings(partition: &str) -> PeeringList {
@@ -225,9 +182,9 @@ mod tests {
 
     #[tokio::test]
     async fn a_filtered_result_does_not_share_the_encodings_of_the_unfiltered_one() {
-        let all = get(&ResultCache::default(), &peerings("default"));
-        all.encoded("json", |_| Ok::<_, ()>("all".into())).unwrap();
-        let filtered = all.filtered(Vec::new());
+        let all = get_any(&ResultCache::default(), &peerings("default"));
+        all.state().encodings.get_or_insert("json", || Ok::<_, ()>("all".into())).unwrap();
+        let filtered = all.filtered(Box::new(())).downcast::<()>().unwrap();
         assert_eq!(filtered.encoded("json", |_| Ok::<_, ()>("part".into())).unwrap(), "part");
     }
 
@@ -242,17 +199,20 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn entries_expire() {
         let cache = ResultCache::default();
-        let first = get(&cache, &peerings("unknown-0"));
+        let first = get_any(&cache, &peerings("unknown-0"));
         for number in 0..100 {
             get(&cache, &peerings(&format!("unknown-{number}")));
         }
-        assert!(Arc::ptr_eq(&first, &get(&cache, &peerings("unknown-0"))));
+        assert!(Arc::ptr_eq(
+            &first.clone().downcast().unwrap(),
+            &get(&cache, &peerings("unknown-0"))
+        ));
         assert_eq!(cache.entries.lock().by_query.len(), 100);
         tokio::time::advance(ENTRY_TTL).await;
         get(&cache, &peerings("new"));
         let entries = cache.entries.lock();
         assert_eq!((entries.by_query.len(), entries.order.len(), entries.cost), (1, 1, ENTRY_COST));
         drop(entries);
-        assert!(first.is_current(), "a reader can still block on an evicted result");
+        assert!(first.state().is_current(), "a reader can still block on an evicted result");
     }
 }

@@ -1,8 +1,6 @@
 //! Query execution against the local store, with caching, blocking and ACL filtering.
 //!
 //! Callers must already be authorized and have passed the read barrier.
-//! The wait loop is not generic, so it is compiled once rather
-//! than for each query type; the generic steps are short and synchronous.
 
 use std::{
     sync::{
@@ -18,16 +16,17 @@ use model::{
 };
 use raft::rt;
 use serde::{Deserialize, Serialize};
-use state::{
-    Reader,
-    query::{LeaderView, Query},
-};
+use state::{Reader, query::LeaderView};
 
+use super::{
+    cache::ResultCache,
+    erased::ErasedQuery,
+    result::{AnyResult, CachedResult, Output, ResultState, ResultWatch},
+};
 use crate::{
-    Identity,
+    Identity, RpcError,
     peers::{SharedView, StreamOverlay},
     proxy_status::ProxyStatuses,
-    read::cache::{CachedResult, ResultCache, ResultWatch},
     replica::Replica,
 };
 
@@ -87,9 +86,9 @@ pub(crate) enum Passed {
 
 /// The result of a query, with the metadata that becomes Consul's response headers.
 #[derive(Clone, Debug)]
-pub struct QueryResult<T> {
+pub struct WithMeta<R> {
     /// The cached result, possibly shared with other readers.
-    pub result: Arc<CachedResult<T>>,
+    pub result: R,
     /// Index to pass to the next blocking query; never 0. The index also increases when the
     /// caller's permissions change.
     pub index: u64,
@@ -106,8 +105,20 @@ pub struct QueryResult<T> {
     pub filtered_by_acls: bool,
 }
 
-/// A callback that looks up the current result of a blocking query and returns its watch.
-pub(crate) type PollResult<'q> = dyn FnMut() -> Option<Arc<ResultWatch>> + Send + 'q;
+/// The result of a query whose output is `T`.
+pub type QueryResult<T> = WithMeta<Arc<CachedResult<T>>>;
+
+impl WithMeta<AnyResult> {
+    /// Restores the type of the result.
+    ///
+    /// # Errors
+    /// See [`AnyResult::downcast`].
+    pub fn downcast<T: Send + Sync + 'static>(self) -> Result<QueryResult<T>, RpcError> {
+        let Self { result, index, known_leader, last_contact, at, now, filtered_by_acls } = self;
+        let result = result.downcast()?;
+        Ok(WithMeta { result, index, known_leader, last_contact, at, now, filtered_by_acls })
+    }
+}
 
 /// The state in a server's memory that queries read besides the store.
 #[derive(Debug)]
@@ -184,43 +195,53 @@ impl QueryEngine {
     }
 
     /// Returns the current, unfiltered result, shared with all readers of an equal query.
-    pub(crate) fn cached_result<Q: Query>(&self, query: &Q) -> Arc<CachedResult<Q::Output>> {
+    pub(crate) fn cached_result(&self, query: &dyn ErasedQuery) -> AnyResult {
         self.cache.get(query, || {
-            let streams = Q::READS_STREAMS.then(|| self.overlay.streams.watch());
+            let streams = query.reads_streams().then(|| self.overlay.streams.watch());
             let (value, index, registration) =
                 self.replica.read_and_watch(|reader| query.run(reader, &*self.overlay));
             (value, ResultWatch::new(index, registration, streams))
         })
     }
 
-    /// Waits until the index of the polled result exceeds `options.min_index`, or `options.wait`
-    /// has passed. Returns `false` if there was no need to wait.
-    pub(crate) async fn wait(&self, options: ReadOptions, poll: &mut PollResult<'_>) -> bool {
+    /// Waits until the index of the query's result exceeds `options.min_index`, or `options.wait`
+    /// has passed, and leaves the last result seen in `polled`. Returns `false` if there was no need
+    /// to wait.
+    pub(crate) async fn wait(
+        &self,
+        query: &dyn ErasedQuery,
+        options: ReadOptions,
+        polled: &mut Option<AnyResult>,
+    ) -> bool {
         self.replica.metrics().count("rpc.query");
         if options.min_index == 0 {
             return false;
         }
-        let (deadline, mut has_waited) = (rt::now() + options.wait, false);
-        while let Some(watch) = poll().filter(|watch| watch.index() <= options.min_index) {
+        let deadline = rt::now() + options.wait;
+        let mut has_waited = false;
+        loop {
+            let result = polled.insert(self.cached_result(query));
+            if result.state().index > options.min_index {
+                return has_waited;
+            }
             has_waited = true;
             let _blocked = BlockedReaderGuard::new(&self.blocked_readers);
             // Check the deadline explicitly too: if every result is outdated immediately,
             // `timeout_at` never reports a timeout.
-            if rt::timeout_at(deadline, watch.changed()).await.is_err() || rt::now() >= deadline {
-                break;
+            if rt::timeout_at(deadline, result.changed()).await.is_err() || rt::now() >= deadline {
+                return true;
             }
         }
-        has_waited
     }
 
     /// Returns the current, unfiltered result. `polled` is the last result that [`Self::wait`] saw,
     /// if any, and is reused if it is still current.
-    pub(crate) fn read<Q: Query>(
+    pub(crate) fn read(
         &self,
-        query: &Q,
-        polled: Option<Arc<CachedResult<Q::Output>>>,
+        query: &dyn ErasedQuery,
+        polled: Option<AnyResult>,
         passed: Passed,
-    ) -> QueryResult<Q::Output> {
+    ) -> WithMeta<AnyResult> {
         let LeaderContact { known_leader, last_contact } = self.leader_contact(passed);
         let at = match passed {
             Passed::Confirmed(at) => at,
@@ -230,20 +251,20 @@ impl QueryEngine {
             }
         };
         let mut result = match polled {
-            Some(polled) if polled.is_current() => polled,
+            Some(polled) if polled.state().is_current() => polled,
             None if !query.is_cacheable() => {
                 let store = self.replica.store();
                 let reader = Reader::new(&store);
                 let value = query.run(&reader, &*self.overlay);
-                CachedResult::unshared(value, reader.finish().0)
+                value.into_result(ResultState::unshared(reader.finish().0))
             }
             _ => self.cached_result(query),
         };
-        let index = result.index();
-        if let Some(live) = Q::with_stream_status(result.value(), &*self.overlay) {
-            result = CachedResult::unshared(live, index);
+        let index = result.state().index;
+        if let Some(live) = query.with_stream_status(result.output(), &*self.overlay) {
+            result = live.into_result(ResultState::unshared(index));
         }
-        QueryResult {
+        WithMeta {
             result,
             index,
             known_leader,
@@ -267,68 +288,73 @@ impl QueryEngine {
 
     /// Runs a query against the local store and returns its output without an index. The output is
     /// filtered by `authorizer`, or unfiltered if that is `None`.
-    pub(crate) fn read_stale<Q: Query>(
+    pub(crate) fn read_stale(
         &self,
-        query: &Q,
+        query: &dyn ErasedQuery,
         authorizer: Option<&Arc<Authorizer>>,
-    ) -> Q::Output {
-        match authorizer {
+    ) -> AnyResult {
+        let value = match authorizer {
             Some(authorizer) => self.run_restricted(query, authorizer).0,
-            None if query.is_cacheable() => self.cached_result(query).into_value(),
+            None if query.is_cacheable() => return self.cached_result(query),
             None => query.run(&Reader::new(&self.replica.store()), &*self.overlay),
-        }
+        };
+        value.into_result(ResultState::unshared(0))
     }
 
     /// Filters a result by the ACLs of `identity`.
-    pub(crate) fn filter<Q: Query>(
+    pub(crate) fn filter(
         &self,
-        query: &Q,
-        read: QueryResult<Q::Output>,
+        query: &dyn ErasedQuery,
+        read: WithMeta<AnyResult>,
         identity: &Identity,
-    ) -> QueryResult<Q::Output> {
+    ) -> WithMeta<AnyResult> {
         let (result, is_filtered) = self.filter_for_identity(query, read.result, identity);
         let filtered_by_acls = is_filtered && identity.token().is_some();
-        QueryResult { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
+        WithMeta { result, index: read.index.max(identity.index()), filtered_by_acls, ..read }
     }
 
     /// Filters `all` by the ACLs of `identity`, and also returns whether anything was removed.
     /// Callers that may read everything keep sharing the unfiltered result and its encodings.
-    fn filter_for_identity<Q: Query>(
+    fn filter_for_identity(
         &self,
-        query: &Q,
-        all: Arc<CachedResult<Q::Output>>,
+        query: &dyn ErasedQuery,
+        all: AnyResult,
         identity: &Identity,
-    ) -> (Arc<CachedResult<Q::Output>>, bool) {
+    ) -> (AnyResult, bool) {
         let Some(authorizer) = identity.authorizer().filter(|_| query.is_filtered()) else {
             return (all, false);
         };
-        if Q::SHARES_FILTERED_RESULTS {
-            return all.filtered_results().get_or_compute(authorizer, || {
+        if query.shares_filtered_results() {
+            return all.state().filtered_results.get_or_compute(authorizer, || {
                 let (value, is_filtered) = self.run_restricted(query, authorizer);
                 (all.filtered(value), is_filtered)
             });
         }
-        if all.watch().is_some_and(|watch| identity.is_known_unfiltered(watch)) {
+        if all.state().watch.as_ref().is_some_and(|watch| identity.is_known_unfiltered(watch)) {
             return (all, false);
         }
-        if !query.is_fully_visible(all.value(), authorizer) {
+        if !query.is_fully_visible(all.output(), authorizer) {
             let (value, is_filtered) = self.run_restricted(query, authorizer);
-            let value = Q::with_stream_status(&value, &*self.overlay).unwrap_or(value);
+            let value = query.with_stream_status(&*value, &*self.overlay).unwrap_or(value);
             // The filtered query may have read a newer store, from which a row of `all` that is
             // hidden from the caller has been deleted. So even if nothing was filtered, `all` is
             // safe to return only if the two values are equal.
-            if is_filtered || value != *all.value() {
+            if is_filtered || !value.equals(all.output()) {
                 return (all.filtered(value), is_filtered);
             }
         }
-        if let Some(watch) = all.watch() {
+        if let Some(watch) = &all.state().watch {
             identity.mark_unfiltered(watch);
         }
         (all, false)
     }
 
     /// Runs a query with a token's permissions. Also returns whether ACLs removed anything.
-    fn run_restricted<Q: Query>(&self, query: &Q, authorizer: &Authorizer) -> (Q::Output, bool) {
+    fn run_restricted(
+        &self,
+        query: &dyn ErasedQuery,
+        authorizer: &Authorizer,
+    ) -> (Box<dyn Output>, bool) {
         let store = self.replica.store();
         let reader = Reader::with_authorizer(&store, authorizer);
         (query.run(&reader, &*self.overlay), reader.filtered_by_acls())

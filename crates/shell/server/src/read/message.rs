@@ -10,7 +10,8 @@ use bytes::Bytes;
 use model::{Str, Tenancy, Timestamp, acl::fingerprint};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::{Consistency, QueryRequest, forward::Credentials};
+use super::rpc_query::QueryRequest;
+use crate::{Consistency, forward::Credentials};
 
 pub(crate) const READ: &str = "client.read";
 
@@ -23,9 +24,11 @@ pub(crate) struct Target {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Subject {
-    /// Answered with a [`crate::QueryResponse`].
+    /// Answered with a [`super::rpc_query::QueryResponse`].
     Query(QueryRequest),
-    /// A query of the type given to [`crate::ClusterClient::serve_pages`].
+    /// A query of the type given to [`crate::ClusterClient::serve_pages`]. Its fields and those
+    /// of its result are recorded for each release, like any other message. An incompatible format
+    /// needs a new variant, so that the servers can still answer older client agents.
     Page(Payload),
     /// The rules of the request's own token.
     Token,

@@ -3,10 +3,23 @@
 //! A query's variant name and field names are its encoding between agents and servers. UI pages are
 //! queries too, but belong to a higher layer; see [`crate::ClusterClient::serve_pages`].
 
+use std::{
+    fmt,
+    hash::{Hash, Hasher},
+};
+
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use state::query::{self, Query};
 
-use crate::RpcError;
+use super::{
+    erased::ErasedQuery,
+    result::{Output, WrongQuery},
+};
+use crate::{
+    RpcError,
+    forward::{decode, encode},
+};
 
 /// Maximum number of queries in a batch that is sent to a server.
 pub const MAX_BATCH_QUERIES: usize = 256;
@@ -15,19 +28,40 @@ pub const MAX_BATCH_QUERIES: usize = 256;
 pub(crate) const MAX_READ_BYTES: usize = 4 << 20;
 
 /// A query that can be sent to a server.
-pub trait RpcQuery: Query + Into<QueryRequest> {
-    /// Wraps a result for the wire.
-    fn into_response(output: Self::Output) -> QueryResponse;
-
-    /// Unwraps a result; `None` if the server responded to a different kind of query.
-    fn from_response(response: QueryResponse) -> Option<Self::Output>;
+pub trait RpcQuery: Query {
+    /// Returns the query without its type, for code that is compiled once for all queries.
+    fn erased(&self) -> AnyQuery<'_>;
 }
 
-/// A function that is generic over the type of a query.
-pub(crate) trait VisitQuery {
-    type Output;
+/// A reference to any [`RpcQuery`]. Its hash covers the query's type and fields.
+#[derive(Clone, Copy)]
+pub struct AnyQuery<'q>(pub(crate) &'q dyn ListedQuery);
 
-    fn visit<Q: RpcQuery>(self, query: Q) -> Self::Output;
+impl Hash for AnyQuery<'_> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0.hash_into(hasher);
+    }
+}
+
+impl fmt::Debug for AnyQuery<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AnyQuery").finish_non_exhaustive()
+    }
+}
+
+/// The dyn-compatible form of [`RpcQuery`].
+pub(crate) trait ListedQuery: ErasedQuery {
+    fn to_request(&self) -> QueryRequest;
+    fn decoder(&self) -> DecodeOutput;
+}
+
+pub(crate) type EncodeOutput = fn(&dyn Output) -> Result<Bytes, RpcError>;
+pub(crate) type DecodeOutput = fn(&[u8]) -> Result<Box<dyn Output>, RpcError>;
+
+/// A query from a client agent, with the encoder of its result.
+pub(crate) struct ReceivedQuery {
+    pub(crate) query: Box<dyn ErasedQuery>,
+    pub(crate) encode: EncodeOutput,
 }
 
 /// The queries needed to compute a service's topology. The first tuple reads intentions,
@@ -42,20 +76,30 @@ macro_rules! rpc_queries {
     ($($name:ident: $query:ty,)*) => {
         /// Any [`RpcQuery`].
         #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-        pub enum QueryRequest {
+        pub(crate) enum QueryRequest {
             $($name(Box<$query>),)*
         }
 
         /// The result of the [`QueryRequest`] variant with the same name.
-        #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-        pub enum QueryResponse {
+        #[derive(Deserialize)]
+        #[cfg_attr(test, derive(Serialize))]
+        pub(crate) enum QueryResponse {
             $($name(Box<<$query as Query>::Output>),)*
         }
 
-        impl QueryRequest {
-            pub(crate) fn visit<V: VisitQuery>(self, visitor: V) -> V::Output {
-                match self {
-                    $(Self::$name(query) => visitor.visit(*query),)*
+        /// A [`QueryResponse`] that borrows a cached result.
+        #[derive(Serialize)]
+        enum ResponseRef<'r> {
+            $($name(&'r <$query as Query>::Output),)*
+        }
+
+        impl From<QueryRequest> for ReceivedQuery {
+            fn from(request: QueryRequest) -> Self {
+                match request {
+                    $(QueryRequest::$name(query) => Self {
+                        query,
+                        encode: |output| encode(&ResponseRef::$name(output.downcast_ref()?)),
+                    },)*
                 }
             }
         }
@@ -64,21 +108,23 @@ macro_rules! rpc_queries {
         const VARIANTS: &[&str] = &[$(stringify!($name)),*];
 
         $(
-            impl From<$query> for QueryRequest {
-                fn from(query: $query) -> Self {
-                    Self::$name(Box::new(query))
+            impl RpcQuery for $query {
+                // A crate that inlined this would compile every method in the vtable again.
+                #[inline(never)]
+                fn erased(&self) -> AnyQuery<'_> {
+                    AnyQuery(self)
                 }
             }
 
-            impl RpcQuery for $query {
-                fn into_response(output: Self::Output) -> QueryResponse {
-                    QueryResponse::$name(Box::new(output))
+            impl ListedQuery for $query {
+                fn to_request(&self) -> QueryRequest {
+                    QueryRequest::$name(Box::new(self.clone()))
                 }
 
-                fn from_response(response: QueryResponse) -> Option<Self::Output> {
-                    match response {
-                        QueryResponse::$name(output) => Some(*output),
-                        _ => None,
+                fn decoder(&self) -> DecodeOutput {
+                    |body| match decode(body)? {
+                        QueryResponse::$name(output) => Ok(output),
+                        _ => Err(WrongQuery.into()),
                     }
                 }
             }

@@ -1,7 +1,7 @@
 //! The state of one query with one token on a client agent: its latest result, and for each
 //! consistency mode a subscription that keeps the result up to date.
 
-use std::{any::Any, fmt, sync::Arc, time::Duration};
+use std::{fmt, time::Duration};
 
 use parking_lot::Mutex;
 use raft::rt::{
@@ -10,19 +10,15 @@ use raft::rt::{
 };
 
 use crate::{
-    Consistency, RpcError,
+    AnyResult, Consistency, RpcError,
     read::{
-        cache::ResultParts,
         message::{ReadMeta, Target},
+        rpc_query::DecodeOutput,
     },
 };
 
 /// Time for which a subscription outlives its last reader, who usually returns at once.
 const LINGER: Duration = Duration::from_secs(2);
-
-/// A [`crate::CachedResult`] of the query's output type.
-pub(super) type AnyResult = Arc<dyn Any + Send + Sync>;
-pub(super) type Decode = fn(&[u8], ResultParts) -> Result<AnyResult, RpcError>;
 
 /// A result as one server reported it.
 #[derive(Clone, Debug)]
@@ -73,7 +69,7 @@ pub(super) struct Mode {
 
 pub(super) struct Entry {
     pub(super) target: Target,
-    pub(super) decode: Decode,
+    pub(super) decode: DecodeOutput,
     modes: [Mode; 3],
     state: Mutex<State>,
     released: Notify,
@@ -97,7 +93,7 @@ pub(super) struct Held {
 }
 
 impl Entry {
-    pub(super) fn new(target: Target, decode: Decode) -> Self {
+    pub(super) fn new(target: Target, decode: DecodeOutput) -> Self {
         let state = State {
             latest: None,
             is_subscribed: [false; 3],

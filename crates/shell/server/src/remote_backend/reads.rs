@@ -20,7 +20,7 @@ use raft::rt::{self, channel::watch};
 
 use super::{
     cache::Cache,
-    entry::{Decode, Entry, Held, Snapshot, Status},
+    entry::{Entry, Held, Snapshot, Status},
     upstream::{Fetched, SILENCE, Upstream, random_part},
     view::View,
 };
@@ -28,8 +28,9 @@ use crate::{
     Consistency, ReadOptions, RpcError,
     forward::{Route, encode},
     read::{
-        cache::{EncodingBudget, ResultParts, ResultWatch},
         message::{Target, Version},
+        result::{EncodingBudget, ResultState, ResultWatch},
+        rpc_query::DecodeOutput,
     },
     tasks::Tasks,
 };
@@ -76,7 +77,11 @@ impl Reads {
         Ok(self.cache.lock().get(&key))
     }
 
-    pub(super) fn entry(&self, target: Target, decode: Decode) -> Result<Arc<Entry>, RpcError> {
+    pub(super) fn entry(
+        &self,
+        target: Target,
+        decode: DecodeOutput,
+    ) -> Result<Arc<Entry>, RpcError> {
         let key = encode(&target)?;
         let mut cache = self.cache.lock();
         Ok(cache.get(&key).unwrap_or_else(|| cache.insert(&key, Entry::new(target, decode))))
@@ -258,8 +263,8 @@ impl Reads {
             (Some(same), _) => (same.result, same.size),
             (None, Some(body)) => {
                 let watch = self.result_watch(entry, meta.version);
-                let parts = ResultParts { watch, budget: self.budget.clone() };
-                ((entry.decode)(&body.0, parts)?, body.0.len())
+                let state = ResultState::shared(watch, self.budget.clone());
+                ((entry.decode)(&body.0)?.into_result(state), body.0.len())
             }
             (None, None) => {
                 let message =

@@ -9,7 +9,7 @@ use state::query::{KvGet, KvList};
 
 use super::*;
 use crate::{
-    ClusterClient,
+    ClusterClient, QueryResult,
     forward::Route,
     test_cluster::{TestCluster, wait_for},
 };

@@ -18,14 +18,14 @@ use rpc::{Body, Peer, Rejection};
 use serde::{Serialize, de::DeserializeOwned};
 use state::query::Query;
 
-use self::sources::{PingSource, QuerySource, Served, Source, TokenSource, ViewSource};
+use self::sources::{PingSource, Served, Source, TokenSource, ViewSource};
 use crate::{
-    Consistency, RpcError, RpcQuery,
+    Consistency, RpcError,
     forward::{decode, encode, unary_up_to},
     local_backend::LocalBackend,
     read::{
         message::{Payload, ReadMeta, ReadReply, ReadRequest, Subject, Target},
-        rpc_query::{MAX_READ_BYTES, VisitQuery},
+        rpc_query::{MAX_READ_BYTES, ReceivedQuery},
     },
 };
 
@@ -34,7 +34,7 @@ const MAX_WAIT: Duration = Duration::from_secs(600);
 /// Time that a lagging server has to catch up before the client agent is sent to another.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
-type DecodePage = fn(&[u8]) -> Result<Box<dyn Source>, RpcError>;
+type DecodePage = fn(&[u8]) -> Result<ReceivedQuery, RpcError>;
 
 /// The type of the UI's page queries, which is defined in a higher layer. Clones share it.
 #[derive(Clone, Debug, Default)]
@@ -44,27 +44,17 @@ impl PageType {
     pub(crate) fn set<Q: Query<Output: Serialize> + DeserializeOwned>(&self) {
         self.0.get_or_init(|| {
             |bytes| {
-                Ok(Box::new(QuerySource {
-                    query: decode::<Q>(bytes)?,
-                    encode: |data| encode(data),
-                }))
+                Ok(ReceivedQuery {
+                    query: Box::new(decode::<Q>(bytes)?),
+                    encode: |data| encode(data.downcast_ref::<Q::Output>()?),
+                })
             }
         });
     }
 
-    fn decode(&self, page: &Payload) -> Result<Box<dyn Source>, RpcError> {
+    fn decode(&self, page: &Payload) -> Result<ReceivedQuery, RpcError> {
         let unknown = || RpcError::Unavailable("the server is still starting; try again".into());
         self.0.get().ok_or_else(unknown)?(&page.0)
-    }
-}
-
-struct IntoSource;
-
-impl VisitQuery for IntoSource {
-    type Output = Box<dyn Source>;
-
-    fn visit<Q: RpcQuery>(self, query: Q) -> Box<dyn Source> {
-        Box::new(QuerySource { query, encode: |output| encode(&Q::into_response(output.clone())) })
     }
 }
 
@@ -81,9 +71,9 @@ pub(crate) fn serve_read(
         let source: Box<dyn Source> = match target.subject {
             Subject::Query(query) => {
                 query.check_batch_size()?;
-                query.visit(IntoSource)
+                Box::new(ReceivedQuery::from(query))
             }
-            Subject::Page(page) => pages.decode(&page)?,
+            Subject::Page(page) => Box::new(pages.decode(&page)?),
             Subject::Token => Box::new(TokenSource),
             Subject::View => Box::new(ViewSource),
             Subject::Ping => Box::new(PingSource),

@@ -34,7 +34,7 @@ impl LeaderView for NoStreams {
 }
 
 fn round_trip<T: Serialize + DeserializeOwned>(value: &T) -> T {
-    crate::forward::decode(&crate::forward::encode(value).unwrap()).unwrap()
+    decode(&encode(value).unwrap()).unwrap()
 }
 
 struct RoundTripChecker {
@@ -44,11 +44,12 @@ struct RoundTripChecker {
 
 impl RoundTripChecker {
     fn check<Q: RpcQuery>(&mut self, query: Q) -> Q {
-        let request: QueryRequest = query.clone().into();
+        let request = query.erased().0.to_request();
         assert_eq!(round_trip(&request), request);
-        let output = query.run(&Reader::new(&self.store), &NoStreams);
-        let response = round_trip(&Q::into_response(output.clone()));
-        assert_eq!(Q::from_response(response), Some(output), "{query:?}");
+        let output = Query::run(&query, &Reader::new(&self.store), &NoStreams);
+        let body = (ReceivedQuery::from(request.clone()).encode)(&output).unwrap();
+        let decoded = query.erased().0.decoder()(&body).unwrap();
+        assert_eq!(decoded.downcast_ref().ok(), Some(&output), "{query:?}");
         self.variants.extend(format!("{request:?}").split('(').next().map(str::to_owned));
         query
     }
@@ -248,5 +249,7 @@ fn every_query_and_its_result_round_trip_through_msgpack() {
 
 #[test]
 fn a_response_to_another_query_is_rejected() {
-    assert_eq!(CaRootsGet::from_response(AutopilotGet::into_response(None)), None);
+    let body = encode(&ResponseRef::AutopilotGet(&None)).unwrap();
+    assert!(AutopilotGet.decoder()(&body).is_ok());
+    assert!(CaRootsGet.decoder()(&body).is_err());
 }

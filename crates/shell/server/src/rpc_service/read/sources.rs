@@ -1,5 +1,4 @@
-//! The kinds of data that a client agent can read. They are trait objects, so that the wait loop is
-//! compiled once rather than for each query type.
+//! The kinds of data that a client agent can read.
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,12 +13,13 @@ use state::{
 };
 
 use crate::{
-    Consistency, QueryResult, ReadOptions, RpcError,
+    Consistency, ReadOptions, RpcError, WithMeta,
     forward::encode,
     local_backend::LocalBackend,
     read::{
-        cache::{ResultWatch, digest},
         message::{ClusterView, ReadMeta, Version, namespace_digest, partition_digest},
+        result::digest,
+        rpc_query::ReceivedQuery,
     },
 };
 
@@ -66,12 +66,7 @@ impl Served {
     }
 }
 
-pub(super) struct QuerySource<Q: Query> {
-    pub(super) query: Q,
-    pub(super) encode: fn(&Q::Output) -> Result<Bytes, RpcError>,
-}
-
-impl<Q: Query> Source for QuerySource<Q> {
+impl Source for ReceivedQuery {
     fn read<'a>(
         &'a self,
         backend: &'a LocalBackend,
@@ -80,10 +75,10 @@ impl<Q: Query> Source for QuerySource<Q> {
     ) -> BoxFuture<'a, Result<Served, RpcError>> {
         Box::pin(async move {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
-            let read = backend.query(caller, &self.query, options).await?;
-            let QueryResult { result, index, known_leader, last_contact, at, now, .. } = read;
+            let read = backend.query(caller, &*self.query, options).await?;
+            let WithMeta { result, index, known_leader, last_contact, at, now, .. } = read;
             let encode = self.encode;
-            let (digest, body) = result.encodings().for_rpc(&|| encode(result.value()))?;
+            let (digest, body) = result.state().encodings.for_rpc(&|| encode(result.output()))?;
             let meta = ReadMeta {
                 version: Version { index, digest },
                 known_leader,
@@ -91,43 +86,36 @@ impl<Q: Query> Source for QuerySource<Q> {
                 at,
                 now,
                 filtered_by_acls: read.filtered_by_acls,
-                is_volatile: Q::READS_STREAMS
-                    || Q::with_stream_status(result.value(), &NoStreams).is_some(),
+                is_volatile: self.query.reads_streams()
+                    || self.query.with_stream_status(result.output(), &NoStreams).is_some(),
                 covers: 0,
                 applied: 0,
             };
-            let body = Box::new(move || body.map_or_else(|| encode(result.value()), Ok));
+            let body = Box::new(move || body.map_or_else(|| encode(result.output()), Ok));
             Ok(Served { meta, body })
         })
     }
 
     fn changed<'a>(&self, backend: &'a LocalBackend, caller: &Caller) -> BoxFuture<'a, ()> {
-        let watch = backend.queries.cached_result(&self.query).watch().cloned();
-        result_or_identity_changed(backend, caller, watch)
+        let watch = backend.queries.cached_result(&*self.query).state().watch.clone();
+        let identity = backend.identify(caller).ok();
+        let caller = caller.clone();
+        Box::pin(async move {
+            let Some(watch) = watch else { return };
+            let _blocked = backend.queries.count_blocked_reader();
+            match identity {
+                Some(identity) => tokio::select! {
+                    biased;
+                    () = watch.changed() => {}
+                    () = identity.changed() => {}
+                },
+                // The token became known during the read, which must be repeated to watch it.
+                None if backend.identify(&caller).is_ok() => {}
+                // Public data is served for an unknown token too.
+                None => watch.changed().await,
+            }
+        })
     }
-}
-
-fn result_or_identity_changed<'a>(
-    backend: &'a LocalBackend,
-    caller: &Caller,
-    watch: Option<Arc<ResultWatch>>,
-) -> BoxFuture<'a, ()> {
-    let (identity, caller) = (backend.identify(caller).ok(), caller.clone());
-    Box::pin(async move {
-        let Some(watch) = watch else { return };
-        let _blocked = backend.queries.count_blocked_reader();
-        match identity {
-            Some(identity) => tokio::select! {
-                biased;
-                () = watch.changed() => {}
-                () = identity.changed() => {}
-            },
-            // The token became known during the read, which must be repeated to watch it.
-            None if backend.identify(&caller).is_ok() => {}
-            // Public data is served for an unknown token too.
-            None => watch.changed().await,
-        }
-    })
 }
 
 /// A view without streams, used to find out if a query reports stream status.
@@ -192,7 +180,7 @@ impl Source for ViewSource {
                 denies_calls_by_default: Some(backend.replica.options().denies_calls_by_default),
                 leader: backend.status.leader().map(|leader| leader.address),
                 peering: backend.peerings.peering_enabled(),
-                ..tenancies.result.into_value()
+                ..tenancies.result.into_value()?
             };
             Served::from_value(backend, &view)
         })

@@ -1,6 +1,9 @@
 //! Shared query results, with cached encodings and change notification.
 
+mod filtered;
+
 use std::{
+    any::Any,
     fmt,
     hash::{DefaultHasher, Hasher},
     sync::Arc,
@@ -14,8 +17,8 @@ use raft::{
     watch::Registration,
 };
 
-use super::filtered_results::FilteredResults;
-use crate::peers::StreamWatch;
+use self::filtered::FilteredResults;
+use crate::{RpcError, peers::StreamWatch};
 
 /// Maximum number of encodings cached per result. Further encodings are not cached.
 const MAX_ENCODINGS: usize = 8;
@@ -28,41 +31,10 @@ const MAX_NAME_BYTES: usize = 1024;
 #[derive(Debug)]
 pub struct CachedResult<T> {
     value: T,
-    index: u64,
-    /// Watch that detects changes to the result; `None` if the result bypassed the cache.
-    watch: Option<Arc<ResultWatch>>,
-    encodings: Encodings,
-    filtered_results: FilteredResults<Self>,
+    state: ResultState,
 }
 
 impl<T> CachedResult<T> {
-    /// Creates a result for a single reader. It is not watched and caches no encodings.
-    pub(crate) fn unshared(value: T, index: u64) -> Arc<Self> {
-        Self::new(value, index, None, Encodings(None))
-    }
-
-    pub(crate) fn from_parts(value: T, ResultParts { watch, budget }: ResultParts) -> Arc<Self> {
-        let (entries, rpc) = Default::default();
-        let encodings = Encodings(Some(Arc::new(EncodingCache { budget, entries, rpc })));
-        Self::new(value, watch.index, Some(Arc::new(watch)), encodings)
-    }
-
-    /// Creates an ACL-filtered version of this result. The filtered version shares the index and
-    /// the watch. It does not share the cached encodings, because they contain the hidden rows.
-    pub(crate) fn filtered(&self, value: T) -> Arc<Self> {
-        Self::new(value, self.index, self.watch.clone(), Encodings(None))
-    }
-
-    fn new(
-        value: T,
-        index: u64,
-        watch: Option<Arc<ResultWatch>>,
-        encodings: Encodings,
-    ) -> Arc<Self> {
-        let filtered_results = FilteredResults::default();
-        Arc::new(Self { value, index, watch, encodings, filtered_results })
-    }
-
     pub const fn value(&self) -> &T {
         &self.value
     }
@@ -77,7 +49,7 @@ impl<T> CachedResult<T> {
 
     /// Returns the index of the last change to the rows that were read; never 0.
     pub const fn index(&self) -> u64 {
-        self.index
+        self.state.index
     }
 
     /// Returns the value encoded by `encode`. The encoding is cached under `name` and shared by all
@@ -90,32 +62,147 @@ impl<T> CachedResult<T> {
         name: &str,
         encode: impl FnOnce(&T) -> Result<Vec<u8>, E>,
     ) -> Result<Bytes, E> {
-        self.encodings.get_or_insert(name, || encode(&self.value))
+        self.state.encodings.get_or_insert(name, || encode(&self.value))
     }
 
     /// Returns the cache behind [`Self::encoded`], for derived encodings such as a compressed body.
     pub const fn encodings(&self) -> &Encodings {
-        &self.encodings
+        &self.state.encodings
     }
 
     /// Waits until the result may be outdated. Never completes for a result that bypassed the
     /// cache.
-    pub async fn changed(&self) {
-        match &self.watch {
-            Some(watch) => watch.changed().await,
-            None => std::future::pending().await,
+    pub fn changed(&self) -> impl Future<Output = ()> + Send {
+        self.state.changed()
+    }
+}
+
+/// The output of any query.
+pub(crate) trait Output: Any + Send + Sync {
+    fn equals(&self, other: &dyn Output) -> bool;
+    fn into_result(self: Box<Self>, state: ResultState) -> AnyResult;
+}
+
+impl<T: PartialEq + Send + Sync + 'static> Output for T {
+    fn equals(&self, other: &dyn Output) -> bool {
+        other.downcast_ref::<T>().is_ok_and(|other| self == other)
+    }
+
+    fn into_result(self: Box<Self>, state: ResultState) -> AnyResult {
+        AnyResult(Arc::new(CachedResult { value: *self, state }))
+    }
+}
+
+impl dyn Output {
+    pub(crate) fn downcast_ref<T: Any>(&self) -> Result<&T, WrongQuery> {
+        (self as &dyn Any).downcast_ref().ok_or(WrongQuery)
+    }
+}
+
+/// The error for a result that belongs to another type of query.
+#[derive(Debug)]
+pub(crate) struct WrongQuery;
+
+impl From<WrongQuery> for RpcError {
+    fn from(_: WrongQuery) -> Self {
+        Self::Internal(
+            "a server returned the result of another query; please report this bug".into(),
+        )
+    }
+}
+
+trait ErasedResult: Any + Send + Sync {
+    fn output(&self) -> &dyn Output;
+    fn state(&self) -> &ResultState;
+}
+
+impl<T: Output> ErasedResult for CachedResult<T> {
+    fn output(&self) -> &dyn Output {
+        &self.value
+    }
+
+    fn state(&self) -> &ResultState {
+        &self.state
+    }
+}
+
+/// A shared [`CachedResult`] of any query.
+#[derive(Clone)]
+pub struct AnyResult(Arc<dyn ErasedResult>);
+
+impl AnyResult {
+    /// Restores the type of the result, without copying it.
+    ///
+    /// # Errors
+    /// [`RpcError::Internal`] if `T` is not the output of the query.
+    pub fn downcast<T: Send + Sync + 'static>(self) -> Result<Arc<CachedResult<T>>, RpcError> {
+        let result: Arc<dyn Any + Send + Sync> = self.0;
+        result.downcast().map_err(|_| WrongQuery.into())
+    }
+
+    pub(crate) fn into_value<T: Clone + Send + Sync + 'static>(self) -> Result<T, RpcError> {
+        self.downcast().map(CachedResult::into_value)
+    }
+
+    /// See [`CachedResult::changed`].
+    pub fn changed(&self) -> impl Future<Output = ()> + Send {
+        self.state().changed()
+    }
+
+    pub(crate) fn output(&self) -> &dyn Output {
+        self.0.output()
+    }
+
+    pub(crate) fn state(&self) -> &ResultState {
+        self.0.state()
+    }
+
+    /// Creates an ACL-filtered version of this result. The filtered version shares the index and
+    /// the watch. It does not share the cached encodings, because they contain the hidden rows.
+    pub(crate) fn filtered(&self, output: Box<dyn Output>) -> Self {
+        let ResultState { index, watch, .. } = self.state();
+        output.into_result(ResultState { watch: watch.clone(), ..ResultState::unshared(*index) })
+    }
+}
+
+impl fmt::Debug for AnyResult {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AnyResult").field("index", &self.state().index).finish_non_exhaustive()
+    }
+}
+
+/// The parts of a result other than its value.
+#[derive(Debug)]
+pub(crate) struct ResultState {
+    pub(crate) index: u64,
+    /// Watch that detects changes to the result; `None` if the result bypassed the cache.
+    pub(crate) watch: Option<Arc<ResultWatch>>,
+    pub(crate) encodings: Encodings,
+    pub(super) filtered_results: FilteredResults,
+}
+
+impl ResultState {
+    /// Creates the state of a result for a single reader. It is not watched and caches no encodings.
+    pub(crate) fn unshared(index: u64) -> Self {
+        Self {
+            index,
+            watch: None,
+            encodings: Encodings(None),
+            filtered_results: FilteredResults::default(),
         }
     }
 
-    pub(crate) const fn watch(&self) -> Option<&Arc<ResultWatch>> {
-        self.watch.as_ref()
+    pub(crate) fn shared(watch: ResultWatch, budget: EncodingBudget) -> Self {
+        let cache = EncodingCache { budget, entries: Mutex::default(), rpc: Mutex::default() };
+        Self {
+            index: watch.index,
+            watch: Some(Arc::new(watch)),
+            encodings: Encodings(Some(Arc::new(cache))),
+            filtered_results: FilteredResults::default(),
+        }
     }
 
-    pub(crate) const fn filtered_results(&self) -> &FilteredResults<Self> {
-        &self.filtered_results
-    }
-
-    pub(crate) fn is_current(&self) -> bool {
+    pub(super) fn is_current(&self) -> bool {
         self.watch.as_ref().is_some_and(|watch| watch.is_current())
     }
 
@@ -125,12 +212,13 @@ impl<T> CachedResult<T> {
             _ => 0,
         }
     }
-}
 
-/// The parts of a shared result other than its value.
-pub(crate) struct ResultParts {
-    pub(crate) watch: ResultWatch,
-    pub(crate) budget: EncodingBudget,
+    async fn changed(&self) {
+        match &self.watch {
+            Some(watch) => watch.changed().await,
+            None => std::future::pending().await,
+        }
+    }
 }
 
 /// The memory that the cached encodings of all results may take, with one permit per byte. Clones
@@ -186,10 +274,6 @@ impl ResultWatch {
         changed: impl Fn() -> BoxFuture<'static, ()> + Send + Sync + 'static,
     ) -> Self {
         Self { index, source: WatchSource::Remote(Box::new(changed)) }
-    }
-
-    pub(crate) const fn index(&self) -> u64 {
-        self.index
     }
 
     fn is_current(&self) -> bool {

@@ -3,56 +3,55 @@
 use std::sync::{Arc, Weak};
 
 use model::acl::Authorizer;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
+
+use super::{AnyResult, ErasedResult};
 
 /// A filtered result, and whether ACLs removed anything from it. The reference is weak, so a result
 /// takes memory only while a reader holds it.
-type Slot<T> = Mutex<(Weak<T>, bool)>;
+type Slot = Mutex<Option<(Weak<dyn ErasedResult>, bool)>>;
 
 /// The ACL-filtered versions of one unfiltered result, with one slot for each distinct set of
 /// permissions in use.
-#[derive(Debug)]
-pub(crate) struct FilteredResults<T> {
-    slots: Mutex<Vec<Entry<T>>>,
+#[derive(Debug, Default)]
+pub(crate) struct FilteredResults {
+    slots: Mutex<Vec<Entry>>,
 }
 
 #[derive(Debug)]
-struct Entry<T> {
+struct Entry {
     permissions: Arc<Authorizer>,
-    slot: Arc<Slot<T>>,
+    slot: Arc<Slot>,
 }
 
-impl<T> Default for FilteredResults<T> {
-    fn default() -> Self {
-        Self { slots: Mutex::default() }
-    }
-}
-
-impl<T> FilteredResults<T> {
+impl FilteredResults {
     /// Returns the filtered result for `permissions`. Calls `filter` to compute it, unless a caller
     /// with equal rules still holds such a result. `filter` runs under the slot's lock, so
     /// concurrent callers wait instead of repeating the work.
     pub(crate) fn get_or_compute(
         &self,
         permissions: &Arc<Authorizer>,
-        filter: impl FnOnce() -> (Arc<T>, bool),
-    ) -> (Arc<T>, bool) {
+        filter: impl FnOnce() -> (AnyResult, bool),
+    ) -> (AnyResult, bool) {
         let slot = self.slot(permissions);
-        let mut cached = lock_mutex(&slot);
-        if let Some(result) = cached.0.upgrade() {
-            return (result, cached.1);
+        let mut cached = slot.lock();
+        if let Some((result, is_filtered)) = &*cached
+            && let Some(result) = result.upgrade()
+        {
+            return (AnyResult(result), *is_filtered);
         }
         let (result, is_filtered) = filter();
-        *cached = (Arc::downgrade(&result), is_filtered);
+        *cached = Some((Arc::downgrade(&result.0), is_filtered));
         (result, is_filtered)
     }
 
-    fn slot(&self, permissions: &Arc<Authorizer>) -> Arc<Slot<T>> {
-        let mut slots = lock_mutex(&self.slots);
+    fn slot(&self, permissions: &Arc<Authorizer>) -> Arc<Slot> {
+        let mut slots = self.slots.lock();
         // Drop unused slots. A slot is locked here only if no other thread references it, so this
         // never waits for a running filter.
         slots.retain(|entry| {
-            Arc::strong_count(&entry.slot) > 1 || lock_mutex(&entry.slot).0.strong_count() > 0
+            Arc::strong_count(&entry.slot) > 1
+                || entry.slot.lock().as_ref().is_some_and(|(result, _)| result.strong_count() > 0)
         });
         // The rules are compared in full: a hash collision would leak a result to the wrong token.
         if let Some(entry) = slots.iter().find(|entry| entry.permissions == *permissions) {
@@ -62,8 +61,4 @@ impl<T> FilteredResults<T> {
         slots.push(Entry { permissions: Arc::clone(permissions), slot: Arc::clone(&slot) });
         slot
     }
-}
-
-fn lock_mutex<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock()
 }
