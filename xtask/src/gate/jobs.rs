@@ -44,9 +44,10 @@ fn core_count() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Returns the maximum number of concurrent jobs.
+/// Returns the maximum number of concurrent jobs. With more jobs than cores, agents and proxies
+/// wait so long for a core that their own timeouts fail the tests.
 pub(super) fn concurrency() -> usize {
-    (core_count() + 1).min(6)
+    core_count().clamp(2, 6)
 }
 
 /// Returns the jobs in the order in which to start them, and the names of the skipped jobs.
