@@ -57,7 +57,6 @@ mod links;
 mod options;
 mod replica;
 mod tasks;
-mod throttled_log;
 
 pub use acl::{
     AclObject, BeginOidc, BootstrapAcl, Identity, LogIn, LoginCredential, SetAclObject, SetToken,
@@ -90,7 +89,6 @@ pub use remote_backend::{ClientOptions, RpcLimits};
 pub use server::Server;
 pub use sessions::{CreateSession, RenewSession};
 pub use status::{ClusterStatus, LocalStatus, ServerHealth, ServerStatus};
-pub use throttled_log::ThrottledLog;
 
 #[cfg(test)]
 mod forwarding_tests;

@@ -3,7 +3,6 @@
 
 mod cache;
 mod entry;
-mod limiter;
 mod options;
 mod reads;
 mod servers;

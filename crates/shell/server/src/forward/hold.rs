@@ -3,13 +3,13 @@
 use std::{borrow::Cow, net::SocketAddr, time::Duration};
 
 use raft::rt::{self, Instant};
+use throttle::Backoff;
 
 use super::Forwarder;
 use crate::RpcError;
 
-/// Bounds of the pause between two attempts at the same target. It doubles with each attempt.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-const MAX_PAUSE: Duration = Duration::from_millis(250);
+/// The pause between two attempts at the same target.
+const PAUSE: Backoff = Backoff::from_millis(10, 250);
 
 const NOT_CONNECTED: &str = "no server accepted a connection in time";
 
@@ -131,7 +131,7 @@ impl Hold {
         route: &R,
         mut attempt: impl FnMut(R::Target, Attempt) -> F,
     ) -> Result<T, RpcError> {
-        let mut pause = MIN_PAUSE;
+        let mut pause = PAUSE.initial;
         // The best explanation so far, until any attempt gets a connection.
         let mut connect_error = Some(Cow::Borrowed(NOT_CONNECTED));
         loop {
@@ -140,7 +140,7 @@ impl Hold {
                 if rt::now() >= self.deadline {
                     return Err(self.conclude(route.no_target()));
                 }
-                self.pause(changed, MAX_PAUSE).await;
+                self.pause(changed, PAUSE.max).await;
                 continue;
             };
             let is_repeat = self.uncertainty.is_some();
@@ -185,10 +185,10 @@ impl Hold {
             })?;
             let changed = route.changed();
             // A route that rotates through failing servers must not spin.
-            if pause > MIN_PAUSE || route.target().as_ref() == Some(&target) {
+            if pause > PAUSE.initial || route.target().as_ref() == Some(&target) {
                 self.pause(changed, jittered(pause)).await;
             }
-            pause = (pause * 2).min(MAX_PAUSE);
+            pause = PAUSE.after(pause);
         }
     }
 
@@ -246,7 +246,7 @@ impl Hold {
         target: &R::Target,
         changed: impl Future<Output = ()>,
     ) {
-        drop(rt::timeout_at(rt::now() + MAX_PAUSE, changed).await);
+        drop(rt::timeout_at(rt::now() + PAUSE.max, changed).await);
         loop {
             let changed = route.changed();
             let is_overdue = rt::now() >= self.deadline;
@@ -257,7 +257,7 @@ impl Hold {
                 _ if is_overdue && (self.retries || self.effect != Effect::Unrepeatable) => return,
                 _ => {}
             }
-            drop(rt::timeout_at(rt::now() + MAX_PAUSE, changed).await);
+            drop(rt::timeout_at(rt::now() + PAUSE.max, changed).await);
         }
     }
 

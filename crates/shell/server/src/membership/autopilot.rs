@@ -26,12 +26,12 @@ use raft::{
     rt::{self, Instant, channel::watch},
 };
 use state::Command;
+use throttle::KeyedLogThrottle;
 
 use crate::{
     RpcError,
     membership::server_probe::{Description, ServerProbe, other_servers},
     replica::Replica,
-    throttled_log::ThrottledLog,
 };
 use admission::{Admission, Cluster, admit};
 use observer::Observer;
@@ -66,7 +66,7 @@ pub(crate) struct Autopilot {
     removed: Mutex<BTreeMap<u64, Instant>>,
     /// `None` until the first round of a term has finished.
     roster: watch::Sender<Option<Vec<RosterEntry>>>,
-    log: ThrottledLog,
+    log: KeyedLogThrottle,
 }
 
 impl Autopilot {
@@ -76,7 +76,7 @@ impl Autopilot {
             observer: Mutex::default(),
             removed: Mutex::default(),
             roster: watch::Sender::new(None),
-            log: ThrottledLog::default(),
+            log: KeyedLogThrottle::default(),
             replica,
             probe,
         }
@@ -125,7 +125,7 @@ impl Autopilot {
                 Ok(response) => responses.push(response),
                 Err(error) => {
                     let is_new = servers.iter().all(|(server, _)| server.name != name);
-                    if is_new && self.log.is_due(&format!("{name} is unreachable")) {
+                    if is_new && self.log.is_due(&format!("{name} is unreachable"), rt::now()) {
                         tracing::warn!(server = %name, %error, "failed to reach a new server on its RPC port; retrying");
                     }
                 }
@@ -138,7 +138,7 @@ impl Autopilot {
         let peers: Vec<_> = assessments.iter().map(|it| it.peer).collect();
         if let Some(step) = next_step(&peers, &configuration::current(&self.replica))
             && let Err(error) = self.take_step(step, &assessments).await
-            && self.log.is_due(&error.to_string())
+            && self.log.is_due(&error.to_string(), rt::now())
         {
             tracing::warn!(%error, "failed to change the Raft configuration; retrying");
         }
@@ -203,14 +203,14 @@ impl Autopilot {
                             Err(reason) => recovery = Some(reason),
                         }
                     }
-                    if self.log.is_due(&problem) {
+                    if self.log.is_due(&problem, rt::now()) {
                         tracing::error!(recovery, "not adding Raft peer: {problem}");
                     }
                     Ok(())
                 }
             };
             if let Err(error) = changed
-                && self.log.is_due(&error.to_string())
+                && self.log.is_due(&error.to_string(), rt::now())
             {
                 tracing::warn!(%name, %error, "failed to change the Raft configuration; retrying");
             }
@@ -284,7 +284,7 @@ impl Autopilot {
     fn warn_of_consul_servers(&self) {
         let members = Members::clone(&self.members.borrow());
         for member in members.values().filter(|member| member.is_consul_server()) {
-            if member.status == MemberStatus::Alive && self.log.is_due(&member.name) {
+            if member.status == MemberStatus::Alive && self.log.is_due(&member.name, rt::now()) {
                 tracing::warn!(member = %member.name, "not adding Raft peer: it is a Consul server, whose log is incompatible; move the data with `consul snapshot save` and `restore`");
             }
         }

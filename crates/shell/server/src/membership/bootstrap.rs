@@ -10,6 +10,7 @@ use std::{sync::Arc, time::Duration};
 
 use model::member::{MemberStatus, tag};
 use raft::{ClusterId, ServerInfo, rt};
+use throttle::KeyedLogThrottle;
 
 use crate::{
     Bootstrap,
@@ -17,7 +18,6 @@ use crate::{
     membership::server_probe::{ServerProbe, other_servers},
     replica::Replica,
     tasks::Tasks,
-    throttled_log::ThrottledLog,
 };
 use decision::{Decision, Obstacle, decide};
 
@@ -47,7 +47,7 @@ pub(crate) fn start(replica: &Replica, probe: &Arc<ServerProbe>, tasks: &Tasks) 
 }
 
 async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
-    let (options, log, start) = (replica.options(), ThrottledLog::default(), rt::now());
+    let (options, log, start) = (replica.options(), KeyedLogThrottle::default(), rt::now());
     let members = options.links.gossip.members();
     // Once set, the servers that have data may be unreachable, but they must not be replaced.
     let mut has_seen_cluster = false;
@@ -74,7 +74,7 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
         match decide(&local, &others) {
             Decision::Initialize(voters) => match initialize(replica, voters).await {
                 Ok(()) => return,
-                Err(error) if log.is_due(&error) && !probe.describe().has_log => {
+                Err(error) if log.is_due(&error, rt::now()) && !probe.describe().has_log => {
                     tracing::error!(%error, "Failed to bootstrap cluster");
                 }
                 Err(_) => {}
@@ -111,7 +111,7 @@ async fn form_cluster(replica: &Replica, probe: &ServerProbe) {
     }
 }
 
-fn may_elect_itself(log: &ThrottledLog, outcome: &JoinOutcome, elapsed: Duration) -> bool {
+fn may_elect_itself(log: &KeyedLogThrottle, outcome: &JoinOutcome, elapsed: Duration) -> bool {
     match outcome {
         JoinOutcome::Complete => true,
         JoinOutcome::Unanswered(_) if elapsed < SEARCH_PERIOD => false,
@@ -120,7 +120,7 @@ fn may_elect_itself(log: &ThrottledLog, outcome: &JoinOutcome, elapsed: Duration
             true
         }
         JoinOutcome::Rejected(error) => {
-            if log.is_due(error) {
+            if log.is_due(error, rt::now()) {
                 tracing::error!(
                     error,
                     "not starting a new cluster, because a running agent refuses this server; fix the cause, or for a separate cluster start it without retry_join and with an empty data_dir"
@@ -138,10 +138,10 @@ async fn initialize(replica: &Replica, voters: Vec<ServerInfo>) -> Result<(), St
     initialized.map_err(|error| error.to_string())
 }
 
-fn log_obstacle(log: &ThrottledLog, obstacle: &Obstacle, cause: &str, is_starting: bool) {
+fn log_obstacle(log: &KeyedLogThrottle, obstacle: &Obstacle, cause: &str, is_starting: bool) {
     let is_lasting =
         matches!(obstacle, Obstacle::ExistingCluster(_) | Obstacle::ConflictingExpect(_));
-    if (is_starting && !is_lasting) || !log.is_due(&format!("{obstacle:?}")) {
+    if (is_starting && !is_lasting) || !log.is_due(&format!("{obstacle:?}"), rt::now()) {
         return;
     }
     match obstacle {
@@ -178,7 +178,7 @@ mod tests {
 
     #[test]
     fn silence_delays_a_new_cluster_and_a_rejection_prevents_it() {
-        let log = ThrottledLog::default();
+        let log = KeyedLogThrottle::default();
         for (outcome, expected) in [
             (JoinOutcome::Complete, [true, true]),
             (JoinOutcome::Unanswered("timeout".into()), [false, true]),

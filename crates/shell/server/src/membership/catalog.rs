@@ -16,6 +16,7 @@ use futures_util::{StreamExt, stream};
 use model::{Str, catalog::Registration, member::Members};
 use raft::rt::{self, Instant};
 use state::{AgentNode, Command, TableId};
+use throttle::KeyedLogThrottle;
 
 use crate::{
     membership::{
@@ -23,7 +24,6 @@ use crate::{
         self_registration::SelfRegistration,
     },
     replica::Replica,
-    throttled_log::ThrottledLog,
 };
 use plan::{Change, View, failure, plan};
 
@@ -51,7 +51,7 @@ struct Reconciler<'a> {
     written: BTreeMap<Str, Registration>,
     /// Time at which each absent node was first missed, by partition and name.
     absent_since: BTreeMap<(Str, Str), Instant>,
-    log: ThrottledLog,
+    log: KeyedLogThrottle,
 }
 
 /// Reconciles the catalog until it is cancelled.
@@ -67,7 +67,7 @@ pub(crate) async fn reconcile_members(
         known: BTreeSet::new(),
         written: BTreeMap::new(),
         absent_since: BTreeMap::new(),
-        log: ThrottledLog::default(),
+        log: KeyedLogThrottle::default(),
     };
     loop {
         let servers = roster.wait_for(Option::is_some).await.map(|servers| servers.clone());
@@ -105,7 +105,7 @@ impl Reconciler<'_> {
             changed_servers: &changed_servers,
         });
         for (member, conflict) in &plan.conflicts {
-            if self.log.is_due(member) {
+            if self.log.is_due(member, rt::now()) {
                 tracing::warn!(%member, "failed to register a member: {conflict}");
             }
         }
@@ -125,7 +125,7 @@ impl Reconciler<'_> {
         let commit = |Change { node, event, commands }| async move {
             for command in commands {
                 if let Err(error) = self.replica.command(command).await {
-                    if self.log.is_due(&node) {
+                    if self.log.is_due(&node, rt::now()) {
                         tracing::warn!(member = %node, %error, "failed to reconcile member; retrying");
                     }
                     return Some(node);

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use raft::{Consensus, rt};
+use throttle::KeyedLogThrottle;
 
-use crate::{replica::Replica, tasks::Tasks, throttled_log::ThrottledLog};
+use crate::{replica::Replica, tasks::Tasks};
 
 const OFFER_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -24,7 +25,7 @@ pub(crate) fn start(replica: &Replica, tasks: &Tasks) {
 
 async fn offer_while_leaderless(consensus: &Consensus) {
     let mut leader = consensus.watch_leader();
-    let log = ThrottledLog::default();
+    let log = KeyedLogThrottle::default();
     while leader.wait_for(Option::is_none).await.is_ok() {
         let identity = consensus.identity();
         let others = identity.voters.iter().filter(|it| it.raft_id != identity.server.raft_id);
@@ -32,7 +33,7 @@ async fn offer_while_leaderless(consensus: &Consensus) {
         let names: Vec<_> = others.map(|it| &it.name).collect();
         for (outcome, server) in join_all(offers).await.into_iter().zip(names) {
             if let Err(error) = outcome
-                && log.is_due(&error)
+                && log.is_due(&error, rt::now())
             {
                 tracing::warn!(%server, error, "a voter is not available to the recovered cluster");
             }

@@ -25,13 +25,13 @@ use raft::{
     rt::{self, channel::watch},
 };
 use serde::{Deserialize, Serialize};
+use throttle::KeyedLogThrottle;
 
 use crate::{
     Bootstrap,
     forward::{Failure, Forwarder},
     membership::{admission::ServerAdmission, self_registration::SelfRegistration},
     replica::Replica,
-    throttled_log::ThrottledLog,
 };
 
 pub(crate) const DESCRIBE: &str = "server.describe";
@@ -111,7 +111,7 @@ pub(crate) struct ServerProbe {
     forwarder: Forwarder,
     proposal: Mutex<Option<ClusterId>>,
     is_leaving: AtomicBool,
-    log: ThrottledLog,
+    log: KeyedLogThrottle,
 }
 
 impl ServerProbe {
@@ -126,7 +126,7 @@ impl ServerProbe {
             forwarder: Forwarder::new(links, PROBE_TIMEOUT, metrics),
             proposal: Mutex::default(),
             is_leaving: AtomicBool::new(false),
-            log: ThrottledLog::default(),
+            log: KeyedLogThrottle::default(),
             replica,
             self_registration,
             admission,
@@ -172,7 +172,7 @@ impl ServerProbe {
         let local = self.describe();
         if inquiry.cluster_id.is_some()
             && let Some(problem) = local.incompatibility(inquiry.cluster_id, inquiry.apply_version)
-            && self.log.is_due(&problem)
+            && self.log.is_due(&problem, rt::now())
         {
             let other = &inquiry.name;
             tracing::error!("this server cannot enter the cluster of {other:?}: {problem}");

@@ -16,9 +16,9 @@ use model::{Caller, Timestamp};
 use parking_lot::Mutex;
 use raft::rt::{self, channel::Semaphore};
 use rpc::Lane;
+use throttle::TokenBucket;
 
 use super::{
-    limiter::Limiter,
     options::{ClientOptions, RpcLimits},
     servers::{Servers, random_below},
 };
@@ -52,6 +52,20 @@ pub(super) struct Upstream {
     pings: Semaphore,
 }
 
+#[derive(Debug)]
+struct Limiter {
+    limits: RpcLimits,
+    /// `None` if the rate is unlimited.
+    bucket: Option<TokenBucket>,
+}
+
+impl Limiter {
+    fn new(limits: RpcLimits) -> Self {
+        let full = |rate| TokenBucket::full(rate, limits.max_burst.into(), rt::now());
+        Self { limits, bucket: limits.rate.map(full) }
+    }
+}
+
 /// A server's reply.
 #[derive(Debug)]
 pub(super) struct Fetched {
@@ -69,7 +83,7 @@ impl Upstream {
             forwarder: Forwarder::new(links.clone(), options.rpc_hold_timeout, metrics.clone()),
             metrics,
             links,
-            limiter: Mutex::new(Limiter::new(options.limits, rt::now())),
+            limiter: Mutex::new(Limiter::new(options.limits)),
             clock_offset: AtomicI64::new(0),
             pings: Semaphore::new(1),
         }
@@ -81,8 +95,8 @@ impl Upstream {
 
     pub(super) fn set_limits(&self, limits: RpcLimits) {
         let mut limiter = self.limiter.lock();
-        if limiter.limits() != limits {
-            *limiter = Limiter::new(limits, rt::now());
+        if limiter.limits != limits {
+            *limiter = Limiter::new(limits);
         }
     }
 
@@ -90,7 +104,7 @@ impl Upstream {
     /// token up to date are not counted.
     pub(super) fn admit(&self) -> Result<(), RpcError> {
         self.metrics.count("client.rpc");
-        if self.limiter.lock().admit(rt::now()) {
+        if self.limiter.lock().bucket.as_mut().is_none_or(|bucket| bucket.try_take(rt::now())) {
             return Ok(());
         }
         self.metrics.count("client.rpc.exceeded");
@@ -119,7 +133,7 @@ impl Upstream {
                 self.call(server, target, consistency, known, Duration::ZERO, accepts_lag)
             })
         });
-        let timeout = self.limiter.lock().limits().timeout;
+        let timeout = self.limiter.lock().limits.timeout;
         let Some(deadline) = rt::now().checked_add(timeout).filter(|_| !timeout.is_zero()) else {
             return read.await;
         };

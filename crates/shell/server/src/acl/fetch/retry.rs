@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use http::{StatusCode, header::RETRY_AFTER};
+use throttle::Backoff;
 
 use super::FetchResponse;
 
@@ -11,9 +12,8 @@ const MAX_RETRIES: u32 = 10;
 /// Maximum time from the first attempt to the start of a retry. The limit exists because a client
 /// is waiting for its login to complete.
 const MAX_ELAPSED: Duration = Duration::from_secs(30);
-/// Delay before the first retry, unless the response has a `Retry-After` header. The delay doubles
-/// with each retry.
-const INITIAL_DELAY: Duration = Duration::from_millis(500);
+/// The delay before a retry, unless the response has a `Retry-After` header.
+const BACKOFF: Backoff = Backoff { initial: Duration::from_millis(500), max: Duration::MAX };
 
 /// A retry policy. Status 429 and 5xx other than 501 count as transient.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl RetryPolicy {
         let requested_delay = response.and_then(retry_after);
         let delay = match self {
             Self::Times(limit) if retries < limit => {
-                requested_delay.unwrap_or_else(|| INITIAL_DELAY * 2_u32.pow(retries))
+                requested_delay.unwrap_or_else(|| BACKOFF.delay(retries))
             }
             Self::OnRetryAfter => requested_delay?,
             Self::Times(_) | Self::Never => return None,

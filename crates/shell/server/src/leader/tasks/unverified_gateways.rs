@@ -1,14 +1,16 @@
 //! Warns about the mesh gateways that are not used because they have shown no `mesh` permission.
 //! If this leader does not require that permission, it verifies them instead.
 
+use raft::rt;
 use state::{Command, GatewayId, TableId, gateway_verification::unverified_gateways};
+use throttle::KeyedLogThrottle;
 
-use crate::{replica::Replica, tasks::Term, throttled_log::ThrottledLog};
+use crate::{replica::Replica, tasks::Term};
 
 pub(super) async fn watch_unverified_gateways(replica: &Replica, term: &Term) {
     let mut changes = replica.consensus().subscribe_to(&[TableId::UnverifiedGateways]);
     let acl = &replica.options().acl;
-    let log = ThrottledLog::default();
+    let log = KeyedLogThrottle::default();
     loop {
         let mut has_failed = false;
         let gateways = unverified_gateways(&replica.store());
@@ -27,9 +29,9 @@ pub(super) async fn watch_unverified_gateways(replica: &Replica, term: &Term) {
     }
 }
 
-fn warn(log: &ThrottledLog, GatewayId { tenancy, node, id, .. }: &GatewayId) {
+fn warn(log: &KeyedLogThrottle, GatewayId { tenancy, node, id, .. }: &GatewayId) {
     let gateway = format!("{id:?} on node {node:?} in partition {}", tenancy.partition);
-    if log.is_due(&gateway) {
+    if log.is_due(&gateway, rt::now()) {
         tracing::warn!(
             "mesh gateway {gateway} is not used yet, because it was registered without mesh:write; start its proxy with a token that has mesh:write, or set acl.enforce_mesh_gateway_permission = false on the servers"
         );

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use raft::{ClusterId, OpenError, ServerInfo, rt};
 use rpc::{CallError, Nonce, RejectionKind};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use throttle::KeyedLogThrottle;
 use troubleshoot::report::Finding;
 
 use super::{
@@ -25,7 +26,6 @@ use crate::{
     forward::{decode, encode},
     replica::Replica,
     tasks::Tasks,
-    throttled_log::ThrottledLog,
 };
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
@@ -51,7 +51,7 @@ pub(crate) struct ServerAdmission {
     waiting: Mutex<BTreeMap<SocketAddr, Str>>,
     /// The members that keep the secret from being enforced, by Raft ID.
     obstacles: Mutex<BTreeMap<u64, Obstacle>>,
-    log: ThrottledLog,
+    log: KeyedLogThrottle,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl ServerAdmission {
             acl: AclResolver::new(replica.clone()),
             waiting: Mutex::default(),
             obstacles: Mutex::default(),
-            log: ThrottledLog::default(),
+            log: KeyedLogThrottle::default(),
         });
         if admission.holder.is_guarded() {
             let task = Arc::clone(&admission);
@@ -424,7 +424,7 @@ impl ServerAdmission {
     }
 
     fn warn(&self, message: &str) {
-        if self.log.is_due(message) {
+        if self.log.is_due(message, rt::now()) {
             tracing::warn!("{message}");
         }
     }

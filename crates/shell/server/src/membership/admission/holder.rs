@@ -9,9 +9,10 @@ use raft::{
 };
 use rpc::{Mac, Nonce};
 use serde::{Deserialize, Serialize};
+use throttle::KeyedLogThrottle;
 
 use super::credentials::{Challenge, Offer};
-use crate::{RpcError, links::ClusterSecret, replica::Replica, throttled_log::ThrottledLog};
+use crate::{RpcError, links::ClusterSecret, replica::Replica};
 
 /// Method that takes an [`Inquiry`] and returns a [`Status`].
 pub(crate) const CHALLENGE: &str = "admission.challenge";
@@ -53,7 +54,7 @@ pub(crate) struct Holder {
     replica: Replica,
     /// Held while the secret changes.
     changes: Mutex<Changes>,
-    log: ThrottledLog,
+    log: KeyedLogThrottle,
 }
 
 #[derive(Debug, Default)]
@@ -67,7 +68,8 @@ struct Changes {
 impl Holder {
     /// Loads the secret. The only server of a cluster enforces it from the start.
     pub(super) async fn open(replica: Replica) -> Result<Self, String> {
-        let mut holder = Self { replica, changes: Mutex::default(), log: ThrottledLog::default() };
+        let mut holder =
+            Self { replica, changes: Mutex::default(), log: KeyedLogThrottle::default() };
         let mut stored = None;
         if let Some(store) = holder.replica.options().links.secret_store.clone() {
             stored =
@@ -164,7 +166,7 @@ impl Holder {
         let challenge = Challenge { address, nonce: inquiry.nonce };
         let identity = self.replica.consensus().identity();
         let is_enforced = self.is_enforced();
-        if inquiry.needs_approval && !is_enforced && self.log.is_due("approval") {
+        if inquiry.needs_approval && !is_enforced && self.log.is_due("approval", rt::now()) {
             tracing::warn!("this server is not admitted to the cluster: {}", remedy(address));
         }
         // Any host can write to an empty log. This server's credentials must not vouch for that.
