@@ -1,6 +1,6 @@
-//! Interoperability tests with OpenSSL; skipped if it is not installed.
+//! Interoperability tests with OpenSSL, which must be installed.
 
-use std::{env, fs, io::ErrorKind, path::PathBuf, process::Command, time::Duration};
+use std::{env, fs, path::PathBuf, process::Command, time::Duration};
 
 use model::{Secret, connect::CaSettings};
 use pki::{attach_cross_signed, issue_server_leaf, new_root, trust_domain};
@@ -30,21 +30,16 @@ impl Drop for TempDir {
     }
 }
 
-/// Runs `openssl` and returns its combined stdout and stderr. If `openssl` is not installed, prints
-/// a skip notice and returns `None`.
-#[allow(clippy::print_stderr, reason = "reports that the test is skipped")]
-fn run_openssl(arguments: &[&str]) -> Option<String> {
-    let output = match Command::new("openssl").args(arguments).output() {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            eprintln!("skipped: openssl is not installed");
-            return None;
-        }
-        output => output.unwrap(),
-    };
+/// Runs `openssl` and returns its combined stdout and stderr.
+fn run_openssl(arguments: &[&str]) -> String {
+    let output = Command::new("openssl")
+        .args(arguments)
+        .output()
+        .expect("these tests need the openssl program");
     let text = [output.stdout, output.stderr].concat();
     let text = String::from_utf8_lossy(&text).into_owned();
     assert!(output.status.success(), "openssl {arguments:?}: {text}");
-    Some(text)
+    text
 }
 
 /// Covers `peering/T-43` in `docs/internals/peering-tests.md`.
@@ -67,17 +62,16 @@ fn openssl_verifies_root_and_leaf() {
             &root_file,
             &leaf_file,
         ]);
-        let Some(verified) = verified else { return };
         assert!(verified.contains("leaf.pem: OK"), "{verified}");
     }
 }
 
 /// Generates a key and a root certificate with `openssl`, and returns CA settings that contain
 /// them. Returns `None` if `openssl` is not installed.
-fn generate_openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> Option<CaSettings> {
+fn generate_openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> CaSettings {
     let key_file = dir.write("key.pem", "");
     let root_file = dir.write("root.pem", "");
-    run_openssl(&["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", &key_file])?;
+    run_openssl(&["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", &key_file]);
     let request = ["req", "-x509", "-new", "-key", &key_file, "-subj", subject, "-out", &root_file];
     run_openssl(&[&request, extra_args].concat());
     let key = fs::read_to_string(&key_file).unwrap();
@@ -85,18 +79,18 @@ fn generate_openssl_root(dir: &TempDir, subject: &str, extra_args: &[&str]) -> O
         key.starts_with("-----BEGIN EC PRIVATE KEY-----"),
         "expected openssl to write a SEC 1 key"
     );
-    Some(CaSettings {
+    CaSettings {
         private_key: Some(Secret::new(key)),
         root_cert: Some(fs::read_to_string(&root_file).unwrap()),
         ..CaSettings::default()
-    })
+    }
 }
 
 #[test]
 fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
     let dir = TempDir::new("sec1");
     let subject = "/C=CH/O=Example Org/CN=Root of ours";
-    let Some(settings) = generate_openssl_root(&dir, subject, &[]) else { return };
+    let settings = generate_openssl_root(&dir, subject, &[]);
     // Issue the leaf one minute in the future, so that its backdated validity does not start before
     // the root's validity.
     let time = now() + 60;
@@ -116,7 +110,7 @@ fn imported_root_with_sec1_key_signs_and_is_cross_signed() {
 fn rejects_unusable_roots_with_reason() {
     let dir = TempDir::new("unfit");
     let no_ca = ["-addext", "basicConstraints=critical,CA:FALSE"];
-    let Some(no_ca) = generate_openssl_root(&dir, "/CN=x", &no_ca) else { return };
+    let no_ca = generate_openssl_root(&dir, "/CN=x", &no_ca);
     let error_message = |settings: &CaSettings, time| {
         new_root(CLUSTER_ID, settings, time).map(drop).unwrap_err().to_string()
     };
@@ -142,7 +136,7 @@ fn rejects_unusable_roots_with_reason() {
 #[test]
 fn ignores_extra_pem_blocks() {
     let dir = TempDir::new("around");
-    let Some(imported) = generate_openssl_root(&dir, "/CN=x", &[]) else { return };
+    let imported = generate_openssl_root(&dir, "/CN=x", &[]);
     let (key, root) = (imported.private_key.clone().unwrap(), imported.root_cert.clone().unwrap());
     let parameters =
         "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n";
