@@ -3,7 +3,8 @@
 use std::{net::IpAddr, sync::Arc};
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, Node, Scope, Str, Tenancy, tenancy::ALL_NAMESPACES,
+    CheckServiceNode, CheckStatus, HealthCheck, Node, NodeName, Scope, ServiceName, Str, Tenancy,
+    tenancy::ALL_NAMESPACES,
 };
 use state::{
     ServiceQuery,
@@ -33,8 +34,8 @@ pub(crate) struct InstanceSelector<'a> {
 
 /// The node or service that an IP address belongs to.
 pub(crate) enum AddressOwner {
-    Node(Str),
-    Service { name: Str, namespace: Str },
+    Node(NodeName),
+    Service { name: ServiceName, namespace: Str },
 }
 
 impl<'a> Catalog<'a> {
@@ -57,7 +58,7 @@ impl<'a> Catalog<'a> {
     ) -> Vec<CheckServiceNode> {
         let mut instances = self.instances(selector);
         // External monitors may report custom statuses, which are treated like warnings.
-        let is_acceptable = |check: &Arc<HealthCheck>| match CheckStatus::parse(&check.status) {
+        let is_acceptable = |check: &Arc<HealthCheck>| match check.status.known() {
             Some(CheckStatus::Passing) => true,
             Some(CheckStatus::Critical | CheckStatus::Maintenance) => false,
             Some(CheckStatus::Warning) | None => !self.only_passing,
@@ -75,7 +76,7 @@ impl<'a> Catalog<'a> {
     /// differing only in case share a result.
     fn instances(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
         let (scope, namespace) = (selector.scope.clone(), selector.namespace.into());
-        let service = selector.service.to_lowercase().into();
+        let service = ServiceName::of(selector.service).folded();
         if selector.ingress {
             let tenancy = Tenancy { partition: scope.partition, namespace };
             return self.query(&query::IngressInstances { tenancy, service });
@@ -103,7 +104,7 @@ impl<'a> Catalog<'a> {
         let query = query::VirtualAddressGet {
             scope: selector.scope.clone(),
             namespace: selector.namespace.into(),
-            service: selector.service.to_lowercase().into(),
+            service: ServiceName::of(selector.service).folded(),
         };
         self.query(&query).map(|row| row.address().into())
     }
