@@ -128,7 +128,7 @@ async fn relays_neither_for_nor_as_a_mesh_gateway() {
         })
         .await;
     let mut client = proxy.web().await;
-    client.send("GET / HTTP/1.0\nx-forwarded-client-cert: forged\n\n").await;
+    client.send("GET / HTTP/1.0\nx-forwarded-client-cert: forged-id\n\n").await;
     let head = proxy.server().await.head().await;
     assert!(head.starts_with("GET / HTTP/1.1\n") && !head.contains("forged-id"), "{head}");
 }
