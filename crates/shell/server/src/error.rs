@@ -9,7 +9,7 @@ use std::fmt::Display;
 
 use raft::{MembershipError, NotReady, ProposeError};
 use serde::{Deserialize, Serialize};
-use state::ApplyError;
+use state::{ApplyError, validation::ValidationError};
 
 /// The error returned when a request fails or its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
@@ -116,6 +116,15 @@ impl RpcError {
 /// Wraps a validation error in [`RpcError::InvalidRequest`].
 pub(crate) fn invalid_request(error: impl Display) -> RpcError {
     RpcError::InvalidRequest(error.to_string())
+}
+
+impl From<ValidationError> for RpcError {
+    fn from(error: ValidationError) -> Self {
+        match error {
+            ValidationError::Invalid(message) => Self::InvalidRequest(message),
+            ValidationError::TooLarge(message) => Self::TooLarge(message),
+        }
+    }
 }
 
 impl From<ProposeError> for RpcError {

@@ -8,7 +8,6 @@
 
 mod gateways;
 mod snapshots;
-mod validation;
 mod writes;
 
 use std::sync::Arc;

@@ -17,7 +17,7 @@ use futures_util::future::BoxFuture;
 use model::{Caller, Tenancy, Timestamp, TxnError, TxnOperation};
 use parking_lot::Mutex;
 use raft::rt;
-use state::{Accepted, ApplyError, Command, ExecuteRequest};
+use state::{Accepted, ApplyError, Command, ExecuteRequest, validation::validate_txn};
 
 use self::{
     entry::{Entry, Snapshot},
@@ -215,8 +215,10 @@ impl RemoteBackend {
     pub(crate) async fn command(
         &self,
         caller: &Caller,
-        command: Command,
+        mut command: Command,
     ) -> Result<Accepted, RpcError> {
+        // The leader validates too, but one of an earlier release has fewer rules.
+        command.validate(None)?;
         let changes_acls = matches!(command, Command::Acl(_));
         let changes_tenancies = matches!(
             command,
@@ -314,6 +316,7 @@ impl RemoteBackend {
         operations: Vec<TxnOperation>,
         consistency: Consistency,
     ) -> Result<Result<TxnOutcome, Vec<TxnError>>, RpcError> {
+        validate_txn(&operations, None)?;
         self.upstream.supervise(self.writes.transact(caller, operations, consistency)).await
     }
 

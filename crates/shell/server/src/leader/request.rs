@@ -3,7 +3,10 @@
 use model::{TxnError, TxnOperation, TxnResult, catalog::PeeredName};
 use raft::rt;
 use serde::{Deserialize, Serialize};
-use state::{Accepted, Command, RequestId};
+use state::{
+    Accepted, Command, RequestId,
+    validation::{ValidationError, validate_txn},
+};
 
 use crate::{
     RpcError,
@@ -141,6 +144,16 @@ impl Submission {
 }
 
 impl LeaderRequest {
+    /// Normalizes and validates a request from the network.
+    pub(crate) fn validate(&mut self, max_value_size: usize) -> Result<(), ValidationError> {
+        match self {
+            Self::Command(command) => command.validate(Some(max_value_size)),
+            Self::Txn(operations) => validate_txn(operations, Some(max_value_size)),
+            // Operations validate their own parameters.
+            Self::Operation(_) | Self::RaftConfiguration | Self::ServerHealth => Ok(()),
+        }
+    }
+
     pub(crate) const fn effect(&self) -> Effect {
         match self {
             Self::Command(_) | Self::Txn(_) => Effect::Deduplicated,

@@ -4,12 +4,9 @@ use std::time::Duration;
 
 use model::{Caller, TxnOperation};
 use raft::rt;
-use state::{Accepted, Command};
+use state::{Accepted, Command, validation::validate_txn};
 
-use super::{
-    LocalBackend,
-    validation::{validate_request, validate_response, validate_txn},
-};
+use super::LocalBackend;
 use crate::{
     ClusterStatus, Consistency, Operation, Outcome, RpcError, ServerHealth, TxnOutcome,
     forward::{Failure, Leader, LeaderRoute},
@@ -26,8 +23,9 @@ impl LocalBackend {
     pub(crate) async fn command(
         &self,
         caller: &Caller,
-        command: Command,
+        mut command: Command,
     ) -> Result<Accepted, RpcError> {
+        command.validate(Some(self.replica.options().kv_max_value_size))?;
         let submission = self.new_submission();
         let mut failed = None;
         if self.leads().await? {
@@ -60,6 +58,7 @@ impl LocalBackend {
         if !operations.iter().any(TxnOperation::is_write) {
             return self.read_txn(caller, operations, consistency).await;
         }
+        validate_txn(&operations, Some(self.replica.options().kv_max_value_size))?;
         if self.leads_alone().await? {
             return self.executor.run_txn(caller, self.new_submission(), operations).await;
         }
@@ -76,7 +75,7 @@ impl LocalBackend {
         if operations.iter().any(TxnOperation::is_write) {
             return Err(RpcError::InvalidRequest("a read-only transaction has a write".into()));
         }
-        validate_txn(&operations)?;
+        validate_txn(&operations, None)?;
         let contact = self.queries.leader_contact(self.pass_barrier(caller, consistency).await?);
         let response = self.executor.run_txn(caller, self.new_submission(), operations).await?;
         Ok(response.map(|outcome| TxnOutcome { contact, ..outcome }))
@@ -102,7 +101,7 @@ impl LocalBackend {
         peer: &rpc::Peer,
         Forwarded { credentials, submission, may_relay, mut request }: Forwarded<LeaderRequest>,
     ) -> Result<Served, RpcError> {
-        validate_request(&mut request, self.replica.options().kv_max_value_size)?;
+        request.validate(self.replica.options().kv_max_value_size)?;
         let caller = &credentials.into_caller(peer);
         let once = self.forwarder.once(request.effect());
         let mut request = Some(request);
@@ -118,7 +117,12 @@ impl LocalBackend {
             }
         };
         let served = once.run(&LeaderRoute(&self.replica), attempt).await?;
-        validate_response(&served.response)?;
+        // A command that reuses a transaction's request ID gets that transaction's cached results,
+        // which are not filtered by ACLs.
+        if matches!(served.response, LeaderResponse::Command(Accepted::Results(_))) {
+            let message = "the request ID belongs to a transaction; use a new ID";
+            return Err(RpcError::InvalidRequest(message.into()));
+        }
         Ok(served)
     }
 
