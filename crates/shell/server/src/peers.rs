@@ -49,7 +49,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures_util::{FutureExt, future::BoxFuture};
 use model::{
-    Str,
+    PeerName, Str,
     catalog::validate_meta,
     peering::{PeeringEnabled, validate_name},
 };
@@ -245,7 +245,7 @@ impl PeeringManager {
     }
 
     /// Hashes the services imported from a peer, so that a new stream can skip them.
-    async fn stored_services(&self, partition: &Str, peer_name: &Str) -> StoredServices {
+    async fn stored_services(&self, partition: &Str, peer_name: &PeerName) -> StoredServices {
         let (store, partition, peer_name) =
             (self.replica.store(), partition.clone(), peer_name.clone());
         let hashing =

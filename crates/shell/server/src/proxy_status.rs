@@ -15,7 +15,7 @@ mod table;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use model::{
-    CheckServiceNode, Scope, Str, Tenancy,
+    CheckServiceNode, NodeName, Scope, Str, Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
     agent::ScopedId,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
@@ -59,7 +59,7 @@ const NOTIFY_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ReportProxies {
     pub partition: Str,
-    pub node: Str,
+    pub node: NodeName,
     /// Time after which the statuses are unknown, unless they are repeated.
     pub valid_for: Duration,
     /// The namespace, ID and status of each proxy.
@@ -113,7 +113,7 @@ impl ProxyStatuses {
         let row = &proxy.service;
         let key =
             ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
-        self.table.lock().get(&key, rt::now()).filter(|_| row.peer_name.is_empty())
+        self.table.lock().get(&key, rt::now()).filter(|_| row.peer_name.is_local())
     }
 
     pub(crate) fn withdrawn(&self, partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
@@ -152,7 +152,7 @@ impl ProxyStatuses {
         Ok(())
     }
 
-    fn registered(&self, partition: &Str, node: &Str) -> BTreeSet<ProxyKey> {
+    fn registered(&self, partition: &Str, node: &NodeName) -> BTreeSet<ProxyKey> {
         let (scope, namespace) = (Scope::local(partition), ALL_NAMESPACES.into());
         let found =
             self.replica.store().query(&NodeServices { scope, namespace, node: node.clone() });

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use model::{
-    Caller, Scope, Str, Timestamp,
+    Caller, NodeName, Scope, ServiceName, Str, Timestamp,
     acl::{ANONYMOUS, Authorizer, MissingPermission, Permission, Required, Token},
 };
 use parking_lot::Mutex;
@@ -118,11 +118,11 @@ impl Identity {
         self.authorizer.as_ref().is_none_or(|authorizer| authorizer.allows(permission))
     }
 
-    pub fn can_read_node(&self, scope: &Scope, name: &Str) -> bool {
+    pub fn can_read_node(&self, scope: &Scope, name: &NodeName) -> bool {
         self.authorizer.as_ref().is_none_or(|authorizer| authorizer.can_read_node(scope, name))
     }
 
-    pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &Str) -> bool {
+    pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &ServiceName) -> bool {
         self.authorizer
             .as_ref()
             .is_none_or(|authorizer| authorizer.can_read_service(scope, namespace, name))

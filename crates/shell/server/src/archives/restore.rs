@@ -5,7 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use model::{
-    HealthCheck, Node, NodeService, Scope, Secret, Str, Timestamp,
+    HealthCheck, Node, NodeName, NodeService, Scope, Secret, Str, Timestamp,
     agent::ScopedId,
     catalog::{CONSUL_SERVICE_NAME, Registration, SERF_HEALTH},
     member::MemberStatus,
@@ -34,7 +34,7 @@ pub struct RestoreOptions {
     /// Namespaces and IDs of the local agent's services.
     local_services: Vec<(Str, Str)>,
     /// Node of the agent that has those services; `None` for the agent that holds these options.
-    node: Option<Str>,
+    node: Option<NodeName>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     omits_dialers: bool,
 }
@@ -129,7 +129,7 @@ impl SnapshotRestorer {
     ) -> Result<Restored, RpcError> {
         let (spool, restore_lock) = (upload.spool, upload.lock);
         let options = self.replica.options();
-        let requester = params.node.unwrap_or_else(|| options.node_name.clone());
+        let requester = params.node.unwrap_or_else(|| NodeName::from(&options.node_name));
         let members = options.links.gossip.members().borrow().clone();
         let mut servers = self.other_server_registrations();
         servers.push(self.self_registration.local_registration());
@@ -147,16 +147,15 @@ impl SnapshotRestorer {
             if params.omits_dialers {
                 state::peering::discard_dialers(&mut store);
             }
-            let is_current = |name: &String| {
-                servers.iter().any(|server| server.node.node.eq_ignore_ascii_case(name))
-            };
+            let is_current =
+                |name: &String| servers.iter().any(|server| server.node.node.matches_ascii(name));
             let mut former_servers = state::restore::server_nodes(&store);
             former_servers.retain(|name| !is_current(name));
             warnings.extend(former_servers_warning(&former_servers));
             warnings.extend(lost_services_warning(&store, &requester, &params.local_services));
             let agents = state::restore::replace_servers(&mut store, servers);
-            let is_absent = |name: &&Str| {
-                members.get(*name).is_none_or(|member| member.status != MemberStatus::Alive)
+            let is_absent = |name: &&NodeName| {
+                members.get(name.as_str()).is_none_or(|member| member.status != MemberStatus::Alive)
             };
             let absent_agents = agents.iter().filter(is_absent).count();
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
@@ -188,7 +187,7 @@ impl SnapshotRestorer {
     fn other_server_registrations(&self) -> Vec<Registration> {
         let (scope, namespace) = (Scope::default(), default_name());
         let (store, local) = (self.replica.store(), &self.replica.options().node_name);
-        let registration = |name: Str| {
+        let registration = |name: NodeName| {
             let (scope, namespace) = (scope.clone(), namespace.clone());
             let query = query::NodeServices { scope, namespace, node: name };
             let (node, services) = store.query(&query)?;
@@ -205,12 +204,12 @@ impl SnapshotRestorer {
                 checks: checks.map(|check| HealthCheck::clone(check)).collect(),
             })
         };
-        let names = state::restore::server_nodes(&store).into_iter();
+        let names = state::restore::server_nodes(&store).into_iter().map(NodeName::from);
         let servers = self.replica.consensus().configuration();
         names
-            .filter(|name| !name.eq_ignore_ascii_case(local))
-            .filter(|name| servers.iter().any(|(server, _)| server.name.eq_ignore_ascii_case(name)))
-            .filter_map(|name| registration(name.into()))
+            .filter(|name| !name.matches_ascii(local))
+            .filter(|name| servers.iter().any(|(server, _)| name.matches_ascii(&server.name)))
+            .filter_map(registration)
             .collect()
     }
 
@@ -346,7 +345,7 @@ fn former_servers_warning(nodes: &[String]) -> Option<String> {
 /// local agent. Anti-entropy will deregister those services.
 fn lost_services_warning(
     store: &Store,
-    node: &Str,
+    node: &NodeName,
     local_services: &[(Str, Str)],
 ) -> Option<String> {
     let query = query::NodeServices {

@@ -4,9 +4,8 @@ use std::collections::BTreeSet;
 
 use mesh::plan::{INGRESS_WILDCARD, Identity, certified_name};
 use model::{
-    ConfigEntry, Tenancy, Timestamp,
+    ConfigEntry, ServiceKind, Tenancy, Timestamp,
     acl::{Access::Write, Permission, Required, Resource},
-    catalog::INGRESS_GATEWAY,
     connect::ServiceId,
     intention::Service,
 };
@@ -65,14 +64,18 @@ impl SignLeaf {
 
 fn service_of(id: &ServiceId) -> Service {
     let tenancy = Tenancy { partition: id.partition.clone(), namespace: id.namespace.clone() };
-    Service { name: id.name.clone(), tenancy }
+    Service { name: id.name.clone().into(), tenancy }
 }
 
 /// Checks that the service's `ingress-gateway` entry justifies each requested DNS name. Otherwise
 /// `service:write` on any service would obtain a certificate for any host.
 pub(super) fn check_ingress_names(store: &Store, request: &IngressCsr) -> Result<(), RpcError> {
     let Service { name, tenancy } = service_of(&request.service);
-    let query = ConfigEntryGet { tenancy, kind: INGRESS_GATEWAY.into(), name: name.clone() };
+    let query = ConfigEntryGet {
+        tenancy,
+        kind: ServiceKind::IngressGateway.as_str().into(),
+        name: name.clone().into(),
+    };
     let entry = Reader::new(store).query_unfiltered(&query);
     let Some(ConfigEntry::IngressGateway(entry)) = entry.as_deref() else {
         return Err(RpcError::PermissionDenied(format!(

@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use model::{Str, catalog::Registration, member::Members};
+use model::{NodeName, Str, catalog::Registration, member::Members};
 use raft::rt::{self, Instant};
 use state::{AgentNode, Command, TableId};
 use throttle::KeyedLogThrottle;
@@ -46,11 +46,11 @@ struct Reconciler<'a> {
     replica: &'a Replica,
     self_registration: &'a SelfRegistration,
     /// See [`View::known`].
-    known: BTreeSet<String>,
+    known: BTreeSet<NodeName>,
     /// The last description of each server's node that was written in this term.
     written: BTreeMap<Str, Registration>,
     /// Time at which each absent node was first missed, by partition and name.
-    absent_since: BTreeMap<(Str, Str), Instant>,
+    absent_since: BTreeMap<(Str, NodeName), Instant>,
     log: KeyedLogThrottle,
 }
 
@@ -111,9 +111,9 @@ impl Reconciler<'_> {
         }
         let failed = self.commit(plan.changes).await;
         // A reaped member stays known until its node is gone.
-        self.known.retain(|name| failed.iter().any(|node| node.to_lowercase() == *name));
-        self.known.extend(members.keys().map(|name| name.to_lowercase()));
-        let written = described.filter(|(name, _)| !failed.contains(*name));
+        self.known.retain(|name| failed.iter().any(|node| node.folded() == *name));
+        self.known.extend(members.keys().map(|name| NodeName::of(name).folded()));
+        let written = described.filter(|(name, _)| !failed.contains::<str>(name));
         self.written = written.map(|(name, rows)| (name.clone(), rows.clone())).collect();
         let pause = if failed.is_empty() { RECONCILE_INTERVAL } else { RETRY_PAUSE };
         let next = rt::now() + pause;
@@ -121,7 +121,7 @@ impl Reconciler<'_> {
     }
 
     /// Commits the changes, and returns the nodes for which that failed.
-    async fn commit(&self, changes: Vec<Change>) -> BTreeSet<Str> {
+    async fn commit(&self, changes: Vec<Change>) -> BTreeSet<NodeName> {
         let commit = |Change { node, event, commands }| async move {
             for command in commands {
                 if let Err(error) = self.replica.command(command).await {

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use model::{
-    CheckStatus, HealthCheck, Node, NodeService, Scope, Str,
+    CheckStatus, HealthCheck, Node, NodeName, NodeService, PeerName, Scope, Str,
     catalog::{CONSUL_SERVICE_NAME, Deregistration, Registration, SERF_HEALTH},
     tenancy::DEFAULT,
 };
@@ -71,7 +71,7 @@ impl SelfRegistration {
             node: self.local_node(),
             skip_node_update: false,
             service: Some(self.consul_service()),
-            checks: vec![serf_health_check(&self.replica.options().node_name, true)],
+            checks: vec![serf_health_check(&self.node_name(), true)],
         }
     }
 
@@ -89,7 +89,7 @@ impl SelfRegistration {
     }
 
     pub(crate) fn is_registered(&self) -> bool {
-        let (scope, node) = (Scope::default(), self.replica.options().node_name.clone());
+        let (scope, node) = (Scope::default(), self.node_name());
         let namespace = model::tenancy::default_name();
         let rows = query::NodeServices {
             scope: scope.clone(),
@@ -133,7 +133,7 @@ impl SelfRegistration {
                 node: self.local_node(),
                 skip_node_update: false,
                 service: None,
-                checks: vec![serf_health_check(&self.replica.options().node_name, true)],
+                checks: vec![serf_health_check(&self.node_name(), true)],
             }))
             .await?;
         self.remove_former_names(Scope::local(partition)).await
@@ -147,17 +147,21 @@ impl SelfRegistration {
         meta.insert("consul-version".into(), options.version.into());
         Node {
             id: options.node_id.clone(),
-            node: options.node_name.clone(),
+            node: self.node_name(),
             address: options.advertise.to_string().into(),
             datacenter: options.datacenter.clone(),
             partition: model::tenancy::default_name(),
-            peer_name: "".into(),
+            peer_name: PeerName::local(),
             tagged_addresses: options.tagged_addresses.clone().into(),
             meta: meta.into(),
             locality: None,
             create_index: 0,
             modify_index: 0,
         }
+    }
+
+    fn node_name(&self) -> NodeName {
+        NodeName::from(&self.replica.options().node_name)
     }
 
     fn consul_service(&self) -> NodeService {
@@ -190,7 +194,7 @@ impl SelfRegistration {
     }
 }
 
-pub(crate) fn serf_health_check(node: &Str, is_alive: bool) -> HealthCheck {
+pub(crate) fn serf_health_check(node: &NodeName, is_alive: bool) -> HealthCheck {
     let (status, output) = if is_alive {
         (CheckStatus::Passing, ALIVE_OUTPUT)
     } else {
@@ -198,7 +202,7 @@ pub(crate) fn serf_health_check(node: &Str, is_alive: bool) -> HealthCheck {
     };
     HealthCheck {
         name: SERF_HEALTH_NAME.into(),
-        status: status.as_str().into(),
+        status: status.into(),
         output: output.into(),
         ..HealthCheck::new(node.clone(), SERF_HEALTH.into())
     }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use model::{
-    NodeCoordinate, Str, Tenancy,
+    NodeCoordinate, NodeName, Str, Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
 };
 use parking_lot::Mutex;
@@ -35,7 +35,7 @@ impl UpdateCoordinate {
 #[derive(Debug, Default)]
 pub(crate) struct CoordinateBatcher {
     /// Rows by partition and node.
-    pending: Mutex<BTreeMap<(Str, Str), NodeCoordinate>>,
+    pending: Mutex<BTreeMap<(Str, NodeName), NodeCoordinate>>,
     /// Earliest time of the next batch. The request that will commit it holds the lock.
     next_batch: tokio::sync::Mutex<Option<rt::Instant>>,
 }

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use model::{
-    Secret, Str,
+    PeerName, Secret, Str,
     peering::{Finding, PeeringTombstone, StoredPeering},
 };
 use peering::{
@@ -46,7 +46,7 @@ const MIN_STABLE_DURATION: Duration = Duration::from_secs(10);
 pub(super) struct DialConfig {
     id: Str,
     remote_id: Str,
-    peer_name: Str,
+    peer_name: PeerName,
     partition: Str,
     addresses: Vec<Str>,
     /// `true` if a local mesh gateway can forward the connection.

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use mesh::DefaultPolicy;
-use model::Str;
+use model::{PeerName, Str};
 use parking_lot::Mutex;
 use peering::{Event, InquiryEffect, InquiryError, Link, MAX_OPEN_INQUIRIES};
 use raft::rt::{
@@ -54,7 +54,7 @@ pub(super) struct StreamIdentity {
     pub(super) id: Str,
     pub(super) epoch: u64,
     pub(super) partition: Str,
-    pub(super) peer_name: Str,
+    pub(super) peer_name: PeerName,
 }
 
 /// One stream's share of the inquiries. Dropping it fails those that are open.

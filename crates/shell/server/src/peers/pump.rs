@@ -4,7 +4,7 @@
 use std::{future::Future, pin::Pin, sync::Arc};
 
 use futures_util::{FutureExt, StreamExt, stream::BoxStream};
-use model::{Elapsed, Str};
+use model::{Elapsed, PeerName, Str};
 use peering::{
     ConnectEvent, Effect, Event, ExportsChanged, ImportRequest, ImportStep, ImportWriter,
     ImportWriterOptions, Link, Termination, WriteAttempt, WriteError,
@@ -65,7 +65,7 @@ pub(crate) struct Pump {
     /// Local ID of the peering.
     pub(crate) id: Str,
     pub(crate) partition: Str,
-    pub(crate) peer_name: Str,
+    pub(crate) peer_name: PeerName,
     /// Import epoch of this stream. The store rejects imports from older epochs.
     pub(crate) epoch: u64,
     /// Raft term in which the epoch was proposed. The stream ends with it.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use model::{
-    Str, Timestamp,
+    NodeName, Str, Timestamp,
     agent::ScopedId,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
 };
@@ -27,8 +27,8 @@ const RETENTION: Duration = Duration::from_secs(3_600);
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct ProxyKey {
     partition: Str,
-    /// In lower case, because node names are matched in any case.
-    node: Str,
+    /// Case-folded, because node names are matched in any case.
+    node: NodeName,
     namespace: Str,
     id: Str,
 }
@@ -36,7 +36,7 @@ pub(super) struct ProxyKey {
 impl ProxyKey {
     pub(super) fn new(partition: &Str, node: &str, namespace: &Str, id: &Str) -> Self {
         let (partition, namespace, id) = (partition.clone(), namespace.clone(), id.clone());
-        Self { partition, node: node.to_lowercase().into(), namespace, id }
+        Self { partition, node: NodeName::of(node).folded(), namespace, id }
     }
 }
 
@@ -110,7 +110,7 @@ impl Table {
         let keys = self.withdrawn.iter().filter(|key| *key.partition == *partition);
         keys.filter_map(|key| {
             let reported = self.get(key, now).filter(|reported| !reported.is_expired)?;
-            Some((key.node.clone(), ScopedId::new(&key.namespace, &key.id), reported))
+            Some((key.node.clone().into(), ScopedId::new(&key.namespace, &key.id), reported))
         })
         .collect()
     }

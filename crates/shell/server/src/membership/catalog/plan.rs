@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckStatus, HealthCheck, Node, Scope, Str,
+    CheckStatus, HealthCheck, Node, NodeName, Scope, Str,
     catalog::{CONSUL_SERVICE_NAME, Deregistration, Registration},
     member::{CLIENT_ROLE, Member, MemberStatus, Members, tag},
     tenancy::{DEFAULT, default_name},
@@ -26,10 +26,10 @@ pub(super) struct View<'a> {
     pub(super) members: &'a Members,
     /// The servers in the Raft configuration, including the leader.
     pub(super) servers: &'a [RosterEntry],
-    /// The leader's node, which [`crate::membership::self_registration::SelfRegistration`] maintains.
+    /// The leader's node, which [`super::SelfRegistration`] maintains.
     pub(super) leader: &'a Node,
-    /// Lowercase names that gossip has known during this term.
-    pub(super) known: &'a BTreeSet<String>,
+    /// Case-folded names that gossip has known during this term.
+    pub(super) known: &'a BTreeSet<NodeName>,
     /// Names of the servers whose own description of their node is still to be written.
     pub(super) changed_servers: &'a BTreeSet<Str>,
 }
@@ -46,7 +46,7 @@ pub(super) struct Plan {
 /// The commands for one node, which must be committed in order.
 #[derive(Debug, PartialEq)]
 pub(super) struct Change {
-    pub(super) node: Str,
+    pub(super) node: NodeName,
     /// The log message.
     pub(super) event: &'static str,
     pub(super) commands: Vec<Command>,
@@ -56,10 +56,13 @@ const JOINED: &str = "member joined, marking health alive";
 
 pub(super) fn plan(view: View<'_>) -> Plan {
     let mut plan = Plan::default();
-    let by_name: BTreeMap<String, &Member> =
-        view.members.values().map(|member| (member.name.to_lowercase(), &**member)).collect();
+    let by_name: BTreeMap<NodeName, &Member> = view
+        .members
+        .values()
+        .map(|member| (NodeName::of(&member.name).folded(), &**member))
+        .collect();
     for member in view.members.values() {
-        if member.status != MemberStatus::Alive || member.name == view.leader.node {
+        if member.status != MemberStatus::Alive || view.leader.node == member.name {
             continue;
         }
         let is_member = |server: &&RosterEntry| {
@@ -77,11 +80,11 @@ pub(super) fn plan(view: View<'_>) -> Plan {
             }
         }
     }
-    let replaced: BTreeSet<String> = plan.changes.iter().map(|it| it.node.to_lowercase()).collect();
+    let replaced: BTreeSet<NodeName> = plan.changes.iter().map(|it| it.node.folded()).collect();
     for row in view.store.agent_nodes() {
-        let name = row.node.node.to_lowercase();
-        if !replaced.contains(&name) && !row.node.node.eq_ignore_ascii_case(&view.leader.node) {
-            let member = view.members.get(&row.node.node).map(|member| &**member);
+        let name = row.node.node.folded();
+        if !replaced.contains(&name) && !row.node.node.matches_ascii(&view.leader.node) {
+            let member = view.members.get(row.node.node.as_str()).map(|member| &**member);
             plan_row(view, row, member.or_else(|| by_name.get(&name).copied()), &mut plan);
         }
     }
@@ -100,7 +103,7 @@ pub(super) fn plan(view: View<'_>) -> Plan {
 /// Handles a node that has a `serfHealth` check and whose agent needs no registration.
 fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut Plan) {
     let node = &row.node;
-    let is_server = view.servers.iter().any(|it| it.node_id == node.id && it.name == node.node);
+    let is_server = view.servers.iter().any(|it| it.node_id == node.id && node.node == it.name);
     let is_own_row = |member: &&Member| {
         member.node_id() == Some(&node.id)
             && (member.server_address().is_some() || *member.partition() == *node.partition)
@@ -120,7 +123,7 @@ fn plan_row(view: View<'_>, row: AgentNode, member: Option<&Member>, plan: &mut 
         Some(MemberStatus::Failed | MemberStatus::Left) => failure(&row),
         Some(MemberStatus::Alive | MemberStatus::Leaving) => None,
         None if !is_maintained => None,
-        None if member.is_none() && view.known.contains(&node.node.to_lowercase()) => {
+        None if member.is_none() && view.known.contains(&node.node.folded()) => {
             Some(deregistration(&row, "deregistering member that was reaped", ""))
         }
         None => return plan.absent.push(row),
@@ -149,12 +152,13 @@ fn plan_server(view: View<'_>, server: &RosterEntry, plan: &mut Plan) {
         }
     }
     if !commands.is_empty() {
-        plan.changes.push(Change { node: server.name.clone(), event: JOINED, commands });
+        plan.changes.push(Change { node: NodeName::from(&server.name), event: JOINED, commands });
     }
 }
 
 fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String> {
-    let (scope, name) = (Scope::local(member.partition()), &member.name);
+    let scope = Scope::local(member.partition());
+    let name = &NodeName::from(&member.name);
     let id = member.node_id().filter(|id| !id.is_empty()).ok_or("it has no node ID")?;
     let row = view.store.agent_node(&scope.partition, name);
     let mut node = Node {
@@ -170,9 +174,8 @@ fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String
     if row.as_ref().is_some_and(|row| is_registered(row, &node)) {
         return Ok(None);
     }
-    let is_server = |it: &&RosterEntry| {
-        it.name.eq_ignore_ascii_case(name) || it.node_id.eq_ignore_ascii_case(id)
-    };
+    let is_server =
+        |it: &&RosterEntry| name.matches_ascii(&it.name) || it.node_id.eq_ignore_ascii_case(id);
     if let Some(server) = view.servers.iter().find(is_server) {
         return Err(format!(
             "its name or node ID belongs to the server {:?}; change them, or remove that server \
@@ -184,7 +187,7 @@ fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String
         return Err(format!("its partition {:?} does not exist; create it", scope.partition));
     }
     for holder in state::node_ids::other_nodes_with_id(view.store, &scope, &node) {
-        let member = view.members.get(&holder.node).filter(|it| it.node_id() == Some(id));
+        let member = view.members.get(holder.node.as_str()).filter(|it| it.node_id() == Some(id));
         let row = view.store.agent_node(&scope.partition, &holder.node);
         if member.is_some_and(|member| member.status == MemberStatus::Alive)
             || row.is_some_and(|row| row.serf_health.is_none())
@@ -197,8 +200,9 @@ fn plan_client(view: View<'_>, member: &Member) -> Result<Option<Change>, String
         }
     }
     if let Some(stored) = row.as_ref().map(|row| &row.node) {
-        let holder = view.members.get(&stored.node).filter(|it| it.node_id() == Some(&stored.id));
-        if holder.is_some_and(|it| it.name != *name && it.status == MemberStatus::Alive) {
+        let holder =
+            view.members.get(stored.node.as_str()).filter(|it| it.node_id() == Some(&stored.id));
+        if holder.is_some_and(|it| *name != it.name && it.status == MemberStatus::Alive) {
             return Err(format!("its name differs only in case from {:?}; rename it", stored.node));
         }
         // The agent's anti-entropy owns these fields.
@@ -230,7 +234,7 @@ fn is_registered(row: &AgentNode, node: &Node) -> bool {
 }
 
 fn has_status(row: &AgentNode, status: CheckStatus) -> bool {
-    row.serf_health.as_deref().is_some_and(|check: &HealthCheck| *check.status == *status.as_str())
+    row.serf_health.as_deref().is_some_and(|check: &HealthCheck| check.status == status)
 }
 
 /// Fails the previous owner of a name, which releases the name and ends that owner's sessions.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::Str;
+use model::{PeerName, Str};
 use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, query};
@@ -18,7 +18,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct DeletePeering {
     pub partition: Str,
     /// Local name of the peer.
-    pub name: Str,
+    pub name: PeerName,
 }
 
 /// Deletes a peering. Deleting a peering that does not exist succeeds.

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use futures_util::future::join_all;
 use model::{
-    Str, Tenancy,
+    PeerName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     peering::{Diagnosis, Finding, StoredPeering},
 };
@@ -34,7 +34,7 @@ pub struct DiagnosePeerings {
     pub partition: Str,
     /// Local name of the peering to diagnose. If empty, all peerings in the partition are
     /// diagnosed.
-    pub name: Str,
+    pub name: PeerName,
     /// DNS domain of the requesting agent, without a trailing dot.
     pub domain: Str,
     /// `true` if the requesting agent allows connections that match no intention.
@@ -76,10 +76,10 @@ pub(crate) async fn diagnose_peerings(
     peerings.replica.wait_ready().await?;
     let query = query::PeeringList { partition: params.partition.clone() };
     let mut rows = peerings.replica.store().query(&query);
-    let names: Vec<Str> = rows.iter().map(|row| row.peering.name.clone()).collect();
+    let names: Vec<PeerName> = rows.iter().map(|row| row.peering.name.clone()).collect();
     let mut unknown_peers = unknown_consumer_peers(peerings, &params.partition, &names);
     if !params.name.is_empty() {
-        rows.retain(|row| row.peering.name.eq_ignore_ascii_case(&params.name));
+        rows.retain(|row| row.peering.name.matches(&params.name));
         unknown_peers = rows.is_empty().then(|| params.name.clone()).into_iter().collect();
     }
     let mut diagnoses = Vec::new();
@@ -101,8 +101,8 @@ pub(crate) async fn diagnose_peerings(
 fn unknown_consumer_peers(
     peerings: &PeeringManager,
     partition: &Str,
-    names: &[Str],
-) -> BTreeSet<Str> {
+    names: &[PeerName],
+) -> BTreeSet<PeerName> {
     let query = query::ExportedServices { partition: partition.clone() };
     let rows = peerings.replica.store().query(&query);
     let peers = rows.into_iter().flat_map(|row| row.consumers.peers);

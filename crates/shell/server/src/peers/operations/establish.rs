@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
-    PeeringState, PeeringToken, Secret, Str,
+    PeerName, PeeringState, PeeringToken, Secret, Str,
     peering::{Peering, RemoteInfo, StoredPeering, StreamStatus},
 };
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use crate::{
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Establish {
     /// Local name of the peer.
-    pub peer_name: Str,
+    pub peer_name: PeerName,
     pub partition: Str,
     /// The encoded peering token.
     pub peering_token: Secret<String>,
@@ -115,7 +115,7 @@ async fn reject_self_peering_token(
 fn stored_peering(
     peerings: &PeeringManager,
     partition: &Str,
-    name: &Str,
+    name: &PeerName,
 ) -> Option<Arc<StoredPeering>> {
     let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
     peerings.replica.store().query(&query)
@@ -126,7 +126,7 @@ fn stored_peering(
 fn require_name_available(
     peerings: &PeeringManager,
     partition: &Str,
-    name: &Str,
+    name: &PeerName,
 ) -> Result<(), RpcError> {
     let store = peerings.replica.store();
     let rejection = match state::peering::check_can_establish(&store, partition, name) {
@@ -151,7 +151,7 @@ fn require_name_available(
 pub(super) async fn clean_up_terminated(
     peerings: &PeeringManager,
     partition: &Str,
-    name: &Str,
+    name: &PeerName,
 ) -> Result<(), RpcError> {
     match stored_peering(peerings, partition, name) {
         Some(stored) if stored.peering.state == PeeringState::Terminated => {
@@ -171,7 +171,7 @@ fn parse_token(text: &str) -> Result<PeeringToken, RpcError> {
 }
 
 fn new_dialer_row(
-    name: Str,
+    name: PeerName,
     partition: Str,
     meta: BTreeMap<Str, Str>,
     token: &PeeringToken,

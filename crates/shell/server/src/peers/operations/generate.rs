@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    PeeringToken, Secret, Str,
+    PeerName, PeeringToken, Secret, Str,
     peering::{
         Peering, PeeringState, RemoteInfo, StoredPeering, StreamStatus, TokenRemoteInfo,
         is_server_address,
@@ -28,7 +28,7 @@ use crate::{
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct GenerateToken {
     /// Local name of the peer that will use the token.
-    pub peer_name: Str,
+    pub peer_name: PeerName,
     pub partition: Str,
     /// User-defined metadata; ignored if the peering exists.
     pub meta: BTreeMap<Str, Str>,
@@ -135,7 +135,7 @@ pub(crate) async fn generate_token(
     Ok(GeneratedToken { token: Secret::new(token.encode()), warnings })
 }
 
-fn new_acceptor_row(name: &Str, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {
+fn new_acceptor_row(name: &PeerName, partition: &Str, meta: BTreeMap<Str, Str>) -> StoredPeering {
     StoredPeering {
         peering: Peering {
             id: Uuid::new_v4().to_string().into(),

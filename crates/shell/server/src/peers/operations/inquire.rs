@@ -1,7 +1,7 @@
 //! Asks a peer for the state of a call's hops in its cluster.
 
 use model::{
-    Str, Tenancy,
+    PeerName, Str, Tenancy,
     acl::{Access::Read, Names, Permission, Required, Resource},
 };
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use crate::peers::PeeringManager;
 pub struct InquireOfPeer {
     /// Partition of the peering and of the source.
     pub partition: Str,
-    pub peer: Str,
+    pub peer: PeerName,
     pub inquiry: Inquiry,
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::Str;
+use model::{PeerName, Str};
 use raft::rt;
 use serde::{Deserialize, Serialize};
 use state::query;
@@ -24,7 +24,7 @@ const STREAM_CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct RetryPeering {
     pub partition: Str,
     /// Local name of the peer.
-    pub name: Str,
+    pub name: PeerName,
 }
 
 /// Redials a peer immediately, unless the existing stream is still responsive. Returns `false` if

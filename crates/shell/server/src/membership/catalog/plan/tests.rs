@@ -16,7 +16,7 @@ struct Leader {
     store: Store,
     members: BTreeMap<Str, Arc<Member>>,
     servers: Vec<RosterEntry>,
-    known: BTreeSet<String>,
+    known: BTreeSet<NodeName>,
 }
 
 impl Leader {
@@ -65,7 +65,7 @@ impl Leader {
                 known: &self.known,
                 changed_servers: &BTreeSet::new(),
             });
-            self.known = self.members.keys().map(|name| name.to_lowercase()).collect();
+            self.known = self.members.keys().map(|name| NodeName::of(name).folded()).collect();
             if plan.changes.is_empty() {
                 return plan;
             }
