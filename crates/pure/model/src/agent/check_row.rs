@@ -160,7 +160,7 @@ mod tests {
     fn standalone_check_id_defaults_to_name() {
         let json = json!({"Name": "mem", "TTL": "15s", "Notes": "n"});
         let row = CheckDefinition::decode(&json).unwrap().row("n1", None);
-        assert_eq!((&*row.check_id, &*row.name, &*row.status), ("mem", "mem", "critical"));
+        assert_eq!((&*row.check_id, &*row.name, row.status.as_str()), ("mem", "mem", "critical"));
         assert_eq!((&*row.kind, &*row.interval, &*row.timeout), ("ttl", "0s", "0s"));
         assert_eq!((&*row.notes, &*row.service_id), ("n", ""));
     }

@@ -124,7 +124,7 @@ mod tests {
         }));
         assert_eq!((&*sidecar.id, &*sidecar.name), ("web-1-sidecar-proxy", "web-sidecar-proxy"));
         assert_eq!(
-            (&*sidecar.kind, &*sidecar.address, sidecar.port),
+            (sidecar.kind.as_str(), &*sidecar.address, sidecar.port),
             ("connect-proxy", "10.0.0.1", 0)
         );
         assert_eq!((&*sidecar.tags[0], &*sidecar.meta["k"]), ("a", "v"));

@@ -78,7 +78,7 @@ fn opaque_config_unwraps_single_element_lists() {
 fn protocol_key_is_case_insensitive() {
     let protocol =
         |config: Value| match valid_entry(json!({"Kind": "proxy-defaults", "Config": config})) {
-            ConfigEntry::ProxyDefaults(entry) => entry.protocol().to_owned(),
+            ConfigEntry::ProxyDefaults(entry) => entry.protocol().to_string(),
             other => panic!("{other:?}"),
         };
     assert_eq!(protocol(json!({"Protocol": "http"})), "http");

@@ -187,8 +187,8 @@ fn default_allow_hides_imported_rows_from_token_with_denials() {
         let authorizer = authorizer_from_stored(&[text], DefaultPolicy::Allow);
         let name = Str::from("x");
         (
-            authorizer.can_read_node(&imported, &name),
-            authorizer.can_read_service(&imported, &"default".into(), &name),
+            authorizer.can_read_node(&imported, &name.clone().into()),
+            authorizer.can_read_service(&imported, &"default".into(), &name.clone().into()),
         )
     };
     assert_eq!(can_read(""), (true, true));
