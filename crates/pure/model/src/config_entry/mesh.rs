@@ -14,7 +14,7 @@ pub use tls::{MeshDirectionalTls, MeshTls};
 use syntax::decoder::{Fields, Problem};
 
 use super::{
-    EntryKind, EntryTenancy, InvalidEntry, read_meta, reading::read_bool,
+    EntryKind, EntryTenancy, InvalidEntry, read_meta, reading::read_bool, settings::Part,
     validation::validate_entry_meta,
 };
 use crate::{Str, shape};
@@ -106,8 +106,8 @@ impl Mesh {
                 "AllowEnablingPermissiveMutualTLS",
             ),
             validate_clusters: read_bool(fields, "ValidateClusters"),
-            tls: fields.nested("TLS", MeshTls::read),
-            http: fields.nested("HTTP", MeshHttp::read),
+            tls: fields.nested("TLS", MeshTls::parts),
+            http: fields.nested("HTTP", MeshHttp::parts),
             peering: fields.nested("Peering", |fields| MeshPeering {
                 peer_through_mesh_gateways: read_bool(fields, "PeerThroughMeshGateways"),
             }),

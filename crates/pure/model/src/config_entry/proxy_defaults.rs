@@ -13,6 +13,7 @@ use super::{
     read_meta,
     reading::read_opaque_object,
     service_resolver::{FailoverPolicy, PrioritizeByLocality},
+    settings::Part,
     validation::{reject, reject_all, validate_entry_meta},
 };
 use crate::{
@@ -72,9 +73,9 @@ impl ProxyDefaults {
             proxy: ProxySettings::read(fields),
             access_logs: fields.nested("AccessLogs", AccessLogs::read).unwrap_or_default(),
             envoy_extensions: read_extensions(fields, problems),
-            failover_policy: fields.nested("FailoverPolicy", FailoverPolicy::read),
+            failover_policy: fields.nested("FailoverPolicy", FailoverPolicy::parts),
             prioritize_by_locality: fields
-                .nested("PrioritizeByLocality", PrioritizeByLocality::read),
+                .nested("PrioritizeByLocality", PrioritizeByLocality::parts),
             meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,

@@ -20,6 +20,7 @@ use syntax::decoder::{Fields, Problem};
 
 use super::{
     EntryTenancy, InvalidEntry, read_meta,
+    settings::Part,
     validation::{reject, validate_entry_meta},
 };
 use crate::Str;
@@ -61,7 +62,7 @@ impl ServiceIntentions {
         Self {
             name: fields.text("Name"),
             sources: fields.objects("Sources", |fields| Source::read(fields, problems)),
-            jwt: fields.nested("JWT", JwtRequirement::read),
+            jwt: fields.nested("JWT", JwtRequirement::parts),
             meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,

@@ -25,6 +25,7 @@ use syntax::decoder::{Fields, Problem};
 use super::{
     EntryTenancy, InvalidEntry, read_meta,
     reading::read_object_map,
+    settings::Part,
     validation::{reject, validate_entry_meta},
 };
 use crate::{Str, shape, stored_times::duration_text};
@@ -72,14 +73,14 @@ impl ServiceResolver {
         Self {
             name: fields.text("Name"),
             default_subset: fields.text("DefaultSubset"),
-            subsets: read_object_map(fields, "Subsets", problems, Subset::read),
-            redirect: fields.nested("Redirect", Redirect::read),
-            failover: read_object_map(fields, "Failover", problems, Failover::read),
+            subsets: read_object_map(fields, "Subsets", problems, Subset::parts),
+            redirect: fields.nested("Redirect", Redirect::parts),
+            failover: read_object_map(fields, "Failover", problems, Failover::parts),
             prioritize_by_locality: fields
-                .nested("PrioritizeByLocality", PrioritizeByLocality::read),
+                .nested("PrioritizeByLocality", PrioritizeByLocality::parts),
             connect_timeout: fields.duration("ConnectTimeout").unwrap_or_default(),
             request_timeout: fields.duration("RequestTimeout").unwrap_or_default(),
-            load_balancer: fields.nested("LoadBalancer", LoadBalancer::read),
+            load_balancer: fields.nested("LoadBalancer", LoadBalancer::parts),
             meta: read_meta(fields),
             tenancy: EntryTenancy::read(fields),
             create_index: 0,

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use syntax::{decoder::Fields, duration::GoDuration};
 
-use super::PassiveHealthCheck;
-use crate::{Nullable, PeerName, Protocol, ServiceName, Str};
+use super::reading::read_optional_number;
+use crate::{Nullable, PeerName, Protocol, ServiceName, Str, catalog::MeshGatewayConfig};
 
 /// A field type that can be decoded from the key `name`.
 pub(super) trait Setting {
@@ -40,6 +40,11 @@ read_with! {
     Vec<Str>: Fields::strings,
     BTreeMap<Str, Str>: Fields::string_map,
     u32: Fields::number,
+    u64: Fields::number,
+    Option<u32>: read_optional_number,
+    Option<i64>: read_optional_number,
+    Option<GoDuration>: Fields::duration,
+    MeshGatewayConfig: |fields, _| MeshGatewayConfig::read_from_parent(fields),
     i64: Fields::number,
     Vec<u32>: Fields::numbers,
     bool: |fields: &mut Fields<'_, '_>, name| fields.flag(name).unwrap_or_default(),
@@ -61,12 +66,6 @@ impl<T: Part> Setting for Vec<T> {
 impl<C: Setting + Default + PartialEq> Setting for Nullable<C> {
     fn read(fields: &mut Fields<'_, '_>, name: &'static str) -> Self {
         Self::read(fields, name, C::read)
-    }
-}
-
-impl Part for PassiveHealthCheck {
-    fn parts(fields: &mut Fields<'_, '_>) -> Self {
-        Self::read(fields)
     }
 }
 

@@ -1,11 +1,12 @@
 //! TLS versions and cipher suites of mesh proxies.
 
-use serde::{Deserialize, Serialize};
-use syntax::decoder::Fields;
-
 use crate::{
     Str,
-    config_entry::validation::{InvalidEntry, reject},
+    config_entry::{
+        settings::settings,
+        validation::{InvalidEntry, reject},
+    },
+    shape::is_zero,
 };
 
 /// Accepted TLS versions in the order used in error messages: `TLS_AUTO`, then oldest to newest.
@@ -33,41 +34,27 @@ const CIPHER_SUITES: [&str; 14] = [
     "TLS_RSA_WITH_AES_256_GCM_SHA384",
 ];
 
-/// TLS settings for inbound and outbound connections.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct MeshTls {
-    /// TLS settings of a proxy's public listener.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub incoming: Option<MeshDirectionalTls>,
-    /// TLS settings for a proxy's connections to upstreams.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub outgoing: Option<MeshDirectionalTls>,
-}
+settings! {
+    /// TLS settings for inbound and outbound connections.
+    pub struct MeshTls {
+        /// TLS settings of a proxy's public listener.
+        incoming: Option<MeshDirectionalTls> as "Incoming" unless "is_zero",
+        /// TLS settings for a proxy's connections to upstreams.
+        outgoing: Option<MeshDirectionalTls> as "Outgoing" unless "is_zero",
+    }
 
-/// TLS settings for one traffic direction.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct MeshDirectionalTls {
-    /// Minimum TLS version: `TLS_AUTO`, `TLSv1_0` to `TLSv1_3`, or empty if unset.
-    #[serde(rename = "TLSMinVersion", skip_serializing_if = "str::is_empty")]
-    pub tls_min_version: Str,
-    /// Maximum TLS version. Accepts the same values as `tls_min_version`.
-    #[serde(rename = "TLSMaxVersion", skip_serializing_if = "str::is_empty")]
-    pub tls_max_version: Str,
-    /// IANA cipher suite names. Applies only to TLS 1.2 and older.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub cipher_suites: Vec<Str>,
+    /// TLS settings for one traffic direction.
+    pub struct MeshDirectionalTls {
+        /// Minimum TLS version: `TLS_AUTO`, `TLSv1_0` to `TLSv1_3`, or empty if unset.
+        tls_min_version: Str as "TLSMinVersion" unless "is_zero",
+        /// Maximum TLS version. Accepts the same values as `tls_min_version`.
+        tls_max_version: Str as "TLSMaxVersion" unless "is_zero",
+        /// IANA cipher suite names. Applies only to TLS 1.2 and older.
+        cipher_suites: Vec<Str> as "CipherSuites" unless "is_zero",
+    }
 }
 
 impl MeshTls {
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            incoming: fields.nested("Incoming", MeshDirectionalTls::read),
-            outgoing: fields.nested("Outgoing", MeshDirectionalTls::read),
-        }
-    }
-
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         for (direction, tls) in [("incoming", &self.incoming), ("outgoing", &self.outgoing)] {
             if let Some(problem) = tls.as_ref().and_then(MeshDirectionalTls::problem) {
@@ -79,14 +66,6 @@ impl MeshTls {
 }
 
 impl MeshDirectionalTls {
-    fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            tls_min_version: fields.text("TLSMinVersion"),
-            tls_max_version: fields.text("TLSMaxVersion"),
-            cipher_suites: fields.strings("CipherSuites"),
-        }
-    }
-
     fn problem(&self) -> Option<String> {
         tls_problem(&self.tls_min_version, &self.tls_max_version, &self.cipher_suites)
     }

@@ -2,32 +2,23 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use serde::{Deserialize, Serialize};
-use syntax::decoder::Fields;
-
-use crate::{Str, shape};
+use crate::{Str, config_entry::settings::settings, shape::is_zero};
 
 const VALID_PORTS: std::ops::RangeInclusive<i64> = 1..=65_535;
 const MAX_LABEL_LEN: usize = 63;
 const MAX_HOSTNAME_LEN: usize = 254;
 
-/// Addresses and port of an external service.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Destination {
-    /// IP addresses or host names of the external service. At least one is required.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub addresses: Vec<Str>,
-    /// TCP port, from 1 to 65535.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub port: i64,
+settings! {
+    /// Addresses and port of an external service.
+    pub struct Destination {
+        /// IP addresses or host names of the external service. At least one is required.
+        addresses: Vec<Str> as "Addresses" unless "is_zero",
+        /// TCP port, from 1 to 65535.
+        port: i64 as "Port" unless "is_zero",
+    }
 }
 
 impl Destination {
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self { addresses: fields.strings("Addresses"), port: fields.number("Port") }
-    }
-
     pub(super) fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.addresses.is_empty() {

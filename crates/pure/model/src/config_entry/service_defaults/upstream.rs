@@ -1,6 +1,5 @@
 //! Upstream defaults and overrides in `service-defaults`.
 
-use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use syntax::{
     decoder::{Fields, read_object},
@@ -12,98 +11,71 @@ use super::is_balance_strategy;
 use crate::{
     PeerName, Protocol, ServiceName, Str,
     catalog::MeshGatewayConfig,
-    config_entry::reading::read_optional_number,
-    shape,
+    config_entry::settings::{Part, settings},
+    shape::is_zero,
     stored_times::{nanoseconds, optional_nanoseconds},
 };
 
 const MAX_PERCENT: u32 = 100;
 
-/// The `UpstreamConfig` block of `service-defaults`: upstream defaults and per-upstream overrides.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct UpstreamConfiguration {
-    /// Settings for individual upstreams, identified by name and peer.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub overrides: Vec<UpstreamSettings>,
-    /// Settings that apply to all upstreams. Their `name` must be empty.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub defaults: Option<UpstreamSettings>,
-}
+settings! {
+    /// The `UpstreamConfig` block of `service-defaults`: upstream defaults and per-upstream
+    /// overrides.
+    pub struct UpstreamConfiguration {
+        /// Settings for individual upstreams, identified by name and peer.
+        overrides: Vec<UpstreamSettings> as "Overrides" unless "is_zero",
+        /// Settings that apply to all upstreams. Their `name` must be empty.
+        defaults: Option<UpstreamSettings> as "Defaults" unless "is_zero",
+    }
 
-/// Upstream settings, used either as an override for one upstream or as the defaults for all
-/// upstreams.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct UpstreamSettings {
-    /// Name of the upstream service. Set only in overrides.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub name: ServiceName,
-    /// The peer from which the upstream service is imported.
-    pub peer: PeerName,
-    /// Envoy listener configuration, as JSON, that replaces the generated listener.
-    #[serde(rename = "EnvoyListenerJSON", skip_serializing_if = "str::is_empty")]
-    pub envoy_listener_json: Str,
-    /// Envoy cluster configuration, as JSON, that replaces the generated cluster.
-    #[serde(rename = "EnvoyClusterJSON", skip_serializing_if = "str::is_empty")]
-    pub envoy_cluster_json: Str,
-    #[serde(skip_serializing_if = "Protocol::is_empty")]
-    pub protocol: Protocol,
-    /// Connect timeout, in milliseconds. Zero selects the default.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub connect_timeout_ms: i64,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub limits: Option<UpstreamLimits>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub passive_health_check: Option<PassiveHealthCheck>,
-    pub mesh_gateway: MeshGatewayConfig,
-    /// Strategy for balancing outbound connections across proxy threads: `""` or `exact_balance`.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub balance_outbound_connections: Str,
-}
+    /// Upstream settings, used either as an override for one upstream or as the defaults for all
+    /// upstreams.
+    pub struct UpstreamSettings {
+        /// Name of the upstream service. Set only in overrides.
+        name: ServiceName as "Name" unless "is_zero",
+        /// The peer from which the upstream service is imported.
+        peer: PeerName as "Peer",
+        /// Envoy listener configuration, as JSON, that replaces the generated listener.
+        envoy_listener_json: Str as "EnvoyListenerJSON" unless "is_zero",
+        /// Envoy cluster configuration, as JSON, that replaces the generated cluster.
+        envoy_cluster_json: Str as "EnvoyClusterJSON" unless "is_zero",
+        protocol: Protocol as "Protocol" unless "is_zero",
+        /// Connect timeout, in milliseconds. Zero selects the default.
+        connect_timeout_ms: i64 as "ConnectTimeoutMs" unless "is_zero",
+        limits: Option<UpstreamLimits> as "Limits" unless "is_zero",
+        passive_health_check: Option<PassiveHealthCheck> as "PassiveHealthCheck" unless "is_zero",
+        mesh_gateway: MeshGatewayConfig as "MeshGateway",
+        /// Strategy for balancing outbound connections across proxy threads: `""` or
+        /// `exact_balance`.
+        balance_outbound_connections: Str as "BalanceOutboundConnections" unless "is_zero",
+    }
 
-/// Limits on traffic from one proxy to one upstream.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct UpstreamLimits {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_connections: Option<i64>,
-    /// Maximum number of requests waiting for a connection.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_pending_requests: Option<i64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_concurrent_requests: Option<i64>,
-}
+    /// Limits on traffic from one proxy to one upstream.
+    pub struct UpstreamLimits {
+        max_connections: Option<i64> as "MaxConnections" unless "is_zero",
+        /// Maximum number of requests waiting for a connection.
+        max_pending_requests: Option<i64> as "MaxPendingRequests" unless "is_zero",
+        max_concurrent_requests: Option<i64> as "MaxConcurrentRequests" unless "is_zero",
+    }
 
-/// Outlier detection, which ejects failing instances from load balancing.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct PassiveHealthCheck {
-    /// Time between ejection sweeps. Zero selects the default.
-    #[serde(with = "nanoseconds", skip_serializing_if = "shape::is_zero")]
-    pub interval: GoDuration,
-    /// Consecutive failures that trigger ejection. Zero selects the default.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub max_failures: u32,
-    /// Probability that a detected outlier is ejected, in percent.
-    #[serde(rename = "EnforcingConsecutive5xx", skip_serializing_if = "Option::is_none")]
-    pub enforcing_consecutive_5xx: Option<u32>,
-    /// Maximum percentage of instances ejected at once.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub max_ejection_percent: Option<u32>,
-    /// Base ejection duration, multiplied by the number of times the instance has been ejected.
-    #[serde(with = "optional_nanoseconds", skip_serializing_if = "Option::is_none")]
-    pub base_ejection_time: Option<GoDuration>,
+    /// Outlier detection, which ejects failing instances from load balancing.
+    pub struct PassiveHealthCheck {
+        /// Time between ejection sweeps. Zero selects the default.
+        #[serde(with = "nanoseconds")]
+        interval: GoDuration as "Interval" unless "is_zero",
+        /// Consecutive failures that trigger ejection. Zero selects the default.
+        max_failures: u32 as "MaxFailures" unless "is_zero",
+        /// Probability that a detected outlier is ejected, in percent.
+        enforcing_consecutive_5xx: Option<u32> as "EnforcingConsecutive5xx" unless "is_zero",
+        /// Maximum percentage of instances ejected at once.
+        max_ejection_percent: Option<u32> as "MaxEjectionPercent" unless "is_zero",
+        /// Base ejection duration, multiplied by the number of times the instance has been ejected.
+        #[serde(with = "optional_nanoseconds")]
+        base_ejection_time: Option<GoDuration> as "BaseEjectionTime" unless "is_zero",
+    }
 }
 
 impl UpstreamConfiguration {
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            overrides: fields.objects("Overrides", UpstreamSettings::read),
-            defaults: fields.nested("Defaults", UpstreamSettings::read),
-        }
-    }
-
     pub(super) fn normalize(&mut self) {
         for upstream in self.overrides.iter_mut().chain(&mut self.defaults) {
             upstream.protocol = upstream.protocol.folded();
@@ -148,21 +120,6 @@ impl UpstreamSettings {
         set("balance_outbound_connections", text(&self.balance_outbound_connections));
     }
 
-    fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            name: fields.text("Name").into(),
-            peer: fields.text("Peer").into(),
-            envoy_listener_json: fields.text("EnvoyListenerJSON"),
-            envoy_cluster_json: fields.text("EnvoyClusterJSON"),
-            protocol: fields.text("Protocol").into(),
-            connect_timeout_ms: fields.number("ConnectTimeoutMs"),
-            limits: fields.nested("Limits", UpstreamLimits::read),
-            passive_health_check: fields.nested("PassiveHealthCheck", PassiveHealthCheck::read),
-            mesh_gateway: MeshGatewayConfig::read_from_parent(fields),
-            balance_outbound_connections: fields.text("BalanceOutboundConnections"),
-        }
-    }
-
     fn name_problem(&self) -> Option<String> {
         match &*self.name {
             "" => Some("Name is required".to_owned()),
@@ -201,15 +158,7 @@ impl UpstreamLimits {
     /// # Errors
     /// Fails on an unknown key or an invalid value.
     pub fn decode(value: &Value) -> Result<Self, String> {
-        decode_opaque(value, Self::read, Self::problem)
-    }
-
-    fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            max_connections: read_optional_number(fields, "MaxConnections"),
-            max_pending_requests: read_optional_number(fields, "MaxPendingRequests"),
-            max_concurrent_requests: read_optional_number(fields, "MaxConcurrentRequests"),
-        }
+        decode_opaque(value, Self::parts, Self::problem)
     }
 
     fn problem(&self) -> Option<&'static str> {
@@ -232,17 +181,7 @@ impl PassiveHealthCheck {
     /// # Errors
     /// Fails on an unknown key or an invalid value.
     pub fn decode(value: &Value) -> Result<Self, String> {
-        decode_opaque(value, Self::read, Self::problem)
-    }
-
-    pub(in crate::config_entry) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            interval: fields.duration("Interval").unwrap_or_default(),
-            max_failures: fields.number("MaxFailures"),
-            enforcing_consecutive_5xx: read_optional_number(fields, "EnforcingConsecutive5xx"),
-            max_ejection_percent: read_optional_number(fields, "MaxEjectionPercent"),
-            base_ejection_time: fields.duration("BaseEjectionTime"),
-        }
+        decode_opaque(value, Self::parts, Self::problem)
     }
 
     fn problem(&self) -> Option<&'static str> {

@@ -1,59 +1,38 @@
 //! JWT requirements in intentions.
 
-use serde::{Deserialize, Serialize};
-use syntax::decoder::Fields;
-
 use crate::{
     Str,
-    config_entry::validation::{InvalidEntry, reject_all},
+    config_entry::{
+        settings::settings,
+        validation::{InvalidEntry, reject_all},
+    },
+    shape::is_zero,
 };
 
-/// A requirement for a valid JWT from one of the listed providers.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct JwtRequirement {
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub providers: Vec<JwtProvider>,
-}
+settings! {
+    /// A requirement for a valid JWT from one of the listed providers.
+    pub struct JwtRequirement {
+        providers: Vec<JwtProvider> as "Providers" unless "is_zero",
+    }
 
-/// A JWT provider reference with the claims to verify.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct JwtProvider {
-    /// The name of a `jwt-provider` entry.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub name: Str,
-    /// Claims that must all match.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub verify_claims: Vec<JwtClaim>,
-}
+    /// A JWT provider reference with the claims to verify.
+    pub struct JwtProvider {
+        /// The name of a `jwt-provider` entry.
+        name: Str as "Name" unless "is_zero",
+        /// Claims that must all match.
+        verify_claims: Vec<JwtClaim> as "VerifyClaims" unless "is_zero",
+    }
 
-/// A required claim value.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct JwtClaim {
-    /// Path of the claim in the token's payload.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub path: Vec<Str>,
-    /// Expected value of the claim. If the claim is a list, the list must contain this value.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub value: Str,
+    /// A required claim value.
+    pub struct JwtClaim {
+        /// Path of the claim in the token's payload.
+        path: Vec<Str> as "Path" unless "is_zero",
+        /// Expected value of the claim. If the claim is a list, the list must contain this value.
+        value: Str as "Value" unless "is_zero",
+    }
 }
 
 impl JwtRequirement {
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        let claim = |fields: &mut Fields<'_, '_>| JwtClaim {
-            path: fields.strings("Path"),
-            value: fields.text("Value"),
-        };
-        Self {
-            providers: fields.objects("Providers", |fields| JwtProvider {
-                name: fields.text("Name"),
-                verify_claims: fields.objects("VerifyClaims", claim),
-            }),
-        }
-    }
-
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
         let nameless = self.providers.iter().filter(|provider| provider.name.is_empty());
         let problems: Vec<String> =

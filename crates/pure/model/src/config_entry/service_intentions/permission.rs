@@ -9,10 +9,10 @@ use super::{Action, JwtRequirement};
 use crate::{
     Str,
     config_entry::{
-        reading::read_bool,
+        settings::{Part, settings},
         validation::{InvalidEntry, reject},
     },
-    shape,
+    shape::is_zero,
 };
 
 /// Valid HTTP methods.
@@ -33,57 +33,43 @@ pub struct IntentionPermission {
     pub jwt: Option<JwtRequirement>,
 }
 
-/// Conditions on an HTTP request. A request matches only if it satisfies all of them.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct HttpPermission {
-    /// Exact path to match. At most one of `path_exact`, `path_prefix` and `path_regex` may be set.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub path_exact: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub path_prefix: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub path_regex: Str,
-    /// Header conditions, all of which must match.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub header: Vec<HeaderPermission>,
-    /// Uppercase HTTP methods, one of which must match.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub methods: Vec<Str>,
-}
+settings! {
+    /// Conditions on an HTTP request. A request matches only if it satisfies all of them.
+    pub struct HttpPermission {
+        /// Exact path to match. At most one of `path_exact`, `path_prefix` and `path_regex` may be
+        /// set.
+        path_exact: Str as "PathExact" unless "is_zero",
+        path_prefix: Str as "PathPrefix" unless "is_zero",
+        path_regex: Str as "PathRegex" unless "is_zero",
+        /// Header conditions, all of which must match.
+        header: Vec<HeaderPermission> as "Header" unless "is_zero",
+        /// Uppercase HTTP methods, one of which must match.
+        methods: Vec<Str> as "Methods" unless "is_zero",
+    }
 
-/// A condition on a request header. Exactly one matcher must be set.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct HeaderPermission {
-    pub name: Str,
-    /// Matches if the header is present, with any value.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub present: bool,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub exact: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub prefix: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub suffix: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub contains: Str,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub regex: Str,
-    /// Negates the match.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub invert: bool,
-    /// Matches case-insensitively. Not valid with `present` or `regex`.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub ignore_case: bool,
+    /// A condition on a request header. Exactly one matcher must be set.
+    pub struct HeaderPermission {
+        name: Str as "Name",
+        /// Matches if the header is present, with any value.
+        present: bool as "Present" unless "is_zero",
+        exact: Str as "Exact" unless "is_zero",
+        prefix: Str as "Prefix" unless "is_zero",
+        suffix: Str as "Suffix" unless "is_zero",
+        contains: Str as "Contains" unless "is_zero",
+        regex: Str as "Regex" unless "is_zero",
+        /// Negates the match.
+        invert: bool as "Invert" unless "is_zero",
+        /// Matches case-insensitively. Not valid with `present` or `regex`.
+        ignore_case: bool as "IgnoreCase" unless "is_zero",
+    }
 }
 
 impl IntentionPermission {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
         Self {
             action: Action::parse(&fields.text("Action")),
-            http: fields.nested("HTTP", HttpPermission::read),
-            jwt: fields.nested("JWT", JwtRequirement::read),
+            http: fields.nested("HTTP", HttpPermission::parts),
+            jwt: fields.nested("JWT", JwtRequirement::parts),
         }
     }
 
@@ -106,16 +92,6 @@ impl IntentionPermission {
 }
 
 impl HttpPermission {
-    fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            path_exact: fields.text("PathExact"),
-            path_prefix: fields.text("PathPrefix"),
-            path_regex: fields.text("PathRegex"),
-            header: fields.objects("Header", HeaderPermission::read),
-            methods: fields.strings("Methods"),
-        }
-    }
-
     fn validate(&self, field_path: &str) -> Result<(), InvalidEntry> {
         for (name, path) in [("PathExact", &self.path_exact), ("PathPrefix", &self.path_prefix)] {
             if !path.is_empty() && !path.starts_with('/') {
@@ -153,20 +129,6 @@ impl HttpPermission {
 }
 
 impl HeaderPermission {
-    fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            name: fields.text("Name"),
-            present: read_bool(fields, "Present"),
-            exact: fields.text("Exact"),
-            prefix: fields.text("Prefix"),
-            suffix: fields.text("Suffix"),
-            contains: fields.text("Contains"),
-            regex: fields.text("Regex"),
-            invert: read_bool(fields, "Invert"),
-            ignore_case: read_bool(fields, "IgnoreCase"),
-        }
-    }
-
     fn problem(&self) -> Option<&'static str> {
         let texts = [&self.exact, &self.regex, &self.prefix, &self.suffix, &self.contains];
         let matcher_count = texts.iter().filter(|text| !text.is_empty()).count();

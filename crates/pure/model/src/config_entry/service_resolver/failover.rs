@@ -1,75 +1,49 @@
 //! Failover for a service or subset that has no healthy instances.
 
-use serde::{Deserialize, Serialize};
-use syntax::decoder::Fields;
-
 use super::{FailoverPolicy, ServiceResolver};
 use crate::{
     PeerName, ServiceName, Str,
-    config_entry::validation::{InvalidEntry, reject},
+    config_entry::{
+        settings::settings,
+        validation::{InvalidEntry, reject},
+    },
+    shape::is_zero,
 };
 
-/// Failover destinations: either one service in a list of datacenters, or a list of targets.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Failover {
-    /// Service to fail over to. Defaults to the resolver's service.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub service: ServiceName,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub service_subset: Str,
-    /// Namespace to fail over to. Defaults to the resolver's namespace.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub namespace: Str,
-    /// Datacenters, in the order in which they are tried.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub datacenters: Vec<Str>,
-    /// Targets, in the order in which they are tried.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub targets: Vec<FailoverTarget>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub policy: Option<FailoverPolicy>,
-    /// Sameness group whose members are tried in order.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub sameness_group: Str,
-}
+settings! {
+    /// Failover destinations: either one service in a list of datacenters, or a list of targets.
+    pub struct Failover {
+        /// Service to fail over to. Defaults to the resolver's service.
+        service: ServiceName as "Service" unless "is_zero",
+        service_subset: Str as "ServiceSubset" unless "is_zero",
+        /// Namespace to fail over to. Defaults to the resolver's namespace.
+        namespace: Str as "Namespace" unless "is_zero",
+        /// Datacenters, in the order in which they are tried.
+        datacenters: Vec<Str> as "Datacenters" unless "is_zero",
+        /// Targets, in the order in which they are tried.
+        targets: Vec<FailoverTarget> as "Targets" unless "is_zero",
+        policy: Option<FailoverPolicy> as "Policy" unless "is_zero",
+        /// Sameness group whose members are tried in order.
+        sameness_group: Str as "SamenessGroup" unless "is_zero",
+    }
 
-/// A single failover destination.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct FailoverTarget {
-    /// Service to fail over to. Defaults to the resolver's service.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub service: ServiceName,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub service_subset: Str,
-    /// Partition to fail over to. Defaults to the resolver's partition.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub partition: Str,
-    /// Namespace to fail over to. Defaults to the resolver's namespace.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub namespace: Str,
-    /// Datacenter to fail over to. Defaults to the local datacenter.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub datacenter: Str,
-    /// Peer that exports the service.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub peer: PeerName,
+    /// A single failover destination.
+    pub struct FailoverTarget {
+        /// Service to fail over to. Defaults to the resolver's service.
+        service: ServiceName as "Service" unless "is_zero",
+        service_subset: Str as "ServiceSubset" unless "is_zero",
+        /// Partition to fail over to. Defaults to the resolver's partition.
+        partition: Str as "Partition" unless "is_zero",
+        /// Namespace to fail over to. Defaults to the resolver's namespace.
+        namespace: Str as "Namespace" unless "is_zero",
+        /// Datacenter to fail over to. Defaults to the local datacenter.
+        datacenter: Str as "Datacenter" unless "is_zero",
+        /// Peer that exports the service.
+        peer: PeerName as "Peer" unless "is_zero",
+    }
 }
 
 impl Failover {
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            service: fields.text("Service").into(),
-            service_subset: fields.text("ServiceSubset"),
-            namespace: fields.text("Namespace"),
-            datacenters: fields.strings("Datacenters"),
-            targets: fields.objects("Targets", FailoverTarget::read),
-            policy: fields.nested("Policy", FailoverPolicy::read),
-            sameness_group: fields.text("SamenessGroup"),
-        }
-    }
-
     pub(super) fn validate(
         &self,
         subset: &str,
@@ -127,17 +101,6 @@ impl Failover {
 }
 
 impl FailoverTarget {
-    fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            service: fields.text("Service").into(),
-            service_subset: fields.text("ServiceSubset"),
-            partition: fields.text("Partition"),
-            namespace: fields.text("Namespace"),
-            datacenter: fields.text("Datacenter"),
-            peer: fields.text("Peer").into(),
-        }
-    }
-
     fn problem(&self, entry: &ServiceResolver) -> Option<String> {
         let peered = !self.peer.is_local();
         let text = if peered && !self.partition.is_empty() {

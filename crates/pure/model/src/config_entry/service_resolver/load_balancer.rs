@@ -1,15 +1,14 @@
 //! Load balancing across the instances of a service.
 
-use serde::{Deserialize, Serialize};
-use syntax::{decoder::Fields, duration::GoDuration};
+use syntax::duration::GoDuration;
 
 use crate::{
     Str,
     config_entry::{
-        reading::read_bool,
+        settings::settings,
         validation::{InvalidEntry, reject},
     },
-    shape,
+    shape::is_zero,
     stored_times::nanoseconds,
 };
 
@@ -18,99 +17,63 @@ const RING_HASH: &str = "ring_hash";
 const MAGLEV: &str = "maglev";
 const COOKIE: &str = "cookie";
 
-/// A load balancing policy and its settings.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct LoadBalancer {
-    /// Load balancing policy: `random`, `round_robin`, `least_request`, `ring_hash`, `maglev`, or
-    /// empty if unset.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub policy: Str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub ring_hash_config: Option<RingHashConfig>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub least_request_config: Option<LeastRequestConfig>,
-    /// Hash inputs for `ring_hash` and `maglev`.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub hash_policies: Vec<HashPolicy>,
-}
+settings! {
+    /// A load balancing policy and its settings.
+    pub struct LoadBalancer {
+        /// Load balancing policy: `random`, `round_robin`, `least_request`, `ring_hash`, `maglev`,
+        /// or empty if unset.
+        policy: Str as "Policy" unless "is_zero",
+        ring_hash_config: Option<RingHashConfig> as "RingHashConfig" unless "is_zero",
+        least_request_config: Option<LeastRequestConfig> as "LeastRequestConfig" unless "is_zero",
+        /// Hash inputs for `ring_hash` and `maglev`.
+        hash_policies: Vec<HashPolicy> as "HashPolicies" unless "is_zero",
+    }
 
-/// Settings of the `ring_hash` policy.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct RingHashConfig {
-    /// Minimum number of ring entries. Zero selects the default.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub minimum_ring_size: u64,
-    /// Maximum number of ring entries. Zero selects the default.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub maximum_ring_size: u64,
-}
+    /// Settings of the `ring_hash` policy.
+    pub struct RingHashConfig {
+        /// Minimum number of ring entries. Zero selects the default.
+        minimum_ring_size: u64 as "MinimumRingSize" unless "is_zero",
+        /// Maximum number of ring entries. Zero selects the default.
+        maximum_ring_size: u64 as "MaximumRingSize" unless "is_zero",
+    }
 
-/// Settings of the `least_request` policy.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct LeastRequestConfig {
-    /// Number of randomly chosen instances from which the least loaded one is picked. Zero selects
-    /// the default.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub choice_count: u32,
-}
+    /// Settings of the `least_request` policy.
+    pub struct LeastRequestConfig {
+        /// Number of randomly chosen instances from which the least loaded one is picked. Zero
+        /// selects the default.
+        choice_count: u32 as "ChoiceCount" unless "is_zero",
+    }
 
-/// A hash input: part of the request, or the source IP address.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct HashPolicy {
-    /// Part of the request to hash: `header`, `cookie` or `query_parameter`. Must be empty if
-    /// [`Self::source_ip`] is set.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub field: Str,
-    /// The name of the header, cookie or parameter.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub field_value: Str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub cookie_config: Option<CookieConfig>,
-    /// Hashes the source IP address.
-    #[serde(rename = "SourceIP", skip_serializing_if = "shape::is_zero")]
-    pub source_ip: bool,
-    /// Skips the remaining policies if this one produces a hash.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub terminal: bool,
-}
+    /// A hash input: part of the request, or the source IP address.
+    pub struct HashPolicy {
+        /// Part of the request to hash: `header`, `cookie` or `query_parameter`. Must be empty if
+        /// [`Self::source_ip`] is set.
+        field: Str as "Field" unless "is_zero",
+        /// The name of the header, cookie or parameter.
+        field_value: Str as "FieldValue" unless "is_zero",
+        cookie_config: Option<CookieConfig> as "CookieConfig" unless "is_zero",
+        /// Hashes the source IP address.
+        source_ip: bool as "SourceIP" unless "is_zero",
+        /// Skips the remaining policies if this one produces a hash.
+        terminal: bool as "Terminal" unless "is_zero",
+    }
 
-/// Settings for the affinity cookie that the proxy generates when a request has none.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct CookieConfig {
-    /// Generates a session cookie, which has no TTL.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub session: bool,
-    /// Lifetime of a non-session cookie.
-    #[serde(rename = "TTL", with = "nanoseconds", skip_serializing_if = "shape::is_zero")]
-    pub ttl: GoDuration,
-    /// The cookie's `Path` attribute.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub path: Str,
+    /// Settings for the affinity cookie that the proxy generates when a request has none.
+    pub struct CookieConfig {
+        /// Generates a session cookie, which has no TTL.
+        session: bool as "Session" unless "is_zero",
+        /// Lifetime of a non-session cookie.
+        #[serde(with = "nanoseconds")]
+        ttl: GoDuration as "TTL" unless "is_zero",
+        /// The cookie's `Path` attribute.
+        path: Str as "Path" unless "is_zero",
+    }
 }
 
 impl LoadBalancer {
     /// Returns `true` for the consistent-hashing policies.
     pub(crate) fn is_hash_based(&self) -> bool {
         matches!(&*self.policy, RING_HASH | MAGLEV)
-    }
-
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            policy: fields.text("Policy"),
-            ring_hash_config: fields.nested("RingHashConfig", |fields| RingHashConfig {
-                minimum_ring_size: fields.number("MinimumRingSize"),
-                maximum_ring_size: fields.number("MaximumRingSize"),
-            }),
-            least_request_config: fields.nested("LeastRequestConfig", |fields| {
-                LeastRequestConfig { choice_count: fields.number("ChoiceCount") }
-            }),
-            hash_policies: fields.objects("HashPolicies", HashPolicy::read),
-        }
     }
 
     pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
@@ -145,20 +108,6 @@ impl LoadBalancer {
 }
 
 impl HashPolicy {
-    fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            field: fields.text("Field"),
-            field_value: fields.text("FieldValue"),
-            cookie_config: fields.nested("CookieConfig", |fields| CookieConfig {
-                session: read_bool(fields, "Session"),
-                ttl: fields.duration("TTL").unwrap_or_default(),
-                path: fields.text("Path"),
-            }),
-            source_ip: read_bool(fields, "SourceIP"),
-            terminal: read_bool(fields, "Terminal"),
-        }
-    }
-
     fn problem(&self) -> Option<String> {
         let (field, has_value) = (&*self.field, !self.field_value.is_empty());
         let text = if !matches!(field, "" | "header" | COOKIE | "query_parameter") {

@@ -1,54 +1,37 @@
 //! Redirects to another service, subset, datacenter or peer.
 
-use serde::{Deserialize, Serialize};
-use syntax::decoder::Fields;
-
 use super::ServiceResolver;
 use crate::{
     PeerName, ServiceName, Str,
-    config_entry::validation::{InvalidEntry, reject},
+    config_entry::{
+        settings::settings,
+        validation::{InvalidEntry, reject},
+    },
+    shape::is_zero,
 };
 
-/// A redirect to a target that is resolved instead of the service. At least one field must be set.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Redirect {
-    /// Service to redirect to. Defaults to the resolver's service.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub service: ServiceName,
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub service_subset: Str,
-    /// Namespace to redirect to. Defaults to the resolver's namespace.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub namespace: Str,
-    /// Partition to redirect to. Defaults to the resolver's partition.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub partition: Str,
-    /// Datacenter to redirect to. Defaults to the local datacenter.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub datacenter: Str,
-    /// Peer that exports the service.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub peer: PeerName,
-    /// Sameness group whose members are tried in order. Local instances are used only if the local
-    /// partition is a member.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub sameness_group: Str,
+settings! {
+    /// A redirect to a target that is resolved instead of the service. At least one field must be
+    /// set.
+    pub struct Redirect {
+        /// Service to redirect to. Defaults to the resolver's service.
+        service: ServiceName as "Service" unless "is_zero",
+        service_subset: Str as "ServiceSubset" unless "is_zero",
+        /// Namespace to redirect to. Defaults to the resolver's namespace.
+        namespace: Str as "Namespace" unless "is_zero",
+        /// Partition to redirect to. Defaults to the resolver's partition.
+        partition: Str as "Partition" unless "is_zero",
+        /// Datacenter to redirect to. Defaults to the local datacenter.
+        datacenter: Str as "Datacenter" unless "is_zero",
+        /// Peer that exports the service.
+        peer: PeerName as "Peer" unless "is_zero",
+        /// Sameness group whose members are tried in order. Local instances are used only if the
+        /// local partition is a member.
+        sameness_group: Str as "SamenessGroup" unless "is_zero",
+    }
 }
 
 impl Redirect {
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self {
-            service: fields.text("Service").into(),
-            service_subset: fields.text("ServiceSubset"),
-            namespace: fields.text("Namespace"),
-            partition: fields.text("Partition"),
-            datacenter: fields.text("Datacenter"),
-            peer: fields.text("Peer").into(),
-            sameness_group: fields.text("SamenessGroup"),
-        }
-    }
-
     pub(super) fn validate(&self, entry: &ServiceResolver) -> Result<(), InvalidEntry> {
         let group_conflicts = [
             ("ServiceSubset", &self.service_subset),

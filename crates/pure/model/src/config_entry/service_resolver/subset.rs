@@ -1,40 +1,31 @@
 //! Named subsets of a service's instances.
 
-use serde::{Deserialize, Serialize};
-use syntax::{
-    decoder::Fields,
-    filter::{Filter, FilterError, Problem},
-};
+use syntax::filter::{Filter, FilterError, Problem};
 
 use crate::{
     Str,
     config_entry::{
-        reading::read_bool,
+        settings::settings,
         validation::{InvalidEntry, reject},
     },
     label::is_dns_label,
-    shape,
+    shape::is_zero,
 };
 
 const MAX_NAME_LEN: usize = 63;
 
-/// Criteria that select the instances of a subset.
-#[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Subset {
-    /// Filter expression over instances. Empty selects all.
-    #[serde(skip_serializing_if = "str::is_empty")]
-    pub filter: Str,
-    /// Excludes instances with a `warning` check, in addition to instances with a `critical` check.
-    #[serde(skip_serializing_if = "shape::is_zero")]
-    pub only_passing: bool,
+settings! {
+    /// Criteria that select the instances of a subset.
+    pub struct Subset {
+        /// Filter expression over instances. Empty selects all.
+        filter: Str as "Filter" unless "is_zero",
+        /// Excludes instances with a `warning` check, in addition to instances with a `critical`
+        /// check.
+        only_passing: bool as "OnlyPassing" unless "is_zero",
+    }
 }
 
 impl Subset {
-    pub(super) fn read(fields: &mut Fields<'_, '_>) -> Self {
-        Self { filter: fields.text("Filter"), only_passing: read_bool(fields, "OnlyPassing") }
-    }
-
     pub(super) fn validate(&self, name: &str) -> Result<(), InvalidEntry> {
         if name.is_empty() {
             return reject("Subset defined with empty name");
