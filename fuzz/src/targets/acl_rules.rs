@@ -36,7 +36,8 @@ pub fn run(data: &[u8]) {
     let authorizer = Authorizer::new(rules, DefaultPolicy::Deny);
     for name in ["", "a", text] {
         let allows = |access| {
-            let (resource, names) = (Resource::Key, Names::One(name.into()));
+            let resource = Resource::Key;
+            let names = Names::One(name.into());
             authorizer.allows(&Permission { resource, access, names, tenancy: Tenancy::default() })
         };
         assert!(allows(Access::Read) || !allows(Access::List));

@@ -29,7 +29,8 @@ pub fn run(data: &[u8]) {
     if outgoing.classify(data) == ReplyKind::Answer {
         assert_eq!(data.get(..2), outgoing.packet().get(..2), "accepted a reply with the wrong ID");
         let question = codec::HEADER_LEN..outgoing.packet().len();
-        let (sent, echoed) = (outgoing.packet().get(question.clone()), data.get(question));
+        let sent = outgoing.packet().get(question.clone());
+        let echoed = data.get(question);
         let same = sent.zip(echoed).is_some_and(|(sent, echoed)| sent.eq_ignore_ascii_case(echoed));
         assert!(same, "accepted a reply to a different query");
     }

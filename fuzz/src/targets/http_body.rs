@@ -84,7 +84,8 @@ fn mask_potential_secrets(value: &Value) -> Value {
 
 /// Returns the string values that are long enough to be secrets.
 fn potential_secrets(value: &Value) -> Vec<&str> {
-    let (mut strings, mut pending) = (Vec::new(), vec![value]);
+    let mut strings = Vec::new();
+    let mut pending = vec![value];
     while let Some(value) = pending.pop() {
         match value {
             Value::String(text) if could_be_secret(text) => strings.push(text.as_str()),

@@ -113,7 +113,8 @@ fn parse_request(data: &[u8]) -> Option<Request<Full<Bytes>>> {
     let body = body.get(2..).unwrap_or_default();
     let mut lines = invariant::as_utf8(head)?.split('\n');
     let mut request_line = lines.next()?.split(' ');
-    let (method, target) = (request_line.next()?, request_line.next()?);
+    let method = request_line.next()?;
+    let target = request_line.next()?;
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     if EXCLUDED_PATHS.iter().any(|excluded| path.starts_with(excluded.trim_end_matches('/'))) {
         return None;

@@ -57,8 +57,8 @@ impl AwsIdentity {
                 child_text(member, "Value")?.to_owned(),
             );
         }
-        let (arn, path) =
-            (child_text(entity, "Arn")?.to_owned(), child_text(entity, "Path")?.to_owned());
+        let arn = child_text(entity, "Arn")?.to_owned();
+        let path = child_text(entity, "Path")?.to_owned();
         Ok(Self { arn, path, ..self })
     }
 

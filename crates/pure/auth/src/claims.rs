@@ -94,8 +94,9 @@ impl Leeways {
     /// Checks that the claims are valid at `now`, in seconds since the Unix epoch.
     pub(super) fn check_time_claims(self, claims: &Value, now: i64) -> Result<(), String> {
         let claim_or_zero = |name: &str| time_claim(claims, name).map(Option::unwrap_or_default);
-        let (issued, not_before, expires) =
-            (claim_or_zero("iat")?, claim_or_zero("nbf")?, claim_or_zero("exp")?);
+        let issued = claim_or_zero("iat")?;
+        let not_before = claim_or_zero("nbf")?;
+        let expires = claim_or_zero("exp")?;
         if issued == 0 && not_before == 0 && expires == 0 {
             let text = "no issue time, notbefore, or expiration time encoded in token";
             return Err(text.to_owned());

@@ -113,9 +113,10 @@ pub struct JwtSettings {
 impl JwtSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
         let keys = fields.strings("JWTValidationPubKeys");
-        let (key_set, discovery) = (fields.text("JWKSURL"), fields.text("OIDCDiscoveryURL"));
-        let (key_set_ca, discovery_ca) =
-            (fields.text("JWKSCACert"), fields.text("OIDCDiscoveryCACert"));
+        let key_set = fields.text("JWKSURL");
+        let discovery = fields.text("OIDCDiscoveryURL");
+        let key_set_ca = fields.text("JWKSCACert");
+        let discovery_ca = fields.text("OIDCDiscoveryCACert");
         fields.ignore(&["VerboseOIDCLogging"]);
         let source = match (keys.is_empty(), key_set.is_empty(), discovery.is_empty()) {
             (false, true, true) => Ok(KeySource::Static(keys)),
@@ -128,7 +129,8 @@ impl JwtSettings {
         // Read every field before returning an error, because unread fields are reported as
         // unknown.
         let algorithms = fields.strings("JWTSupportedAlgs");
-        let (issuer, audiences) = (fields.text("BoundIssuer"), fields.strings("BoundAudiences"));
+        let issuer = fields.text("BoundIssuer");
+        let audiences = fields.strings("BoundAudiences");
         let claims = ClaimMappings::read(fields);
         let leeways = Leeways {
             expiration_leeway: fields.duration("ExpirationLeeway").unwrap_or_default(),

@@ -44,7 +44,8 @@ pub struct ServiceAccount {
 
 impl KubernetesSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
-        let (host, ca) = (fields.text("Host"), fields.text("CACert"));
+        let host = fields.text("Host");
+        let ca = fields.text("CACert");
         let token = fields.text("ServiceAccountJWT");
         for (value, field) in [(&host, "Host"), (&ca, "CACert"), (&token, "ServiceAccountJWT")] {
             if value.is_empty() {

@@ -81,10 +81,13 @@ pub struct OidcLogin {
 impl OidcSettings {
     pub(super) fn read(fields: &mut Fields<'_, '_>) -> Result<Self, InvalidObject> {
         fields.ignore(&["VerboseOIDCLogging"]);
-        let (provider, ca) = (fields.text("OIDCDiscoveryURL"), fields.text("OIDCDiscoveryCACert"));
-        let (client_id, secret) = (fields.text("OIDCClientID"), fields.text("OIDCClientSecret"));
+        let provider = fields.text("OIDCDiscoveryURL");
+        let ca = fields.text("OIDCDiscoveryCACert");
+        let client_id = fields.text("OIDCClientID");
+        let secret = fields.text("OIDCClientSecret");
         let redirects = fields.strings("AllowedRedirectURIs");
-        let (scopes, acr_values) = (fields.strings("OIDCScopes"), fields.strings("OIDCACRValues"));
+        let scopes = fields.strings("OIDCScopes");
+        let acr_values = fields.strings("OIDCACRValues");
         let pkce = fields.flag("OIDCClientUsePKCE").unwrap_or(true);
         let assertion =
             fields.nested("OIDCClientAssertion", |fields| ClientAssertion::read(fields, &provider));
@@ -185,7 +188,8 @@ impl OidcSettings {
     /// Builds the authorization URL from the provider's authorization `endpoint`.
     pub fn login_url(&self, endpoint: &str, login: &OidcLogin, state: &str) -> String {
         let scopes = ["openid"].into_iter().chain(self.scopes.iter().map(|scope| &**scope));
-        let (scopes, nonce) = (scopes.collect::<Vec<_>>().join(" "), self.nonce(state));
+        let scopes = scopes.collect::<Vec<_>>().join(" ");
+        let nonce = self.nonce(state);
         let acr_values = self.acr_values.join(" ");
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(self.pkce_verifier(state)));
         let mut fields = vec![
@@ -214,7 +218,8 @@ impl OidcSettings {
         code: &str,
         auth: &ClientAuth,
     ) -> (String, Option<String>) {
-        let (secret, verifier) = (self.secret.expose().as_str(), self.pkce_verifier(state));
+        let secret = self.secret.expose().as_str();
+        let verifier = self.pkce_verifier(state);
         let mut fields = vec![
             ("code", code),
             ("grant_type", "authorization_code"),
@@ -399,7 +404,8 @@ mod tests {
         let settings = settings();
         let check = |audience: &str, nonce: &str| {
             let claims = json!({"iss": "http://provider", "aud": audience, "iat": 1_000, "exp": 2_000, "nonce": nonce});
-            let (algorithm, signing_input) = ("RS256".to_owned(), String::new());
+            let algorithm = "RS256".to_owned();
+            let signing_input = String::new();
             let jwt = Jwt { algorithm, key_id: None, claims, signing_input, signature: Vec::new() };
             settings.check_id_token(&jwt, "s", 1_000).map_err(|error| error.to_string())
         };

@@ -83,7 +83,8 @@ fn parse_jwk(key: &Value) -> Option<SigningKey> {
                 "P-521" => 66,
                 _ => return None,
             };
-            let (x, y) = (number("x")?, number("y")?);
+            let x = number("x")?;
+            let y = number("y")?;
             let is_point = x.len() == length && y.len() == length;
             is_point.then(|| SigningKey::Ecdsa([vec![4], x, y].concat()))
         }

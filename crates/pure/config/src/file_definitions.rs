@@ -32,7 +32,8 @@ impl FileDefinitions {
     /// # Errors
     /// Fails on the first invalid definition, reporting its source location.
     pub fn read(config: &AgentConfig) -> Result<Self, ConfigError> {
-        let (raw, agent_partition) = (&config.definitions, config.node.partition.as_str());
+        let raw = &config.definitions;
+        let agent_partition = config.node.partition.as_str();
         let entries = decode_all(BOOTSTRAP_KEY, &raw.config_entries, |raw| {
             decode_config_entry(raw, agent_partition)
         })?;
@@ -125,10 +126,8 @@ fn decode_config_entry(
     let or_default =
         |value: &Str, default: &str| if value.is_empty() { default.into() } else { value.clone() };
     let tenancy = entry.tenancy();
-    let (partition, namespace) = (
-        or_default(tenancy.partition(), agent_partition),
-        or_default(tenancy.namespace(), DEFAULT),
-    );
+    let partition = or_default(tenancy.partition(), agent_partition);
+    let namespace = or_default(tenancy.namespace(), DEFAULT);
     entry.set_tenancy(&Tenancy { partition, namespace });
     entry.normalize().map_err(to_single_line)?;
     Ok(Ok(entry))

@@ -76,7 +76,8 @@ impl Location {
 
     /// Like [`Self::parse`], but also accepts a `<port>.port` pair and returns the port name.
     pub(crate) fn parse_with_port(suffix: &[&str]) -> Option<(Option<String>, Self)> {
-        let (mut port, mut rest) = (None, Vec::new());
+        let mut port = None;
+        let mut rest = Vec::new();
         for pair in suffix.chunks(2) {
             match pair {
                 [name, keyword] if keyword.eq_ignore_ascii_case(PORT_KEYWORD) => {
@@ -134,10 +135,12 @@ mod tests {
     #[test]
     fn accepts_each_part_once_in_any_order() {
         let full = |cluster| {
-            let (partition, namespace) = (Some("team".to_owned()), Some("dev".to_owned()));
+            let partition = Some("team".to_owned());
+            let namespace = Some("dev".to_owned());
             Some(Location { partition, namespace, cluster })
         };
-        let (dc, peer) = (Cluster::Datacenter("dc1".into()), Cluster::Peer("east".into()));
+        let dc = Cluster::Datacenter("dc1".into());
+        let peer = Cluster::Peer("east".into());
         assert_eq!(parse_location(""), Some(Location::default()));
         assert_eq!(parse_location("dev.ns.team.ap"), full(Cluster::Local));
         assert_eq!(parse_location("dev.ns.team.ap.dc1.dc"), full(dc.clone()));

@@ -75,7 +75,8 @@ impl<'a> Catalog<'a> {
     /// Returns the matching instances. Names are lowercased in the store query, so that questions
     /// differing only in case share a result.
     fn instances(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
-        let (scope, namespace) = (selector.scope.clone(), selector.namespace.into());
+        let scope = selector.scope.clone();
+        let namespace = selector.namespace.into();
         let service = ServiceName::of(selector.service).folded();
         if selector.ingress {
             let tenancy = Tenancy { partition: scope.partition, namespace };
@@ -130,7 +131,8 @@ impl<'a> Catalog<'a> {
             };
             let (_, services) = self.query(&query)?;
             let found = services.iter().find(|service| matches_ip(&service.address))?;
-            let (name, namespace) = (found.service.clone(), found.namespace.clone());
+            let name = found.service.clone();
+            let namespace = found.namespace.clone();
             Some(AddressOwner::Service { name, namespace })
         })
     }

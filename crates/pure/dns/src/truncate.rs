@@ -121,7 +121,8 @@ impl Truncator<'_> {
     /// Returns the largest number of answer records, up to `count`, that fits within the size
     /// limit.
     fn max_fitting_answers(&self, count: usize) -> usize {
-        let (mut fitting, mut too_many) = (0, count + 1);
+        let mut fitting = 0;
+        let mut too_many = count + 1;
         while too_many - fitting > 1 {
             let middle = fitting + (too_many - fitting) / 2;
             if self.fits(&self.truncated_to(middle)) {

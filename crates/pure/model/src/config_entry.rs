@@ -159,7 +159,8 @@ impl ConfigEntry {
             .and_then(|map| map.iter().find(|(key, _)| is_spelling_of(key, "Kind")))
             .ok_or(DecodeError::MissingKind)?;
         let kind = kind.1.as_str().ok_or(DecodeError::KindNotString)?;
-        let (mut problems, mut extra_problems) = (Vec::new(), Vec::new());
+        let mut problems = Vec::new();
+        let mut extra_problems = Vec::new();
         if newer_fields::NEWER_KINDS.contains(&kind) {
             return Err(DecodeError::UnsupportedKind(kind.to_owned()));
         }

@@ -29,7 +29,8 @@ impl Node {
     /// Returns `true` if registering `other` would leave this node unchanged. As in Consul, an
     /// absent map equals an empty one.
     pub fn is_unchanged_by(&self, other: &Self) -> bool {
-        let (tagged_addresses, meta) = (self.tagged_addresses.clone(), self.meta.clone());
+        let tagged_addresses = self.tagged_addresses.clone();
+        let meta = self.meta.clone();
         *tagged_addresses == *other.tagged_addresses
             && *meta == *other.meta
             && self.same_content(&Self { tagged_addresses, meta, ..other.clone() })

@@ -56,7 +56,8 @@ impl Service {
 
     /// Returns `true` if the tenancy of `other` matches this pattern.
     pub fn tenancy_matches(&self, other: &Self) -> bool {
-        let (pattern, actual) = (&self.tenancy, &other.tenancy);
+        let pattern = &self.tenancy;
+        let actual = &other.tenancy;
         pattern.partition == actual.partition
             && matches_pattern(&pattern.namespace, &actual.namespace)
     }
@@ -145,8 +146,8 @@ impl Intention<'_> {
 
     pub fn destination(&self) -> Service {
         let entry_tenancy = &self.entry.tenancy;
-        let (partition, namespace) =
-            (entry_tenancy.partition().clone(), entry_tenancy.namespace().clone());
+        let partition = entry_tenancy.partition().clone();
+        let namespace = entry_tenancy.namespace().clone();
         Service { name: self.entry.name.clone().into(), tenancy: Tenancy { partition, namespace } }
     }
 

@@ -121,7 +121,8 @@ mod tests {
 
     #[test]
     fn rotates_key_by_install_use_and_remove() {
-        let (old, new) = (key(1), key(2));
+        let old = key(1);
+        let new = key(2);
         let mut keyring = Keyring::new([old.clone()]);
         assert_eq!(keyring.set_primary(&new), Err(KeyError::NotInstalled));
         keyring.install(new.clone());

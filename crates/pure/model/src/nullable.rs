@@ -104,7 +104,8 @@ mod tests {
 
     #[test]
     fn equality_follows_serialized_form() {
-        let (absent, mut empty) = (tags(&json!({})), tags(&json!({"Tags": []})));
+        let absent = tags(&json!({}));
+        let mut empty = tags(&json!({"Tags": []}));
         assert_eq!(absent, Nullable::from(Vec::new()));
         assert_ne!(absent, empty);
         empty.push("a".into());

@@ -23,7 +23,8 @@ impl<T> Secret<T> {
 impl Secret<String> {
     /// Compares in constant time with respect to the contents.
     pub fn constant_time_eq(&self, other: &Self) -> bool {
-        let (left, right) = (self.0.as_bytes(), other.0.as_bytes());
+        let left = self.0.as_bytes();
+        let right = other.0.as_bytes();
         let difference = left.iter().zip(right).fold(0, |acc, (a, b)| acc | (a ^ b));
         left.len() == right.len() && difference == 0
     }

@@ -131,7 +131,8 @@ impl<'a, 'p> Fields<'a, 'p> {
         }
         self.requested.push(name);
         let mut found: Option<(&'a str, &'a Value)> = None;
-        let (path, problems) = (&self.path, &mut *self.problems);
+        let path = &self.path;
+        let problems = &mut *self.problems;
         // Use a single pass, because untrusted input may contain many spellings of the same key.
         self.remaining.retain(|&(key, value)| {
             if !is_spelling_of(key, name) {
@@ -402,7 +403,8 @@ impl<'a, 'p> Fields<'a, 'p> {
 
     /// Records that two keys of this object conflict.
     pub fn report_conflict(&mut self, first: &str, second: &str) {
-        let (first, second) = (self.path_of(first), self.path_of(second));
+        let first = self.path_of(first);
+        let second = self.path_of(second);
         self.problems.push(Problem::Conflict { first, second });
     }
 

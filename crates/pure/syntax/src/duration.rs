@@ -94,7 +94,8 @@ impl fmt::Display for GoDuration {
 
 /// Appends `magnitude` in hours, minutes and seconds, omitting leading units that are zero.
 fn push_hours_minutes_seconds(text: &mut String, magnitude: u64) {
-    let (hours, minutes) = (magnitude / HOUR, magnitude % HOUR / MINUTE);
+    let hours = magnitude / HOUR;
+    let minutes = magnitude % HOUR / MINUTE;
     if hours > 0 {
         text.push_str(&format!("{hours}h"));
     }

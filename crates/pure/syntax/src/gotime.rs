@@ -77,7 +77,9 @@ impl GoTime {
     fn format_date_and_time(self) -> (String, String) {
         let date = calendar::from_days(self.seconds.div_euclid(SECONDS_PER_DAY));
         let second = self.seconds.rem_euclid(SECONDS_PER_DAY);
-        let (hours, minutes, seconds) = (second / 3600, second % 3600 / 60, second % 60);
+        let hours = second / 3600;
+        let minutes = second % 3600 / 60;
+        let seconds = second % 60;
         let mut clock = format!("{hours:02}:{minutes:02}:{seconds:02}");
         if self.nanoseconds > 0 {
             let decimals = format!(".{:09}", self.nanoseconds);

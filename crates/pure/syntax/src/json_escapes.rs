@@ -9,7 +9,8 @@ const ESCAPE_LEN: usize = 6;
 /// produced by programs that truncate UTF-16 strings. The replacement has the same length, which
 /// preserves error positions.
 pub fn without_lone_surrogates(json: &str) -> Cow<'_, str> {
-    let (mut result, mut pos) = (Cow::Borrowed(json), 0);
+    let mut result = Cow::Borrowed(json);
+    let mut pos = 0;
     while let Some(offset) = json.as_bytes().iter().skip(pos).position(|byte| *byte == b'\\') {
         pos += offset;
         pos += match (decode_code_unit(json, pos), decode_code_unit(json, pos + ESCAPE_LEN)) {

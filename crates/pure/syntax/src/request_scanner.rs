@@ -59,7 +59,8 @@ impl RequestScanner {
 
     /// Consumes `bytes` and returns the offsets of request-target bytes that need escaping.
     pub fn scan(&mut self, bytes: &[u8]) -> Vec<usize> {
-        let (mut escape_offsets, mut position) = (Vec::new(), 0);
+        let mut escape_offsets = Vec::new();
+        let mut position = 0;
         while let Some(rest) = bytes.get(position..).filter(|rest| !rest.is_empty()) {
             position += match self.state {
                 ScanState::Idle => {

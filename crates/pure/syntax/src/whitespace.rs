@@ -28,7 +28,8 @@ fn check_value(key: &str, value: &Value) -> Option<String> {
         |names: &[&'static str]| names.iter().copied().find(|name| is_spelling_of(key, name));
     match value {
         Value::String(text) if text.trim() != text => {
-            let (name, text) = (find_key(&CHECKED_KEYS)?, sanitize_name(text));
+            let name = find_key(&CHECKED_KEYS)?;
+            let text = sanitize_name(text);
             Some(format!(
                 "{name} \"{text}\" has leading or trailing whitespace, which is not trimmed; \
                  remove it"

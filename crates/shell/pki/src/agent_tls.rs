@@ -195,7 +195,8 @@ mod tests {
         };
         let authority = new_agent_ca(&spec, NOW).unwrap();
         let signed = |names: &[&str]| {
-            let (pem, key) = (&authority.certificate, &authority.private_key);
+            let pem = &authority.certificate;
+            let key = &authority.private_key;
             issue_agent_certificate(pem, key, &cert_params(names), NOW).unwrap()
         };
         let name = "server.dc1.consul";

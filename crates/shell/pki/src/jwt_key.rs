@@ -43,7 +43,8 @@ fn to_signing_key(key: &SubjectPublicKeyInfo<'_>) -> Option<SigningKey> {
 /// Verifies a JWT's signature. The key type restricts the accepted algorithms, regardless of the
 /// token's header.
 pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
-    let (message, signature) = (jwt.signing_input.as_bytes(), &*jwt.signature);
+    let message = jwt.signing_input.as_bytes();
+    let signature = &*jwt.signature;
     match key {
         SigningKey::Rsa { modulus, exponent } => {
             let Some(algorithm) = rsa_parameters(&jwt.algorithm) else { return false };

@@ -70,7 +70,8 @@ impl<'a> NameConstraints<'a> {
 /// A domain matches itself and its subdomains. A domain with a leading dot matches only its
 /// subdomains. An empty constraint matches every host.
 fn covers(constraint: &str, host: &str) -> bool {
-    let (constraint, host) = (constraint.to_ascii_lowercase(), host.to_ascii_lowercase());
+    let constraint = constraint.to_ascii_lowercase();
+    let host = host.to_ascii_lowercase();
     host.strip_suffix(&constraint).is_some_and(|prefix| match constraint.chars().next() {
         None => true,
         Some('.') => !prefix.is_empty(),

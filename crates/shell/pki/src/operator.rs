@@ -69,8 +69,8 @@ impl OperatorChain {
         let parsed = cert_info::parse(first)
             .map_err(|error| OperatorError::Certificate(error.to_string()))?;
         let validity = parsed.validity();
-        let (not_before, not_after) =
-            (validity.not_before.timestamp(), validity.not_after.timestamp());
+        let not_before = validity.not_before.timestamp();
+        let not_after = validity.not_after.timestamp();
         Ok(Self {
             not_before: cert_info::to_timestamp(not_before),
             not_after: cert_info::to_timestamp(not_after),

@@ -145,7 +145,8 @@ fn import_root(
         return Err(RootError::KeyMismatch);
     }
     let validity = certificate.validity();
-    let (from, until) = (validity.not_before.timestamp(), validity.not_after.timestamp());
+    let from = validity.not_before.timestamp();
+    let until = validity.not_after.timestamp();
     if !(from..=until).contains(&i64::try_from(now).unwrap_or(i64::MAX)) {
         return Err(RootError::OutsideValidityPeriod { from, until, now });
     }

@@ -254,7 +254,8 @@ impl ServerCertVerifier for RpcServerVerifier {
         if self.authority.certificates.iter().any(|pinned| **pinned == **end_entity) {
             check_validity(end_entity, now)?;
         } else {
-            let (roots, algorithms) = (&self.authority.roots, self.algorithms.all);
+            let roots = &self.authority.roots;
+            let algorithms = self.algorithms.all;
             verify_server_cert_signed_by_trust_anchor(
                 &leaf,
                 roots,

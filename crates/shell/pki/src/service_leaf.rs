@@ -200,7 +200,9 @@ impl VerifiedCsr {
         if !rest.is_empty() || request.verify_signature().is_err() {
             return Err(CsrError::Malformed);
         }
-        let (mut uris, mut dns_names, mut addresses) = (Vec::new(), Vec::new(), Vec::new());
+        let mut uris = Vec::new();
+        let mut dns_names = Vec::new();
+        let mut addresses = Vec::new();
         for extension in request.requested_extensions().into_iter().flatten() {
             let ParsedExtension::SubjectAlternativeName(names) = extension else { continue };
             for name in &names.general_names {
@@ -271,7 +273,8 @@ pub(crate) fn check_issuer(
     now: u64,
 ) -> Result<(), IssueError> {
     if !requested.eq_ignore_ascii_case(datacenter) {
-        let (requested, expected) = (requested.to_string(), datacenter.to_owned());
+        let requested = requested.to_string();
+        let expected = datacenter.to_owned();
         return Err(IssueError::Datacenter { requested, expected });
     }
     if cert_info::is_expired(&root.root_cert, now) {

@@ -105,8 +105,11 @@ fn parse_sink(value: &Value) -> Result<LogFile, String> {
 
 fn read_raw_sink(fields: &mut Fields<'_, '_>) -> RawSink {
     let mut text = |name| fields.text(name).to_string();
-    let (kind, format, path) = (text("Type"), text("Format"), text("Path"));
-    let (guarantee, mode) = (text("DeliveryGuarantee"), text("Mode"));
+    let kind = text("Type");
+    let format = text("Format");
+    let path = text("Path");
+    let guarantee = text("DeliveryGuarantee");
+    let mode = text("Mode");
     let age = fields.duration("RotateDuration").and_then(|age| age.to_std());
     RawSink {
         kind,

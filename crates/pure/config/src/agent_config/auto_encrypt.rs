@@ -21,10 +21,8 @@ pub struct AutoEncrypt {
 
 impl AutoEncrypt {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
-        let (tls, allow_tls) = (
-            is_enabled(settings, "auto_encrypt.tls"),
-            is_enabled(settings, "auto_encrypt.allow_tls"),
-        );
+        let tls = is_enabled(settings, "auto_encrypt.tls");
+        let allow_tls = is_enabled(settings, "auto_encrypt.allow_tls");
         match is_enabled(settings, "server") {
             true if tls => return Err(TlsSettingError::AutoEncryptOnServer.into()),
             false if allow_tls => return Err(TlsSettingError::AllowTlsOnClient.into()),

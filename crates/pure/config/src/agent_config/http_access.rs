@@ -73,7 +73,8 @@ impl UnixSockets {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
         let key = "unix_sockets.mode";
         let parse = |text: &str| {
-            let (value, choices) = (text.to_owned(), "octal permission bits such as \"0660\"");
+            let value = text.to_owned();
+            let choices = "octal permission bits such as \"0660\"";
             let mode = u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
             mode.ok_or(ConfigError::InvalidChoice { key, value, choices })
         };

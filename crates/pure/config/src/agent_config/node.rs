@@ -82,7 +82,8 @@ fn check_meta(meta: &BTreeMap<String, String>) -> Result<(), ConfigError> {
     }
     for (key, value) in meta {
         if let Some(reason) = meta_pair_error(key, value) {
-            let (key, value) = (key.clone(), value.clone());
+            let key = key.clone();
+            let value = value.clone();
             return Err(ConfigError::NodeMeta(NodeMetaError::Pair { key, value, reason }));
         }
     }

@@ -334,7 +334,9 @@ fn cipher_suites(
             Ok(Vec::new())
         };
     }
-    let (mut suites, mut unsupported, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
+    let mut suites = Vec::new();
+    let mut unsupported = Vec::new();
+    let mut unknown = Vec::new();
     for suite_name in text.split(',').map(str::trim).filter(|_| !text.trim().is_empty()) {
         if let Some(suite) = SUPPORTED_SUITES.iter().find(|suite| **suite == suite_name) {
             suites.push(*suite);

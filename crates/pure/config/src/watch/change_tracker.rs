@@ -69,7 +69,8 @@ mod tests {
 
     #[test]
     fn reports_only_changes_and_resets_on_lower_index() {
-        let (mut tracker, nodes) = (ChangeTracker::default(), query("nodes"));
+        let mut tracker = ChangeTracker::default();
+        let nodes = query("nodes");
         assert_eq!(tracker.observe(&nodes, 5, json!(null)), Some(json!(null)));
         assert_eq!(tracker.observe(&nodes, 6, json!(null)), None);
         assert_eq!(tracker.observe(&nodes, 7, json!(1)), Some(json!(1)));
@@ -83,7 +84,8 @@ mod tests {
 
     #[test]
     fn reports_only_unseen_events() {
-        let (mut tracker, events) = (ChangeTracker::default(), query("event"));
+        let mut tracker = ChangeTracker::default();
+        let events = query("event");
         let event = |id: &str| json!({ "ID": id });
         let old = event("00000000-0000-0003-0000-000000000005");
         let new = event("00000000-0000-0000-0000-000000000001");

@@ -24,10 +24,12 @@ impl Watch {
     /// Parses and validates a `watches` entry.
     pub(crate) fn read(raw: Map<String, Value>) -> Result<Self, WatchError> {
         let mut raw = RawFields(raw);
-        let (datacenter, token) = (raw.take_string("datacenter")?, raw.take_string("token")?);
+        let datacenter = raw.take_string("datacenter")?;
+        let token = raw.take_string("token")?;
         let kind = raw.take_string("type")?;
         let handler = raw.take_handler()?;
-        let (stale, passing_only) = (raw.take_bool("stale")?, raw.take_bool("passingonly")?);
+        let stale = raw.take_bool("stale")?;
+        let passing_only = raw.take_bool("passingonly")?;
         let tags = raw.take_strings("tag", "a string or []string")?;
         let [key, prefix, service, state, name, filter] =
             ["key", "prefix", "service", "state", "name", "filter"]

@@ -289,7 +289,8 @@ mod tests {
     fn missing_key_is_a_valid_result() {
         let params = Parameters { key: "k", ..Default::default() };
         let key = WatchQuery::new("key", &params).unwrap();
-        let (free, held) = (json!([{ "Key": "k" }]), json!([{ "Key": "k", "Session": "s" }]));
+        let free = json!([{ "Key": "k" }]);
+        let held = json!([{ "Key": "k", "Session": "s" }]);
         assert_eq!(key.to_payload(Some(free.clone())), json!({ "Key": "k", "Session": "" }));
         assert_eq!(key.to_payload(Some(held.clone())), held[0]);
         let params = Parameters { prefix: "k", ..Default::default() };

@@ -49,7 +49,8 @@ impl Answerer<'_> {
             false,
         ));
         SplitMix64::new(self.context.seed).shuffle(&mut servers);
-        let (mut records, mut glue) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut glue = Vec::new();
         let ttl = self.node_ttl();
         let named_servers = servers.iter().filter_map(|server| {
             let node = &server.node;

@@ -103,7 +103,8 @@ impl Answerer<'_> {
             0 => usize::MAX,
             limit => limit,
         };
-        let (mut seen, mut first_name) = (BTreeSet::new(), None);
+        let mut seen = BTreeSet::new();
+        let mut first_name = None;
         for instance in instances {
             let endpoint = self.endpoint(question, locality, instance);
             match endpoint.map(|endpoint| endpoint.host) {
@@ -139,8 +140,9 @@ impl Answerer<'_> {
         ttl: u32,
     ) -> Draft {
         let mut draft = Draft::new(Rcode::NoError);
-        let (mut seen, mut resolved_targets, mut nodes_with_txt) =
-            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        let mut seen = BTreeSet::new();
+        let mut resolved_targets = BTreeSet::new();
+        let mut nodes_with_txt = BTreeSet::new();
         for instance in instances {
             let node = &instance.node;
             let Some(endpoint) = self.endpoint(question, locality, instance) else { continue };

@@ -92,7 +92,8 @@ impl<'n> Writer<'n> {
     }
 
     fn write_labels(&mut self, name: &'n DomainName, may_compress: bool) {
-        let (start, wire) = (self.bytes.len(), name.wire());
+        let start = self.bytes.len();
+        let wire = name.wire();
         for suffix in name.suffixes() {
             match self.find_suffix(suffix) {
                 Some(offset) if may_compress => {

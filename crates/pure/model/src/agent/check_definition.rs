@@ -152,7 +152,8 @@ fn non_empty_or(value: Str, fallback: impl FnOnce() -> Str) -> Str {
 }
 
 fn read_script_args(fields: &mut Fields<'_, '_>) -> Vec<Str> {
-    let (long, short) = (fields.strings("ScriptArgs"), fields.strings("Args"));
+    let long = fields.strings("ScriptArgs");
+    let short = fields.strings("Args");
     if long.is_empty() { short } else { long }
 }
 

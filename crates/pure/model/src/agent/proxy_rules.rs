@@ -26,7 +26,8 @@ pub(super) fn proxy_problems(service: &ServiceDefinition) -> Vec<String> {
 
 fn upstream_problems(service: &ServiceDefinition) -> Vec<String> {
     let partition = name_or_default(&service.partition);
-    let (mut targets, mut addresses) = (BTreeSet::new(), BTreeSet::new());
+    let mut targets = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     let mut problems = Vec::new();
     for upstream in &service.proxy.upstreams {
         let target = describe_target(upstream);
@@ -131,7 +132,8 @@ fn expose_problems(service: &ServiceDefinition) -> Vec<String> {
 
 /// Returns the validation errors of a gateway.
 pub(super) fn gateway_problems(service: &ServiceDefinition) -> Vec<String> {
-    let (kind, proxy) = (&service.kind, &service.proxy);
+    let kind = &service.kind;
+    let proxy = &service.proxy;
     let mut problems = Vec::new();
     if service.port == 0 && !matches!(kind, ServiceKind::IngressGateway | ServiceKind::ApiGateway) {
         problems.push(format!("Port must be non-zero for a {kind}"));

@@ -70,7 +70,8 @@ pub(super) fn port_or_default(port: u16, ports: &[ServicePort]) -> u16 {
 /// Validates the `Ports` list. `port` must be 0 or equal the default port in the list. An equal
 /// value is allowed because API responses contain both fields.
 pub fn validate_ports(port: u16, ports: &[ServicePort]) -> Result<(), PortsError> {
-    let (mut names, mut default) = (BTreeSet::new(), None);
+    let mut names = BTreeSet::new();
+    let mut default = None;
     for entry in ports {
         if entry.name.trim().is_empty() {
             return Err(PortsError::EmptyName);

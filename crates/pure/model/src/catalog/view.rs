@@ -198,8 +198,8 @@ mod tests {
     #[test]
     fn approximate_size_covers_every_string() {
         let long = "x".repeat(10_000);
-        let (long_map, location) =
-            (json!({ &long: &long }), json!({ "Region": &long, "Zone": &long }));
+        let long_map = json!({ &long: &long });
+        let location = json!({ "Region": &long, "Zone": &long });
         let row: CheckServiceNode = serde_json::from_value(json!({
             "Node": {
                 "ID": &long, "Node": &long, "Address": &long, "Datacenter": &long,

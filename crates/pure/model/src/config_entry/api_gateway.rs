@@ -102,7 +102,8 @@ impl ApiGateway {
             let is_mergeable =
                 other.hostname == listener.hostname && other.protocol == listener.protocol;
             (!is_mergeable).then(|| {
-                let (other, name) = (&*other.name, &*listener.name);
+                let other = &*other.name;
+                let name = &*listener.name;
                 format!("listeners {other:?} and {name:?} cannot be merged")
             })
         })
@@ -111,7 +112,9 @@ impl ApiGateway {
 
 impl ApiGatewayListener {
     fn problem(&self) -> Option<String> {
-        let (protocol, host, port) = (&self.protocol, &*self.hostname, self.port);
+        let protocol = &self.protocol;
+        let host = &*self.hostname;
+        let port = self.port;
         if !matches!(protocol, Protocol::Http | Protocol::Tcp) {
             return Some(format!(
                 "unsupported listener protocol {protocol:?}, must be one of 'tcp', or 'http'"

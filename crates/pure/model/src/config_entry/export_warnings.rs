@@ -29,7 +29,8 @@ impl ExportedServices {
     /// lists the service names in the catalog, and `peers` lists the peering names. An unknown name
     /// is not an error, because the service or peering may be created later.
     pub fn ineffective_exports(&self, services: &[&str], peers: &[&str]) -> Vec<String> {
-        let (mut warnings, mut warned) = (Vec::new(), Vec::new());
+        let mut warnings = Vec::new();
+        let mut warned = Vec::new();
         let mut warn = |name: &str, text: String| {
             if warnings.len() < MAX_WARNINGS && !warned.contains(&name.to_owned()) {
                 warned.push(name.to_owned());

@@ -147,7 +147,8 @@ impl Consumer {
     /// Reads a consumer. The peer key is `Peer` since Consul 1.14 and `PeerName` in 1.13. Both are
     /// accepted, but conflicting values are an error.
     fn read(fields: &mut Fields<'_, '_>) -> Self {
-        let (peer, peer_name) = (fields.text("Peer"), fields.text("PeerName"));
+        let peer = fields.text("Peer");
+        let peer_name = fields.text("PeerName");
         if !peer.is_empty() && !peer_name.is_empty() && peer != peer_name {
             fields.report_conflict("Peer", "PeerName");
         }

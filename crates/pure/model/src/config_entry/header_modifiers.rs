@@ -27,7 +27,8 @@ impl HeaderModifiers {
     /// `later` wins.
     pub(crate) fn merged(first: Option<&Self>, later: Option<&Self>) -> Option<Self> {
         let is_non_empty = |changes: &&Self| **changes != Self::default();
-        let (first, later) = (first.filter(is_non_empty), later.filter(is_non_empty));
+        let first = first.filter(is_non_empty);
+        let later = later.filter(is_non_empty);
         let (Some(first), Some(later)) = (first, later) else { return first.or(later).cloned() };
         let mut merged = first.clone();
         let pairs = |pairs: &BTreeMap<Str, Str>| pairs.clone().into_iter();

@@ -144,7 +144,8 @@ impl ConfigEntry {
             (!paths.is_empty()).then(|| effect.describe(&paths.join(", ")))
         };
         let clauses: Vec<String> = Effect::ALL.into_iter().filter_map(clause).collect();
-        let (kind, name) = (self.kind(), &**self.name());
+        let kind = self.kind();
+        let name = &**self.name();
         (!clauses.is_empty())
             .then(|| format!("{kind} {name:?} is stored, but {}", clauses.join("; ")))
     }

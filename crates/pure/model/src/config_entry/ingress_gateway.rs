@@ -99,7 +99,8 @@ impl IngressGateway {
 
     /// Returns the first validation error among a listener's services.
     fn services_problem(&self, listener: &IngressListener) -> Option<String> {
-        let (mut names, mut hosts) = (BTreeSet::new(), BTreeSet::new());
+        let mut names = BTreeSet::new();
+        let mut hosts = BTreeSet::new();
         let port = listener.port;
         for service in &*listener.services {
             if let Some(direction) = service.unsupported_header_direction(listener) {
@@ -138,7 +139,8 @@ impl IngressGateway {
 
 impl IngressListener {
     fn problem(&self) -> Option<String> {
-        let (port, protocol) = (self.port, &self.protocol);
+        let port = self.port;
+        let protocol = &self.protocol;
         if *protocol != Protocol::Tcp && !protocol.is_http_like() {
             return Some(format!(
                 "protocol must be 'tcp', 'http', 'http2', or 'grpc'. '{protocol}' is an unsupported protocol"
@@ -172,7 +174,8 @@ impl IngressService {
     /// Returns an error message if the service is invalid on `listener`. The caller appends the
     /// listener's port to the message.
     fn problem(&self, listener: &IngressListener) -> Option<String> {
-        let (name, is_tcp) = (&*self.name, listener.protocol == Protocol::Tcp);
+        let name = &*self.name;
+        let is_tcp = listener.protocol == Protocol::Tcp;
         let text = if is_tcp && name == WILDCARD {
             "Wildcard service name is only valid for protocol = 'http'"
         } else if is_tcp && !self.hosts.is_empty() {

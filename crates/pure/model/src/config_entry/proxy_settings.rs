@@ -38,7 +38,8 @@ impl ProxySettings {
         fn or<T: Clone + Default + PartialEq>(value: &T, fallback: &T) -> T {
             if *value == T::default() { fallback } else { value }.clone()
         }
-        let (transparent, paths) = (&self.transparent_proxy, &self.expose.paths);
+        let transparent = &self.transparent_proxy;
+        let paths = &self.expose.paths;
         Self {
             mode: or(&self.mode, &fallback.mode),
             transparent_proxy: TransparentProxy {

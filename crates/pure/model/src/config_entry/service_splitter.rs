@@ -54,7 +54,8 @@ impl ServiceSplitter {
         let mut seen = BTreeSet::new();
         for split in &self.splits {
             let service: &str = if split.service.is_empty() { &self.name } else { &split.service };
-            let (subset, namespace) = (&*split.service_subset, &*split.namespace);
+            let subset = &*split.service_subset;
+            let namespace = &*split.namespace;
             let partition = &*split.partition;
             // Several splits may have the same destination if they modify headers.
             let is_plain = split.request_headers.is_none() && split.response_headers.is_none();

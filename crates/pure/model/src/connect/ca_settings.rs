@@ -237,7 +237,8 @@ impl CaSettings {
     }
 
     fn validated(self) -> Result<Self, CaSettingsError> {
-        let (leaf, intermediate) = (self.leaf_cert_ttl, self.intermediate_cert_ttl);
+        let leaf = self.leaf_cert_ttl;
+        let intermediate = self.intermediate_cert_ttl;
         if self.private_key.is_none() && self.root_cert.is_some() {
             return Err(CaSettingsError::RootWithoutKey);
         }

@@ -311,12 +311,14 @@ mod tests {
     }
 
     fn put(name: &str, action: &str) -> IntentionChange {
-        let (destination, source) = (Service::in_default_tenancy("db"), source(name, action, ""));
+        let destination = Service::in_default_tenancy("db");
+        let source = source(name, action, "");
         IntentionChange::Put { destination, source, meta: BTreeMap::new() }
     }
 
     fn create(name: &str, id: &str) -> IntentionChange {
-        let (destination, source) = (Service::in_default_tenancy("db"), source(name, "allow", id));
+        let destination = Service::in_default_tenancy("db");
+        let source = source(name, "allow", id);
         IntentionChange::Create { destination, source }
     }
 

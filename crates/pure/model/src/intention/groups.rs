@@ -98,7 +98,8 @@ mod tests {
         let expanded = expand_groups(entry, &entries, possible).unwrap();
         let describe = |source: &Source| {
             let Caller { peer, service } = Caller::from_source(source, &entry.tenancy);
-            let (namespace, action) = (service.tenancy.namespace, source.action.unwrap());
+            let namespace = service.tenancy.namespace;
+            let action = source.action.unwrap();
             format!("{peer}/{namespace}/{} {action:?}", service.name)
         };
         expanded.sources.iter().map(describe).collect()

@@ -24,7 +24,8 @@ pub fn merge_central_config(entries: &impl Entries, service: &NodeService) -> Op
         kind if kind.is_gateway() => &service.service,
         _ => return None,
     };
-    let (partition, namespace) = (service.partition.clone(), service.namespace.clone());
+    let partition = service.partition.clone();
+    let namespace = service.namespace.clone();
     let tenancy = Tenancy { partition, namespace };
     let defaults = Defaults {
         global: entries.proxy_defaults(&tenancy.partition),

@@ -41,7 +41,8 @@ impl PreparedQuery {
         if self.token.expose() == REDACTED {
             return Err(InvalidQuery::RedactedToken);
         }
-        let (service, failover) = (&self.service, &self.service.failover);
+        let service = &self.service;
+        let failover = &self.service.failover;
         if service.service.is_empty() {
             return Err(InvalidQuery::MissingService);
         }

@@ -16,7 +16,8 @@ pub fn parse(text: &str) -> Result<(Value, KeyPositions), HclError> {
     let seed = PositionSeed { cursor: &mut Cursor::new(text), positions: &mut positions };
     let value = seed.deserialize(&mut json).and_then(|value| json.end().map(|()| value));
     value.map(|value| (value, positions)).map_err(|error| {
-        let (line, column) = (error.line(), error.column());
+        let line = error.line();
+        let column = error.column();
         let message = error.to_string();
         let suffix = format!(" at line {line} column {column}");
         let message = message.strip_suffix(&suffix).unwrap_or(&message).to_owned();

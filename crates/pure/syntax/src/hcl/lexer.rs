@@ -39,7 +39,8 @@ impl<'a> Lexer<'a> {
 
 fn scan<'a>(cursor: &mut Cursor<'a>) -> Result<Token<'a>, HclError> {
     skip_whitespace_and_comments(cursor)?;
-    let (position, start) = (cursor.position(), cursor.rest());
+    let position = cursor.position();
+    let start = cursor.rest();
     let kind = match cursor.peek() {
         None => Kind::EndOfFile,
         Some('"') => Kind::String(quoted::parse(cursor)?),

@@ -17,7 +17,8 @@ pub(super) fn starts_with_number(text: &str) -> bool {
 /// Scans a number together with any adjacent letters, so that input such as `10s` produces a
 /// specific error.
 pub(super) fn scan(cursor: &mut Cursor<'_>) -> Result<Kind, HclError> {
-    let (position, start) = (cursor.position(), cursor.rest());
+    let position = cursor.position();
+    let start = cursor.rest();
     let mut previous = cursor.bump();
     while let Some(next) = cursor.peek() {
         let is_exponent_sign = matches!(next, '+' | '-') && matches!(previous, Some('e' | 'E'));

@@ -13,7 +13,8 @@ pub(super) fn parse(cursor: &mut Cursor<'_>) -> Result<String, HclError> {
     let mut bytes = Vec::new();
     let mut braces = 0usize;
     loop {
-        let (position, rest) = (cursor.position(), cursor.rest());
+        let position = cursor.position();
+        let rest = cursor.rest();
         match cursor.bump() {
             None => return Err(position.error("literal not terminated")),
             Some('\n') if braces == 0 => return Err(position.error("literal not terminated")),

@@ -51,8 +51,10 @@ impl ClassParser<'_, '_> {
     /// Parses a bracketed class, from just after the `[` up to and including the `]`.
     pub(super) fn parse_bracketed(&mut self) -> Result<ClassUnicode, PatternError> {
         let is_negated = self.eat("^");
-        let (mut explicit, mut named) = (Vec::new(), Vec::new());
-        let (mut is_first, mut may_have_posix) = (true, true);
+        let mut explicit = Vec::new();
+        let mut named = Vec::new();
+        let mut is_first = true;
+        let mut may_have_posix = true;
         // A `]` at the start is a literal.
         while std::mem::take(&mut is_first) || !self.eat("]") {
             if may_have_posix && self.rest.starts_with("[:") {

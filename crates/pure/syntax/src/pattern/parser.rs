@@ -108,7 +108,8 @@ impl<'t> Parser<'t, '_> {
     }
 
     fn parse_sequence(&mut self) -> Result<Node, PatternError> {
-        let (mut items, mut follows_repetition) = (Vec::new(), false);
+        let mut items = Vec::new();
+        let mut follows_repetition = false;
         while !self.rest.is_empty() && !self.rest.starts_with(['|', ')']) {
             self.charge(NODE_BYTES)?;
             let Some(counts) = self.parse_repeat_counts()? else {
@@ -256,7 +257,9 @@ impl<'t> Parser<'t, '_> {
 
     /// Parses and applies group flags such as `i-s`. Returns the `:` or `)` that ends the flags.
     fn parse_flags(&mut self) -> Result<char, PatternError> {
-        let (mut enable, mut previous, mut chars) = (true, '?', self.rest.chars());
+        let mut enable = true;
+        let mut previous = '?';
+        let mut chars = self.rest.chars();
         loop {
             let letter = chars.next().ok_or(INVALID_GROUP_FLAGS)?;
             match letter {

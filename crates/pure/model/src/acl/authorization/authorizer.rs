@@ -95,7 +95,9 @@ impl Authorizer {
     /// Returns `true` if all local nodes are readable in the context of `namespace`.
     pub fn can_read_all_nodes_in(&self, scope: &Scope, namespace: &Str) -> bool {
         let tenancy = Tenancy::of_partition(&scope.partition);
-        let (resource, access, names) = (Resource::Node, Access::Read, Names::Every);
+        let resource = Resource::Node;
+        let access = Access::Read;
+        let names = Names::Every;
         let decision = self.decide_node(scope, namespace, Names::Every);
         decision.unwrap_or_else(|| self.allows(&Permission { resource, access, names, tenancy }))
     }
@@ -108,7 +110,8 @@ impl Authorizer {
     /// Returns `true` if the service is readable. For imported services, see
     /// [`Self::can_read_node`].
     pub fn can_read_service(&self, scope: &Scope, namespace: &Str, name: &ServiceName) -> bool {
-        let (partition, namespace) = (scope.partition.clone(), namespace.clone());
+        let partition = scope.partition.clone();
+        let namespace = namespace.clone();
         if scope.is_local() {
             let tenancy = Tenancy { partition, namespace };
             self.allows(&permission(Resource::Service, Access::Read, &tenancy, name.as_shared()))

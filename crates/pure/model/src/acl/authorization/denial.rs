@@ -34,7 +34,8 @@ impl MissingPermission {
 /// Formats as in `'service:read' on "web"`.
 impl fmt::Display for Permission {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (resource, access) = (self.resource.as_str(), self.access.as_str());
+        let resource = self.resource.as_str();
+        let access = self.access.as_str();
         write!(f, "'{resource}:{access}'")?;
         match &self.names {
             Names::Unnamed => Ok(()),

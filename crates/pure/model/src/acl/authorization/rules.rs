@@ -93,7 +93,8 @@ impl Rules {
     }
 
     fn from_statements(statements: &[Statement]) -> Self {
-        let (mut rules, mut restricting) = (Self::default(), Self::default());
+        let mut rules = Self::default();
+        let mut restricting = Self::default();
         for statement in statements {
             let rules = if statement.only_restricts { &mut restricting } else { &mut rules };
             rules.block_mut(&statement.tenancy).add_statement(statement);

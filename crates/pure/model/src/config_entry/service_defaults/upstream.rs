@@ -85,7 +85,8 @@ impl UpstreamConfiguration {
 
     pub(super) fn problems(&self) -> Vec<String> {
         let in_override = |upstream: &UpstreamSettings| {
-            let (name, peer) = (&*upstream.name, &*upstream.peer);
+            let name = &*upstream.name;
+            let peer = &*upstream.peer;
             let peer = if name.is_empty() { "" } else { peer };
             let text = upstream.name_problem().or_else(|| upstream.problem())?;
             Some(format!("error in upstream override for {name}:{peer}: {text}"))

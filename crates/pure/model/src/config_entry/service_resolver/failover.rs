@@ -73,7 +73,8 @@ impl Failover {
             ));
         }
         if entry.lacks_subset(&self.service, &self.service_subset) {
-            let (subset, service) = (&*self.service_subset, &*self.service);
+            let subset = &*self.service_subset;
+            let service = &*self.service;
             return reject(format!(
                 "{prefix}: ServiceSubset {subset:?} is not a valid subset of {service:?}"
             ));
@@ -110,7 +111,8 @@ impl FailoverTarget {
         } else if peered && !self.datacenter.is_empty() {
             "Peer cannot be set with Datacenter"
         } else if entry.lacks_subset(&self.service, &self.service_subset) {
-            let (subset, name) = (&*self.service_subset, &*entry.name);
+            let subset = &*self.service_subset;
+            let name = &*entry.name;
             return Some(format!("ServiceSubset {subset:?} is not a valid subset of {name:?}"));
         } else {
             return None;

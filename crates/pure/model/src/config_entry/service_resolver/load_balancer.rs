@@ -109,7 +109,8 @@ impl LoadBalancer {
 
 impl HashPolicy {
     fn problem(&self) -> Option<String> {
-        let (field, has_value) = (&*self.field, !self.field_value.is_empty());
+        let field = &*self.field;
+        let has_value = !self.field_value.is_empty();
         let text = if !matches!(field, "" | "header" | COOKIE | "query_parameter") {
             format!("{field:?} is not a supported field")
         } else if self.source_ip && !field.is_empty() {

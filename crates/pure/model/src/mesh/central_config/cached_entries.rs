@@ -20,7 +20,8 @@ impl FromIterator<Arc<ConfigEntry>> for CachedEntries {
     fn from_iter<I: IntoIterator<Item = Arc<ConfigEntry>>>(entries: I) -> Self {
         let with_id = |entry: Arc<ConfigEntry>| {
             let tenancy = entry.tenancy();
-            let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
+            let partition = tenancy.partition().clone();
+            let namespace = tenancy.namespace().clone();
             let id = (
                 entry.kind().to_owned(),
                 partition,

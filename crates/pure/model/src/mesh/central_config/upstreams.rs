@@ -136,7 +136,8 @@ fn resolve_upstream_configs(
     let by_name: BTreeMap<UpstreamId, &UpstreamSettings> = overrides
         .iter()
         .map(|settings| {
-            let (peer, name) = (settings.peer.clone(), settings.name.clone());
+            let peer = settings.peer.clone();
+            let name = settings.name.clone();
             (UpstreamId { peer, tenancy: tenancy.clone(), name }, settings)
         })
         .collect();

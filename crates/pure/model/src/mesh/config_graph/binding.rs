@@ -235,7 +235,8 @@ impl<'e> Gateway<'e> {
             }
         }));
         conditions.extend(self.listeners.iter().map(|listener| {
-            let (kind, listener_ref) = ("ResolvedRefs", self.listener_ref(listener));
+            let kind = "ResolvedRefs";
+            let listener_ref = self.listener_ref(listener);
             match listener.missing_certificate {
                 None => condition(kind, true, kind, "resolved refs", listener_ref),
                 Some(name) => {
@@ -276,7 +277,8 @@ impl<'e> Route<'e> {
                 let services = services.map(|backend| {
                     id.with_overrides(&backend.partition, &backend.namespace, &backend.name)
                 });
-                let (services, hosts) = (services.collect(), route.hostnames.as_slice());
+                let services = services.collect();
+                let hosts = route.hostnames.as_slice();
                 Some(Self {
                     id,
                     protocol: Protocol::Http,
@@ -353,7 +355,8 @@ impl<'e> Route<'e> {
         gateway: &mut Gateway<'_>,
         is_accepted: bool,
     ) -> Result<(), String> {
-        let (name, section) = (gateway.id.name.clone(), &*parent.section_name);
+        let name = gateway.id.name.clone();
+        let section = &*parent.section_name;
         let failed =
             |reason: &str| Err(format!("failed to bind route to gateway {name}: {reason}"));
         if !gateway.is_accepted() {
@@ -365,7 +368,8 @@ impl<'e> Route<'e> {
         let is_selected = |listener: &&mut Listener<'_>| {
             section.is_empty() || *listener.settings.name == *section
         };
-        let (mut is_bound, mut reason) = (false, format!("no listener named {section:?}"));
+        let mut is_bound = false;
+        let mut reason = format!("no listener named {section:?}");
         for listener in gateway.listeners.iter_mut().filter(is_selected) {
             let settings = listener.settings;
             if settings.protocol != self.protocol {

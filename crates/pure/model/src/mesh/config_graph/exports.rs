@@ -122,7 +122,9 @@ pub(super) fn check_exported_chain(
     if old.primary_target().is_some_and(|old| old.is_same_identity(new)) {
         return Ok(());
     }
-    let (text, protocol, target) = (service.to_string(), &chain.protocol, &*new.id);
+    let text = service.to_string();
+    let protocol = &chain.protocol;
+    let target = &*new.id;
     reject(format!(
         "peer exported service {text:?} uses protocol={protocol:?} and cannot introduce new discovery chain targets like {target:?}"
     ))

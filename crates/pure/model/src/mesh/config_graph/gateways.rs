@@ -118,7 +118,8 @@ fn protocol_mismatch_message(
     actual_protocol: &Protocol,
     listener: &IngressListener,
 ) -> String {
-    let (text, expected) = (service.to_string(), &listener.protocol);
+    let text = service.to_string();
+    let expected = &listener.protocol;
     format!(
         "service {text:?} has protocol {actual_protocol:?}, which does not match defined listener protocol {expected:?}"
     )

@@ -83,7 +83,8 @@ pub(super) fn transitive_referrers(
     kinds: &[&str],
     entries: &impl ReverseLookup,
 ) -> BTreeSet<ServiceId> {
-    let (mut found, mut pending) = (BTreeSet::new(), vec![lowercased(service.clone())]);
+    let mut found = BTreeSet::new();
+    let mut pending = vec![lowercased(service.clone())];
     while let Some(service) = pending.pop() {
         if !found.contains(&service) {
             let referrers =

@@ -61,7 +61,8 @@ pub(super) fn compile(
         targets: BTreeMap::new(),
     };
     let start = compiler.build_nodes();
-    let (size, mut splits) = (compiler.resolvers.len() + compiler.failover_and_redirect_count, 0);
+    let size = compiler.resolvers.len() + compiler.failover_and_redirect_count;
+    let mut splits = 0;
     let chain = start.and_then(|start| compiler.finish(start, &mut splits));
     if let Some(budget) = budget {
         budget.charge(size + splits);

@@ -55,7 +55,8 @@ impl<'e, E: Entries> Compiler<'e, E> {
 
     /// Follows default subsets and redirects, except those to a sameness group.
     fn follow_redirects(&mut self, mut target: Target) -> Result<Target, InvalidEntry> {
-        let (mut path, mut visited) = (Vec::new(), BTreeSet::new());
+        let mut path = Vec::new();
+        let mut visited = BTreeSet::new();
         loop {
             if target.peer.is_local() {
                 self.record_protocol(&target.service)?;
@@ -85,7 +86,8 @@ impl<'e, E: Entries> Compiler<'e, E> {
                 target = target.rewritten(&Rewrite { subset, ..Rewrite::default() }, self.request);
                 continue;
             }
-            let (service, subset) = (&*target.service.name, &*target.subset);
+            let service = &*target.service.name;
+            let subset = &*target.subset;
             if !subset.is_empty() && !resolver.subsets.contains_key(subset) {
                 return reject(format!(
                     "service {service:?} does not have a subset named {subset:?}"
@@ -338,7 +340,8 @@ impl<'e, E: Entries> Compiler<'e, E> {
             },
             Some(failover) if !failover.sameness_group.is_empty() => {
                 let group = self.find_group(target, &failover.sameness_group)?;
-                let (service, namespace) = (failover.service.clone(), failover.namespace.clone());
+                let service = failover.service.clone();
+                let namespace = failover.namespace.clone();
                 let base = Rewrite { service, namespace, ..Rewrite::default() };
                 self.record_members(target, group, &base)?
             }

@@ -21,7 +21,8 @@ pub struct ServiceId {
 impl ServiceId {
     /// Returns the ID of the service `name` in an entry's tenancy.
     pub(crate) fn in_tenancy(tenancy: &EntryTenancy, name: &Str) -> Self {
-        let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
+        let partition = tenancy.partition().clone();
+        let namespace = tenancy.namespace().clone();
         Self { tenancy: Tenancy { partition, namespace }, name: name.into() }
     }
 

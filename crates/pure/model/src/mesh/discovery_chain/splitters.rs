@@ -17,8 +17,10 @@ pub(super) fn reverse_topological_order(
     nodes: &BTreeMap<Str, ChainNode>,
     start: &Str,
 ) -> Result<Vec<Str>, InvalidEntry> {
-    let (mut path, mut on_path) = (Vec::new(), BTreeSet::new());
-    let (mut ordered, mut done) = (Vec::new(), BTreeSet::new());
+    let mut path = Vec::new();
+    let mut on_path = BTreeSet::new();
+    let mut ordered = Vec::new();
+    let mut done = BTreeSet::new();
     // A `None` on the stack indicates that all descendants of a node have been visited.
     let mut pending = vec![Some(start)];
     while let Some(next) = pending.pop() {
@@ -91,7 +93,8 @@ fn header_modifier_count(split: &ChainSplit) -> usize {
 /// Merges the split `outer` with `inner`, one of the splits of the nested splitter that `outer`
 /// points to.
 fn merge_nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
-    let (before, after) = (&outer.definition, &inner.definition);
+    let before = &outer.definition;
+    let after = &inner.definition;
     // A response passes through the splitters in reverse order, so the outer split's response
     // modifiers are applied last.
     let request = (before.request_headers.as_ref(), after.request_headers.as_ref());
@@ -109,7 +112,8 @@ fn merge_nested_split(outer: &ChainSplit, inner: &ChainSplit) -> ChainSplit {
 
 /// Removes nodes that are no longer reachable from `start`.
 pub(super) fn retain_reachable(nodes: &mut BTreeMap<Str, ChainNode>, start: &Str) {
-    let (mut used, mut pending) = (BTreeSet::new(), vec![start.clone()]);
+    let mut used = BTreeSet::new();
+    let mut pending = vec![start.clone()];
     while let Some(key) = pending.pop() {
         if !used.contains(&key) {
             let next = nodes.get(&key).map(next_nodes).unwrap_or_default();

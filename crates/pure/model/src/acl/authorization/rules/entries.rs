@@ -103,7 +103,8 @@ impl<'d> Entry<'d> {
 
     /// Returns the bodies of an entry whose first key is a label.
     pub(super) fn labeled_bodies(self) -> Vec<Body<'d>> {
-        let (label, is_chained) = (self.keys.first(), self.keys.len() > 1);
+        let label = self.keys.first();
+        let is_chained = self.keys.len() > 1;
         if self.is_setting() {
             return vec![Body {
                 label: None,

@@ -64,7 +64,8 @@ impl fmt::Display for Setting {
 /// Formats the rule as one line of HCL, without its tenancy.
 impl fmt::Display for Statement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (keyword, policy) = (self.resource.as_str(), self.policy);
+        let keyword = self.resource.as_str();
+        let policy = self.policy;
         let Some(Label { text, is_prefix }) = &self.label else {
             return write!(f, "{keyword} = {policy}");
         };

@@ -147,7 +147,8 @@ impl Parser<'_> {
             self.parse_unnamed_rule(word, resource, entries, tenancy)?;
         }
         for entry in entries {
-            let (word, position) = (&*entry.keyword(), entry.position);
+            let word = &*entry.keyword();
+            let position = entry.position;
             let keyword = word.strip_suffix(PREFIX_KEYWORD_SUFFIX).unwrap_or(word);
             let is_prefix = keyword != word;
             if word.is_ascii() && !entry.key().chars().take(word.len()).all(|c| c.is_ascii()) {
@@ -194,12 +195,15 @@ impl Parser<'_> {
         // must not grant access.
         let only_restricts = !policy.is_lower_case;
         if only_restricts {
-            let (text, lower) = (field.text, field.text.to_lowercase());
+            let text = field.text;
+            let lower = field.text.to_lowercase();
             let message = format!("{keyword} = {text:?} grants nothing; write {lower:?}");
             self.warn(field.position, message);
         }
         if !only_restricts || self.dialect == Dialect::Native {
-            let (tenancy, label, intentions) = (tenancy.clone(), None, None);
+            let tenancy = tenancy.clone();
+            let label = None;
+            let intentions = None;
             let statement =
                 Statement { tenancy, resource, label, policy, intentions, only_restricts };
             self.parsed.statements.push(statement);
@@ -267,7 +271,8 @@ impl Parser<'_> {
             let words = || known.iter().map(|&name| name.to_owned()).collect();
             self.warn_unknown_key(entry, &format!("{keyword} setting"), words);
         }
-        let (tenancy, label) = (tenancy.clone(), Some(Label { text: label.clone(), is_prefix }));
+        let tenancy = tenancy.clone();
+        let label = Some(Label { text: label.clone(), is_prefix });
         Ok(Statement { tenancy, resource, label, policy, intentions, only_restricts: false })
     }
 
@@ -391,7 +396,8 @@ impl Parser<'_> {
             expected: if allows_list { "read, list, write or deny" } else { "read, write or deny" },
         })?;
         if setting.is_weak() {
-            let (text, lower) = (field.text, field.text.to_lowercase());
+            let text = field.text;
+            let lower = field.text.to_lowercase();
             let message = format!(
                 "{text:?} is overridden by other rules with the same label and grants no implicit access to intentions; use {lower:?}"
             );
