@@ -9,6 +9,7 @@
 //! A [`Command`] is wrapped in an [`Envelope`], committed to the log and passed to
 //! [`Store::apply`], which returns a [`Reply`] and the [`Touched`] rows. A rejected command leaves
 //! the tables unchanged. Retries are deduplicated by [`RequestId`].
+//! A command from a client must pass [`validation`] before it is proposed.
 //!
 //! # Reads
 //!
@@ -68,6 +69,7 @@ mod chain_warnings;
 mod permissions;
 pub mod spelling;
 mod usage;
+pub mod validation;
 
 pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;

@@ -1,0 +1,230 @@
+//! Validation of the commands and transactions that clients submit, over any transport.
+//!
+//! The leader validates a request before it authorizes and proposes it. The agent that received the
+//! request validates it too, because a leader of an earlier release checks less.
+//!
+//! These rules do not read the store, and never run on a log entry, so changing one needs no apply
+//! version. They must accept everything that agents of the previous release send. Rules that
+//! [`crate::Store::apply`] enforces are part of the log's meaning, and stay there.
+
+use model::{
+    KvEntry, Scope, TxnOperation,
+    agent::{validate_instance, validate_instance_meta},
+    txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
+};
+
+use crate::{AclCommand, Command};
+
+/// The reason why a request is not proposed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ValidationError {
+    #[error("{0}")]
+    Invalid(String),
+    /// A value or a transaction exceeds its size limit.
+    #[error("{0}")]
+    TooLarge(String),
+}
+
+impl Command {
+    /// Validates a command that a client submitted, and normalizes its config entry, if any.
+    /// Repeating the call changes nothing.
+    ///
+    /// `max_value_size` is the servers' limit for a KV value in bytes, if the caller knows it.
+    #[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+    #[allow(clippy::match_same_arms, reason = "each group has its own reason to have no rule")]
+    pub fn validate(&mut self, max_value_size: Option<usize>) -> Result<(), ValidationError> {
+        match self {
+            Self::Register(registration) => {
+                require_local(&registration.scope)?;
+                // Service metadata is not validated, because earlier releases accepted any metadata
+                // and clients rely on that.
+                registration.service.as_ref().map_or(Ok(()), validate_instance).map_err(invalid)
+            }
+            Self::Deregister(deregistration) => {
+                require_local(&deregistration.scope)?;
+                require_field("node", &deregistration.node)
+            }
+            Self::KvPut { entry, .. } | Self::KvAcquire { entry } | Self::KvRelease { entry } => {
+                validate_kv_entry(entry, max_value_size)
+            }
+            Self::KvDelete { key, recurse: false, .. } => require_field("key", key),
+            Self::CoordinatesPut(rows) => {
+                rows.iter().try_for_each(|row| row.coord.validate().map_err(invalid))
+            }
+            Self::ConfigPut { tenancy, entry, .. } => {
+                entry.set_tenancy(tenancy);
+                entry.normalize().map_err(invalid)
+            }
+            Self::ServiceExportPut { export, .. } => {
+                validate_resource_name(&export.name)?;
+                // An export without services would require no permission.
+                reject(export.problem())
+            }
+            Self::PartitionPut { partition, .. } => partition.validate().map_err(invalid),
+            Self::NamespacePut { namespace, .. } => {
+                namespace.validate().map_err(invalid)?;
+                reject(namespace.acl_problem())
+            }
+            // The leader builds these commands itself. As plain commands they would bypass the
+            // filtering of a transaction's results and the checks of an operation.
+            Self::Txn(_) | Self::SessionCreate(_) | Self::PeeringDelete { .. } => {
+                Err(invalid(format_args!("{} cannot be sent as a plain command", self.name())))
+            }
+            // Every value of the autopilot settings is allowed.
+            Self::AutopilotPut { .. } => Ok(()),
+            // The addresses are checked when the command is applied.
+            Self::VirtualAddressesPut { .. } => Ok(()),
+            // These commands only select stored rows, and a malformed name selects none.
+            Self::KvDelete { recurse: true, .. }
+            | Self::SessionDestroy { .. }
+            | Self::PreparedQueryDelete { .. }
+            | Self::ConfigDelete { .. }
+            | Self::GatewayVerify(_)
+            | Self::ServiceExportDelete { .. }
+            | Self::PartitionDelete { .. }
+            | Self::NamespaceDelete { .. }
+            | Self::NodeForceLeave { .. }
+            | Self::Acl(
+                AclCommand::PolicyDelete { .. }
+                | AclCommand::RoleDelete { .. }
+                | AclCommand::TokenDelete { .. }
+                | AclCommand::Logout { .. }
+                | AclCommand::AuthMethodDelete { .. }
+                | AclCommand::BindingRuleDelete { .. },
+            ) => Ok(()),
+            // Authorization denies these commands to every client. The operation or leader task
+            // that builds one validates its own input.
+            Self::SessionsExpire { .. }
+            | Self::PreparedQueryPut { .. }
+            | Self::RouteVerdictPut { .. }
+            | Self::GatewayRegister(_)
+            | Self::TenancyCleanup { .. }
+            | Self::CaInitialise(_)
+            | Self::CaReplace { .. }
+            | Self::PeeringGenerate { .. }
+            | Self::PeeringExchange { .. }
+            | Self::PeeringPromote { .. }
+            | Self::PeeringRoute { .. }
+            | Self::PeeringDialer { .. }
+            | Self::PeeringEstablish { .. }
+            | Self::PeeringTerminate { .. }
+            | Self::PeeringCleanup { .. }
+            | Self::TrustBundlePut { .. }
+            | Self::PeeringAddresses { .. }
+            | Self::ImportBegin { .. }
+            | Self::ReplaceImported { .. }
+            | Self::RetainImported { .. }
+            | Self::ReapTombstones { .. }
+            | Self::RestorePart { .. }
+            | Self::Restore { .. }
+            | Self::NodesAwait { .. }
+            | Self::NodesExpire
+            | Self::RaiseApplyVersion { .. }
+            | Self::Acl(
+                AclCommand::PolicyPut { .. }
+                | AclCommand::RolePut { .. }
+                | AclCommand::TokenPut { .. }
+                | AclCommand::Bootstrap { .. }
+                | AclCommand::Expire
+                | AclCommand::AuthMethodPut(_)
+                | AclCommand::BindingRulePut { .. },
+            ) => Ok(()),
+        }
+    }
+}
+
+/// Validates a transaction. See [`Command::validate`] for `max_value_size`.
+pub fn validate_txn(
+    operations: &[TxnOperation],
+    max_value_size: Option<usize>,
+) -> Result<(), ValidationError> {
+    validate_txn_len(operations.len())?;
+    operations.iter().try_for_each(|operation| validate_txn_operation(operation, max_value_size))
+}
+
+/// Validates the number of operations, which a transport can do before it decodes them.
+pub fn validate_txn_len(count: usize) -> Result<(), ValidationError> {
+    if count <= MAX_OPERATIONS {
+        return Ok(());
+    }
+    Err(ValidationError::TooLarge(format!(
+        "Transaction contains too many operations ({count} > {MAX_OPERATIONS})"
+    )))
+}
+
+/// Validates one operation, for a transport that reports an error for each.
+#[deny(clippy::wildcard_enum_match_arm, clippy::match_wildcard_for_single_variants)]
+pub fn validate_txn_operation(
+    operation: &TxnOperation,
+    max_value_size: Option<usize>,
+) -> Result<(), ValidationError> {
+    use CatalogVerb::{Cas, Delete, DeleteCas, Get, Set};
+    match operation {
+        // The empty prefix selects every key.
+        TxnOperation::Kv(KvVerb::DeleteTree, entry) => validate_value_size(entry, max_value_size),
+        TxnOperation::Kv(_, entry) => validate_kv_entry(entry, max_value_size),
+        TxnOperation::Service(Set | Cas, node, service) => {
+            validate_instance(service).map_err(invalid)?;
+            validate_instance_meta(node, service).map_err(ValidationError::Invalid)
+        }
+        TxnOperation::DestroySession(_, id) => require_field("ID", id),
+        // These operations select a stored row, or are checked when they are applied.
+        TxnOperation::Service(Get | Delete | DeleteCas, ..)
+        | TxnOperation::Node(Get | Set | Cas | Delete | DeleteCas, _)
+        | TxnOperation::Check(Get | Set | Cas | Delete | DeleteCas, _) => Ok(()),
+    }
+}
+
+/// Validates the name of a v2 API resource. The rules are stricter than those for other names.
+pub fn validate_resource_name(name: &str) -> Result<(), ValidationError> {
+    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    if name.len() < 64
+        && name.bytes().all(is_allowed)
+        && !name.starts_with('-')
+        && !name.ends_with('-')
+    {
+        return Ok(());
+    }
+    Err(invalid(format_args!(
+        "resource.id.name invalid: a resource name must consist of lower case alphanumeric \
+         characters or '-', must start and end with an alphanumeric character and be less than 64 \
+         characters, got: {name:?}"
+    )))
+}
+
+fn validate_kv_entry(entry: &KvEntry, max_size: Option<usize>) -> Result<(), ValidationError> {
+    require_field("key", &entry.key)?;
+    validate_value_size(entry, max_size)
+}
+
+fn validate_value_size(entry: &KvEntry, max_size: Option<usize>) -> Result<(), ValidationError> {
+    let size = entry.value.len();
+    match max_size {
+        Some(limit) if size > limit => Err(ValidationError::TooLarge(format!(
+            "the value is too large ({size} > {limit} bytes); raise limits.kv_max_value_size on \
+             the servers"
+        ))),
+        _ => Ok(()),
+    }
+}
+
+/// Rejects a peer's scope: permissions on a local name must not extend to imported rows.
+fn require_local(scope: &Scope) -> Result<(), ValidationError> {
+    if scope.is_local() {
+        Ok(())
+    } else {
+        Err(invalid("data imported from a peer cannot be modified"))
+    }
+}
+
+fn require_field(label: &str, value: &str) -> Result<(), ValidationError> {
+    if value.is_empty() { Err(invalid(format_args!("Must provide {label}"))) } else { Ok(()) }
+}
+
+fn reject(problem: Option<String>) -> Result<(), ValidationError> {
+    problem.map_or(Ok(()), |text| Err(ValidationError::Invalid(text)))
+}
+
+fn invalid(error: impl std::fmt::Display) -> ValidationError {
+    ValidationError::Invalid(error.to_string())
+}
