@@ -40,7 +40,7 @@ impl Store {
     /// Iterates over the local nodes of all partitions that have a `serfHealth` check.
     pub fn agent_nodes(&self) -> impl Iterator<Item = AgentNode> {
         let nodes = self.nodes.rows.values().map(|row| &row.value);
-        let local = nodes.filter(|node| node.peer_name.is_empty());
+        let local = nodes.filter(|node| node.peer_name.is_local());
         local
             .filter_map(|node| self.agent_node(&node.partition, &node.node))
             .filter(|row| row.serf_health.is_some())

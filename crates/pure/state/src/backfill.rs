@@ -13,7 +13,7 @@ pub(crate) fn typical_service_name(store: &Store, service: &Key) -> Option<Quali
     let instances = store.services_by_name.range(service);
     let mut rows =
         instances.filter_map(|(key, _)| store.services.get(&service_key_from_name_index(key)?));
-    rows.find(|instance| instance.kind.is_empty()).map(|instance| QualifiedName {
+    rows.find(|instance| instance.kind.is_typical()).map(|instance| QualifiedName {
         namespace: instance.namespace.clone(),
         name: instance.service.clone(),
     })

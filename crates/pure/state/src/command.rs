@@ -5,9 +5,9 @@ mod acl;
 
 pub use acl::AclCommand;
 use model::{
-    AutopilotConfig, CheckServiceNode, ConfigEntry, KvEntry, Namespace, NodeCoordinate, Partition,
-    PreparedQuery, QualifiedName, Secret, ServiceExport, Session, Str, Tenancy, TxnOperation,
-    TxnResult,
+    AutopilotConfig, CheckServiceNode, ConfigEntry, KvEntry, Namespace, NodeCoordinate, NodeName,
+    Partition, PeerName, PreparedQuery, QualifiedName, Secret, ServiceExport, ServiceName, Session,
+    Str, Tenancy, TxnOperation, TxnResult,
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
     mesh::config_graph::RouteVerdict,
@@ -128,7 +128,7 @@ pub enum Command {
     /// partition. Replies [`Reply::Reassigned`].
     VirtualAddressesPut {
         tenancy: Tenancy,
-        service: Str,
+        service: ServiceName,
         /// IPv4 addresses.
         addresses: Vec<Str>,
     },
@@ -240,7 +240,7 @@ pub enum Command {
     PeeringDelete {
         partition: Str,
         /// Peering name, case-insensitive.
-        name: Str,
+        name: PeerName,
     },
     /// Marks a peering as terminated because the peer deleted it.
     PeeringTerminate {
@@ -346,7 +346,7 @@ pub enum Command {
     /// the whole cluster. Skips nodes that have no `serfHealth` check or are already awaited.
     NodesAwait {
         /// Partition and name of each node.
-        nodes: Vec<(Str, Str)>,
+        nodes: Vec<(Str, NodeName)>,
         /// Length of the grace period, in milliseconds.
         grace: u64,
     },
@@ -358,7 +358,7 @@ pub enum Command {
     NodeForceLeave {
         partition: Str,
         /// Node name, case-insensitive.
-        node: Str,
+        node: NodeName,
     },
     /// Writes the autopilot configuration.
     AutopilotPut {
@@ -386,8 +386,8 @@ pub enum CatalogWrite {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GatewayId {
     pub tenancy: Tenancy,
-    pub service: Str,
-    pub node: Str,
+    pub service: ServiceName,
+    pub node: NodeName,
     pub id: Str,
 }
 
@@ -416,7 +416,7 @@ impl Command {
 pub struct ImportedService {
     #[serde(default = "default_name")]
     pub namespace: Str,
-    pub name: Str,
+    pub name: ServiceName,
     pub instances: Vec<CheckServiceNode>,
     /// Inclusive start of the range of stored instances that this part replaces, as a lowercase
     /// node name and service ID. `None` means unbounded. Stored instances in the range are removed

@@ -13,7 +13,6 @@ use model::{
 
 use crate::{
     Key,
-    keys::fold_case,
     table::{Row, Table, visits},
 };
 
@@ -102,5 +101,5 @@ fn entry_groups(entry: &ConfigEntry) -> Vec<Key> {
 }
 
 fn reference_group_key(kind: &str, ServiceId { tenancy, name }: &ServiceId) -> Key {
-    Key::of(&[kind, &tenancy.partition, &tenancy.namespace, &fold_case(name)])
+    Key::of(&[kind, &tenancy.partition, &tenancy.namespace, &name.key()])
 }

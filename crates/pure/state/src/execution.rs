@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
 use model::{
-    CheckServiceNode, CheckStatus, PeeringState, PreparedQuery, Scope, Secret, Str,
+    CheckServiceNode, CheckStatus, NodeName, PeerName, PeeringState, PreparedQuery, Scope, Secret,
+    ServiceName, Str,
     acl::Required,
     config_entry::{Entries, GroupMember},
     coordinate::Distances,
@@ -42,7 +43,7 @@ pub struct ExecuteRequest {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Executed {
     /// Name of the queried service.
-    pub service: Str,
+    pub service: ServiceName,
     pub namespace: Str,
     /// Matching instances, in order of preference.
     pub nodes: Vec<CheckServiceNode>,
@@ -216,20 +217,20 @@ fn sort_by_proximity(
             execution.address.and_then(|address| find_node_by_address(reader, scope, address))
         }
         "" => None,
-        _ => Some(near.clone()),
+        _ => Some(near.into()),
     };
     let Some(near) = near.filter(|_| nodes.len() > 1) else { return };
-    let named = nodes.iter().map(|instance| &*instance.node.node);
-    let node_names: BTreeSet<String> = named.chain([&*near]).map(str::to_lowercase).collect();
+    let named = nodes.iter().map(|instance| &instance.node.node);
+    let node_names: BTreeSet<_> = named.chain([&near]).map(<NodeName>::key).collect();
     let coordinates =
         node_names.iter().flat_map(|node| reader.coordinates_of_node(&scope.partition, node));
     if let Some(distances) = Distances::new(&near, &coordinates.collect::<Vec<_>>()) {
         distances.sort(nodes, |instance| &instance.node.node);
     }
-    nodes.sort_by_key(|instance| instance.node.node.to_lowercase() != near.to_lowercase());
+    nodes.sort_by_key(|instance| !instance.node.node.matches(&near));
 }
 
-fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<Str> {
+fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> Option<NodeName> {
     let nodes = reader.query_unfiltered(&NodeList { scope: scope.clone() });
     let matches_address = |text: &str| text.parse() == Ok(address.to_canonical());
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
@@ -249,7 +250,7 @@ fn group_targets(reader: &Reader<'_>, query: &PreparedQuery) -> Option<Vec<Targe
     let home = home.to_lowercase();
     let members = reader.sameness_group(&home, &service.sameness_group)?.all_members();
     let target = |(position, GroupMember { partition, peer }): (usize, GroupMember)| Target {
-        scope: if peer.is_empty() { Scope::local(&partition) } else { Scope::peer(&home, &peer) },
+        scope: if peer.is_local() { Scope::local(&partition) } else { Scope::peer(&home, &peer) },
         namespace: service.namespace(),
         is_primary: position == 0,
     };
@@ -259,7 +260,7 @@ fn group_targets(reader: &Reader<'_>, query: &PreparedQuery) -> Option<Vec<Targe
 /// Returns the query's primary target, followed by its failover targets in order. Targets in other
 /// datacenters are skipped, because Proconsul does not support WAN federation.
 fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
-    let scope = |partition: &Str, peer: &Str| {
+    let scope = |partition: &Str, peer: &PeerName| {
         let partition = if partition.is_empty() { &query.partition } else { partition };
         Scope::peer(&partition.to_lowercase(), peer)
     };
@@ -282,7 +283,7 @@ fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
 fn matches_criteria(instance: &CheckServiceNode, criteria: &PreparedQueryService) -> bool {
     let relevant_checks =
         instance.checks.iter().filter(|check| !criteria.ignore_check_ids.contains(&check.check_id));
-    let mut states = relevant_checks.map(|check| CheckStatus::parse(&check.status));
+    let mut states = relevant_checks.map(|check| check.status.known());
     let is_healthy = states.all(|status| match status {
         Some(CheckStatus::Passing) => true,
         Some(CheckStatus::Critical | CheckStatus::Maintenance) => false,

@@ -15,8 +15,9 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, ConfigEntry, QualifiedName, Scope, Str, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, SIDECAR_SUFFIX},
+    CheckServiceNode, ConfigEntry, PeerName, QualifiedName, Scope, ServiceKind, ServiceName, Str,
+    Tenancy,
+    catalog::SIDECAR_SUFFIX,
     config_entry::{ExportedService, GroupMember},
     tenancy::{ALL_NAMESPACES, DEFAULT, default_name},
 };
@@ -32,7 +33,7 @@ use self::{
 };
 use crate::{
     Reader, Store,
-    keys::{fold_case, name_prefix, namespace_prefix, scope_prefix},
+    keys::{name_prefix, namespace_prefix, scope_prefix},
     service_query::ServiceQuery,
 };
 
@@ -40,7 +41,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ResolvedExport {
-    pub service: Str,
+    pub service: ServiceName,
     /// The exporting partition.
     #[serde(default = "default_name", skip_serializing_if = "is_default")]
     pub partition: Str,
@@ -59,7 +60,7 @@ fn is_default(name: &str) -> bool {
 pub struct Consumers {
     /// Names of the consuming peers, sorted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub peers: BTreeSet<Str>,
+    pub peers: BTreeSet<PeerName>,
     /// Partitions of this cluster, sorted.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub partitions: BTreeSet<Str>,
@@ -127,8 +128,8 @@ impl Reader<'_> {
                     })
                 })
                 .collect(),
-            name => {
-                let is_candidate = candidate_names.get(&*fold_case(name)).is_some_and(|name| {
+            _ => {
+                let is_candidate = candidate_names.get(&*service.name.key()).is_some_and(|name| {
                     let namespace = service.namespace.to_lowercase().into();
                     candidates.contains(&QualifiedName { namespace, name: (*name).into() })
                 });
@@ -154,7 +155,7 @@ impl Reader<'_> {
             connect: false,
             tags: Vec::new(),
         });
-        instances.retain(|instance| instance.service.kind.is_empty());
+        instances.retain(|instance| instance.service.kind.is_typical());
         instances
     }
 
@@ -173,7 +174,8 @@ impl Reader<'_> {
     /// Returns a partition's verified mesh gateways in a stable order, because the peer identifies
     /// them by position (peering/T-27 in `docs/internals/peering-tests.md`).
     pub fn mesh_gateways(&self, partition: &str) -> Vec<CheckServiceNode> {
-        let mut gateways = self.instances_of_kind(&Scope::local(partition), MESH_GATEWAY);
+        let mut gateways =
+            self.instances_of_kind(&Scope::local(partition), &ServiceKind::MeshGateway);
         retain_verified_gateways(self, &mut gateways);
         gateways
     }
@@ -188,7 +190,7 @@ impl Reader<'_> {
             for name in expand_names(self, partition, service) {
                 let consumers = all.entry(name).or_default();
                 for GroupMember { peer, partition } in &members {
-                    if !peer.is_empty() {
+                    if !peer.is_local() {
                         consumers.peers.insert(peer.clone());
                     } else if !partition.is_empty() {
                         consumers.partitions.insert(partition.clone());
@@ -250,7 +252,7 @@ fn expand_names(
             }
             names
         }
-        name if name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME) => Vec::new(),
+        _ if service.name.is_consul() => Vec::new(),
         _ => {
             vec![QualifiedName { namespace: service.namespace.clone(), name: service.name.clone() }]
         }
@@ -266,7 +268,7 @@ fn typical_service(
 ) -> Option<QualifiedName> {
     let key = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
     let name = reader.get(&reader.store.service_names, &key)?;
-    (!name.name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)).then(|| QualifiedName::clone(name))
+    (!name.name.is_consul()).then(|| QualifiedName::clone(name))
 }
 
 fn typical_services(reader: &Reader<'_>, partition: &str, namespace: &str) -> Vec<QualifiedName> {
@@ -274,7 +276,7 @@ fn typical_services(reader: &Reader<'_>, partition: &str, namespace: &str) -> Ve
     let names = reader.range(&reader.store.service_names, &prefix).into_iter();
     names
         .map(|(_, name)| QualifiedName::clone(name))
-        .filter(|name| !name.name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME))
+        .filter(|name| !name.name.is_consul())
         .collect()
 }
 

@@ -7,8 +7,8 @@ mod session;
 use std::borrow::Cow;
 
 use model::{
-    ConfigEntry, HealthCheck, NodeService, Scope, Str, Tenancy,
-    catalog::CONNECT_PROXY,
+    ConfigEntry, HealthCheck, NodeName, NodeService, PeerName, Scope, ServiceKind, ServiceName,
+    Tenancy,
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
 
@@ -24,7 +24,7 @@ pub(crate) use session::{
 
 use crate::Key;
 
-/// Lowercases a name for use in a key.
+/// Lowercases an ID or a name for use in a key. Services, nodes and peers have their own `key`.
 pub(crate) fn fold_case(name: &str) -> Cow<'_, str> {
     if name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase()) {
         name.into()
@@ -49,14 +49,15 @@ pub(crate) fn namespace_prefix(scope: &Scope, namespace: &str) -> Key {
 
 /// Returns a node's key, which is also the prefix of its instances and checks.
 pub(crate) fn node_key(scope: &Scope, node: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold_case(node)])
+    Key::of(&[&scope.partition, &scope.peer, &NodeName::of(node).key()])
 }
 
 /// Returns a node's key in `nodes_by_id`, or `None` if `id` does not have the length of a UUID.
 /// Peers may send any text as an ID.
 pub(crate) fn node_id_key(scope: &Scope, id: &str, node: &str) -> Option<Key> {
-    (id.len() == 36)
-        .then(|| Key::of(&[&scope.partition, &scope.peer, &fold_case(id), &fold_case(node)]))
+    (id.len() == 36).then(|| {
+        Key::of(&[&scope.partition, &scope.peer, &fold_case(id), &NodeName::of(node).key()])
+    })
 }
 
 /// Returns the `nodes_by_id` prefix of all nodes whose IDs start with `start`.
@@ -70,17 +71,23 @@ pub(crate) fn node_key_from_id_index(index: &Key) -> Option<Key> {
 }
 
 pub(crate) fn service_key(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold_case(node), namespace, &fold_case(id)])
+    Key::of(&[&scope.partition, &scope.peer, &NodeName::of(node).key(), namespace, &fold_case(id)])
 }
 
 pub(crate) fn check_key(scope: &Scope, node: &str, namespace: &str, check_id: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold_case(node), namespace, &fold_case(check_id)])
+    Key::of(&[
+        &scope.partition,
+        &scope.peer,
+        &NodeName::of(node).key(),
+        namespace,
+        &fold_case(check_id),
+    ])
 }
 
 /// Returns the key of a node's coordinate in one network segment. If `segment` is `None`, returns
 /// the prefix of the node's coordinates in all segments.
 pub(crate) fn coordinate_key(scope: &Scope, node: &str, segment: Option<&str>) -> Key {
-    let (partition, peer, node) = (&scope.partition, &scope.peer, fold_case(node));
+    let (partition, peer, node) = (&scope.partition, &scope.peer, NodeName::of(node).key());
     match segment {
         Some(segment) => Key::of(&[partition, peer, &node, &fold_case(segment)]),
         None => Key::of(&[partition, peer, &node]),
@@ -95,14 +102,27 @@ pub(crate) fn instance_checks_prefix(
     namespace: &str,
     service_id: &str,
 ) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, &fold_case(node), namespace, &fold_case(service_id)])
+    Key::of(&[
+        &scope.partition,
+        &scope.peer,
+        &NodeName::of(node).key(),
+        namespace,
+        &fold_case(service_id),
+    ])
 }
 
 /// Returns a check's key in `checks_by_instance`.
 pub(crate) fn instance_check_key(scope: &Scope, node: &str, check: &HealthCheck) -> Key {
     let (namespace, id) = (&check.namespace, fold_case(&check.service_id));
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
-    Key::of(&[partition, peer, &fold_case(node), namespace, &id, &fold_case(&check.check_id)])
+    Key::of(&[
+        partition,
+        peer,
+        &NodeName::of(node).key(),
+        namespace,
+        &id,
+        &fold_case(&check.check_id),
+    ])
 }
 
 /// Converts a `checks_by_instance` key to the check's key.
@@ -114,7 +134,14 @@ pub(crate) fn check_key_from_instance_index(index: &Key) -> Option<Key> {
 pub(crate) fn status_key(scope: &Scope, node: &str, check: &HealthCheck) -> Key {
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
     let id = fold_case(&check.check_id);
-    Key::of(&[partition, peer, &check.status, &fold_case(node), &check.namespace, &id])
+    Key::of(&[
+        partition,
+        peer,
+        check.status.as_str(),
+        &NodeName::of(node).key(),
+        &check.namespace,
+        &id,
+    ])
 }
 
 /// Returns the index prefix of all checks with a status.
@@ -129,7 +156,7 @@ pub(crate) fn check_key_from_status_index(index: &Key) -> Option<Key> {
 
 /// Returns the prefix of a service's instances in the by-name and by-destination indexes.
 pub(crate) fn name_prefix(scope: &Scope, namespace: &str, name: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, namespace, &fold_case(name)])
+    Key::of(&[&scope.partition, &scope.peer, namespace, &ServiceName::of(name).key()])
 }
 
 /// Returns an instance's key in `services_by_name`. `node` and `id` must be lowercase.
@@ -140,12 +167,12 @@ pub(crate) fn instance_key(
     node: &str,
     id: &str,
 ) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, namespace, &fold_case(name), node, id])
+    Key::of(&[&scope.partition, &scope.peer, namespace, &ServiceName::of(name).key(), node, id])
 }
 
 /// Returns the `services_by_kind` prefix of all instances of the given kind.
-pub(crate) fn kind_prefix(scope: &Scope, kind: &str) -> Key {
-    Key::of(&[&scope.partition, &scope.peer, kind])
+pub(crate) fn kind_prefix(scope: &Scope, kind: &ServiceKind) -> Key {
+    Key::of(&[&scope.partition, &scope.peer, kind.as_str()])
 }
 
 /// Converts a `services_by_name` or `services_by_destination` key to the instance's key.
@@ -166,9 +193,9 @@ pub(crate) struct IndexKeys {
 }
 
 /// Returns the service for which an instance accepts mesh connections.
-pub(crate) fn mesh_destination(service: &NodeService) -> Option<&Str> {
-    match &*service.kind {
-        CONNECT_PROXY => Some(&service.proxy.destination_service_name),
+pub(crate) fn mesh_destination(service: &NodeService) -> Option<&ServiceName> {
+    match service.kind {
+        ServiceKind::ConnectProxy => Some(&service.proxy.destination_service_name),
         _ if service.connect.native => Some(&service.service),
         _ => None,
     }
@@ -177,14 +204,17 @@ pub(crate) fn mesh_destination(service: &NodeService) -> Option<&Str> {
 pub(crate) fn index_keys(scope: &Scope, node: &str, service: &NodeService) -> IndexKeys {
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
     let namespace: &str = &service.namespace;
-    let (name, node, id) = (fold_case(&service.service), fold_case(node), fold_case(&service.id));
+    let name = service.service.key();
+    let node = NodeName::of(node).key();
+    let id = fold_case(&service.id);
     let target = mesh_destination(service);
     IndexKeys {
         by_name: Key::of(&[partition, peer, namespace, &name, &node, &id]),
         by_destination: target
-            .map(|target| Key::of(&[partition, peer, namespace, &fold_case(target), &node, &id])),
-        by_kind: (!service.kind.is_empty())
-            .then(|| Key::of(&[partition, peer, &service.kind, namespace, &name, &node, &id])),
+            .map(|target| Key::of(&[partition, peer, namespace, &target.key(), &node, &id])),
+        by_kind: (!service.kind.is_typical()).then(|| {
+            Key::of(&[partition, peer, service.kind.as_str(), namespace, &name, &node, &id])
+        }),
     }
 }
 
@@ -200,7 +230,7 @@ pub(crate) fn kv_prefix(tenancy: &Tenancy, prefix: &str) -> Key {
 /// Returns a config entry's key. Names are case-insensitive. Partition-wide kinds always use the
 /// default namespace.
 pub(crate) fn config_key(tenancy: &Tenancy, kind: &str, name: &str) -> Key {
-    Key::of(&[&tenancy.partition, key_namespace(tenancy, kind), kind, &fold_case(name)])
+    Key::of(&[&tenancy.partition, key_namespace(tenancy, kind), kind, &ServiceName::of(name).key()])
 }
 
 /// Returns the key prefix of the config entries of `kind` in a namespace. For [`ALL_NAMESPACES`],
@@ -236,5 +266,5 @@ pub(crate) fn acl_prefix(tenancy: &Tenancy) -> Key {
 
 /// Returns the key of a peering and of its trust bundle. Names are case-insensitive, as in Consul.
 pub(crate) fn peering_key(partition: &str, name: &str) -> Key {
-    Key::of(&[partition, &name.to_ascii_lowercase()])
+    Key::of(&[partition, &PeerName::of(name).key()])
 }

@@ -4,7 +4,7 @@
 use imbl::OrdMap;
 use model::{
     Str, TxnResult,
-    catalog::{PeeredName, ServiceName},
+    catalog::{CompoundServiceName, PeeredName},
 };
 use serde::{Deserialize, Serialize};
 
@@ -134,7 +134,7 @@ pub(crate) fn row_bytes(row: &TxnResult) -> usize {
 }
 
 fn name_bytes(PeeredName { service_name, peer }: &PeeredName) -> usize {
-    let ServiceName { name, namespace, partition } = service_name;
+    let CompoundServiceName { name, namespace, partition } = service_name;
     ROW_OVERHEAD + name.len() + namespace.len() + partition.len() + peer.len()
 }
 

@@ -1,6 +1,6 @@
 //! Query for the instances of a service.
 
-use model::{Scope, Str};
+use model::{Scope, ServiceName, Str};
 use serde::{Deserialize, Serialize};
 
 /// Query for the instances of a service.
@@ -9,7 +9,7 @@ pub struct ServiceQuery {
     /// The local catalog, or one imported from a peer.
     pub scope: Scope,
     pub namespace: Str,
-    pub name: Str,
+    pub name: ServiceName,
     /// If `true`, selects the proxies and Connect-native instances that accept mesh traffic for
     /// `name`, instead of the instances named `name`.
     #[serde(default)]

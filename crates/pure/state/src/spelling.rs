@@ -4,16 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckServiceNode, Scope, Str, Tenancy,
+    CheckServiceNode, Scope, ServiceName, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
     config_entry::{EntryKind, ServiceIntentions},
 };
 
 use crate::{
     Key, Store,
-    keys::{
-        config_key, fold_case, mesh_destination, name_prefix, node_key, service_key_from_name_index,
-    },
+    keys::{config_key, mesh_destination, name_prefix, node_key, service_key_from_name_index},
 };
 
 /// The kinds of config entries that are named after a service.
@@ -48,7 +46,7 @@ pub fn other_spellings(store: &Store, permission: &Permission, extent: Extent) -
     match resource {
         Resource::Node | Resource::Session => {
             let node = store.nodes.get(&node_key(&Scope::local(&tenancy.partition), name));
-            found.extend(node.map(|node| node.node.clone()));
+            found.extend(node.map(|node| node.node.as_shared().clone()));
         }
         Resource::Service | Resource::Intention => {
             let is_instance = extent == Extent::Instance && *resource == Resource::Service;
@@ -57,13 +55,13 @@ pub fn other_spellings(store: &Store, permission: &Permission, extent: Extent) -
                 if is_instance && spelling == name {
                     return BTreeSet::new();
                 }
-                found.insert(spelling.clone());
+                found.insert(spelling.as_shared().clone());
             }
             let entry = |kind| store.config.get(&config_key(tenancy, kind, name));
             found.extend(SERVICE_KINDS.into_iter().filter_map(entry).map(|it| it.name().clone()));
             // The lowercase spelling is exempt, or any service's owner could keep `web` from
             // registering by writing an intention for `WEB`.
-            if is_instance && *fold_case(name) != **name {
+            if is_instance && *ServiceName::of(name).key() != **name {
                 found.extend(source_spellings(store, tenancy, name));
             }
         }
@@ -73,7 +71,10 @@ pub fn other_spellings(store: &Store, permission: &Permission, extent: Extent) -
     found
 }
 
-fn registered_spellings<'s>(store: &'s Store, prefix: &'s Key) -> impl Iterator<Item = &'s Str> {
+fn registered_spellings<'s>(
+    store: &'s Store,
+    prefix: &'s Key,
+) -> impl Iterator<Item = &'s ServiceName> {
     let instance = move |key: &Key| store.services.get(&service_key_from_name_index(key)?);
     let named = store.services_by_name.range(prefix).filter_map(move |(key, _)| instance(key));
     let proxies = store.services_by_destination.range(prefix);
@@ -84,7 +85,6 @@ fn registered_spellings<'s>(store: &'s Store, prefix: &'s Key) -> impl Iterator<
 /// Returns the spellings under which intentions name a local service as their source. A certificate
 /// in any spelling matches them, even if the service has no instance. Scans all config entries.
 fn source_spellings(store: &Store, tenancy: &Tenancy, name: &str) -> BTreeSet<Str> {
-    let folded = fold_case(name);
     let selects = |explicit: &str, implied: &str, wanted: &str| {
         let effective = if explicit.is_empty() { implied } else { explicit };
         effective.eq_ignore_ascii_case(wanted)
@@ -93,13 +93,13 @@ fn source_spellings(store: &Store, tenancy: &Tenancy, name: &str) -> BTreeSet<St
     for row in store.config.rows.values() {
         let Some(intentions) = ServiceIntentions::of(&row.value) else { continue };
         let destination = row.value.tenancy();
-        for source in intentions.sources.iter().filter(|source| source.peer.is_empty()) {
+        for source in intentions.sources.iter().filter(|source| source.peer.is_local()) {
             // The members of a sameness group can change, so it counts for every tenancy.
             let is_in_tenancy = !source.sameness_group.is_empty()
                 || (selects(&source.partition, destination.partition(), &tenancy.partition)
                     && selects(&source.namespace, destination.namespace(), &tenancy.namespace));
-            if is_in_tenancy && fold_case(&source.name) == folded {
-                found.insert(source.name.clone());
+            if is_in_tenancy && source.name.matches(name) {
+                found.insert(source.name.as_shared().clone());
             }
         }
     }
@@ -109,21 +109,20 @@ fn source_spellings(store: &Store, tenancy: &Tenancy, name: &str) -> BTreeSet<St
 /// Removes the instances that spell `name` differently, if any spells it exactly. A proxy counts
 /// with the name of its destination, and a terminating gateway is always retained.
 pub fn prefer_exact_spelling(instances: &mut Vec<CheckServiceNode>, name: &str) {
-    fn spelling(instance: &CheckServiceNode) -> &str {
+    fn spelling(instance: &CheckServiceNode) -> &ServiceName {
         mesh_destination(&instance.service).unwrap_or(&instance.service.service)
     }
     if instances.iter().any(|instance| spelling(instance) == name) {
-        let folded = fold_case(name);
-        instances.retain(|it| spelling(it) == name || fold_case(spelling(it)) != folded);
+        instances.retain(|it| spelling(it) == name || !spelling(it).matches(name));
     }
 }
 
 /// Returns the spellings of each local service that is stored under several. Scans all instances.
 pub fn mixed_spellings(store: &Store) -> Vec<(Tenancy, Vec<Str>)> {
     let local = store.services.rows.values().map(|row| &row.value);
-    let registered = local.filter(|service| service.peer_name.is_empty()).flat_map(|service| {
+    let registered = local.filter(|service| service.peer_name.is_local()).flat_map(|service| {
         let names = std::iter::once(&service.service).chain(mesh_destination(service));
-        names.map(|name| (&service.partition, &service.namespace, name))
+        names.map(|name| (&service.partition, &service.namespace, name.as_shared()))
     });
     let entries = store.config.rows.values().map(|row| &row.value);
     let configured = entries
@@ -131,7 +130,10 @@ pub fn mixed_spellings(store: &Store) -> Vec<(Tenancy, Vec<Str>)> {
         .map(|entry| (entry.tenancy().partition(), entry.tenancy().namespace(), entry.name()));
     let mut services: BTreeMap<_, BTreeSet<&Str>> = BTreeMap::new();
     for (partition, namespace, name) in registered.chain(configured) {
-        services.entry((partition, namespace, fold_case(name))).or_default().insert(name);
+        services
+            .entry((partition, namespace, ServiceName::of(name).key()))
+            .or_default()
+            .insert(name);
     }
     let mixed = services.into_iter().filter(|(_, spellings)| spellings.len() > 1);
     mixed

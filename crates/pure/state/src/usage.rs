@@ -45,19 +45,19 @@ impl Store {
             ..Usage::default()
         };
         usage.nodes =
-            self.nodes.rows.iter().filter(|(_, row)| row.value.peer_name.is_empty()).count();
+            self.nodes.rows.iter().filter(|(_, row)| row.value.peer_name.is_local()).count();
         usage.checks =
-            self.checks.rows.iter().filter(|(_, row)| row.value.peer_name.is_empty()).count();
+            self.checks.rows.iter().filter(|(_, row)| row.value.peer_name.is_local()).count();
         let mut names = BTreeSet::new();
-        let rows = self.services.rows.iter().filter(|(_, row)| row.value.peer_name.is_empty());
+        let rows = self.services.rows.iter().filter(|(_, row)| row.value.peer_name.is_local());
         for (_, row) in rows {
             let service = &row.value;
             names.insert((&service.partition, &service.namespace, &service.service));
             usage.service_instances += 1;
-            let is_plain = service.kind.is_empty() && &*service.service != CONSUL_SERVICE_NAME;
+            let is_plain = service.kind.is_typical() && &*service.service != CONSUL_SERVICE_NAME;
             usage.billable_service_instances += usize::from(is_plain);
             let native = service.connect.native.then_some(CONNECT_NATIVE);
-            for kind in [Some(&*service.kind), native].into_iter().flatten() {
+            for kind in [Some(service.kind.as_str()), native].into_iter().flatten() {
                 if let Some(count) = usage.mesh_instances.get_mut(kind) {
                     *count += 1;
                 }

@@ -3,7 +3,7 @@
 //! with its services, checks, sessions and locks.
 
 use model::{
-    Scope, Str,
+    NodeName, Scope, Str,
     catalog::{CONSUL_SERVICE_NAME, SERF_HEALTH},
     tenancy::DEFAULT,
 };
@@ -30,7 +30,11 @@ pub(super) fn start_grace_period(tx: &mut Transaction<'_>, grace: u64) {
 
 /// Starts a grace period of `grace` milliseconds for each of `nodes` that has an agent and is not
 /// yet awaited.
-pub(super) fn await_nodes(tx: &mut Transaction<'_>, nodes: &[(Str, Str)], grace: u64) -> Reply {
+pub(super) fn await_nodes(
+    tx: &mut Transaction<'_>,
+    nodes: &[(Str, NodeName)],
+    grace: u64,
+) -> Reply {
     let deadline = tx.store.now.saturating_add(grace);
     for (partition, node) in nodes {
         let scope = Scope::local(partition);
@@ -76,7 +80,7 @@ pub fn next_node_deadline(store: &Store) -> Option<u64> {
 }
 
 /// Returns the nodes whose agents have not joined by `now`, in milliseconds on the leader's clock.
-pub fn overdue_nodes(store: &Store, now: u64) -> Vec<Str> {
+pub fn overdue_nodes(store: &Store, now: u64) -> Vec<NodeName> {
     let rows = store.awaited_nodes.rows.iter().filter(|(_, row)| *row.value <= now);
     rows.filter_map(|(key, _)| Some(store.nodes.get(key)?.node.clone())).collect()
 }

@@ -111,10 +111,8 @@ pub(super) fn ensure_node_name_available(
     if store.awaited_nodes.get(&node_key(scope, &node.node)).is_some() {
         return Ok(());
     }
-    let alive = store
-        .checks
-        .get(&serf_health)
-        .is_some_and(|check| &*check.status != CheckStatus::Critical.as_str());
+    let alive =
+        store.checks.get(&serf_health).is_some_and(|check| check.status != CheckStatus::Critical);
     if !alive {
         return Ok(());
     }

@@ -78,7 +78,7 @@ fn end_grace_period(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
 }
 
 pub(super) fn is_critical(check: &HealthCheck) -> bool {
-    &*check.status == CheckStatus::Critical.as_str()
+    check.status == CheckStatus::Critical
 }
 
 pub(super) fn unknown_service_error(check: &HealthCheck) -> ApplyError {

@@ -32,14 +32,14 @@ pub(super) fn index_check_status(
 /// Updates `service_names` after a change to an instance, which may be the first or last of its
 /// service.
 pub(super) fn index_service_name(tx: &mut Transaction<'_>, scope: &Scope, changed: &NodeService) {
-    if !scope.peer.is_empty() {
+    if !scope.peer.is_local() {
         return;
     }
     let key = name_prefix(scope, &changed.namespace, &changed.service);
     let indexed = tx.store.service_names.get(&key);
     // Proxies and gateways are not listed in `service_names`. A change to one cannot add a name, so
     // skip scanning the service's other instances.
-    if indexed.is_none() && !changed.kind.is_empty() {
+    if indexed.is_none() && !changed.kind.is_typical() {
         return;
     }
     let name = typical_service_name(tx.store, &key);

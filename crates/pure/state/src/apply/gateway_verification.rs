@@ -6,7 +6,7 @@
 //! registration or [`Command::GatewayVerify`] removes the mark. Only the mark is stored, so the
 //! gateways of earlier releases and of Consul's snapshots count as verified.
 
-use model::{NodeService, Str, Tenancy, TxnOperation, catalog::MESH_GATEWAY, txn::CatalogVerb};
+use model::{NodeName, NodeService, ServiceKind, Str, Tenancy, TxnOperation, txn::CatalogVerb};
 
 use super::{catalog, transaction::Transaction, txn};
 use crate::{
@@ -17,8 +17,8 @@ use crate::{
 
 impl GatewayId {
     /// Returns `None` unless `service` is a mesh gateway.
-    pub fn of(partition: &Str, node: &Str, service: &NodeService) -> Option<Self> {
-        (&*service.kind == MESH_GATEWAY).then(|| Self {
+    pub fn of(partition: &Str, node: &NodeName, service: &NodeService) -> Option<Self> {
+        (service.kind == ServiceKind::MeshGateway).then(|| Self {
             tenancy: Tenancy { partition: partition.clone(), namespace: service.namespace.clone() },
             service: service.service.clone(),
             node: node.clone(),
@@ -33,8 +33,9 @@ impl GatewayId {
 
     fn key(&self) -> Key {
         let Tenancy { partition, namespace } = &self.tenancy;
-        let [service, node, id] = [&self.service, &self.node, &self.id].map(|it| fold_case(it));
-        Key::of(&[partition, "", MESH_GATEWAY, namespace, &service, &node, &id])
+        let kind = ServiceKind::MeshGateway.as_str();
+        let id = fold_case(&self.id);
+        Key::of(&[partition, "", kind, namespace, &self.service.key(), &self.node.key(), &id])
     }
 }
 
@@ -42,7 +43,7 @@ impl GatewayId {
 pub fn registered_gateways(command: &Command) -> Vec<GatewayId> {
     let written = |operation: &TxnOperation| match operation {
         TxnOperation::Service(CatalogVerb::Set | CatalogVerb::Cas, node, service) => {
-            GatewayId::of(&service.partition, node, service)
+            GatewayId::of(&service.partition, &node.into(), service)
         }
         _ => None,
     };
@@ -78,7 +79,10 @@ pub(super) fn register(
     let touched = tx.touched.iter().filter(|row| row.table == TableId::ServicesByKind);
     let added: Vec<Key> = touched
         .map(|row| row.key.clone())
-        .filter(|key| key.parts_exact::<7>().is_some_and(|[_, _, kind, ..]| kind == MESH_GATEWAY))
+        .filter(|key| {
+            key.parts_exact::<7>()
+                .is_some_and(|[_, _, kind, ..]| kind == ServiceKind::MeshGateway.as_str())
+        })
         .filter(|key| tx.store.services_by_kind.get(key).is_some())
         .collect();
     for key in added {

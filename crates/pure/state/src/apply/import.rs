@@ -4,7 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckServiceNode, HealthCheck, QualifiedName, Scope, ServiceList, Str, tenancy::DEFAULT,
+    CheckServiceNode, HealthCheck, NodeName, PeerName, QualifiedName, Scope, ServiceList, Str,
+    tenancy::DEFAULT,
 };
 
 use super::{catalog, import_budget, peering, transaction::Transaction};
@@ -76,7 +77,7 @@ pub(super) fn retain_imported(
 fn replace_service(
     tx: &mut Transaction<'_>,
     scope: &Scope,
-    peer_name: &Str,
+    peer_name: &PeerName,
     service: &ImportedService,
 ) -> Result<(), ApplyError> {
     for instance in &service.instances {
@@ -86,7 +87,7 @@ fn replace_service(
     let written: BTreeSet<(String, String)> = service
         .instances
         .iter()
-        .map(|instance| (instance.node.node.to_lowercase(), instance.service.id.to_lowercase()))
+        .map(|instance| (instance.node.node.key().into_owned(), instance.service.id.to_lowercase()))
         .collect();
     for stored in instances_in_range(tx.store, scope, service) {
         if !written.contains(&(stored.node.clone(), stored.id.clone())) {
@@ -99,7 +100,7 @@ fn replace_service(
 /// Removes node-level checks that the peer no longer sends. The peer sends all of a node's checks
 /// with every instance on that node, so a missing check has been deleted.
 fn remove_stale_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &ImportedService) {
-    let mut sent: BTreeMap<&Str, BTreeSet<String>> = BTreeMap::new();
+    let mut sent: BTreeMap<&NodeName, BTreeSet<String>> = BTreeMap::new();
     for instance in &service.instances {
         let checks = sent.entry(&instance.node.node).or_default();
         let node_checks = instance.checks.iter().filter(|check| check.service_id.is_empty());
@@ -117,7 +118,7 @@ fn remove_stale_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &I
 fn put_imported_instance(
     tx: &mut Transaction<'_>,
     scope: &Scope,
-    peer_name: &Str,
+    peer_name: &PeerName,
     service: &ImportedService,
     instance: &CheckServiceNode,
 ) -> Result<(), ApplyError> {

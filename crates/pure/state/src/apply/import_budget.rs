@@ -22,7 +22,7 @@ pub(super) fn charge_service(
     service: &ImportedService,
 ) -> Result<(), ApplyError> {
     let part = service.from.as_ref().map_or(("", ""), |(node, id)| (&**node, &**id));
-    let name = service.name.to_lowercase();
+    let name = service.name.key();
     let key = Key::of(&[id, &service.namespace, &name, part.0, part.1]);
     // A whole service, or the first part of a split service, replaces the recorded sizes of all its
     // parts. A later part replaces only its own.

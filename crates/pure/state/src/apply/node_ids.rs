@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{Node, Scope, Str};
+use model::{Node, NodeName, Scope, Str};
 
 use super::transaction::Transaction;
 use crate::{
@@ -66,10 +66,10 @@ pub(crate) fn nodes_replaced_by(store: &Store, scope: &Scope, node: &Node) -> Ve
 }
 
 /// Returns the names of local nodes that share an ID, by partition and ID.
-pub fn duplicate_node_ids(store: &Store) -> BTreeMap<(Str, Str), Vec<Str>> {
-    let mut names: BTreeMap<(Str, Str), Vec<Str>> = BTreeMap::new();
+pub fn duplicate_node_ids(store: &Store) -> BTreeMap<(Str, Str), Vec<NodeName>> {
+    let mut names: BTreeMap<(Str, Str), Vec<NodeName>> = BTreeMap::new();
     let nodes = store.nodes.rows.values().map(|row| &row.value);
-    for node in nodes.filter(|node| node.peer_name.is_empty() && !node.id.is_empty()) {
+    for node in nodes.filter(|node| node.peer_name.is_local() && !node.id.is_empty()) {
         let id = (node.partition.clone(), Str::from(&*fold_case(&node.id)));
         names.entry(id).or_default().push(node.node.clone());
     }

@@ -2,7 +2,7 @@
 //! replaces the whole store on every server.
 
 use model::{
-    Scope, Secret, Str, Tenancy,
+    NodeName, Scope, Secret, Str, Tenancy,
     catalog::{CONSUL_SERVICE_NAME, Registration, SERF_HEALTH},
     tenancy::DEFAULT,
 };
@@ -116,7 +116,7 @@ pub fn server_nodes(store: &Store) -> Vec<String> {
 /// other services, checks or sessions.
 ///
 /// Returns the names of the client agent nodes. These nodes get a grace period after the restore.
-pub fn replace_servers(store: &mut Store, registrations: Vec<Registration>) -> Vec<Str> {
+pub fn replace_servers(store: &mut Store, registrations: Vec<Registration>) -> Vec<NodeName> {
     store.index = store.index.saturating_add(1);
     let scope = Scope::default();
     let tx = &mut Transaction::new(store);

@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use model::{
-    ConfigEntry, NodeService, Scope, catalog::TERMINATING_GATEWAY, mesh::discovery_chain::ServiceId,
+    ConfigEntry, NodeService, Scope, ServiceKind,
+    config_entry::{EntryKind, TerminatingGateway},
+    mesh::discovery_chain::ServiceId,
 };
 
 use super::{
@@ -32,7 +34,7 @@ pub(super) fn on_config_change(
     for service in now.into_iter().flat_map(referenced_services) {
         virtual_addresses::get_or_allocate_local(tx, &service);
     }
-    if entry.kind() == TERMINATING_GATEWAY {
+    if entry.kind() == TerminatingGateway::KIND {
         refresh_tagged_addresses(tx, &Scope::local(&id.tenancy.partition), &id);
     }
     for ServiceId { tenancy, name } in before.into_iter().flat_map(referenced_services) {
@@ -72,7 +74,7 @@ pub(super) fn allocate_all(tx: &mut Transaction<'_>) {
         return;
     }
     let is_tagged = |service: &NodeService| {
-        mesh_destination(service).is_some() || &*service.kind == TERMINATING_GATEWAY
+        mesh_destination(service).is_some() || service.kind == ServiceKind::TerminatingGateway
     };
     let rows = tx.store.services.rows.iter().filter(|(_, row)| is_tagged(&row.value));
     let rows = rows.map(|(key, row)| (key.clone(), row.value.clone())).collect();

@@ -5,11 +5,9 @@
 use std::net::Ipv4Addr;
 
 use model::{
-    ConfigEntry, NodeService, Scope, Str, Tenancy,
-    catalog::{
-        PeeredName, ServiceAddress, ServiceName, TERMINATING_GATEWAY, VIRTUAL_IP_TAG,
-        VirtualAddress,
-    },
+    ConfigEntry, NodeService, Scope, ServiceKind, Str, Tenancy,
+    catalog::{CompoundServiceName, PeeredName, ServiceAddress, VIRTUAL_IP_TAG, VirtualAddress},
+    config_entry::{EntryKind, TerminatingGateway},
     mesh::{
         config_graph::ReverseLookup,
         discovery_chain::ServiceId,
@@ -46,7 +44,7 @@ fn get_or_allocate(
     if let Some(row) = tx.store.virtual_addresses.get(&key) {
         return Some(row.address());
     }
-    let service_name = ServiceName {
+    let service_name = CompoundServiceName {
         name: name.clone(),
         namespace: namespace.clone(),
         partition: scope.partition.clone(),
@@ -95,12 +93,12 @@ pub(super) fn tag_virtual_addresses(
             let address = ServiceAddress { address, port: service.port };
             service.tagged_addresses.insert(VIRTUAL_IP_TAG.into(), address);
         }
-    } else if &*service.kind == TERMINATING_GATEWAY && scope.is_local() {
+    } else if service.kind == ServiceKind::TerminatingGateway && scope.is_local() {
         let is_other = |tag: &Str| !tag.starts_with(&format!("{VIRTUAL_IP_TAG}:"));
         service.tagged_addresses.retain(|tag, _| is_other(tag));
         let (partition, namespace) = (scope.partition.clone(), service.namespace.clone());
         let tenancy = Tenancy { partition, namespace };
-        let key = config_key(&tenancy, TERMINATING_GATEWAY, &service.service);
+        let key = config_key(&tenancy, TerminatingGateway::KIND, &service.service);
         let entry = tx.store.config.get(&key).cloned();
         for linked_service in
             entry.iter().flat_map(|entry| linked_services(entry)).collect::<Vec<_>>()
@@ -124,7 +122,7 @@ pub(super) fn get_or_allocate_local(
 /// Imports a virtual IP from another cluster's snapshot. An address outside the virtual IP range is
 /// skipped, and the service is later allocated a new address.
 pub(super) fn import_virtual_address(tx: &mut Transaction<'_>, row: VirtualAddress) {
-    let PeeredName { service_name: ServiceName { name, namespace, partition }, peer } =
+    let PeeredName { service_name: CompoundServiceName { name, namespace, partition }, peer } =
         &row.service;
     let scope = Scope::peer(partition, peer);
     let key = name_prefix(&scope, namespace, name);
@@ -210,9 +208,9 @@ fn needs_virtual_address(store: &Store, scope: &Scope, namespace: &Str, name: &S
     let is_linked = || {
         let service = ServiceId { tenancy: tenancy.clone(), name: name.clone() };
         let config = config_validation::config_view(store);
-        let gateways = config.entries_referencing(TERMINATING_GATEWAY, &service).into_iter();
+        let gateways = config.entries_referencing(TerminatingGateway::KIND, &service).into_iter();
         let mut linked_services = gateways.flat_map(gateway_service_ids);
-        linked_services.any(|item| item.tenancy == tenancy && item.name.eq_ignore_ascii_case(name))
+        linked_services.any(|item| item.tenancy == tenancy && item.name.matches_ascii(name))
     };
     scope.is_local() && (SERVICE_ENTRY_KINDS.iter().any(has_entry) || is_linked())
 }
@@ -237,6 +235,7 @@ pub(super) fn referenced_services(entry: &ConfigEntry) -> Vec<ServiceId> {
 /// Returns the non-wildcard services of a terminating gateway entry.
 fn linked_services(entry: &ConfigEntry) -> Vec<ServiceId> {
     let mut linked_services = gateway_service_ids(entry);
-    linked_services.retain(|to| entry.kind() == TERMINATING_GATEWAY && &*to.name != ANY_SERVICE);
+    linked_services
+        .retain(|to| entry.kind() == TerminatingGateway::KIND && &*to.name != ANY_SERVICE);
     linked_services
 }

@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use model::{
-    NodeService, QualifiedName, Scope, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, TERMINATING_GATEWAY},
+    NodeService, QualifiedName, Scope, ServiceKind, ServiceName, Tenancy,
+    catalog::CONSUL_SERVICE_NAME,
+    config_entry::{EntryKind, TerminatingGateway},
     mesh::config_graph::linked_services,
     tenancy::DEFAULT,
 };
@@ -140,8 +141,8 @@ impl<'s> Changes<'s> {
             TableId::ServicesByDestination => self.add_name(part(2), part(3)),
             TableId::ServicesByKind | TableId::UnverifiedGateways => {
                 // The first and the last mesh gateway change the expansion of `*`.
-                self.affected.export_list |= part(2) == MESH_GATEWAY;
-                self.add_kind(part(2), part(3), part(4));
+                self.affected.export_list |= part(2) == ServiceKind::MeshGateway.as_str();
+                self.add_kind(&part(2).into(), part(3), part(4));
             }
             TableId::Checks => {
                 if let Some(check) = self.store.checks.get(&touched.key) {
@@ -157,7 +158,7 @@ impl<'s> Changes<'s> {
         match kind {
             "exported-services" => self.affected.export_list = true,
             // The entry's previous contents are unknown, so any service may be affected.
-            "sameness-group" | TERMINATING_GATEWAY => {
+            "sameness-group" | TerminatingGateway::KIND => {
                 self.affected.export_list = true;
                 self.affected.proxies = true;
             }
@@ -181,12 +182,12 @@ impl<'s> Changes<'s> {
         self.add_kind(&service.kind, &service.namespace, &service.service);
     }
 
-    fn add_kind(&mut self, kind: &str, namespace: &str, name: &str) {
-        if kind == MESH_GATEWAY {
+    fn add_kind(&mut self, kind: &ServiceKind, namespace: &str, name: &str) {
+        if *kind == ServiceKind::MeshGateway {
             self.affected.gateways = true;
             // The servers may be reached through the gateways.
             self.affected.addresses = true;
-        } else if kind == TERMINATING_GATEWAY {
+        } else if *kind == ServiceKind::TerminatingGateway {
             self.terminating_gateways.insert(folded(namespace, name));
         }
     }
@@ -219,7 +220,8 @@ impl<'s> Changes<'s> {
     fn add_terminated_services(&mut self) {
         for QualifiedName { namespace, name } in std::mem::take(&mut self.terminating_gateways) {
             let tenancy = Tenancy { partition: self.partition.into(), namespace };
-            let entry = self.store.config.get(&config_key(&tenancy, TERMINATING_GATEWAY, &name));
+            let entry =
+                self.store.config.get(&config_key(&tenancy, TerminatingGateway::KIND, &name));
             for linked in entry.into_iter().flat_map(|entry| linked_services(entry)) {
                 self.affected.proxies |= &*linked.name == "*";
                 self.add_name(&linked.tenancy.namespace, &linked.name);
@@ -229,7 +231,7 @@ impl<'s> Changes<'s> {
 }
 
 fn folded(namespace: &str, name: &str) -> QualifiedName {
-    QualifiedName { namespace: namespace.into(), name: name.to_lowercase().into() }
+    QualifiedName { namespace: namespace.into(), name: ServiceName::of(name).folded() }
 }
 
 /// Returns the services that may have gained their first proxy or lost their last proxy. A service

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use model::{
-    CheckServiceNode, ConfigEntry, QualifiedName, Scope, Str, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, MESH_GATEWAY, TERMINATING_GATEWAY},
+    CheckServiceNode, ConfigEntry, QualifiedName, Scope, ServiceKind, ServiceName, Str, Tenancy,
+    config_entry::{EntryKind, TerminatingGateway},
     mesh::{config_graph::ReverseLookup, discovery_chain::ServiceId},
     tenancy::namespace_matches,
 };
@@ -27,7 +27,7 @@ pub(super) fn service_id(partition: &str, service: &QualifiedName) -> ServiceId 
 }
 
 pub(super) fn entry_name(entry: &ConfigEntry) -> QualifiedName {
-    QualifiedName { namespace: entry.tenancy().namespace().clone(), name: entry.name().clone() }
+    QualifiedName { namespace: entry.tenancy().namespace().clone(), name: entry.name().into() }
 }
 
 /// Returns `true` if a verified mesh gateway is registered, regardless of its health and of ACLs.
@@ -37,7 +37,7 @@ pub fn has_mesh_gateway(reader: &Reader<'_>, partition: &str) -> bool {
 
 /// Returns the key of the first verified mesh gateway in `services_by_kind`.
 fn first_gateway<'s>(reader: &Reader<'s>, partition: &str) -> Option<&'s Key> {
-    let prefix = kind_prefix(&Scope::local(partition), MESH_GATEWAY);
+    let prefix = kind_prefix(&Scope::local(partition), &ServiceKind::MeshGateway);
     let unverified = &reader.store.unverified_gateways;
     reader.watch(unverified, &prefix);
     let gateways = reader.range(&reader.store.services_by_kind, &prefix).into_iter();
@@ -85,9 +85,9 @@ pub(super) fn terminating_entries<'s>(
     service: &QualifiedName,
     include_wildcards: impl FnOnce() -> bool,
 ) -> Vec<&'s ConfigEntry> {
-    let mut entries = entries_referencing(store, TERMINATING_GATEWAY, partition, service);
+    let mut entries = entries_referencing(store, TerminatingGateway::KIND, partition, service);
     let any = QualifiedName { namespace: service.namespace.clone(), name: "*".into() };
-    let mut wildcards = entries_referencing(store, TERMINATING_GATEWAY, partition, &any);
+    let mut wildcards = entries_referencing(store, TerminatingGateway::KIND, partition, &any);
     wildcards.retain(|entry| !entries.iter().any(|named| std::ptr::eq(*named, *entry)));
     if !wildcards.is_empty() && include_wildcards() {
         entries.append(&mut wildcards);
@@ -156,8 +156,8 @@ pub(super) fn chain_names(
     names
 }
 
-fn is_exportable(name: &str) -> bool {
-    name != "*" && !name.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)
+fn is_exportable(name: &ServiceName) -> bool {
+    !name.is_wildcard() && !name.is_consul()
 }
 
 fn tenancies(reader: &Reader<'_>, partition: &str, pattern: &str) -> Vec<Tenancy> {

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckServiceNode, QualifiedName, Scope, Str,
-    catalog::{CONSUL_SERVICE_NAME, TERMINATING_GATEWAY},
-    config_entry::{Entries, ExportedService},
+    CheckServiceNode, PeerName, QualifiedName, Scope, ServiceKind, Str,
+    catalog::CONSUL_SERVICE_NAME,
+    config_entry::{Entries, EntryKind, ExportedService, TerminatingGateway},
     mesh::discovery_chain::{Chain, ChainRequest, ChainTarget, Overrides, ServiceId},
     tenancy::namespace_matches,
 };
@@ -29,17 +29,17 @@ const ANY_DATACENTER: &str = "dc1";
 pub struct MeshExport {
     pub service: QualifiedName,
     /// Names of the consuming peerings that are neither deleted nor terminated. Never empty.
-    pub peers: BTreeSet<Str>,
+    pub peers: BTreeSet<PeerName>,
 }
 
 impl Reader<'_> {
     /// Returns the exports that a mesh gateway of `partition` forwards, sorted, and without two
     /// names that differ only in case. The result does not depend on health checks.
     pub fn mesh_exports(&self, partition: &str) -> Vec<MeshExport> {
-        watch_kinds(self, partition, &[TERMINATING_GATEWAY]);
+        watch_kinds(self, partition, &[TerminatingGateway::KIND]);
         let peerings = self.peerings(partition);
         let live = peerings.iter().filter(|row| row.peering.state.is_live());
-        let live: BTreeSet<&Str> = live.map(|row| &row.peering.name).collect();
+        let live: BTreeSet<&PeerName> = live.map(|row| &row.peering.name).collect();
         let mut exports: BTreeMap<QualifiedName, MeshExport> = BTreeMap::new();
         for export in self.resolved_exports(partition) {
             let service = QualifiedName { namespace: export.namespace, name: export.service };
@@ -67,23 +67,23 @@ impl Reader<'_> {
         add_referrers(self.store, partition, &mut candidates);
         let mut resolver = ConsumerResolver::new(self, partition);
         // Exports match peer names case-sensitively, as the peering stream does.
-        let is_live = |peer: &Str| {
+        let is_live = |peer: &PeerName| {
             let row = self.peering(partition, peer);
             row.is_some_and(|row| row.peering.name == *peer && row.peering.state.is_live())
         };
         let is_service = |target: &ChainTarget, datacenter: &Str| {
-            target.peer.is_empty()
+            target.peer.is_local()
                 && target.datacenter == *datacenter
                 && *target.partition == *partition
                 && target.namespace == own.namespace
-                && *target.service.to_lowercase() == *own.name
+                && *target.service.key() == *own.name
         };
         let mut exports = Vec::new();
         for candidate in candidates {
             let covering = entry.services.iter().filter(|export| covers(export, &candidate));
             let members = covering.flat_map(|export| resolver.members(export));
-            let mut peers: BTreeSet<Str> = members.map(|member| member.peer).collect();
-            peers.retain(|peer| !peer.is_empty() && is_live(peer));
+            let mut peers: BTreeSet<PeerName> = members.map(|member| member.peer).collect();
+            peers.retain(|peer| !peer.is_local() && is_live(peer));
             let leads_to_service = || {
                 let Some(datacenter) = gateway_datacenter(self, partition) else { return false };
                 export_chain(self, partition, &candidate, &datacenter).is_some_and(|chain| {
@@ -99,7 +99,7 @@ impl Reader<'_> {
     }
 
     /// Returns the peers whose services may connect to `service`, from [`Self::exports_reaching`].
-    pub fn consumer_peers(&self, service: &ServiceId) -> BTreeSet<Str> {
+    pub fn consumer_peers(&self, service: &ServiceId) -> BTreeSet<PeerName> {
         self.exports_reaching(service).into_iter().flat_map(|export| export.peers).collect()
     }
 }
@@ -152,7 +152,7 @@ pub fn terminating_gateways(
         let query = ServiceQuery { scope, namespace, name, connect: false, tags: Vec::new() };
         reader.service_instances(&query)
     });
-    instances.filter(|instance| &*instance.service.kind == TERMINATING_GATEWAY).collect()
+    instances.filter(|instance| instance.service.kind == ServiceKind::TerminatingGateway).collect()
 }
 
 fn is_registered(reader: &Reader<'_>, partition: &str, service: &QualifiedName) -> bool {
@@ -168,5 +168,5 @@ fn covers(export: &ExportedService, service: &QualifiedName) -> bool {
 }
 
 fn reaches_consul(chain: &Chain) -> bool {
-    chain.targets.values().any(|target| target.service.eq_ignore_ascii_case(CONSUL_SERVICE_NAME))
+    chain.targets.values().any(|target| target.service.is_consul())
 }

@@ -1,6 +1,6 @@
 //! Key layouts of sessions and locks. Session IDs are case-insensitive UUIDs.
 
-use model::{KvEntry, Scope, Session, Tenancy, tenancy::ALL_NAMESPACES};
+use model::{KvEntry, NodeName, Scope, Session, Tenancy, tenancy::ALL_NAMESPACES};
 
 use super::fold_case;
 use crate::Key;
@@ -27,7 +27,7 @@ pub(crate) struct SessionKeys {
 
 pub(crate) fn session_keys(session: &Session) -> SessionKeys {
     let Session { id, node, partition, namespace, .. } = session;
-    let (id, node) = (fold_case(id), fold_case(node));
+    let (id, node) = (fold_case(id), NodeName::of(node).key());
     let check_index_key = |(check_namespace, check): (model::Str, &model::Str)| {
         Key::of(&[partition, &node, &check_namespace, &fold_case(check), namespace, &id])
     };
@@ -42,8 +42,8 @@ pub(crate) fn session_keys(session: &Session) -> SessionKeys {
 /// [`ALL_NAMESPACES`], the prefix covers all namespaces.
 pub(crate) fn node_sessions_prefix(tenancy: &Tenancy, node: &str) -> Key {
     match &*tenancy.namespace {
-        ALL_NAMESPACES => Key::of(&[&tenancy.partition, &fold_case(node)]),
-        namespace => Key::of(&[&tenancy.partition, &fold_case(node), namespace]),
+        ALL_NAMESPACES => Key::of(&[&tenancy.partition, &NodeName::of(node).key()]),
+        namespace => Key::of(&[&tenancy.partition, &NodeName::of(node).key(), namespace]),
     }
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn session_key_from_node_index(index: &Key) -> Option<Key> {
 
 /// Returns the index prefix of the sessions that depend on a check.
 pub(crate) fn check_sessions_prefix(scope: &Scope, node: &str, namespace: &str, id: &str) -> Key {
-    Key::of(&[&scope.partition, &fold_case(node), namespace, &fold_case(id)])
+    Key::of(&[&scope.partition, &NodeName::of(node).key(), namespace, &fold_case(id)])
 }
 
 /// Converts a `sessions_by_check` key to the session's key.

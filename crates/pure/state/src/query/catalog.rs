@@ -5,7 +5,8 @@ mod read;
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
-    CheckServiceNode, HealthCheck, Node, NodeService, Scope, Str, Tenancy,
+    CheckServiceNode, HealthCheck, Node, NodeName, NodeService, PeerName, Scope, ServiceKind,
+    ServiceName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     tenancy::ALL_NAMESPACES,
 };
@@ -95,7 +96,7 @@ impl StoreQuery for ServiceList {
 pub struct NodeServices {
     pub scope: Scope,
     pub namespace: Str,
-    pub node: Str,
+    pub node: NodeName,
 }
 
 impl StoreQuery for NodeServices {
@@ -187,7 +188,7 @@ impl StoreQuery for ServiceQuery {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        if !self.connect || !self.scope.peer.is_empty() {
+        if !self.connect || !self.scope.peer.is_local() {
             return Required::Nothing;
         }
         // Require `service:read` on the destination service. Its proxies have different names, so
@@ -206,7 +207,7 @@ impl StoreQuery for ServiceQuery {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct InstancesOfKind {
     pub scope: Scope,
-    pub kind: Str,
+    pub kind: ServiceKind,
 }
 
 impl StoreQuery for InstancesOfKind {
@@ -232,7 +233,7 @@ impl StoreQuery for InstancesOfKind {
 pub struct ImportedInstances {
     pub partition: Str,
     pub namespace: Str,
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 impl StoreQuery for ImportedInstances {
@@ -262,7 +263,7 @@ impl StoreQuery for ImportedInstances {
 pub struct NodeChecks {
     pub scope: Scope,
     pub namespace: Str,
-    pub node: Str,
+    pub node: NodeName,
 }
 
 impl StoreQuery for NodeChecks {
@@ -288,7 +289,7 @@ impl StoreQuery for NodeChecks {
 pub struct ServiceChecks {
     pub scope: Scope,
     pub namespace: Str,
-    pub service: Str,
+    pub service: ServiceName,
 }
 
 impl StoreQuery for ServiceChecks {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    ConfigEntry, Scope, ServiceExport, Str, Tenancy,
+    ConfigEntry, PeerName, Scope, ServiceExport, Str, Tenancy,
     acl::{
         Access::{Read, Write},
         Permission, Required, Resource,
@@ -161,7 +161,7 @@ impl StoreQuery for ExportedServices {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ExportedToPeer {
     pub partition: Str,
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 impl StoreQuery for ExportedToPeer {
@@ -263,7 +263,7 @@ impl AclFilter<'_> {
         entry.sources = self.retain(entry.sources, |source| {
             let partition = or_default(&source.partition, tenancy.partition());
             let namespace = or_default(&source.namespace, tenancy.namespace());
-            source.peer.is_empty()
+            source.peer.is_local()
                 && source.sameness_group.is_empty()
                 && may_read(&partition, &namespace, &source.name)
         });

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    NodeCoordinate, Scope, Str, Tenancy,
+    NodeCoordinate, NodeName, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     coordinate::Distances,
 };
@@ -45,7 +45,7 @@ impl StoreQuery for CoordinateList {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeCoordinates {
     pub partition: Str,
-    pub node: Str,
+    pub node: NodeName,
 }
 
 impl StoreQuery for NodeCoordinates {

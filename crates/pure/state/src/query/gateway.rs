@@ -4,13 +4,14 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
-    CheckServiceNode, ConfigEntry, GatewayService, NodeService, Scope, Str, Tenancy,
+    CheckServiceNode, ConfigEntry, GatewayService, NodeService, Protocol, Scope, ServiceKind,
+    ServiceName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
-    catalog::{CONSUL_SERVICE_NAME, INGRESS_GATEWAY, ServiceName, TERMINATING_GATEWAY},
+    catalog::{CONSUL_SERVICE_NAME, CompoundServiceName},
     config_entry::Entries,
     mesh::{
         discovery_chain::{ServiceId, protocol},
-        gateway_service::{ANY_SERVICE, gateway_service_ids},
+        gateway_service::gateway_service_ids,
     },
 };
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,7 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct GatewayServices {
     pub tenancy: Tenancy,
-    pub gateway: Str,
+    pub gateway: ServiceName,
 }
 
 impl StoreQuery for GatewayServices {
@@ -78,7 +79,7 @@ impl StoreQuery for AllGatewayServices {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct IngressInstances {
     pub tenancy: Tenancy,
-    pub service: Str,
+    pub service: ServiceName,
 }
 
 impl StoreQuery for IngressInstances {
@@ -87,7 +88,12 @@ impl StoreQuery for IngressInstances {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        read_gateway_instances_for(reader, INGRESS_GATEWAY, &self.tenancy, &self.service)
+        read_gateway_instances_for(
+            reader,
+            &ServiceKind::IngressGateway,
+            &self.tenancy,
+            &self.service,
+        )
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -99,9 +105,13 @@ impl StoreQuery for IngressInstances {
     }
 }
 
+/// The gateways whose services are listed in a config entry of the same kind.
+static LINKING_KINDS: [ServiceKind; 2] =
+    [ServiceKind::IngressGateway, ServiceKind::TerminatingGateway];
+
 impl AclFilter<'_> {
     fn is_linked_service_visible(&self, row: &GatewayService) -> bool {
-        let ServiceName { name, namespace, partition } = &row.service;
+        let CompoundServiceName { name, namespace, partition } = &row.service;
         self.authorizer.can_read_service(&Scope::local(partition), namespace, name)
     }
 }
@@ -129,7 +139,7 @@ impl Reader<'_> {
             let tenancy = Tenancy { partition, namespace };
             found.extend(read_gateway_instances_for(
                 self,
-                TERMINATING_GATEWAY,
+                &ServiceKind::TerminatingGateway,
                 &tenancy,
                 &query.name,
             ));
@@ -144,8 +154,8 @@ fn read_gateway_services(
     tenancy: &Tenancy,
     gateway: &str,
 ) -> Vec<GatewayService> {
-    let kinds = [INGRESS_GATEWAY, TERMINATING_GATEWAY];
-    let entries = kinds.into_iter().filter_map(|kind| reader.entry(tenancy, kind, gateway));
+    let entries =
+        LINKING_KINDS.iter().filter_map(|kind| reader.entry(tenancy, kind.as_str(), gateway));
     let named: Vec<GatewayService> =
         entries.flat_map(|entry: Arc<ConfigEntry>| GatewayService::from_entry(&entry)).collect();
     let key = |row: &GatewayService| (row.service.clone(), row.port);
@@ -153,7 +163,7 @@ fn read_gateway_services(
         named.into_iter().partition(GatewayService::is_wildcard);
     let mut rows: BTreeMap<_, GatewayService> = BTreeMap::new();
     for mut row in explicit {
-        if &*row.gateway_kind == TERMINATING_GATEWAY {
+        if row.gateway_kind == ServiceKind::TerminatingGateway {
             row.service_kind = read_linked_service_kind(reader, &row.service.clone().into()).into();
         }
         rows.insert(key(&row), row);
@@ -168,13 +178,13 @@ fn read_gateway_services(
 }
 
 fn read_all_gateway_services(reader: &Reader<'_>, partition: &str) -> Vec<GatewayService> {
-    let mut gateways: Vec<ServiceId> = [INGRESS_GATEWAY, TERMINATING_GATEWAY]
-        .into_iter()
+    let mut gateways: Vec<ServiceId> = LINKING_KINDS
+        .iter()
         .flat_map(|kind| entries_in_partition(reader, partition, kind))
         .map(|entry| {
             let (partition, namespace) =
                 (entry.tenancy().partition().clone(), entry.tenancy().namespace().clone());
-            ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().clone() }
+            ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().into() }
         })
         .collect();
     gateways.sort();
@@ -194,17 +204,17 @@ fn read_linked_service_kind(reader: &Reader<'_>, service: &ServiceId) -> &'stati
 /// Returns the instances of all gateways of a kind that route to a service.
 fn read_gateway_instances_for(
     reader: &Reader<'_>,
-    kind: &str,
+    kind: &ServiceKind,
     tenancy: &Tenancy,
-    service: &Str,
+    service: &ServiceName,
 ) -> Vec<CheckServiceNode> {
     let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
     let gateways = entries_in_partition(reader, &tenancy.partition, kind);
     let routes_to_service = |entry: &&Arc<ConfigEntry>| {
         gateway_service_ids(entry).iter().any(|named| {
             named.tenancy == service.tenancy
-                && (named.name.eq_ignore_ascii_case(&service.name)
-                    || &*named.name == ANY_SERVICE
+                && (named.name.matches_ascii(&service.name)
+                    || named.name.is_wildcard()
                         && (matches_wildcard(reader, kind, &service)
                             || is_external(reader, &service)))
         })
@@ -215,7 +225,7 @@ fn read_gateway_instances_for(
             reader.service_instances(&ServiceQuery {
                 scope: Scope::local(&tenancy.partition),
                 namespace: entry.tenancy().namespace().clone(),
-                name: entry.name().clone(),
+                name: entry.name().into(),
                 connect: false,
                 tags: Vec::new(),
             })
@@ -224,13 +234,17 @@ fn read_gateway_instances_for(
 }
 
 /// Returns the entries of a kind in all namespaces of a partition.
-fn entries_in_partition(reader: &Reader<'_>, partition: &str, kind: &str) -> Vec<Arc<ConfigEntry>> {
+fn entries_in_partition(
+    reader: &Reader<'_>,
+    partition: &str,
+    kind: &ServiceKind,
+) -> Vec<Arc<ConfigEntry>> {
     let namespaces = reader.namespaces(partition).into_iter();
     let tenancies = namespaces.map(|namespace| Tenancy {
         partition: partition.into(),
         namespace: namespace.name.clone(),
     });
-    tenancies.flat_map(|tenancy| reader.entries(&tenancy, kind)).collect()
+    tenancies.flat_map(|tenancy| reader.entries(&tenancy, kind.as_str())).collect()
 }
 
 /// Expands a wildcard row into one row per matching service.
@@ -246,13 +260,13 @@ fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<Gatewa
         .map(|service| (service.name, SERVICE_KIND));
     let defaults = reader.entries(&tenancy, "service-defaults");
     let external = defaults.iter().filter(|entry| is_destination(entry));
-    let external = external.map(|entry| (entry.name().clone(), DESTINATION_KIND));
+    let external = external.map(|entry| (entry.name().into(), DESTINATION_KIND));
     let all = in_catalog.chain(external).filter(|(name, _)| {
-        &*wildcard.gateway_kind != INGRESS_GATEWAY
-            || service_protocol(reader, &tenancy, name) == *wildcard.protocol
+        wildcard.gateway_kind != ServiceKind::IngressGateway
+            || service_protocol(reader, &tenancy, name) == wildcard.protocol
     });
     all.map(|(name, kind)| {
-        let kind = if &*wildcard.gateway_kind == TERMINATING_GATEWAY { kind } else { "" };
+        let kind = if wildcard.gateway_kind == ServiceKind::TerminatingGateway { kind } else { "" };
         GatewayService { service_kind: kind.into(), ..wildcard.expand_wildcard(&name) }
     })
     .collect()
@@ -261,20 +275,20 @@ fn expand_wildcard(reader: &Reader<'_>, wildcard: &GatewayService) -> Vec<Gatewa
 /// Returns `true` if a gateway's `*` wildcard matches the service. For an ingress gateway, the
 /// service must have a proxy or a Connect-native instance. For a terminating gateway, it must have
 /// an instance that is not a proxy, a gateway or Connect-native.
-fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &str, service: &ServiceId) -> bool {
+fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &ServiceKind, service: &ServiceId) -> bool {
     let ServiceId { tenancy, name } = service;
     if &**name == CONSUL_SERVICE_NAME {
         return false;
     }
     let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
-    if gateway_kind == INGRESS_GATEWAY {
+    if *gateway_kind == ServiceKind::IngressGateway {
         return !reader.range(&reader.store.services_by_destination, &key).is_empty();
     }
     let instances = reader.range(&reader.store.services_by_name, &key).into_iter();
     let mut instances = instances.filter_map(|(key, _)| service_key_from_name_index(key));
     instances.any(|key| {
         let service = reader.get(&reader.store.services, &key);
-        service.is_some_and(|service| service.kind.is_empty() && !service.connect.native)
+        service.is_some_and(|service| service.kind.is_typical() && !service.connect.native)
     })
 }
 
@@ -284,7 +298,7 @@ fn is_external(reader: &Reader<'_>, ServiceId { tenancy, name }: &ServiceId) -> 
     defaults.is_some_and(|defaults| defaults.destination.is_some())
 }
 
-fn service_protocol(reader: &Reader<'_>, tenancy: &Tenancy, service: &str) -> String {
+fn service_protocol(reader: &Reader<'_>, tenancy: &Tenancy, service: &str) -> Protocol {
     let defaults = reader.service_defaults(tenancy, service);
     protocol(defaults, reader.proxy_defaults(&tenancy.partition))
 }

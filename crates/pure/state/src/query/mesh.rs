@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, ConfigEntry, NodeService, Scope, Str, Tenancy,
+    CheckServiceNode, ConfigEntry, NodeService, Scope, ServiceName, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     catalog::VirtualAddress,
     config_entry::{Entries, EntryKind, SamenessGroup},
@@ -53,7 +53,7 @@ impl Rows for Result<Chain, ChainError> {
 pub struct VirtualAddressGet {
     pub scope: Scope,
     pub namespace: Str,
-    pub service: Str,
+    pub service: ServiceName,
 }
 
 impl StoreQuery for VirtualAddressGet {

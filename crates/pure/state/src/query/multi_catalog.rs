@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, HealthCheck, Node, Scope, Str, Tenancy,
+    CheckServiceNode, HealthCheck, Node, PeerName, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
 };
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ pub struct CatalogDump {
     pub partition: Str,
     /// Name of the peer whose catalog is read. If empty, the local catalog and the catalogs of all
     /// peers are read.
-    pub peer: Str,
+    pub peer: PeerName,
     pub namespace: Str,
     pub tables: CatalogTables,
 }

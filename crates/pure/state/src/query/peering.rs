@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    QualifiedName, Scope, Str, Tenancy,
+    PeerName, QualifiedName, Scope, Str, Tenancy,
     acl::{
         Access::{Read, Write},
         Permission, Required, Resource,
@@ -25,7 +25,7 @@ use crate::{
 pub struct PeeringGet {
     pub partition: Str,
     /// Peering name, case-insensitive.
-    pub name: Str,
+    pub name: PeerName,
 }
 
 impl StoreQuery for PeeringGet {
@@ -197,7 +197,7 @@ impl StoreQuery for ImportSources {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct TrustBundleGet {
     pub partition: Str,
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 impl StoreQuery for TrustBundleGet {
@@ -323,7 +323,7 @@ impl Store {
     /// Returns the services imported from a peer, excluding proxies and gateways.
     pub fn imported_services(&self, partition: &str, peer: &str) -> BTreeSet<QualifiedName> {
         let prefix = scope_prefix(&Scope::peer(partition, peer));
-        let typical = self.services.range(&prefix).filter(|(_, row)| row.value.kind.is_empty());
+        let typical = self.services.range(&prefix).filter(|(_, row)| row.value.kind.is_typical());
         typical
             .map(|(_, row)| QualifiedName {
                 namespace: row.value.namespace.clone(),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    Session, Str, Tenancy,
+    NodeName, Session, Str, Tenancy,
     acl::{Access, Permission, Required, Resource},
 };
 use serde::{Deserialize, Serialize};
@@ -107,7 +107,7 @@ impl StoreQuery for SessionLocks {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodeSessions {
     pub tenancy: Tenancy,
-    pub node: Str,
+    pub node: NodeName,
 }
 
 impl StoreQuery for NodeSessions {

@@ -2,7 +2,7 @@
 
 use model::{
     Scope, Str,
-    catalog::{PeeredName, ServiceName, VirtualAddress},
+    catalog::{CompoundServiceName, PeeredName, VirtualAddress},
     tenancy::{DEFAULT, default_name},
 };
 
@@ -22,7 +22,7 @@ impl SnapshotImport<'_> {
         let index = |field| record.get(field).and_then(Value::number).unwrap_or_default();
         let row = VirtualAddress {
             service: PeeredName {
-                service_name: ServiceName {
+                service_name: CompoundServiceName {
                     name: name.into(),
                     namespace: default_name(),
                     partition: default_name(),

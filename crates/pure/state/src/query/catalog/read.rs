@@ -9,7 +9,7 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, HealthCheck, Node, NodeService, Scope, Str,
+    CheckServiceNode, HealthCheck, Node, NodeService, Scope, ServiceKind, Str,
     tenancy::{DEFAULT, namespace_matches},
 };
 
@@ -155,7 +155,11 @@ impl Reader<'_> {
 
     /// Returns the instances of a kind such as `mesh-gateway`, ordered by namespace, service name,
     /// node name and service ID.
-    pub(crate) fn instances_of_kind(&self, scope: &Scope, kind: &str) -> Vec<CheckServiceNode> {
+    pub(crate) fn instances_of_kind(
+        &self,
+        scope: &Scope,
+        kind: &ServiceKind,
+    ) -> Vec<CheckServiceNode> {
         self.range(&self.store.services_by_kind, &kind_prefix(scope, kind))
             .into_iter()
             .filter_map(|(key, _)| instance(self, scope, &service_key_from_kind_index(key)?))
