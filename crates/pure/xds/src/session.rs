@@ -31,12 +31,16 @@ use crate::{
     resource::{Changes, ResourceType, Resources},
 };
 
-/// Maximum time for which the resources that depend on clusters (listeners, routes and aggregate
-/// clusters) are held back until Envoy acknowledges those clusters.
-const DEPENDENTS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time for which routes and aggregate clusters are held back until Envoy acknowledges the
+/// clusters. Sending them earlier fails calls, so it is twice Envoy's own limit for warming.
+const DEPENDENTS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum time for which a removal is held back. It exceeds [`DEPENDENTS_TIMEOUT`], so that
 /// removals still come last if both expire.
-const REMOVALS_TIMEOUT: Duration = Duration::from_secs(10);
+const REMOVALS_TIMEOUT: Duration = Duration::from_secs(35);
+/// Replaces [`DEPENDENTS_TIMEOUT`] while a listener is held back, because it may revoke access.
+const LISTENER_TIMEOUT: Duration = Duration::from_secs(5);
+/// Replaces [`REMOVALS_TIMEOUT`] while an extension is to be removed, which denies its callers.
+const EXTENSION_REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const DEFAULT_ACK_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The order in which types are offered. Extensions come first, because they carry denials.
@@ -121,7 +125,7 @@ impl Default for Session {
 
 impl Session {
     /// Maximum time for which a listener waits for unacknowledged clusters.
-    pub const MAX_LISTENER_DELAY: Duration = DEPENDENTS_TIMEOUT;
+    pub const MAX_LISTENER_DELAY: Duration = LISTENER_TIMEOUT;
 
     pub fn new(ack_timeout: Duration) -> Self {
         Self {
@@ -275,16 +279,17 @@ impl Session {
 
     /// Returns whether listeners and routes may be sent, and whether deferred removals may.
     fn update_holds(&mut self, resources: &Resources, now: Duration) -> (bool, bool) {
-        let has_unsent_dependents = [ResourceType::Listener, ResourceType::Route]
-            .into_iter()
-            .any(|kind| self.get(kind).is_some_and(Subscription::has_unsent));
+        let has_unsent = |kind| self.get(kind).is_some_and(Subscription::has_unsent);
+        let has_unsent_listener = has_unsent(ResourceType::Listener);
+        let has_unsent_dependents = has_unsent_listener || has_unsent(ResourceType::Route);
         let awaits_extensions = self.has_earlier_listeners
             && !self.is_subscribed(ResourceType::Extension)
             && !resources.of(ResourceType::Extension).is_empty();
         let is_held =
             has_unsent_dependents && (awaits_extensions || !self.is_settled(ResourceType::Cluster));
+        let timeout = if has_unsent_listener { LISTENER_TIMEOUT } else { DEPENDENTS_TIMEOUT };
         let may_send_dependents =
-            update_hold(&mut self.dependents_held_until, is_held, DEPENDENTS_TIMEOUT, now);
+            update_hold(&mut self.dependents_held_until, is_held, timeout, now);
 
         let has_removals =
             self.subscribed().any(|(kind, one)| defers_removals(kind) && one.has_removals());
@@ -301,10 +306,10 @@ impl Session {
                 && others.into_iter().all(|kind| self.is_settled(kind))
         });
         let is_held = has_removals && !are_dependents_current;
-        (
-            may_send_dependents,
-            update_hold(&mut self.removals_held_until, is_held, REMOVALS_TIMEOUT, now),
-        )
+        let removes_extension =
+            self.get(ResourceType::Extension).is_some_and(Subscription::has_removals);
+        let timeout = if removes_extension { EXTENSION_REMOVAL_TIMEOUT } else { REMOVALS_TIMEOUT };
+        (may_send_dependents, update_hold(&mut self.removals_held_until, is_held, timeout, now))
     }
 
     fn get(&self, kind: ResourceType) -> Option<&Subscription> {
@@ -325,15 +330,15 @@ const fn defers_removals(kind: ResourceType) -> bool {
     matches!(kind, ResourceType::Cluster | ResourceType::Extension)
 }
 
-/// Starts or clears the deadline `until`. Returns `true` if the response may be sent, because it is
-/// not held back or the deadline has passed.
+/// Starts, shortens or clears the deadline `until`. Returns `true` if the response may be sent,
+/// because it is not held back or the deadline has passed.
 fn update_hold(
     until: &mut Option<Duration>,
     is_held: bool,
     timeout: Duration,
     now: Duration,
 ) -> bool {
-    *until = is_held.then(|| until.unwrap_or(now + timeout));
+    *until = is_held.then(|| until.unwrap_or(Duration::MAX).min(now + timeout));
     until.is_none_or(|until| now >= until)
 }
 

@@ -234,6 +234,38 @@ fn members_are_added_before_an_aggregate_cluster_and_removed_after_it() {
     }
 }
 
+/// Moves the route from cluster `a` to `b`, which Envoy does not acknowledge for 16 seconds.
+fn stalled_route_change() -> Pair {
+    let mut pair = Pair::synced();
+    pair.set(Cluster, "a", None);
+    pair.set(Cluster, "b", Some(1));
+    pair.set(Endpoints, "b", Some(1));
+    pair.set(Route, "a", Some(2));
+    pair.poll();
+    pair.advance(Duration::from_secs(16));
+    assert_eq!(pair.take_log(), ["Cluster +b"]);
+    pair
+}
+
+#[test]
+fn a_slow_envoy_gets_no_route_to_a_warming_or_removed_cluster() {
+    let mut pair = stalled_route_change();
+    pair.answer_all();
+    assert_eq!(pair.take_log(), ["Endpoints +b", "Route +a", "Cluster -a"]);
+}
+
+#[test]
+fn a_held_route_does_not_delay_a_revocation() {
+    let mut pair = stalled_route_change();
+    pair.set(Listener, "a", Some(2));
+    pair.set(Extension, "a", None);
+    pair.poll();
+    pair.advance(Duration::from_secs(5));
+    assert_eq!(pair.take_log(), ["Listener +a", "Route +a"]);
+    pair.advance(Duration::from_secs(5));
+    assert_eq!(pair.take_log(), ["Extension -a", "Cluster -a"]);
+}
+
 /// Covers mesh/M-3.
 #[test]
 fn children_are_sent_again_after_their_parent() {
