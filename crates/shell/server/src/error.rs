@@ -78,6 +78,11 @@ const NOT_BOOTSTRAPPED_PREFIX: &str =
     "ACL system must be bootstrapped before making any requests that require authorization: ";
 
 impl RpcError {
+    /// Returns `true` if the request failed because of its token.
+    pub const fn is_denial(&self) -> bool {
+        matches!(self, Self::PermissionDenied(_) | Self::TokenNotFound { .. })
+    }
+
     /// Returns `true` if the request was not committed and the cause is transient, so that it can
     /// be resent unchanged, even under a new request ID.
     pub const fn is_retry_safe(&self) -> bool {

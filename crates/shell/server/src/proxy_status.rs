@@ -74,7 +74,7 @@ impl ReportProxies {
             Resource::Node,
             Write,
             &Tenancy::of_partition(&self.partition),
-            &self.node,
+            self.node.as_shared(),
         )
     }
 }

@@ -49,7 +49,7 @@ pub struct RenewSession {
 impl CreateSession {
     pub(crate) fn required_permissions(&self) -> Required {
         let Self(session) = self;
-        Permission::named(Resource::Session, Write, &session.tenancy(), &session.node)
+        Permission::named(Resource::Session, Write, &session.tenancy(), session.node.as_shared())
     }
 }
 
@@ -58,7 +58,7 @@ impl RenewSession {
     /// required if the session does not exist.
     pub(crate) fn required_permissions(&self, store: &Store) -> Required {
         store.session(&self.tenancy, &self.id).map_or(Required::Nothing, |session| {
-            Permission::named(Resource::Session, Write, &self.tenancy, &session.node)
+            Permission::named(Resource::Session, Write, &self.tenancy, session.node.as_shared())
         })
     }
 }

@@ -26,7 +26,7 @@ pub struct UpdateCoordinate(pub NodeCoordinate);
 impl UpdateCoordinate {
     pub(super) fn required_permissions(&self) -> Required {
         let tenancy = Tenancy::of_partition(&self.0.partition);
-        Permission::named(Resource::Node, Write, &tenancy, &self.0.node)
+        Permission::named(Resource::Node, Write, &tenancy, self.0.node.as_shared())
     }
 }
 

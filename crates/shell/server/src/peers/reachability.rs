@@ -2,11 +2,11 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use connector::tls_probe::{Reaction, probe};
 use futures_util::{FutureExt, StreamExt, stream};
 use model::peering::StoredPeering;
 use peering::diagnosis::{DialOutcome, ImportedEndpoint, imported_endpoints};
 use raft::rt;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::{links::PeerDial, replica::Replica};
@@ -14,11 +14,9 @@ use crate::{links::PeerDial, replica::Replica};
 /// Maximum number of endpoints dialed for one peering.
 const MAX_ENDPOINTS: usize = 64;
 const MAX_CONCURRENT_DIALS: usize = 16;
-/// Allows for one SYN retransmission. No dial starts after this time either.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The content types of the TLS records that answer a ClientHello: an alert and a handshake.
-const TLS_RECORD_TYPES: [u8; 2] = [21, 22];
+/// Timeout of the connection and of the handshake, which allows for one SYN retransmission.
+/// No dial starts after this time either.
+const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Starts a TLS handshake with each healthy endpoint, and abandons it at the first response.
 pub(super) async fn dial_imports(
@@ -26,7 +24,7 @@ pub(super) async fn dial_imports(
     row: &StoredPeering,
 ) -> Vec<(ImportedEndpoint, DialOutcome)> {
     let options = replica.options();
-    let last_start = rt::now() + CONNECT_TIMEOUT;
+    let last_start = rt::now() + STEP_TIMEOUT;
     let mut dials = Vec::new();
     for endpoint in imported_endpoints(&replica.store(), row, options.advertise) {
         let is_wanted = dials.len() < MAX_ENDPOINTS && endpoint.is_dialable();
@@ -47,32 +45,23 @@ pub(super) async fn dial_imports(
 }
 
 async fn connect(dial: &PeerDial, endpoint: &ImportedEndpoint) -> DialOutcome {
-    let connecting = dial.probe(&endpoint.host, endpoint.port);
-    let kind = match rt::timeout_at(rt::now() + CONNECT_TIMEOUT, connecting).await {
-        Ok(Ok(socket)) => return say_hello(socket, &endpoint.server_name).await,
-        Ok(Err(error)) if error.kind() == ErrorKind::Unsupported => return DialOutcome::Skipped,
-        Ok(Err(error)) => error.kind(),
-        Err(_) => ErrorKind::TimedOut,
-    };
-    DialOutcome::Failed { reason: kind.to_string() }
-}
-
-async fn say_hello(mut socket: Box<dyn rpc::Io>, server_name: &str) -> DialOutcome {
-    let Ok(hello) = pki::client_hello(server_name) else { return DialOutcome::Skipped };
-    let exchange = async {
-        socket.write_all(&hello).await?;
-        socket.read_u8().await
-    };
-    match rt::timeout_at(rt::now() + HANDSHAKE_TIMEOUT, exchange).await {
-        Ok(Ok(byte)) if TLS_RECORD_TYPES.contains(&byte) => DialOutcome::Responded,
-        Ok(Ok(_)) => DialOutcome::NoHandshake { reason: "the response is not TLS".into() },
-        // A gateway closes a connection without SNI, but Envoy may be able to send this name.
-        Ok(Err(_)) if !matches!(pki::sni(server_name), ServerName::DnsName(_)) => {
+    let Ok(hello) = pki::client_hello(&endpoint.server_name) else { return DialOutcome::Skipped };
+    let has_sni = matches!(pki::sni(&endpoint.server_name), ServerName::DnsName(_));
+    match probe(dial.probe(&endpoint.host, endpoint.port), &hello, STEP_TIMEOUT).await {
+        Reaction::ConnectFailed(error) if error.kind() == ErrorKind::Unsupported => {
             DialOutcome::Skipped
         }
-        Ok(Err(_)) => DialOutcome::Closed,
-        Err(_) => {
-            DialOutcome::NoHandshake { reason: format!("no response within {HANDSHAKE_TIMEOUT:?}") }
+        Reaction::ConnectFailed(error) => DialOutcome::Failed { reason: error.kind().to_string() },
+        Reaction::ConnectTimedOut => {
+            DialOutcome::Failed { reason: ErrorKind::TimedOut.to_string() }
+        }
+        Reaction::Tls => DialOutcome::Responded,
+        Reaction::NotTls => DialOutcome::NoHandshake { reason: "the response is not TLS".into() },
+        Reaction::Closed if has_sni => DialOutcome::Closed,
+        // A gateway closes a connection without SNI, but Envoy may be able to send this name.
+        Reaction::Closed => DialOutcome::Skipped,
+        Reaction::Silent => {
+            DialOutcome::NoHandshake { reason: format!("no response within {STEP_TIMEOUT:?}") }
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use model::Str;
+use model::NodeName;
 use raft::rt;
 use state::{Accepted, Command, TableId};
 
@@ -61,7 +61,7 @@ async fn remove_overdue_nodes(replica: &Replica) -> Result<(), RpcError> {
 }
 
 /// Formats node names for a log line, truncating a long list.
-fn format_node_names(nodes: &[Str]) -> String {
+fn format_node_names(nodes: &[NodeName]) -> String {
     let names: Vec<&str> = nodes.iter().take(MAX_LOGGED_NODES).map(|name| &**name).collect();
     match nodes.len().saturating_sub(MAX_LOGGED_NODES) {
         0 => names.join(", "),
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn truncates_long_node_list() {
-        let nodes: Vec<Str> = (1..=23).map(|number| format!("n{number}").into()).collect();
+        let nodes: Vec<NodeName> = (1..=23).map(|number| format!("n{number}").into()).collect();
         assert_eq!(format_node_names(&nodes[..2]), "n1, n2");
         assert!(format_node_names(&nodes).ends_with("n19, n20 and 3 more nodes"));
     }
