@@ -212,7 +212,7 @@ fn sort_by_proximity(
 ) {
     let near = if execution.near.is_empty() { default_near } else { &execution.near };
     let near = match &**near {
-        NEAR_AGENT => Some(execution.agent.clone()),
+        NEAR_AGENT => Some(NodeName::from(&execution.agent)),
         NEAR_IP => {
             execution.address.and_then(|address| find_node_by_address(reader, scope, address))
         }

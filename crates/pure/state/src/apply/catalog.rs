@@ -117,7 +117,7 @@ pub(super) fn ensure_node_name_available(
         return Ok(());
     }
     Err(ApplyError::NodeNameTaken {
-        node: node.node.clone(),
+        node: node.node.clone().into(),
         id: stored.id.clone(),
         address: stored.address.clone(),
     })
@@ -162,7 +162,7 @@ pub(super) fn put_service(
         if before.service != service.service || before.tags != service.tags {
             update_check_service_fields(tx, scope, node, &service);
         }
-        if differs_only_in_case(&before.service, &service.service) {
+        if before.service != service.service && before.service.matches(&service.service) {
             // Rewrite the entry to wake blocking queries. Its key is case-insensitive and has not
             // changed, but listings and exports show the name's original casing.
             tx.put(|store| &mut store.services_by_name, keys.by_name.clone(), ());
@@ -277,10 +277,6 @@ pub(super) fn remove_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
     coordinates::remove_coordinates(tx, scope, node);
     let removed = tx.remove(|store| &mut store.nodes, &node_key(scope, node));
     node_ids::index_node_id(tx, scope, removed.as_deref(), None);
-}
-
-fn differs_only_in_case(old: &str, new: &str) -> bool {
-    old != new && old.to_lowercase() == new.to_lowercase()
 }
 
 /// Returns the service instances on a node.

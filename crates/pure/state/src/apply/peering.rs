@@ -331,7 +331,7 @@ pub(super) fn put_addresses(
 ) -> Result<Reply, ApplyError> {
     let mut row = require_epoch(tx.store, id, epoch)?;
     if !row.is_dialer() {
-        return Err(ApplyError::IsAcceptor(row.peering.name));
+        return Err(ApplyError::IsAcceptor(row.peering.name.into()));
     }
     if addresses.is_empty() || row.peering.peer_server_addresses == addresses {
         return Ok(Reply::Done);
@@ -347,8 +347,8 @@ fn check_can_generate(store: &Store, partition: &str, name: &str) -> Result<(), 
     match stored.peering.state {
         PeeringState::Deleting => Err(ApplyError::MarkedForDeletion),
         PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES_VERSION => Ok(()),
-        PeeringState::Terminated => Err(ApplyError::Terminated(stored.peering.name.clone())),
-        _ if stored.is_dialer() => Err(ApplyError::IsDialer(stored.peering.name.clone())),
+        PeeringState::Terminated => Err(ApplyError::Terminated(stored.peering.name.clone().into())),
+        _ if stored.is_dialer() => Err(ApplyError::IsDialer(stored.peering.name.clone().into())),
         _ => Ok(()),
     }
 }
@@ -363,7 +363,7 @@ pub fn check_can_establish(store: &Store, partition: &str, name: &str) -> Result
         PeeringState::Deleting => Err(ApplyError::MarkedForDeletion),
         PeeringState::Terminated if store.apply_version >= PEERING_TOMBSTONES_VERSION => Ok(()),
         _ if stored.is_dialer() => Ok(()),
-        _ => Err(ApplyError::IsAcceptor(stored.peering.name.clone())),
+        _ => Err(ApplyError::IsAcceptor(stored.peering.name.clone().into())),
     }
 }
 

@@ -1,6 +1,6 @@
 //! Incrementally empties partitions and namespaces that are marked for deletion.
 
-use model::{Scope, Str};
+use model::{NodeName, PeerName, Scope};
 
 use super::{
     acl, catalog, config_rows, kv, peering, prepared_query, service_exports, session,
@@ -48,7 +48,7 @@ fn clean_up_partition(tx: &mut Transaction<'_>, partition: &str) -> bool {
         return false;
     }
     let scope = Scope::local(partition);
-    let nodes: Vec<Str> = tx
+    let nodes: Vec<NodeName> = tx
         .store
         .nodes
         .range(&scope_prefix(&scope))
@@ -61,7 +61,7 @@ fn clean_up_partition(tx: &mut Transaction<'_>, partition: &str) -> bool {
     let has_more = remove_rows(tx, &key) | remove_prepared_queries(tx, &key);
     // Mark the partition's peerings for deletion, as an operator would. Peering cleanup removes
     // each peering after its imported data.
-    let peerings: Vec<Str> =
+    let peerings: Vec<PeerName> =
         tx.store.peerings.range(&key).map(|(_, row)| row.value.peering.name.clone()).collect();
     for name in &peerings {
         peering::delete(tx, partition, name);

@@ -5,7 +5,7 @@
 use std::net::Ipv4Addr;
 
 use model::{
-    ConfigEntry, NodeService, Scope, ServiceKind, Str, Tenancy,
+    ConfigEntry, NodeService, Scope, ServiceKind, ServiceName, Str, Tenancy,
     catalog::{CompoundServiceName, PeeredName, ServiceAddress, VIRTUAL_IP_TAG, VirtualAddress},
     config_entry::{EntryKind, TerminatingGateway},
     mesh::{
@@ -38,7 +38,7 @@ fn get_or_allocate(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     namespace: &Str,
-    name: &Str,
+    name: &ServiceName,
 ) -> Option<Ipv4Addr> {
     let key = name_prefix(scope, namespace, name);
     if let Some(row) = tx.store.virtual_addresses.get(&key) {
@@ -151,7 +151,7 @@ pub(super) fn free_virtual_address(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     namespace: &Str,
-    name: &Str,
+    name: &ServiceName,
 ) {
     let key = name_prefix(scope, namespace, name);
     if tx.store.virtual_addresses.get(&key).is_none()
@@ -168,7 +168,7 @@ pub(super) fn free_virtual_address(
 pub(super) fn put_manual_addresses(
     tx: &mut Transaction<'_>,
     tenancy: &Tenancy,
-    service: &Str,
+    service: &ServiceName,
     addresses: &[Str],
 ) -> Result<Reply, ApplyError> {
     let addresses = VirtualAddress::normalize_manual(addresses)?;
@@ -195,7 +195,12 @@ pub(super) fn put_manual_addresses(
 }
 
 /// Returns `true` if the service has an instance, a proxy, or a config entry that references it.
-fn needs_virtual_address(store: &Store, scope: &Scope, namespace: &Str, name: &Str) -> bool {
+fn needs_virtual_address(
+    store: &Store,
+    scope: &Scope,
+    namespace: &Str,
+    name: &ServiceName,
+) -> bool {
     let key = name_prefix(scope, namespace, name);
     if store.services_by_name.range(&key).next().is_some()
         || store.services_by_destination.range(&key).next().is_some()
@@ -218,7 +223,7 @@ fn needs_virtual_address(store: &Store, scope: &Scope, namespace: &Str, name: &S
 pub(super) fn entry_service_id(entry: &ConfigEntry) -> ServiceId {
     let tenancy = entry.tenancy();
     let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
-    ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().clone() }
+    ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().into() }
 }
 
 /// Returns the services that need a virtual IP because of this entry.

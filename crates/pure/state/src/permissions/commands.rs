@@ -1,8 +1,8 @@
 //! The ACL permissions that each command requires.
 
 use model::{
-    HealthCheck, Namespace, NodeCoordinate, NodeService, PreparedQuery, Scope, ServiceExport, Str,
-    Tenancy,
+    HealthCheck, Namespace, NodeCoordinate, NodeName, NodeService, PreparedQuery, Scope,
+    ServiceExport, ServiceName, Str, Tenancy,
     acl::{
         Access::{Read, Write},
         Permission, Required, Resource,
@@ -34,9 +34,12 @@ impl Command {
             Self::KvDelete { tenancy, key, recurse: true, .. } => {
                 Permission::prefixed(Resource::Key, Write, tenancy, key)
             }
-            Self::SessionCreate(session) => {
-                Permission::named(Resource::Session, Write, &session.tenancy(), &session.node)
-            }
+            Self::SessionCreate(session) => Permission::named(
+                Resource::Session,
+                Write,
+                &session.tenancy(),
+                session.node.as_shared(),
+            ),
             Self::SessionDestroy { tenancy, id } => session_destroy_permission(tenancy, id, store),
             Self::PreparedQueryDelete { partition, id } => {
                 stored_query_permission(partition, id, store)
@@ -56,7 +59,12 @@ impl Command {
             Self::GatewayVerify(gateway) => {
                 let partition = Tenancy::of_partition(&gateway.tenancy.partition);
                 Required::All(vec![
-                    Permission::named(Resource::Service, Write, &gateway.tenancy, &gateway.service),
+                    Permission::named(
+                        Resource::Service,
+                        Write,
+                        &gateway.tenancy,
+                        gateway.service.as_shared(),
+                    ),
                     Permission::unnamed(Resource::Mesh, Read, &partition),
                 ])
             }
@@ -152,19 +160,28 @@ fn operator_write(partition: &str) -> Required {
     Permission::unnamed(Resource::Operator, Write, &Tenancy::of_partition(partition))
 }
 
-pub(super) fn node_write_permission(scope: &Scope, node: &Str) -> Required {
-    Permission::named(Resource::Node, Write, &Tenancy::of_partition(&scope.partition), node)
+pub(super) fn node_write_permission(scope: &Scope, node: &NodeName) -> Required {
+    Permission::named(
+        Resource::Node,
+        Write,
+        &Tenancy::of_partition(&scope.partition),
+        node.as_shared(),
+    )
 }
 
-pub(super) fn service_write_permission(scope: &Scope, namespace: &Str, name: &Str) -> Required {
+pub(super) fn service_write_permission(
+    scope: &Scope,
+    namespace: &Str,
+    name: &ServiceName,
+) -> Required {
     let tenancy = Tenancy { partition: scope.partition.clone(), namespace: namespace.clone() };
-    Permission::named(Resource::Service, Write, &tenancy, name)
+    Permission::named(Resource::Service, Write, &tenancy, name.as_shared())
 }
 
 /// Requires `session:write` on the session's node, or nothing if the session does not exist.
 pub(super) fn session_destroy_permission(tenancy: &Tenancy, id: &str, store: &Store) -> Required {
     store.session(tenancy, id).map_or(Required::Nothing, |session| {
-        Permission::named(Resource::Session, Write, tenancy, &session.node)
+        Permission::named(Resource::Session, Write, tenancy, session.node.as_shared())
     })
 }
 
@@ -241,7 +258,7 @@ fn register_permissions(registration: &Registration, store: &Store) -> Required 
 pub(super) fn check_write_permissions(
     store: &Store,
     scope: &Scope,
-    node: &Str,
+    node: &NodeName,
     check: &HealthCheck,
     service: Option<&NodeService>,
 ) -> Required {

@@ -74,7 +74,7 @@ pub struct ServiceList {
 }
 
 impl StoreQuery for ServiceList {
-    type Rows = BTreeMap<Str, Vec<Str>>;
+    type Rows = BTreeMap<ServiceName, Vec<Str>>;
 
     const CACHEABLE: bool = true;
 
@@ -194,8 +194,13 @@ impl StoreQuery for ServiceQuery {
         // Require `service:read` on the destination service. Its proxies have different names, so
         // filtering them by name would not protect it.
         let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
-        Permission::named(Resource::Service, Read, &Tenancy { partition, namespace }, &self.name)
-            .concealed()
+        Permission::named(
+            Resource::Service,
+            Read,
+            &Tenancy { partition, namespace },
+            self.name.as_shared(),
+        )
+        .concealed()
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -348,8 +353,8 @@ impl AclFilter<'_> {
     fn filter_service_names(
         &self,
         ServiceList { scope, namespace }: &ServiceList,
-        mut names: BTreeMap<Str, Vec<Str>>,
-    ) -> BTreeMap<Str, Vec<Str>> {
+        mut names: BTreeMap<ServiceName, Vec<Str>>,
+    ) -> BTreeMap<ServiceName, Vec<Str>> {
         let total = names.len();
         let is_one_local_namespace = scope.is_local() && &**namespace != ALL_NAMESPACES;
         if is_one_local_namespace && self.authorizer.can_read_all_nodes_in(scope, namespace) {

@@ -237,7 +237,7 @@ impl AclFilter<'_> {
         let scope = Scope::local(&row.partition);
         row.services
             .iter()
-            .all(|name| self.authorizer.can_read_service(&scope, &row.namespace, name))
+            .all(|name| self.authorizer.can_read_service(&scope, &row.namespace, &name.into()))
     }
 
     /// Filters a `service-intentions` entry by ACLs. The entire entry is kept if the caller may
@@ -265,7 +265,7 @@ impl AclFilter<'_> {
             let namespace = or_default(&source.namespace, tenancy.namespace());
             source.peer.is_local()
                 && source.sameness_group.is_empty()
-                && may_read(&partition, &namespace, &source.name)
+                && may_read(&partition, &namespace, source.name.as_shared())
         });
         (!entry.sources.is_empty()).then(|| Arc::new(ConfigEntry::ServiceIntentions(entry)))
     }

@@ -58,7 +58,12 @@ impl StoreQuery for NodeCoordinates {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Permission::named(Resource::Node, Read, &Tenancy::of_partition(&self.partition), &self.node)
+        Permission::named(
+            Resource::Node,
+            Read,
+            &Tenancy::of_partition(&self.partition),
+            self.node.as_shared(),
+        )
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -71,19 +76,19 @@ impl StoreQuery for NodeCoordinates {
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NodesByDistance {
     pub tenancy: Tenancy,
-    pub from: Str,
-    pub nodes: BTreeSet<Str>,
+    pub from: NodeName,
+    pub nodes: BTreeSet<NodeName>,
 }
 
 impl Query for NodesByDistance {
     /// Groups of equally distant nodes, nearest first. Nodes that are hidden by ACLs or have no
     /// known distance are omitted.
-    type Output = Vec<Vec<Str>>;
+    type Output = Vec<Vec<NodeName>>;
 
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Self::Output {
         let Tenancy { partition, namespace } = &self.tenancy;
         let scope = Scope::local(partition);
-        let is_visible = |node: &&Str| {
+        let is_visible = |node: &&NodeName| {
             reader.authorizer.is_none_or(|acl| acl.can_read_node_in(&scope, namespace, node))
         };
         let nodes = self.nodes.iter().filter(is_visible);
@@ -95,8 +100,8 @@ impl Query for NodesByDistance {
         let Some(distances) = Distances::new(&self.from, &coordinates) else { return Vec::new() };
         // Differences below one nanosecond are ignored.
         let with_nanos =
-            |node: &Str| Some(((distances.distance_to(node)? * 1e9) as u64, node.clone()));
-        let mut known: Vec<(u64, Str)> = nodes.filter_map(with_nanos).collect();
+            |node: &NodeName| Some(((distances.distance_to(node)? * 1e9) as u64, node.clone()));
+        let mut known: Vec<(u64, NodeName)> = nodes.filter_map(with_nanos).collect();
         known.sort();
         let groups = known.chunk_by(|left, right| left.0 == right.0);
         groups.map(|group| group.iter().map(|(_, node)| node.clone()).collect()).collect()

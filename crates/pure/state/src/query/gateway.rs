@@ -39,7 +39,7 @@ impl StoreQuery for GatewayServices {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Permission::named(Resource::Service, Read, &self.tenancy, &self.gateway)
+        Permission::named(Resource::Service, Read, &self.tenancy, self.gateway.as_shared())
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -97,7 +97,8 @@ impl StoreQuery for IngressInstances {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Permission::named(Resource::Service, Read, &self.tenancy, &self.service).concealed()
+        Permission::named(Resource::Service, Read, &self.tenancy, self.service.as_shared())
+            .concealed()
     }
 
     fn filter(&self) -> Filter<Self> {

@@ -30,7 +30,12 @@ impl StoreQuery for ChainRequest {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        Permission::named(Resource::Service, Read, &self.service.tenancy, &self.service.name)
+        Permission::named(
+            Resource::Service,
+            Read,
+            &self.service.tenancy,
+            self.service.name.as_shared(),
+        )
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -67,7 +72,12 @@ impl StoreQuery for VirtualAddressGet {
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
         let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
-        Permission::named(Resource::Service, Read, &Tenancy { partition, namespace }, &self.service)
+        Permission::named(
+            Resource::Service,
+            Read,
+            &Tenancy { partition, namespace },
+            self.service.as_shared(),
+        )
     }
 
     fn filter(&self) -> Filter<Self> {
@@ -169,7 +179,7 @@ impl Reader<'_> {
         &self,
         scope: &Scope,
         namespace: &Str,
-        service: &Str,
+        service: &str,
     ) -> Option<Arc<VirtualAddress>> {
         let key = name_prefix(scope, namespace, service);
         self.get(&self.store.virtual_addresses, &key).cloned()

@@ -172,6 +172,6 @@ impl CatalogRows {
 
 /// Returns the names of a partition's peers. They are not filtered, because reading imported
 /// services does not require `peering:read`.
-fn peer_names(reader: &Reader<'_>, partition: &str) -> impl Iterator<Item = Str> {
+fn peer_names(reader: &Reader<'_>, partition: &str) -> impl Iterator<Item = PeerName> {
     reader.peerings(partition).into_iter().map(|row| row.peering.name.clone())
 }

@@ -169,7 +169,7 @@ pub struct ImportSources {
 }
 
 impl StoreQuery for ImportSources {
-    type Rows = Vec<(Str, Str)>;
+    type Rows = Vec<(PeerName, Str)>;
 
     const CACHEABLE: bool = false;
 

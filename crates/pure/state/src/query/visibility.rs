@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, HealthCheck, KvEntry, Node, NodeCoordinate, NodeService, Scope, Session, Str,
-    Tenancy, TxnResult,
+    CheckServiceNode, HealthCheck, KvEntry, Node, NodeCoordinate, NodeService, PeerName, Scope,
+    Session, Str, Tenancy, TxnResult,
     acl::{Access::Read, Authorizer, Names, Permission, Resource},
 };
 
@@ -36,7 +36,7 @@ impl AclVisible for Session {
             Resource::Session,
             &self.partition,
             &self.namespace,
-            &self.node,
+            self.node.as_shared(),
         ))
     }
 }
@@ -114,6 +114,6 @@ pub(super) fn read_permission(
     Permission { resource, access: Read, names: Names::One(name.clone()), tenancy }
 }
 
-fn scope(partition: &Str, peer: &Str) -> Scope {
+fn scope(partition: &Str, peer: &PeerName) -> Scope {
     Scope { partition: partition.clone(), peer: peer.clone() }
 }

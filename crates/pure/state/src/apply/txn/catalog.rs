@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    HealthCheck, Indexed, Node, NodeService, Scope, Str, TxnResult, catalog::Registration,
+    HealthCheck, Indexed, Node, NodeService, Scope, TxnResult, catalog::Registration,
     txn::CatalogVerb,
 };
 
@@ -74,7 +74,7 @@ fn set_node(tx: &mut Transaction<'_>, scope: &Scope, node: &Node) -> Result<(), 
 pub(super) fn apply_service(
     tx: &mut Transaction<'_>,
     verb: CatalogVerb,
-    node: &Str,
+    node: &str,
     service: &NodeService,
 ) -> OperationResult {
     let scope = Scope::local(&service.partition);
@@ -145,7 +145,7 @@ pub(super) fn apply_check(
 fn register_on_node(
     tx: &mut Transaction<'_>,
     scope: &Scope,
-    node: &Str,
+    node: &str,
     service: Option<NodeService>,
     checks: Vec<HealthCheck>,
 ) -> Result<(), String> {

@@ -161,7 +161,7 @@ fn has_service_identity(token: &Token, service: &str) -> bool {
     let identities =
         token.grants.service_identities.iter().map(|identity| identity.service_name.clone());
     let templates = token.grants.templated_policies.iter().cloned().filter_map(name);
-    identities.chain(templates).any(|name| ServiceName::of(name).matches_ascii(service))
+    identities.chain(templates).any(|name| ServiceName::of(&name).matches_ascii(service))
 }
 
 fn has_link(links: &[Link], id: &str) -> bool {

@@ -9,7 +9,7 @@ use std::{
 };
 
 use model::{
-    CheckServiceNode, HealthCheck, Node, NodeService, Scope, ServiceKind, Str,
+    CheckServiceNode, HealthCheck, Node, NodeService, Scope, ServiceKind, ServiceName, Str,
     tenancy::{DEFAULT, namespace_matches},
 };
 
@@ -176,8 +176,8 @@ pub(super) fn service_names(
     reader: &Reader<'_>,
     scope: &Scope,
     namespace: &str,
-) -> BTreeMap<Str, Vec<Str>> {
-    let mut names: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
+) -> BTreeMap<ServiceName, Vec<Str>> {
+    let mut names: BTreeMap<ServiceName, BTreeSet<Str>> = BTreeMap::new();
     for (_, service) in reader.range(&reader.store.services, &scope_prefix(scope)) {
         if namespace_matches(namespace, &service.namespace) {
             names.entry(service.service.clone()).or_default().extend(service.tags.clone());
