@@ -74,6 +74,8 @@ fn mismatch_error(expected: &str) -> Error {
     Error::Syntax(format!("expected {expected}"))
 }
 
+// The container methods are `#[inline(never)]`, because rustc then reuses an instantiation from an
+// upstream crate. The decoders of commands and rows are compiled here, and RPC messages call them.
 impl<'de> Deserializer<'de> for &mut Decoder<'_> {
     type Error = Error;
 
@@ -116,6 +118,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         visitor.visit_newtype_struct(self)
     }
 
+    #[inline(never)]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.enter_array()?.read(|items| visitor.visit_seq(items))
     }
@@ -133,6 +136,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         self.deserialize_seq(visitor)
     }
 
+    #[inline(never)]
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         self.enter_map()?.read(|items| visitor.visit_map(items))
     }
@@ -146,6 +150,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         self.deserialize_map(visitor)
     }
 
+    #[inline(never)]
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &'static str,
