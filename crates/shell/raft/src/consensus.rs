@@ -14,6 +14,7 @@ pub(crate) mod cluster;
 
 use std::{fmt, sync::Arc};
 
+use futures_util::future::BoxFuture;
 use state::{Command, Reply, RequestId, Store, TableId};
 
 use crate::{
@@ -37,6 +38,9 @@ pub struct Counters {
 
 /// Handle to this server's Raft node. Clones share the node; [`Self::shutdown`] stops it for all of
 /// them.
+///
+/// An `async fn` is compiled in the crate that polls it, so the methods that reach far into openraft
+/// return a boxed future. Proposals and reads do not, which saves an allocation for each request.
 #[derive(Clone)]
 pub struct Consensus {
     pub(crate) inner: Arc<RaftNode>,
@@ -48,8 +52,10 @@ impl Consensus {
     ///
     /// # Errors
     /// Fails if the data directory is in use, a file is corrupt, or I/O fails.
-    pub async fn open(options: Options) -> Result<Self, OpenError> {
-        start::start(options).await.map(|inner| Self { inner: Arc::new(inner) })
+    pub fn open(options: Options) -> BoxFuture<'static, Result<Self, OpenError>> {
+        Box::pin(
+            async move { start::start(options).await.map(|inner| Self { inner: Arc::new(inner) }) },
+        )
     }
 
     /// Returns the latest published store version. Never blocks.
@@ -197,18 +203,20 @@ impl Consensus {
 
     /// Stops Raft: rejects new proposals, resolves pending ones and joins the threads. On return
     /// the data directory is unlocked. The last store version remains readable.
-    pub async fn shutdown(&self) {
-        // Stop retrying failed commits first, so that a full disk cannot block shutdown.
-        self.inner.log.stop_retrying();
-        self.inner.view.stop();
-        // Ignore the result: `shutdown` fails only if Raft has already stopped.
-        let _ = self.inner.raft.shutdown().await;
-        self.inner.tasks.iter().for_each(AbortHandle::abort);
-        self.inner.machine.close().await;
-        if self.inner.health.rejection_reason().is_none() {
-            self.inner.machine.write_final_snapshot().await;
-        }
-        self.inner.log.close().await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // Stop retrying failed commits first, so that a full disk cannot block shutdown.
+            self.inner.log.stop_retrying();
+            self.inner.view.stop();
+            // Ignore the result: `shutdown` fails only if Raft has already stopped.
+            let _ = self.inner.raft.shutdown().await;
+            self.inner.tasks.iter().for_each(AbortHandle::abort);
+            self.inner.machine.close().await;
+            if self.inner.health.rejection_reason().is_none() {
+                self.inner.machine.write_final_snapshot().await;
+            }
+            self.inner.log.close().await;
+        })
     }
 }
 

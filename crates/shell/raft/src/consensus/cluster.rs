@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use openraft::{
     ReadPolicy, ServerState,
     async_runtime::watch::WatchReceiver,
@@ -46,8 +47,8 @@ pub struct RaftStats {
 impl Consensus {
     /// Handles a message from another server's [`crate::Transport`]. Failures are encoded in the
     /// response. The caller must have authenticated the sender as a server.
-    pub async fn handle(&self, request: Bytes) -> Bytes {
-        self.inner.inbound.handle(&request).await.into()
+    pub fn handle(&self, request: Bytes) -> BoxFuture<'_, Bytes> {
+        Box::pin(async move { self.inner.inbound.handle(&request).await.into() })
     }
 
     pub fn identity(&self) -> RaftIdentity {
@@ -71,33 +72,36 @@ impl Consensus {
     ///
     /// # Errors
     /// Fails if `servers` omits this server, or if this server belongs to another cluster.
-    pub async fn initialize(
+    pub fn initialize(
         &self,
         cluster_id: ClusterId,
         servers: Vec<ServerInfo>,
-    ) -> Result<(), MembershipError> {
-        let local = &self.inner.view.local;
-        let servers: BTreeMap<u64, ServerInfo> =
-            servers.into_iter().map(|server| (server.raft_id, server)).collect();
-        if !servers.contains_key(&local.raft_id) {
-            return Err(MembershipError::UnknownServer { raft_id: local.raft_id });
-        }
-        let ours = self.inner.inbound.join(cluster_id).await.map_err(MembershipError::Rejected)?;
-        if ours != cluster_id {
-            return Err(MembershipError::Rejected(format!(
-                "cannot bootstrap cluster {cluster_id}: {local} already belongs to cluster {ours}"
-            )));
-        }
-        let initialized = tokio::select! {
-            biased;
-            initialized = self.inner.raft.initialize(servers) => initialized,
-            reason = self.inner.health.wait_for_rejection() => return Err(NotReady::Failed { reason }.into()),
-        };
-        match initialized {
-            // `NotAllowed` means that another server of this cluster has made contact first.
-            Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
-            Err(error) => Err(MembershipError::Rejected(error.to_string())),
-        }
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let local = &self.inner.view.local;
+            let servers: BTreeMap<u64, ServerInfo> =
+                servers.into_iter().map(|server| (server.raft_id, server)).collect();
+            if !servers.contains_key(&local.raft_id) {
+                return Err(MembershipError::UnknownServer { raft_id: local.raft_id });
+            }
+            let ours =
+                self.inner.inbound.join(cluster_id).await.map_err(MembershipError::Rejected)?;
+            if ours != cluster_id {
+                return Err(MembershipError::Rejected(format!(
+                    "cannot bootstrap cluster {cluster_id}: {local} already belongs to cluster {ours}"
+                )));
+            }
+            let initialized = tokio::select! {
+                biased;
+                initialized = self.inner.raft.initialize(servers) => initialized,
+                reason = self.inner.health.wait_for_rejection() => return Err(NotReady::Failed { reason }.into()),
+            };
+            match initialized {
+                // `NotAllowed` means that another server of this cluster has made contact first.
+                Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+                Err(error) => Err(MembershipError::Rejected(error.to_string())),
+            }
+        })
     }
 
     /// Returns the servers of the latest configuration, each with `true` if it is a voter. The
@@ -111,18 +115,18 @@ impl Consensus {
     /// # Errors
     /// Rejects a server that is unreachable, is too old, has another cluster's log, or has a copy
     /// of another server's log.
-    pub async fn add_learner(&self, server: ServerInfo) -> Result<(), MembershipError> {
-        self.inner.configurator.add_learner(server).await
+    pub fn add_learner(&self, server: ServerInfo) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(self.inner.configurator.add_learner(server))
     }
 
     /// Makes a learner a voter. Rejects a server that is not in contact.
-    pub async fn promote(&self, raft_id: u64) -> Result<(), MembershipError> {
-        self.inner.configurator.promote(raft_id).await
+    pub fn promote(&self, raft_id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(self.inner.configurator.promote(raft_id))
     }
 
     /// Makes a voter a learner, unless the remaining voters would have no quorum.
-    pub async fn demote(&self, raft_id: u64) -> Result<(), MembershipError> {
-        self.inner.configurator.demote(raft_id).await
+    pub fn demote(&self, raft_id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(self.inner.configurator.demote(raft_id))
     }
 
     /// Asks a server to follow the `peers.json` recoveries in this server's log. Returns `false`,
@@ -130,27 +134,37 @@ impl Consensus {
     ///
     /// # Errors
     /// Returns the reason why the server stays outside of this cluster.
-    pub async fn offer_recovery(&self, server: &ServerInfo) -> Result<bool, String> {
-        let recoveries = lineage::read(&self.inner.raft, self.inner.log.clone()).await;
-        let Some(recoveries) = recoveries.filter(|all| !all.is_empty()) else { return Ok(false) };
-        self.inner.configurator.network.probe(server, recoveries).await.map(|()| true)
+    pub fn offer_recovery<'a>(
+        &'a self,
+        server: &'a ServerInfo,
+    ) -> BoxFuture<'a, Result<bool, String>> {
+        Box::pin(async move {
+            let recoveries = lineage::read(&self.inner.raft, self.inner.log.clone()).await;
+            let Some(recoveries) = recoveries.filter(|all| !all.is_empty()) else {
+                return Ok(false);
+            };
+            self.inner.configurator.network.probe(server, recoveries).await.map(|()| true)
+        })
     }
 
     /// Removes a voter or a learner, unless the remaining voters would have no quorum. A leader
     /// that removes itself then transfers leadership.
-    pub async fn remove_server(&self, raft_id: u64) -> Result<(), MembershipError> {
-        self.inner.configurator.remove_server(raft_id).await
+    pub fn remove_server(&self, raft_id: u64) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(self.inner.configurator.remove_server(raft_id))
     }
 
     /// Changes the node ID, name and address of a server, which keeps its vote.
-    pub async fn update_server(&self, server: ServerInfo) -> Result<(), MembershipError> {
-        self.inner.configurator.update_server(server).await
+    pub fn update_server(&self, server: ServerInfo) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(self.inner.configurator.update_server(server))
     }
 
     /// Transfers leadership to the voter with this Raft ID, or to the one with the longest log.
     /// Returns once the new leader has made contact.
-    pub async fn transfer_leadership(&self, to: Option<u64>) -> Result<(), MembershipError> {
-        self.inner.configurator.transfer_leadership(to).await
+    pub fn transfer_leadership(
+        &self,
+        to: Option<u64>,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(self.inner.configurator.transfer_leadership(to))
     }
 
     /// Returns the status of every server, including this one. Empty unless this server leads.

@@ -8,6 +8,7 @@
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use openraft::storage::IOFlushed;
+use throttle::Backoff;
 
 use super::{
     Shared,
@@ -20,8 +21,8 @@ use crate::{
     types::{Entry, LogId, TypeConfig, Vote},
 };
 
-/// Initial and maximum backoff between retries of a failed commit.
-const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(2));
+/// Backoff between retries of a failed commit.
+const RETRY_BACKOFF: Backoff = Backoff::from_millis(50, 2_000);
 
 /// Batch size that triggers a commit, in bytes.
 const MAX_BATCH_BYTES: usize = 4 << 20;
@@ -183,8 +184,7 @@ impl Writer {
                 "cannot write \"{name}\": {error}; free disk space or fix the disk, and writes will resume automatically"
             );
             shared.health.set_degraded(&text);
-            let backoff =
-                batch.backoff.map_or(RETRY_BACKOFF.0, |last| RETRY_BACKOFF.1.min(last * 2));
+            let backoff = RETRY_BACKOFF.after(batch.backoff.unwrap_or_default());
             batch.backoff = Some(backoff);
             if shared.retry_delay.wait(if rt::is_simulated() { Duration::ZERO } else { backoff }) {
                 return Some(Err(shared.health.record_fatal(io::Error::new(error.kind(), text))));
