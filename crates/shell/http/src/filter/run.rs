@@ -6,6 +6,7 @@
 //! so that they do not wait behind costly filters.
 
 use std::{
+    any::Any,
     collections::VecDeque,
     num::NonZero,
     sync::LazyLock,
@@ -65,6 +66,15 @@ struct TimeSlice {
     steps_per_row: u64,
 }
 
+/// Rows that are being filtered. The trait hides their type, so that the scheduling code is compiled
+/// once.
+trait Rows: Any + Send {
+    fn is_done(&self) -> bool;
+
+    /// Evaluates at least one row, and more until the slice ends. On error, the row stays pending.
+    fn evaluate_slice(&mut self, filter: &Filter, slice: TimeSlice) -> Result<(), EvalError>;
+}
+
 struct FilterRows<T> {
     pending: VecDeque<T>,
     matched: Vec<T>,
@@ -81,33 +91,45 @@ pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
     fields: &'static [Field],
     rows: Vec<T>,
 ) -> Result<Vec<T>, HttpError> {
-    let mut rows = FilterRows { pending: rows.into(), matched: Vec::new() };
+    let rows = Box::new(FilterRows::<T> { pending: rows.into(), matched: Vec::new() });
+    let rows = run_filter(expression, fields, rows).await?;
+    match (rows as Box<dyn Any>).downcast::<FilterRows<T>>() {
+        Ok(rows) => Ok(rows.matched),
+        Err(_) => Err(HttpError::internal("the filter returned rows of another type")),
+    }
+}
+
+async fn run_filter(
+    expression: &str,
+    fields: &'static [Field],
+    mut rows: Box<dyn Rows>,
+) -> Result<Box<dyn Rows>, HttpError> {
     // Errors of the inline attempt are ignored. `run_costly_filter` retries with the full limits
     // and reports any error.
     let is_simple = expression.len() <= MAX_INLINE_EXPRESSION_LEN
         && Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)
             .is_ok_and(|filter| rows.evaluate_slice(&filter, INLINE_SLICE).is_ok());
-    if is_simple && !rows.pending.is_empty() {
+    if is_simple && !rows.is_done() {
         rows = run_simple_filter(expression, fields, rows).await?;
     }
-    if is_simple && rows.pending.is_empty() {
-        return Ok(rows.matched);
+    if is_simple && rows.is_done() {
+        return Ok(rows);
     }
     run_costly_filter(expression, fields, rows, MAX_PROCESSING_TIME).await
 }
 
 /// Evaluates rows on blocking threads until all are done, a row exceeds the inline step limit, or
 /// [`MAX_SIMPLE_FILTER_TIME`] has been spent.
-async fn run_simple_filter<T: Serialize + Send + 'static>(
+async fn run_simple_filter(
     expression: &str,
     fields: &'static [Field],
-    mut rows: FilterRows<T>,
-) -> Result<FilterRows<T>, HttpError> {
+    mut rows: Box<dyn Rows>,
+) -> Result<Box<dyn Rows>, HttpError> {
     let _admitted =
         SIMPLE_FILTERS.admission.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let mut filter = Filter::for_listing(expression, fields, MAX_INLINE_PATTERN_BYTES)?;
     let (mut spent, mut is_simple) = (Duration::ZERO, true);
-    while is_simple && !rows.pending.is_empty() && spent < MAX_SIMPLE_FILTER_TIME {
+    while is_simple && !rows.is_done() && spent < MAX_SIMPLE_FILTER_TIME {
         let slice = TimeSlice { time: BACKGROUND_SLICE.time, ..INLINE_SLICE };
         let advance = move || (rows.evaluate_slice(&filter, slice).is_ok(), rows, filter);
         (is_simple, rows, filter) =
@@ -116,18 +138,18 @@ async fn run_simple_filter<T: Serialize + Send + 'static>(
     Ok(rows)
 }
 
-async fn run_costly_filter<T: Serialize + Send + 'static>(
+async fn run_costly_filter(
     expression: &str,
     fields: &'static [Field],
-    mut rows: FilterRows<T>,
+    mut rows: Box<dyn Rows>,
     max_time: Duration,
-) -> Result<Vec<T>, HttpError> {
+) -> Result<Box<dyn Rows>, HttpError> {
     let _admitted =
         COSTLY_FILTERS.admission.acquire().await.map_err(|_| HttpError::shutting_down())?;
     let (expression, mut spent) = (expression.to_owned(), Duration::ZERO);
     let compile = move || Filter::for_listing(&expression, fields, MAX_PATTERN_BYTES);
     let mut filter = run_on_blocking_thread(&COSTLY_FILTERS, &mut spent, compile).await??;
-    while !rows.pending.is_empty() {
+    while !rows.is_done() {
         if spent >= max_time {
             return Err(HttpError::bad_request(format!(
                 "filter exceeded the processing time limit of {} s; simplify it or query fewer rows",
@@ -147,7 +169,7 @@ async fn run_costly_filter<T: Serialize + Send + 'static>(
                 }
             })?;
     }
-    Ok(rows.matched)
+    Ok(rows)
 }
 
 /// Waits for a free blocking thread, runs `work` on it, and adds the running time to `spent`.
@@ -170,8 +192,11 @@ async fn run_on_blocking_thread<R: Send + 'static>(
     Ok(result)
 }
 
-impl<T: Serialize> FilterRows<T> {
-    /// Evaluates at least one row, and more until the slice ends. On error, the row stays pending.
+impl<T: Serialize + Send + 'static> Rows for FilterRows<T> {
+    fn is_done(&self) -> bool {
+        self.pending.is_empty()
+    }
+
     fn evaluate_slice(&mut self, filter: &Filter, slice: TimeSlice) -> Result<(), EvalError> {
         let started = Instant::now();
         while let Some(row) = self.pending.front() {
@@ -276,7 +301,10 @@ mod tests {
     async fn filter_over_budget_is_bad_request() {
         let rows = FilterRows { pending: [json!({"Name": "a"})].into(), matched: Vec::new() };
         let timed_out =
-            run_costly_filter(COSTLY_EXPRESSION, &FIELDS, rows, Duration::ZERO).await.unwrap_err();
+            run_costly_filter(COSTLY_EXPRESSION, &FIELDS, Box::new(rows), Duration::ZERO)
+                .await
+                .err()
+                .unwrap();
         assert!(
             timed_out.status == 400 && timed_out.text.contains("processing time"),
             "{timed_out:?}"

@@ -14,7 +14,10 @@ use std::{
 };
 
 use agent::{Agent, ConnectionPermit, Listener, PrefaceTimeout};
-use futures_util::{FutureExt, future::Either};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, Either},
+};
 use http::{
     Request, Response, Version,
     header::{HOST, USER_AGENT},
@@ -82,13 +85,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> ClientStream for S {}
 
 /// Serves the HTTP API on `listener` until the agent stops, then gives in-flight requests five
 /// seconds to finish.
-pub async fn serve(listener: Listener, agent: Agent) {
-    accept_loop(listener, agent, Transport::Plaintext).await;
+pub fn serve(listener: Listener, agent: Agent) -> BoxFuture<'static, ()> {
+    // An unboxed future, and with it hyper's server, would be compiled in the crate that polls it.
+    Box::pin(accept_loop(listener, agent, Transport::Plaintext))
 }
 
 /// Like [`serve`], but over TLS as configured by `tls.https`.
-pub async fn serve_tls(listener: Listener, agent: Agent) {
-    accept_loop(listener, agent, Transport::Tls).await;
+pub fn serve_tls(listener: Listener, agent: Agent) -> BoxFuture<'static, ()> {
+    Box::pin(accept_loop(listener, agent, Transport::Tls))
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -3,12 +3,13 @@
 use std::fmt::Write;
 
 use agent::Agent;
+use futures_util::future::BoxFuture;
 
 use super::{Labels, Metrics, Sample};
 
 /// Formats the current metrics of `agent`, one per line.
-pub async fn metrics_dump(agent: &Agent) -> String {
-    Metrics::collect(agent).await.dump()
+pub fn metrics_dump(agent: &Agent) -> BoxFuture<'_, String> {
+    Box::pin(async move { Metrics::collect(agent).await.dump() })
 }
 
 impl Metrics {
