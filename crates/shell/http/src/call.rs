@@ -1,5 +1,6 @@
 //! The request context that is passed to handlers.
 
+pub(crate) mod body_cache;
 mod local;
 pub(crate) mod near;
 pub(crate) mod peer_meta;
@@ -136,12 +137,10 @@ impl Call {
         &self,
         value: &T,
     ) -> Result<Vec<u8>, HttpError> {
-        reply::serialize(value, Layout::new(self.params.has("pretty"), self.always_indents_json()))
-    }
-
-    /// Returns `true` if all JSON responses are indented, as in dev mode.
-    pub(crate) fn always_indents_json(&self) -> bool {
-        self.api.agent().config().dev
+        reply::serialize(
+            value,
+            Layout::new(self.params.has("pretty"), self.api.agent().config().dev),
+        )
     }
 
     /// Returns the complete request body, or a 413 error if the body exceeded the size limit.

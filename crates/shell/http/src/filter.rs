@@ -27,20 +27,6 @@ impl Call {
         Box::pin(run::filter_rows(expression, fields, rows)).await
     }
 
-    /// Returns a cache key built from the filter and format parameters. Requests with the same key
-    /// and query result have identical response bodies.
-    pub(crate) fn format_cache_key(&self) -> String {
-        let mut key = String::new();
-        for name in ["filter", "passing", "node-meta", "pretty"] {
-            for value in self.params.all(name) {
-                // Escape the separator by doubling it, so that a value cannot be mistaken for
-                // another parameter.
-                key.extend(["&", name, "=", &value.replace('&', "&&")]);
-            }
-        }
-        key
-    }
-
     /// Parses the `?node-meta=key:value` parameters.
     pub(crate) fn node_meta_filter(&self) -> NodeMetaFilter<'_> {
         NodeMetaFilter(

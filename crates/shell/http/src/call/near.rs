@@ -6,7 +6,11 @@ use model::{Str, Tenancy, prepared_query::NEAR_AGENT};
 use server::Encodings;
 use state::query::NodesByDistance;
 
-use crate::{call::Call, error::HttpError, response::reply::Reply};
+use crate::{
+    call::{Call, body_cache::BodyCache},
+    error::HttpError,
+    response::reply::Reply,
+};
 
 /// Sorts rows by their distance from a reference node.
 pub(crate) struct DistanceSorter<'c> {
@@ -51,7 +55,7 @@ impl Call {
         Ok(Some(DistanceSorter { call: self, node, tenancy }))
     }
 
-    /// Like [`Self::cached_json_filtered`], but bypasses the cache if `?near` makes the order
+    /// Like [`BodyCache::reply_filtered`], but bypasses the cache if `?near` makes the order
     /// specific to this request.
     pub(crate) async fn cached_json_unless_near(
         &self,
@@ -60,7 +64,7 @@ impl Call {
         serialize: impl Future<Output = Result<Vec<u8>, HttpError>>,
     ) -> Result<Reply, HttpError> {
         match self.distance_sorter()? {
-            None => self.cached_json_filtered(encodings, shape, serialize).await,
+            None => BodyCache::new(encodings, shape, &self.params).reply_filtered(serialize).await,
             Some(_) => Ok(Reply::from_json_bytes(serialize.await?.into())),
         }
     }

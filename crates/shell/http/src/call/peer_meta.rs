@@ -34,62 +34,61 @@ impl Call {
         if self.peer().is_empty() {
             return Ok(reply);
         }
-        self.with_peer_meta_for(&self.scope().catalog_scope()?, reply, rows).await
+        PeeringLookup::requested(self)?.add_headers(reply, rows).await
+    }
+}
+
+/// Reads the peering from which a request's rows were imported.
+pub(crate) struct PeeringLookup<'c> {
+    pub(super) call: &'c Call,
+    scope: Scope,
+}
+
+impl<'c> PeeringLookup<'c> {
+    /// Selects the peer of `scope`, regardless of `?peer=`.
+    pub(crate) const fn new(call: &'c Call, scope: Scope) -> Self {
+        Self { call, scope }
     }
 
-    /// Adds the peering headers for the peer of `scope`, regardless of `?peer=`.
-    pub(crate) async fn with_peer_meta_for(
-        &self,
-        scope: &Scope,
-        reply: Reply,
-        rows: &Meta,
-    ) -> Result<Reply, HttpError> {
-        if !self.can_see_peering(scope)? {
+    /// Selects the peer of `?peer=`.
+    pub(crate) fn requested(call: &'c Call) -> Result<Self, HttpError> {
+        Ok(Self::new(call, call.scope().catalog_scope()?))
+    }
+
+    /// Adds the peering headers if the caller may see the peering.
+    pub(crate) async fn add_headers(&self, reply: Reply, rows: &Meta) -> Result<Reply, HttpError> {
+        if !self.is_visible()? {
             return Ok(reply);
         }
-        Ok(match self.read_peering(scope).await? {
+        Ok(match self.read().await? {
             Some((mut stored, meta)) => {
                 if let Some(live) = &mut Arc::make_mut(&mut stored).live {
                     live.freshness = freshness_at(live, rows.read_at);
                 }
                 with_peering_headers(reply, &stored, meta.now)
             }
-            None => reply.with_warning(&format!("there is no peering \"{}\"", scope.peer)),
+            None => reply.with_warning(&format!("there is no peering \"{}\"", self.scope.peer)),
         })
     }
 
-    /// Returns `true` if the caller may see the peering of `?peer=`, through either `peering:read`
-    /// or read access to imported services.
-    pub(crate) fn can_see_peer(&self) -> Result<bool, HttpError> {
-        self.can_see_peering(&self.scope().catalog_scope()?)
-    }
-
-    fn can_see_peering(&self, scope: &Scope) -> Result<bool, HttpError> {
-        let identity = self.identity()?;
+    /// Returns `true` if the caller may see the peering, through either `peering:read` or read
+    /// access to imported services.
+    pub(super) fn is_visible(&self) -> Result<bool, HttpError> {
+        let identity = self.call.identity()?;
         let permission = Permission {
             resource: Resource::Peering,
             access: Access::Read,
             names: Names::Unnamed,
-            tenancy: Tenancy::of_partition(&scope.partition),
+            tenancy: Tenancy::of_partition(&self.scope.partition),
         };
         Ok(identity.allows(&permission)
-            || identity.can_read_service(scope, &default_name(), &"".into()))
+            || identity.can_read_service(&self.scope, &default_name(), &"".into()))
     }
 
-    /// Reads the current state of the peering of `?peer=`.
-    pub(crate) async fn read_requested_peering(
-        &self,
-    ) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
-        self.read_peering(&self.scope().catalog_scope()?).await
-    }
-
-    async fn read_peering(
-        &self,
-        scope: &Scope,
-    ) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
-        let request = self.read_options()?.non_blocking();
-        let query = PeerState { scope: scope.clone() };
-        let (stored, meta) = Box::pin(self.query(&query, request)).await?.into_parts();
+    /// Reads the current state of the peering.
+    pub(super) async fn read(&self) -> Result<Option<(Arc<StoredPeering>, Meta)>, HttpError> {
+        let query = PeerState { scope: self.scope.clone() };
+        let (stored, meta) = Box::pin(self.call.read_non_blocking(&query)).await?.into_parts();
         Ok(stored.map(|stored| (stored, meta)))
     }
 }

@@ -3,19 +3,20 @@
 use http::StatusCode;
 use model::{PeeringState, peering::StoredPeering};
 
-use crate::{call::Call, error::HttpError};
+use crate::{call::peer_meta::PeeringLookup, error::HttpError};
 
-impl Call {
-    /// Rejects the request unless the peering of `?peer=` is active.
+impl PeeringLookup<'_> {
+    /// Rejects the request unless the peering is active.
     ///
     /// # Errors
     /// 404 if the peering does not exist or is hidden from the caller; otherwise 503 with its state
     /// and the reason.
-    pub(crate) async fn require_active_peer(&self) -> Result<(), HttpError> {
-        let peering =
-            if self.can_see_peer()? { self.read_requested_peering().await? } else { None };
+    pub(crate) async fn require_active(&self) -> Result<(), HttpError> {
+        let peering = if self.is_visible()? { self.read().await? } else { None };
         match peering {
-            None => Err(HttpError::not_found(format!("Peering not found for {:?}", self.peer()))),
+            None => {
+                Err(HttpError::not_found(format!("Peering not found for {:?}", self.call.peer())))
+            }
             Some((stored, _)) if stored.peering.state == PeeringState::Active => Ok(()),
             Some((stored, _)) => {
                 Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, status_line(&stored)))

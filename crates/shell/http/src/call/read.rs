@@ -1,20 +1,22 @@
 //! Runs queries on behalf of a request, with its blocking, consistency and caching options.
+//!
+//! The generic methods only erase the query's type and restore the result's. The logic is in
+//! [`QueryRunner`], which is compiled once for all queries.
 
 use std::{
-    any::TypeId,
     hash::Hash,
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use server::{CachedResult, Consistency, Encodings, QueryResult, RpcQuery};
+use server::{AnyQuery, AnyResult, CachedResult, Consistency, RpcQuery, WithMeta};
 use state::query::MergeCentralConfig;
 
 use crate::{
     call::Call,
     error::HttpError,
     request::read_options::ReadRequest,
-    response::{cached::CacheStatus, meta::Meta, reply::Reply},
+    response::{cached::CacheStatus, meta::Meta},
 };
 
 /// A query result with its metadata.
@@ -43,57 +45,36 @@ impl Call {
     }
 
     /// Runs a query with the request's read options.
-    pub(crate) async fn read<Q: RpcQuery>(
-        &self,
-        query: &Q,
-    ) -> Result<ReadResult<Q::Output>, HttpError> {
-        self.query(query, self.read_options()?).await
+    pub(crate) fn read<'a, Q: RpcQuery>(
+        &'a self,
+        query: &'a Q,
+    ) -> impl Future<Output = Result<ReadResult<Q::Output>, HttpError>> {
+        self.read_as(query.erased(), ReadMode::Plain)
     }
 
     /// Like [`Self::read`], for endpoints that report the effective consistency mode.
-    pub(crate) async fn read_with_consistency<Q: RpcQuery>(
-        &self,
-        query: &Q,
-    ) -> Result<ReadResult<Q::Output>, HttpError> {
-        let request = self.read_options()?;
-        let ReadResult { result, meta } = self.query(query, request).await?;
-        Ok(ReadResult { result, meta: with_effective_consistency(meta, request) })
+    pub(crate) fn read_with_consistency<'a, Q: RpcQuery>(
+        &'a self,
+        query: &'a Q,
+    ) -> impl Future<Output = Result<ReadResult<Q::Output>, HttpError>> {
+        self.read_as(query.erased(), ReadMode::WithConsistency)
     }
 
-    /// Like [`Self::read`], for endpoints that support `?cached`.
-    pub(crate) async fn read_cacheable<Q: RpcQuery>(
-        &self,
-        query: &Q,
-    ) -> Result<ReadResult<Q::Output>, HttpError> {
-        if !self.read_options()?.cached {
-            return self.read_with_consistency(query).await;
-        }
-        self.read_cached(query, (TypeId::of::<Q>(), query)).await
+    /// Like [`Self::read_with_consistency`], for endpoints that support `?cached`.
+    pub(crate) fn read_cacheable<'a, Q: RpcQuery>(
+        &'a self,
+        query: &'a Q,
+    ) -> impl Future<Output = Result<ReadResult<Q::Output>, HttpError>> {
+        self.read_as(query.erased(), ReadMode::Cacheable(None))
     }
 
-    /// Serves a query from the local store if the same key was requested recently and the data is
-    /// within the request's `max-age` (a cache hit). Otherwise runs it with the request's read
-    /// options.
-    pub(crate) async fn read_cached<Q: RpcQuery>(
-        &self,
-        query: &Q,
-        cache_key: impl Hash,
-    ) -> Result<ReadResult<Q::Output>, HttpError> {
-        let request = self.read_options()?;
-        self.cluster().keep_cached(&self.caller, query);
-        if self.api.cached_queries().record(cache_key, Instant::now()) {
-            let ReadResult { result, meta } = self.query(query, request.stale()).await?;
-            let age = Duration::from_millis(u64::try_from(meta.last_contact).unwrap_or(u64::MAX));
-            if request.max_age.is_none_or(|max_age| age <= max_age) {
-                let cached = Some(CacheStatus::Hit(age.as_secs()));
-                return Ok(ReadResult {
-                    result,
-                    meta: Meta { cached, ..with_effective_consistency(meta, request) },
-                });
-            }
-        }
-        let ReadResult { result, meta } = self.read_with_consistency(query).await?;
-        Ok(ReadResult { result, meta: Meta { cached: Some(CacheStatus::Miss), ..meta } })
+    /// Like [`Self::read_cacheable`], but `key` identifies the request instead of the query.
+    pub(crate) fn read_cacheable_by<'a, Q: RpcQuery>(
+        &'a self,
+        query: &'a Q,
+        key: impl Hash,
+    ) -> impl Future<Output = Result<ReadResult<Q::Output>, HttpError>> {
+        self.read_as(query.erased(), ReadMode::Cacheable(Some(self.api.cached_queries().key(key))))
     }
 
     /// Like [`Self::read_cacheable`], and honours `?merge-central-config`.
@@ -117,76 +98,113 @@ impl Call {
 
     /// Runs a query without blocking, even if the request has `?index`. Used for data that
     /// supplements another result.
-    pub(crate) async fn read_non_blocking<Q: RpcQuery>(
-        &self,
-        query: &Q,
-    ) -> Result<ReadResult<Q::Output>, HttpError> {
-        self.query(query, self.read_options()?.non_blocking()).await
+    pub(crate) fn read_non_blocking<'a, Q: RpcQuery>(
+        &'a self,
+        query: &'a Q,
+    ) -> impl Future<Output = Result<ReadResult<Q::Output>, HttpError>> {
+        self.read_as(query.erased(), ReadMode::NonBlocking)
     }
 
     /// Runs a query with explicit read options.
-    pub(crate) async fn query<Q: RpcQuery>(
-        &self,
-        query: &Q,
+    pub(crate) fn query<'a, Q: RpcQuery>(
+        &'a self,
+        query: &'a Q,
         request: ReadRequest,
-    ) -> Result<ReadResult<Q::Output>, HttpError> {
-        let mut result = self.query_once(query, request).await?;
-        let exceeded_max_stale = request.max_stale.is_some_and(|bound| result.last_contact > bound);
-        if exceeded_max_stale {
-            // The first read has used up the wait time of a blocking query.
-            result = self.query_once(query, request.on_leader().non_blocking()).await?;
-        }
-        let meta = Meta { exceeded_max_stale, ..Meta::from_result(&result) };
-        Ok(ReadResult { result: result.result, meta })
+    ) -> impl Future<Output = Result<ReadResult<Q::Output>, HttpError>> {
+        self.read_as(query.erased(), ReadMode::Explicit(request))
     }
 
-    async fn query_once<Q: RpcQuery>(
+    async fn read_as<T: Send + Sync + 'static>(
         &self,
-        query: &Q,
-        request: ReadRequest,
-    ) -> Result<QueryResult<Q::Output>, HttpError> {
-        let options = request.to_read_options(rand::random());
-        tokio::select! {
-            biased;
-            result = self.cluster().query(&self.caller, query, options) => Ok(result?),
-            () = self.api.stopping() => Err(HttpError::shutting_down()),
-        }
+        query: AnyQuery<'_>,
+        mode: ReadMode,
+    ) -> Result<ReadResult<T>, HttpError> {
+        let (result, meta) = QueryRunner::run(self, query, &mode).await?;
+        Ok(ReadResult { result: result.downcast()?, meta })
     }
 }
 
-impl Call {
-    /// Returns a 200 response with the JSON that `serialize` produces.
-    ///
-    /// The body is cached with the query result. The cache key consists of `shape`, a name that
-    /// identifies the serializer, and the request's filter and format parameters.
-    pub(crate) fn cached_json<T>(
-        &self,
-        result: &CachedResult<T>,
-        shape: &'static str,
-        serialize: impl FnOnce(&T) -> Result<Vec<u8>, HttpError>,
-    ) -> Result<Reply, HttpError> {
-        let cache_key = format!("{shape}{}", self.format_cache_key());
-        let body = result.encoded(&cache_key, serialize)?;
-        Ok(Reply::cached(body, result.encodings().clone(), cache_key))
-    }
+/// The read options that apply to a query, and the metadata that its response reports.
+enum ReadMode {
+    Plain,
+    NonBlocking,
+    Explicit(ReadRequest),
+    WithConsistency,
+    /// Holds the key that identifies a repeated request, unless that is the query itself.
+    Cacheable(Option<u64>),
+}
 
-    /// Like [`Self::cached_json`], but `serialize` is a future, because evaluating `?filter=` may
-    /// have to wait. The future is awaited only on a cache miss.
-    pub(crate) async fn cached_json_filtered(
-        &self,
-        encodings: &Encodings,
-        shape: &'static str,
-        serialize: impl Future<Output = Result<Vec<u8>, HttpError>>,
-    ) -> Result<Reply, HttpError> {
-        let cache_key = format!("{shape}{}", self.format_cache_key());
-        let body = match encodings.get(&cache_key) {
-            Some(cached) => cached,
-            None => {
-                let serialized = serialize.await;
-                encodings.get_or_insert(&cache_key, || serialized)?
+/// One query of any type, with its read options.
+struct QueryRunner<'a> {
+    call: &'a Call,
+    query: AnyQuery<'a>,
+    request: ReadRequest,
+}
+
+impl<'a> QueryRunner<'a> {
+    async fn run(
+        call: &'a Call,
+        query: AnyQuery<'a>,
+        mode: &ReadMode,
+    ) -> Result<(AnyResult, Meta), HttpError> {
+        let request = match mode {
+            ReadMode::Explicit(request) => *request,
+            ReadMode::NonBlocking => call.read_options()?.non_blocking(),
+            ReadMode::Plain | ReadMode::WithConsistency | ReadMode::Cacheable(_) => {
+                call.read_options()?
             }
         };
-        Ok(Reply::cached(body, encodings.clone(), cache_key))
+        let runner = Self { call, query, request };
+        let (result, mut meta) = match mode {
+            ReadMode::Cacheable(key) if request.cached => runner.read_cached(*key).await?,
+            _ => runner.read(&runner.request).await?,
+        };
+        if matches!(mode, ReadMode::WithConsistency | ReadMode::Cacheable(_)) {
+            meta = with_effective_consistency(meta, runner.request);
+        }
+        Ok((result, meta))
+    }
+
+    /// Serves the query from the local store if the same key was requested recently and the data is
+    /// within the request's `max-age` (a cache hit). Otherwise runs it with the request's read
+    /// options.
+    async fn read_cached(&self, key: Option<u64>) -> Result<(AnyResult, Meta), HttpError> {
+        self.call.cluster().keep_cached(&self.call.caller, self.query);
+        let recent = self.call.api.cached_queries();
+        if recent.record(key.unwrap_or_else(|| recent.key(self.query)), Instant::now()) {
+            let (result, meta) = self.read(&self.request.stale()).await?;
+            let age = Duration::from_millis(u64::try_from(meta.last_contact).unwrap_or(u64::MAX));
+            if self.request.max_age.is_none_or(|max_age| age <= max_age) {
+                return Ok((
+                    result,
+                    Meta { cached: Some(CacheStatus::Hit(age.as_secs())), ..meta },
+                ));
+            }
+        }
+        let (result, meta) = self.read(&self.request).await?;
+        Ok((result, Meta { cached: Some(CacheStatus::Miss), ..meta }))
+    }
+
+    /// Runs the query, and repeats it through the leader if the result exceeds `max_stale`.
+    async fn read(&self, request: &ReadRequest) -> Result<(AnyResult, Meta), HttpError> {
+        let mut result = self.read_once(request).await?;
+        let exceeded_max_stale = request.max_stale.is_some_and(|bound| result.last_contact > bound);
+        if exceeded_max_stale {
+            // The first read has used up the wait time of a blocking query.
+            result = self.read_once(&request.on_leader().non_blocking()).await?;
+        }
+        let meta = Meta { exceeded_max_stale, ..Meta::from_result(&result) };
+        Ok((result.result, meta))
+    }
+
+    async fn read_once(&self, request: &ReadRequest) -> Result<WithMeta<AnyResult>, HttpError> {
+        let call = self.call;
+        let options = request.to_read_options(rand::random());
+        tokio::select! {
+            biased;
+            result = call.cluster().query_any(&call.caller, self.query, options) => Ok(result?),
+            () = call.api.stopping() => Err(HttpError::shutting_down()),
+        }
     }
 }
 

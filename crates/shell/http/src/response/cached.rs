@@ -34,10 +34,14 @@ pub(crate) struct CachedQueries {
 }
 
 impl CachedQueries {
+    /// Returns the key under which a query is recorded.
+    pub(crate) fn key(&self, query: impl Hash) -> u64 {
+        self.hasher.hash_one(query)
+    }
+
     /// Records a query, and returns `true` if it was seen recently.
-    pub(crate) fn record(&self, query: impl Hash, now: Instant) -> bool {
+    pub(crate) fn record(&self, key: u64, now: Instant) -> bool {
         let mut last_used = self.last_used.lock();
-        let key = self.hasher.hash_one(query);
         let is_hit = last_used.insert(key, now).is_some_and(|last| now.duration_since(last) < TTL);
         if last_used.len() > MAX_ENTRIES {
             let oldest = last_used.iter().min_by_key(|(_, last)| **last).map(|(key, _)| *key);
@@ -48,7 +52,11 @@ impl CachedQueries {
 
     /// Records a query that is always served from the local store, and returns its cache status.
     pub(crate) fn record_local(&self, query: impl Hash) -> CacheStatus {
-        if self.record(query, Instant::now()) { CacheStatus::Hit(0) } else { CacheStatus::Miss }
+        if self.record(self.key(query), Instant::now()) {
+            CacheStatus::Hit(0)
+        } else {
+            CacheStatus::Miss
+        }
     }
 }
 
@@ -59,11 +67,11 @@ mod tests {
     #[test]
     fn repeated_query_is_hit_until_ttl() {
         let (queries, now) = (CachedQueries::default(), Instant::now());
-        assert!(!queries.record("a", now) && !queries.record("b", now));
+        assert!(!queries.record(queries.key("a"), now) && !queries.record(queries.key("b"), now));
         let later = now + TTL / 2;
-        assert!(queries.record("a", later));
+        assert!(queries.record(queries.key("a"), later));
         let end = now + TTL;
-        assert!(queries.record("a", end) && !queries.record("b", end));
+        assert!(queries.record(queries.key("a"), end) && !queries.record(queries.key("b"), end));
         assert_eq!(queries.record_local("c"), CacheStatus::Miss);
         assert_eq!(queries.record_local("c"), CacheStatus::Hit(0));
     }
@@ -73,10 +81,11 @@ mod tests {
         let (queries, start) = (CachedQueries::default(), Instant::now());
         let at = |number: usize| start + Duration::from_millis(number as u64);
         for number in 0..=MAX_ENTRIES {
-            assert!(!queries.record(number, at(number)));
+            assert!(!queries.record(queries.key(number), at(number)));
         }
         assert!(
-            queries.record(1_usize, at(MAX_ENTRIES)) && !queries.record(0_usize, at(MAX_ENTRIES))
+            queries.record(queries.key(1_usize), at(MAX_ENTRIES))
+                && !queries.record(queries.key(0_usize), at(MAX_ENTRIES))
         );
     }
 }

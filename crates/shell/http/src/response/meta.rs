@@ -2,7 +2,7 @@
 
 use http::{HeaderMap, HeaderName, HeaderValue, header::AGE};
 use model::Timestamp;
-use server::{Consistency, QueryResult};
+use server::{Consistency, WithMeta};
 
 use crate::response::cached::CacheStatus;
 
@@ -40,7 +40,7 @@ pub(crate) struct Meta {
 
 impl Meta {
     /// Extracts the metadata of a query result.
-    pub(crate) fn from_result<T>(result: &QueryResult<T>) -> Self {
+    pub(crate) fn from_result<R>(result: &WithMeta<R>) -> Self {
         Self {
             index: result.index.max(1),
             known_leader: result.known_leader,

@@ -6,7 +6,7 @@ use model::{
     connect::{CaRoot, CaRoots, CaSettings},
 };
 use serde_json::Value;
-use server::SetCa;
+use server::{RpcQuery, SetCa};
 use state::query;
 
 use crate::{
@@ -36,7 +36,7 @@ pub(super) async fn roots(call: Call) -> Result<Reply, HttpError> {
 /// `/v1/agent/connect/ca/roots`: always served from the local store.
 pub(super) async fn agent_roots(call: Call) -> Result<Reply, HttpError> {
     require_connect(&call)?;
-    call.cluster().keep_cached(&call.caller, &query::CaRootsGet);
+    call.cluster().keep_cached(&call.caller, query::CaRootsGet.erased());
     let mut read = call.query(&query::CaRootsGet, call.read_options()?.stale()).await?;
     let age = u64::try_from(read.meta.last_contact / 1_000).unwrap_or(u64::MAX);
     read.meta.cached = Some(CacheStatus::Hit(age));

@@ -15,6 +15,7 @@ use state::{
 use crate::{
     call::{
         Call,
+        body_cache::BodyCache,
         near::DistanceSorter,
         read::{ReadResult, with_effective_consistency},
     },
@@ -79,7 +80,8 @@ pub(super) async fn services(call: Call) -> Result<Reply, HttpError> {
     let query = query::ServiceList { scope: scope.clone(), namespace };
     if call.node_meta_filter().is_empty() && call.params.value("filter").is_none() {
         let ReadResult { result, meta } = call.read_cacheable(&query).await?;
-        let reply = call.cached_json(&result, "names", |names| call.serialize_json(names))?;
+        let reply = BodyCache::new(result.encodings(), "names", &call.params)
+            .reply(|| call.serialize_json(result.value()))?;
         return with_meta_headers(&call, reply, &meta).await;
     }
     // The filtered result depends on node data, so query the nodes too. A blocking query then wakes

@@ -6,7 +6,7 @@ use model::{CheckServiceNode, CheckStatus, HealthCheck, Str, Tenancy};
 use state::{ServiceQuery, query};
 
 use crate::{
-    call::{Call, near::DistanceSorter, read::ReadResult},
+    call::{Call, near::DistanceSorter, peer_meta::PeeringLookup, read::ReadResult},
     error::HttpError,
     filter::fields::{CHECK_SERVICE_NODE, HEALTH_CHECK},
     response::reply::Reply,
@@ -38,12 +38,12 @@ async fn list_imported_instances(call: &Call) -> Result<Reply, HttpError> {
     let query = query::ImportedInstances { partition, namespace, peer: peer.clone() };
     // Check that the peering is active both before and after the read, because the read may block
     // for minutes.
-    call.require_active_peer().await?;
+    PeeringLookup::requested(call)?.require_active().await?;
     let (instances, meta) = call.read_with_consistency(&query).await?.into_parts();
     let Some(mut instances) = instances else {
         return Err(HttpError::not_found(format!("Peering not found for {peer:?}")));
     };
-    call.require_active_peer().await?;
+    PeeringLookup::requested(call)?.require_active().await?;
     let tags: Vec<&str> = call.params.all("tag").collect();
     instances.retain(|instance| {
         let has_tag = |tag: &&str| {

@@ -1,7 +1,7 @@
 //! `/v1/connect/intentions…`: lists, matches and checks intentions. Each intention is stored as an
 //! element of `Sources` in a `service-intentions` config entry.
 
-use std::{collections::BTreeMap, hash::Hash, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use http::{Method, request::Parts};
 use mesh::{DefaultPolicy, request::RequestSpec};
@@ -10,7 +10,6 @@ use model::{
     acl::{Access, Permission, Resource},
     intention::{self, Service, iter_intentions, sort_intentions, sorted_by_precedence},
 };
-use server::RpcQuery;
 use state::query;
 
 use super::{
@@ -75,10 +74,10 @@ pub(super) async fn match_intentions(call: Call) -> Result<Reply, HttpError> {
             tenancy: Tenancy::all_namespaces(&partition),
             keep_groups: false,
         };
-        read_matches(&call, &query, key).await?
+        call.read_cacheable_by(&query, key).await?.into_parts()
     } else {
         let query = query::IntentionsTo { services: services.clone() };
-        read_matches(&call, &query, key).await?
+        call.read_cacheable_by(&query, key).await?.into_parts()
     };
     let matches = |service: &Service| -> Vec<Intention> {
         let is_match = |item: &intention::Intention<'_>| {
@@ -157,20 +156,6 @@ pub(super) async fn read_inbound_policy(
     request: ReadRequest,
 ) -> Result<(Arc<mesh::InboundPolicy>, Meta), HttpError> {
     Ok(call.query(&mesh::CallersQuery { service, source: None }, request).await?.into_parts())
-}
-
-/// Runs an intention match query. `cache_key` identifies the request for `?cached`.
-async fn read_matches<Q: RpcQuery>(
-    call: &Call,
-    query: &Q,
-    cache_key: impl Hash,
-) -> Result<(Q::Output, Meta), HttpError> {
-    let read = if call.read_options()?.cached {
-        call.read_cached(query, cache_key).await?
-    } else {
-        call.read_with_consistency(query).await?
-    };
-    Ok(read.into_parts())
 }
 
 /// Returns the policy that applies when no intention matches.

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use http::{Method, StatusCode};
 use model::{Caller, PreparedQuery};
-use server::{RpcError, SetPreparedQuery};
+use server::{RpcError, RpcQuery, SetPreparedQuery};
 use state::{
     Command, ExecuteRequest,
     query::{self, QueryLookupError},
 };
 
 use crate::{
-    call::{Call, read::with_effective_consistency},
+    call::{Call, peer_meta::PeeringLookup, read::with_effective_consistency},
     error::HttpError,
     request::decode::{DECODE_FAILED, prepared_query},
     response::reply::Reply,
@@ -126,7 +126,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         // A cached result has one order. It differs between agents, which spreads the load.
         let mix = |seed: u64, byte| seed.wrapping_mul(31).wrapping_add(u64::from(byte));
         execution.seed = execution.agent.bytes().fold(0, mix);
-        call.cluster().keep_cached(&call.caller, &execution);
+        call.cluster().keep_cached(&call.caller, execution.erased());
         request = request.stale();
     }
     let (executed, meta) = call.query(&execution, request.non_blocking()).await?.into_parts();
@@ -138,7 +138,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
     if executed.scope.is_local() {
         Ok(reply)
     } else {
-        call.with_peer_meta_for(&executed.scope, reply, &meta).await
+        PeeringLookup::new(call, executed.scope).add_headers(reply, &meta).await
     }
 }
 

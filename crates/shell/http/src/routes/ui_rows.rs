@@ -6,7 +6,7 @@ use server::RpcQuery;
 use state::query::{CatalogDump, CatalogTables};
 
 use crate::{
-    call::{Call, read::ReadResult},
+    call::{Call, body_cache::BodyCache, read::ReadResult},
     error::HttpError,
     response::{meta::Meta, reply::Reply},
 };
@@ -24,7 +24,8 @@ pub(super) async fn read_and_serialize<
 ) -> Result<(Reply, Meta), HttpError> {
     let ReadResult { result, meta } = call.read(&query).await?;
     let serialized = async { serialize(result.value().clone()).await };
-    let reply = call.cached_json_filtered(result.encodings(), shape, serialized).await?;
+    let reply =
+        BodyCache::new(result.encodings(), shape, &call.params).reply_filtered(serialized).await?;
     Ok((reply, meta))
 }
 

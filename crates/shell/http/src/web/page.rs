@@ -117,7 +117,7 @@ async fn query_exact_page(
     }
     tokio::select! {
         biased;
-        read = api.agent().cluster().query_local(caller, page, ReadOptions::default()) => Ok(read?),
+        read = api.agent().cluster().query_page(caller, page, ReadOptions::default()) => Ok(read?),
         () = api.stopping() => Err(HttpError::shutting_down()),
     }
 }
