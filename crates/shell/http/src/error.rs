@@ -3,7 +3,7 @@
 use agent::local::LocalError;
 use http::StatusCode;
 use server::RpcError;
-use state::{AclApplyError, ApplyError};
+use state::{AclApplyError, ApplyError, validation::ValidationError};
 use syntax::filter::FilterError;
 
 use crate::uri::{path::PathError, percent::EscapeError, query::QueryError};
@@ -91,6 +91,12 @@ impl From<RpcError> for HttpError {
             | RpcError::Internal(_) => StatusCode::INTERNAL_SERVER_ERROR,
         };
         Self::new(status, error.to_string())
+    }
+}
+
+impl From<ValidationError> for HttpError {
+    fn from(error: ValidationError) -> Self {
+        RpcError::from(error).into()
     }
 }
 

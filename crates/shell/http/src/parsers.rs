@@ -4,6 +4,7 @@
 
 use http::HeaderMap;
 use model::Tenancy;
+use state::Command;
 
 use crate::{
     error::HttpError,
@@ -138,12 +139,18 @@ pub fn parse_body(kind: BodyKind, bytes: &[u8]) -> Result<String, String> {
     match kind {
         BodyKind::Registration => {
             let body = body::decode(bytes, decode::registration::read).map_err(decode_error)?;
-            let accepted = body.validate(&"dc1".into(), tenancy).map_err(rejection)?;
+            let accepted = body.resolve(&"dc1".into(), tenancy).map_err(rejection)?;
+            Command::Register(accepted.clone())
+                .validate(None)
+                .map_err(|error| error.to_string())?;
             Ok(format!("{accepted:?}"))
         }
         BodyKind::Deregistration => {
             let body = body::decode(bytes, decode::deregistration::read).map_err(decode_error)?;
-            let accepted = body.validate("dc1", tenancy).map_err(rejection)?;
+            let accepted = body.resolve("dc1", tenancy).map_err(rejection)?;
+            Command::Deregister(accepted.clone())
+                .validate(None)
+                .map_err(|error| error.to_string())?;
             Ok(format!("{accepted:?}"))
         }
         BodyKind::Intention => {

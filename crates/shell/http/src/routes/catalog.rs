@@ -33,7 +33,7 @@ const MISSING_NODE_MESSAGE: &str = "Missing node name";
 pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, registration::read)?;
     let registration =
-        body.validate(call.datacenter(), |names| call.scope().tenancy_with_body(names))?;
+        body.resolve(call.datacenter(), |names| call.scope().tenancy_with_body(names))?;
     apply_and_reply(&call, Command::Register(registration)).await
 }
 
@@ -41,7 +41,7 @@ pub(super) async fn register(call: Call) -> Result<Reply, HttpError> {
 pub(super) async fn deregister(call: Call) -> Result<Reply, HttpError> {
     let body = call.decode_body(DECODE_FAILED, deregistration::read)?;
     let deregistration =
-        body.validate(call.datacenter(), |names| call.scope().tenancy_with_body(names))?;
+        body.resolve(call.datacenter(), |names| call.scope().tenancy_with_body(names))?;
     apply_and_reply(&call, Command::Deregister(deregistration)).await
 }
 

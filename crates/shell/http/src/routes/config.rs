@@ -26,7 +26,7 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
     let decode_error =
         |error: &dyn std::fmt::Display| HttpError::bad_request(format!("{DECODE_FAILED}{error}"));
     let value = body::parse(call.body_bytes()?).map_err(|error| decode_error(&error))?;
-    let mut entry = ConfigEntry::decode(&value).map_err(|error| match error {
+    let entry = ConfigEntry::decode(&value).map_err(|error| match error {
         DecodeError::Unwritable(kind) => unwritable_kind_error(kind),
         _ => decode_error(&error),
     })?;
@@ -39,12 +39,15 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
             entry_tenancy.namespace(),
         )])?
     };
-    entry.set_tenancy(&tenancy);
-    entry.normalize().map_err(|error| HttpError::internal(error.to_string()))?;
-    let cas = call.number_param("cas")?;
-    let exports = ExportedServices::of(&entry).cloned();
-    let no_effect_warning = entry.no_effect_warning();
-    let command = Command::ConfigPut { tenancy, entry, cas };
+    let mut command = Command::ConfigPut { tenancy, entry, cas: call.number_param("cas")? };
+    // The warnings describe the entry as validation normalizes it.
+    command.validate(None)?;
+    let (exports, no_effect_warning) = match &command {
+        Command::ConfigPut { entry, .. } => {
+            (ExportedServices::of(entry).cloned(), entry.no_effect_warning())
+        }
+        _ => (None, None),
+    };
     let applied = call.apply_command(command).await?.is_success();
     let mut warnings = match exports.filter(|_| applied) {
         Some(exports) => exports::ineffective_export_warnings(&call, &exports).await,

@@ -57,8 +57,8 @@ pub(super) async fn update(call: Call) -> Result<Reply, HttpError> {
     require_coordinates(&call)?;
     let body = call.decode_body(DECODE_FAILED, coordinate::read)?;
     call.require_datacenter()?;
-    let row = body
-        .validate(call.datacenter(), |name| call.scope().partition_with_body(name.partition.1))?;
+    let row =
+        body.resolve(call.datacenter(), |name| call.scope().partition_with_body(name.partition.1))?;
     call.apply_command(Command::CoordinatesPut(vec![row])).await?;
     Ok(Reply::empty_ok())
 }

@@ -3,7 +3,10 @@
 use http::{Method, StatusCode};
 use model::{ServiceExport, Str, config_entry::Consumer};
 use serde_json::{Map, Value, json};
-use state::{Command, query};
+use state::{
+    Command, query,
+    validation::{ValidationError, validate_resource_name},
+};
 use syntax::decoder::Fields;
 use uuid::Uuid;
 
@@ -50,33 +53,18 @@ async fn get(call: &Call, name: Str) -> Result<Reply, HttpError> {
 
 async fn put(call: &Call, name: Str) -> Result<Reply, HttpError> {
     call.require_datacenter()?;
-    if !is_valid_resource_name(&name) {
-        return Err(HttpError::bad_request(format!(
-            "resource.id.name invalid: a resource name must consist of lower case alphanumeric characters or '-', must start and end with an alphanumeric character and be less than 64 characters, got: {:?}",
-            &*name
-        )));
-    }
+    let invalid = |error: ValidationError| HttpError::bad_request(error.to_string());
+    // An invalid name is reported in preference to an undecodable body.
+    validate_resource_name(&name).map_err(invalid)?;
     let tenancy = call.tenancy()?;
     let read = |fields: &mut Fields<'_, '_>| ServiceExport::read(fields, &tenancy, name.clone());
     let mut export = call.decode_body("Request body didn't follow the resource schema: ", read)?;
-    if let Some(problem) = export.problem() {
-        return Err(HttpError::bad_request(problem));
-    }
     export.uid = Uuid::new_v4().to_string().into();
     export.generation = Uuid::new_v4().to_string().into();
-    let command = Command::ServiceExportPut { export, cas: call.number_param("version")? };
+    let mut command = Command::ServiceExportPut { export, cas: call.number_param("version")? };
+    command.validate(None).map_err(invalid)?;
     apply_versioned_command(call, command).await?;
     get(call, name).await
-}
-
-/// Returns `true` if `name` is a valid v2 resource name. The rules are stricter than those for
-/// other Consul names.
-fn is_valid_resource_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-    name.len() < 64
-        && name.bytes().all(is_allowed)
-        && !name.starts_with('-')
-        && !name.ends_with('-')
 }
 
 async fn delete(call: &Call, name: Str) -> Result<Reply, HttpError> {

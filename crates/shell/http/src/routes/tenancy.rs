@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use model::{Namespace, Partition, Str, Tenancy};
 use serde::Serialize;
 use server::RpcQuery;
-use state::{ApplyError, Command, query};
+use state::{Command, query};
 
 use crate::{
     call::Call,
@@ -49,7 +49,6 @@ async fn put_partition(
     partition: Partition,
     create: bool,
 ) -> Result<Reply, HttpError> {
-    partition.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
     let query = query::PartitionGet { name: partition.name.clone() };
     apply_and_reply(call, Command::PartitionPut { partition, create }).await?;
     let (found, meta) = read_after_write(call, &query).await?.into_parts();
@@ -92,10 +91,6 @@ async fn put_namespace(
 ) -> Result<Reply, HttpError> {
     let partition = call.scope().partition_with_body(&namespace.partition)?;
     let namespace = Namespace { partition: partition.clone(), ..namespace };
-    namespace.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
-    if let Some(problem) = namespace.acl_problem() {
-        return Err(HttpError::bad_request(problem));
-    }
     let query =
         query::NamespaceGet { tenancy: Tenancy { partition, namespace: namespace.name.clone() } };
     apply_and_reply(call, Command::NamespacePut { namespace, create }).await?;
@@ -138,16 +133,14 @@ fn require_matching_name(path: &Str, body: &Str) -> Result<Str, HttpError> {
     )))
 }
 
-/// Applies a command. A rejection by the store is a client error, and maps to 400.
-async fn apply_and_reply(call: &Call, command: Command) -> Result<Reply, HttpError> {
+/// Applies a command. An invalid command and a rejection by the store are client errors, and map to
+/// 400.
+async fn apply_and_reply(call: &Call, mut command: Command) -> Result<Reply, HttpError> {
+    command.validate(None).map_err(|error| HttpError::bad_request(error.to_string()))?;
     call.require_datacenter()?;
     match call.apply_command(command).await {
         Ok(_) => Ok(Reply::empty_ok()),
-        Err(server::RpcError::Rejected(error)) => Err(bad_request(&error)),
+        Err(server::RpcError::Rejected(error)) => Err(HttpError::bad_request(error.to_string())),
         Err(error) => Err(error.into()),
     }
-}
-
-fn bad_request(error: &ApplyError) -> HttpError {
-    HttpError::bad_request(error.to_string())
 }

@@ -39,8 +39,8 @@ fn read_coordinate(fields: &mut Fields<'_, '_>) -> Coordinate {
 }
 
 impl Body {
-    /// Validates the body and resolves its partition.
-    pub(crate) fn validate(
+    /// Checks the body's datacenter and resolves its partition.
+    pub(crate) fn resolve(
         self,
         datacenter: &str,
         partition: impl FnOnce(BodyTenancy<'_>) -> Result<Str, HttpError>,
@@ -48,7 +48,6 @@ impl Body {
         let Self { datacenter: body_datacenter, partition: body_partition, node, segment, coord } =
             self;
         require_local_datacenter(&body_datacenter, datacenter)?;
-        coord.validate().map_err(|error| HttpError::internal(error.to_string()))?;
         let partition = partition(BodyTenancy::new(&body_partition, ""))?;
         Ok(NodeCoordinate { node, segment, partition, coord })
     }

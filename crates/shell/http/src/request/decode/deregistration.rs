@@ -26,17 +26,14 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 }
 
 impl Body {
-    /// Validates the body and builds the deregistration. Imported data cannot be removed. `tenancy`
-    /// resolves the partition and namespace from the body and the rest of the request.
-    pub(crate) fn validate(
+    /// Builds the deregistration. Imported data cannot be removed. `tenancy` resolves the partition
+    /// and namespace from the body and the rest of the request.
+    pub(crate) fn resolve(
         self,
         datacenter: &str,
         tenancy: impl FnOnce(&[BodyTenancy<'_>]) -> Result<Tenancy, HttpError>,
     ) -> Result<Deregistration, HttpError> {
         self.target.require_local("deregister", datacenter)?;
-        if self.node.is_empty() {
-            return Err(HttpError::internal("Must provide node"));
-        }
         let Tenancy { partition, namespace } = tenancy(&[self.target.tenancy()])?;
         Ok(Deregistration {
             scope: Scope::local(&partition),

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use model::{
     HealthCheck, Node, NodeService, Nullable, Scope, Str, Tenancy,
-    agent::validate_instance,
     catalog::{Locality, Registration},
     tenancy::default_name,
 };
@@ -44,9 +43,9 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
 }
 
 impl Body {
-    /// Validates the body and builds the registration. Imported data cannot be written. `tenancy`
-    /// resolves the partition and namespace from the parts of the body and the rest of the request.
-    pub(crate) fn validate(
+    /// Builds the registration. Imported data cannot be written. `tenancy` resolves the partition
+    /// and namespace from the parts of the body and the rest of the request.
+    pub(crate) fn resolve(
         mut self,
         datacenter: &Str,
         tenancy: impl Fn(&[BodyTenancy<'_>]) -> Result<Tenancy, HttpError>,
@@ -79,9 +78,6 @@ impl Body {
         }
         if let Some(service) = &mut self.service {
             (service.partition, service.namespace) = (partition.clone(), namespace);
-            // Service metadata is not validated, because earlier releases accepted any metadata and
-            // clients rely on that.
-            validate_instance(service).map_err(|error| HttpError::internal(error.to_string()))?;
         }
         let node = Node {
             id: self.id,
@@ -108,14 +104,19 @@ impl Body {
 
 #[cfg(test)]
 mod tests {
+    use state::Command;
+
     use super::*;
     use crate::request::{body::decode, tenancy::RequestedTenancy};
 
     fn parse(json: &str) -> Result<Registration, (u16, String)> {
         let body = decode(json.as_bytes(), read).map_err(|error| (400, error.to_string()))?;
         let default_tenancy = |_: &[BodyTenancy<'_>]| Ok(Tenancy::default());
-        body.validate(&"dc1".into(), default_tenancy)
-            .map_err(|failure| (failure.status.as_u16(), failure.text))
+        let validated = body.resolve(&"dc1".into(), default_tenancy).and_then(|registration| {
+            Command::Register(registration.clone()).validate(None)?;
+            Ok(registration)
+        });
+        validated.map_err(|failure| (failure.status.as_u16(), failure.text))
     }
 
     #[test]
@@ -159,7 +160,7 @@ mod tests {
             let json = format!(
                 r#"{{"Node":"n","Service":{{"Service":"web","Partition":"a"}},"Check":{check}}}"#
             );
-            decode(json.as_bytes(), read).unwrap().validate(&"dc1".into(), resolve)
+            decode(json.as_bytes(), read).unwrap().resolve(&"dc1".into(), resolve)
         };
         let registration = accept(r#"{"Name":"c","ServiceID":"web"}"#).unwrap();
         assert_eq!(&*registration.checks[0].partition, "a");

@@ -1,15 +1,14 @@
 //! The body of `PUT /v1/txn`: a list of operations, each on one object.
 
-use http::StatusCode;
 use model::{
     KvEntry, Node, Nullable, Str, Tenancy, TxnOperation,
-    agent::{validate_instance, validate_instance_meta},
     catalog::Locality,
     tenancy::default_name,
-    txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
+    txn::{CatalogVerb, KvVerb},
 };
 use serde::de::IgnoredAny;
 use serde_json::Value;
+use state::validation::{validate_txn_len, validate_txn_operation};
 use syntax::decoder::{self, Fields};
 
 use super::{health_check, node_service};
@@ -29,9 +28,7 @@ pub(crate) type DecodedOperation = Result<TxnOperation, String>;
 pub(crate) fn read(bytes: &[u8]) -> Result<Vec<DecodedOperation>, HttpError> {
     // Count the operations before decoding them. A body can hold millions of operations, and each
     // takes much more memory once decoded.
-    check_operation_count(
-        serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()),
-    )?;
+    validate_txn_len(serde_json::from_slice::<Vec<IgnoredAny>>(bytes).map_or(0, |all| all.len()))?;
     let undecodable = |error: &dyn std::fmt::Display| {
         HttpError::bad_request(format!("Failed to parse body: {error}"))
     };
@@ -43,7 +40,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<DecodedOperation>, HttpError> {
     };
     // Check the count again, because the earlier check counts 0 operations if the body is not plain
     // UTF-8.
-    check_operation_count(operations.len())?;
+    validate_txn_len(operations.len())?;
     let read = |(index, operation): (usize, &Value)| {
         let mut malformed = None;
         let read = decoder::decode(operation, |fields| decode_operation(fields, &mut malformed));
@@ -54,14 +51,6 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Vec<DecodedOperation>, HttpError> {
         )))
     };
     operations.iter().enumerate().map(read).collect()
-}
-
-fn check_operation_count(count: usize) -> Result<(), HttpError> {
-    if count <= MAX_OPERATIONS {
-        return Ok(());
-    }
-    let text = format!("Transaction contains too many operations ({count} > {MAX_OPERATIONS})");
-    Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, text))
 }
 
 /// Decodes one operation. Sets `malformed` if a KV value is not valid base64, so that the whole
@@ -81,7 +70,11 @@ fn decode_operation(
     .into_iter()
     .flatten();
     match (parts.next(), parts.next().is_none()) {
-        (Some(operation), true) => operation,
+        (Some(operation), true) => {
+            let operation = operation?;
+            validate_txn_operation(&operation, None).map_err(|error| error.to_string())?;
+            Ok(operation)
+        }
         (None, _) => Err("unknown operation type".to_owned()),
         (Some(_), false) => {
             Err("an operation must have exactly one type; split it into separate operations"
@@ -111,9 +104,6 @@ fn read_kv_operation(
     };
     let verb =
         KvVerb::parse(&verb_name).ok_or_else(|| format!("unknown KV operation: {verb_name}"))?;
-    if entry.key.is_empty() && !matches!(verb, KvVerb::DeleteTree) {
-        return Err("Must provide key".to_owned());
-    }
     Ok(TxnOperation::Kv(verb, entry))
 }
 
@@ -167,10 +157,6 @@ fn read_service_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
         Ok(Box::new(service))
     });
     let (verb, row) = (verb?, row.unwrap_or_else(|| Err("Must provide service".to_owned()))?);
-    if matches!(verb, CatalogVerb::Set | CatalogVerb::Cas) {
-        validate_instance(&row).map_err(|error| error.to_string())?;
-        validate_instance_meta(&node, &row)?;
-    }
     Ok(TxnOperation::Service(verb, node, row))
 }
 
@@ -196,10 +182,8 @@ fn read_session_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
         (tenancy, id)
     });
     match (&*verb_name, row) {
-        ("delete", Some((tenancy, id))) if !id.is_empty() => {
-            Ok(TxnOperation::DestroySession(tenancy, id))
-        }
-        ("delete", _) => Err("Must provide ID".to_owned()),
+        ("delete", Some((tenancy, id))) => Ok(TxnOperation::DestroySession(tenancy, id)),
+        ("delete", None) => Err("Must provide ID".to_owned()),
         _ => Err(format!("unknown session operation: {verb_name}")),
     }
 }
@@ -238,6 +222,9 @@ pub(crate) fn fill_defaults(
 
 #[cfg(test)]
 mod tests {
+    use http::StatusCode;
+    use model::txn::MAX_OPERATIONS;
+
     use super::*;
 
     #[test]
