@@ -7,7 +7,6 @@
 //!
 //! - [`local`] persists this node's services and checks and syncs them to the catalog
 //!   (anti-entropy).
-//! - [`checks`] runs health checks and reports their results to the local registry.
 //! - [`watches`] runs the configured watches.
 //! - `gossip` joins the LAN pool, which also carries user events and keyring operations.
 //! - `net` binds the sockets, serves DNS and gRPC, and enforces connection and rate limits.
@@ -42,7 +41,6 @@ mod system;
 mod telemetry;
 mod tls;
 
-pub mod checks;
 pub mod destination;
 pub mod local;
 pub mod metrics_backend;
@@ -73,7 +71,6 @@ pub use net::rate_limiter::{RateLimited, RateLimiter, Rpc};
 pub use permissions::{AgentAction, RegistrationAcl};
 pub use serf::{ForceLeaveError, KeyOperation, KeyReport};
 pub use system::interfaces::list_interfaces;
-pub use system::open_files::raise_open_file_limit;
 pub use telemetry::{Gauge, Labels, MetricNames, ProcessMetric, process_metrics};
 pub use tls::files::TlsFileError;
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use checks::{COMPONENT_ENCODE_SET, OutboundRequest};
 use config::MetricsProxy;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Response, Uri, header,
@@ -12,8 +13,6 @@ use http::{
 use hyper::body::Incoming;
 use percent_encoding::{AsciiSet, utf8_percent_encode};
 use tokio::time::timeout;
-
-use crate::checks::{OutboundRequest, url::COMPONENT_ENCODE_SET};
 
 /// Timeout for the backend's response headers.
 const BACKEND_TIMEOUT: Duration = Duration::from_secs(60);

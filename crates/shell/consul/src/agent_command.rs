@@ -42,7 +42,7 @@ pub(crate) fn run(argv: &[String]) -> i32 {
         Ok(loaded) => loaded,
         Err(error) => return banner::print_failure(&error.to_string()),
     };
-    agent::raise_open_file_limit();
+    checks::raise_open_file_limit();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,

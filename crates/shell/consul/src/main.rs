@@ -27,8 +27,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 fn main() -> ExitCode {
     let mut args = std::env::args_os();
     let name = args.next().unwrap_or_default();
-    if name == agent::checks::LAUNCHER_ARGV0 {
-        return exit_code(agent::checks::launch(args));
+    if name == checks::LAUNCHER_ARGV0 {
+        return exit_code(checks::launch(args));
     }
     if name == cli::SUPERVISOR_ARGV0 {
         return exit_code(cli::supervise(args));
@@ -51,7 +51,7 @@ fn main() -> ExitCode {
             // Raise the open file limit for the proxy, because each proxied connection uses two
             // sockets.
             if argv.starts_with(&["connect".to_owned(), "proxy".to_owned()]) {
-                agent::raise_open_file_limit();
+                checks::raise_open_file_limit();
             }
             cli::run(argv, agent::list_interfaces)
         }

@@ -5,11 +5,10 @@
 
 use std::collections::BTreeSet;
 
+use checks::Outcome;
 use mesh::plan::{Forwarding, Plan, ProxyKind};
 use model::Str;
 use xds::{RejectedResource, Rejection, ResourceType};
-
-use crate::checks::Outcome;
 
 /// The resources that inbound calls need.
 #[derive(Debug)]

@@ -5,6 +5,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use checks::Outcome;
 use mesh::plan::{StreamError, Update};
 use metrics::Metrics;
 use model::{CheckStatus, agent::ScopedId, mesh::proxy_status::ConfigState};
@@ -20,7 +21,6 @@ use xds::{
 
 use super::{node::ConnectedProxy, rejections::InboundResources};
 use crate::{
-    checks::Outcome,
     net::grpc::limits::CallPermit,
     proxy_config::{ConfigWatch, Delivery},
 };

@@ -2,12 +2,13 @@
 
 use std::{collections::BTreeMap, net::SocketAddr, path::Path, sync::Arc};
 
+use checks::AgentTls;
 use config::{AgentConfig, BootstrapMode, ListenAddr};
 use metrics::Metrics;
 use model::{Node, Str, release::COMPATIBLE_VERSION};
 use server::{Bootstrap, ClientOptions, ClusterLinks, RpcLimits, ServerOptions};
 
-use crate::{checks::AgentTls, local, net::dns, tls::rpc::RpcTls};
+use crate::{local, net::dns, tls::rpc::RpcTls};
 
 pub(super) fn server_options(
     config: &AgentConfig,

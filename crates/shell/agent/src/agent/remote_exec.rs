@@ -9,13 +9,14 @@ mod output;
 use std::{path::PathBuf, time::Duration};
 
 use bytes::Bytes;
+use checks::Program;
+use job::{ExecEvent, Job, PreparedJob};
 use model::{Caller, KvEntry, Str, Tenancy, UserEvent};
+use output::OutputChunks;
 use server::{Consistency, ReadOptions, RpcError};
 use state::{Command, query};
 
-use crate::{Agent, checks::Program};
-use job::{ExecEvent, Job, PreparedJob};
-use output::OutputChunks;
+use crate::Agent;
 
 /// Minimum interval between heartbeats, which are sent while a program produces no output.
 const MIN_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);

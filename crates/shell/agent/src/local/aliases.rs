@@ -1,10 +1,10 @@
 //! Alias check propagation. An alias is updated atomically with its target, so a critical service
 //! never appears with a passing sidecar.
 
+use checks::{Outcome, alias_outcome};
 use model::agent::ScopedId;
 
 use super::registry::{ChangeTime, CheckEntry, Registry, alias_target};
-use crate::checks::{Outcome, alias_outcome};
 
 impl Registry {
     /// Updates the alias checks that target `service`. An empty ID stands for the node. In that

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use checks::exposable_path;
 use model::{
     NodeService, Str,
     agent::ScopedId,
@@ -16,7 +17,6 @@ use super::{
     Settings,
     registry::{Exposure, Registry},
 };
-use crate::checks::exposable_path;
 
 impl Registry {
     /// Brings the exposed checks in line with the registrations and the central configuration. A

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use checks::Outcome;
 use model::{
     CheckStatus, HealthCheck, NodeService, Str,
     agent::ScopedId,
@@ -15,7 +16,6 @@ use super::{
     Local, Source,
     registry::{ChangeTime, CheckEntry, NewCheck, PROXY_CHECK_PREFIX, Registry},
 };
-use crate::checks::Outcome;
 
 /// The definition of a local proxy.
 #[derive(Debug)]

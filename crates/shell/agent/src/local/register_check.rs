@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use checks::{Generation, Outcome, Plan};
 use model::{
     Str,
     agent::{CheckDefinition, ScopedId},
@@ -17,7 +18,6 @@ use super::{
     shared::{Disk, Shared},
     stored::StoredCheck,
 };
-use crate::checks::{Generation, Outcome, Plan};
 
 /// A check whose runner must be started.
 pub(super) struct PendingRunner {

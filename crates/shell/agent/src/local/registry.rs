@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use checks::{Generation, Outcome, TtlClock, deregistration_delay, is_overdue};
 use model::{
     CheckStatus, HealthCheck, NodeService, Secret, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
@@ -16,7 +17,6 @@ use model::{
 use tokio::{sync::watch, time::Instant};
 
 use super::{Source, status_log, tag_override::TagOverrides};
-use crate::checks::{Generation, Outcome, TtlClock, deregistration_delay, is_overdue};
 
 /// Prefix of the ID of the check that exists while a proxy's configuration is broken.
 pub(super) const PROXY_CHECK_PREFIX: &str = "_proxy_config:";

@@ -5,13 +5,11 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use checks::{Generation, Outcome, Sink, output_limit, truncate_output, truncate_ttl_output};
 use mesh::HostPort;
 use model::{CheckStatus, agent::ScopedId};
 
 use super::{Local, LocalError, registry::Exposure, shared::Shared, stored::StoredState};
-use crate::checks::{
-    Generation, Outcome, Sink, output_limit, truncate_output, truncate_ttl_output,
-};
 
 /// Number of bytes by which a check's output may exceed its limit, to leave space for the
 /// truncation and timeout notices that a runner adds.

@@ -6,6 +6,7 @@
 
 use std::{collections::BTreeMap, fs, io, path::Path, time::Duration};
 
+use checks::Outcome;
 use model::{
     CheckStatus, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
@@ -22,7 +23,6 @@ use super::{
     report::unix_now,
     shared::Disk,
 };
-use crate::checks::Outcome;
 
 const FILE_NAME: &str = "mesh-state.json";
 /// Maximum age of the file at which check statuses are restored, in seconds.

@@ -2,10 +2,9 @@
 
 use std::{fmt, ops::RangeInclusive, path::PathBuf};
 
+use checks::AgentTls;
 use config::CheckSettings;
 use model::Node;
-
-use crate::checks::AgentTls;
 
 /// Settings of the local registry, fixed when the registry is opened.
 #[derive(Clone, Debug)]

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
+use checks::{Outcome, Runners};
 use model::{
     HealthCheck, Node, NodeService, Str,
     agent::{AgentService, ScopedId},
@@ -20,7 +21,6 @@ use super::{
     stored::{StoredCheck, StoredState},
     sync_control::SyncControl,
 };
-use crate::checks::{Outcome, Runners};
 
 /// Handle to the local registry of this node's services and checks. Cheap to clone; clones share
 /// the same registry.

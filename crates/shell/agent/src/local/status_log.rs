@@ -1,8 +1,7 @@
 //! Logging of check status transitions.
 
+use checks::Outcome;
 use model::{CheckStatus, agent::ScopedId};
-
-use crate::checks::Outcome;
 
 /// Maximum number of output characters in a log line.
 const MAX_OUTPUT_CHARS: usize = 300;

@@ -8,6 +8,7 @@ mod tenancy;
 
 use std::{fs, sync::Arc, time::Duration};
 
+use checks::Outcome;
 use model::{
     CheckStatus,
     agent::{CheckDefinition, ScopedId, ServiceDefinition},
@@ -17,7 +18,6 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{test_catalog::settings, test_dir::TestDir, *};
-use crate::checks::Outcome;
 
 const API_OPTIONS: RegisterOptions =
     RegisterOptions { source: Source::Api, replace_existing_checks: false };

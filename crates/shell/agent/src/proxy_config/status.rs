@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use checks::Outcome;
 use mesh::plan::{
     Acknowledgement, Direction, FilterChain, Forwarding, Identity, Plan, ProxyKind, StreamError,
     Update,
@@ -25,7 +26,7 @@ use tokio::{sync::Notify, time::Instant};
 use troubleshoot::proxies::upstreams::Upstream;
 
 use super::progress::Progress;
-use crate::{checks::Outcome, local::Local, system::wall_clock::now};
+use crate::{local::Local, system::wall_clock::now};
 
 /// The proxy's response to the updates so far. Until there is one, an earlier problem remains.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,12 +2,11 @@
 
 use std::process::Stdio;
 
+use checks::{HttpProbe, Program, TailBuffer};
 use config::watch::{HttpHandler, Watch, WatchHandler};
 use model::{CheckStatus, Secret, Str};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-
-use crate::checks::{HttpProbe, Program, TailBuffer};
 
 /// Maximum handler output retained, in bytes.
 const MAX_OUTPUT_BYTES: usize = 4 * 1024;

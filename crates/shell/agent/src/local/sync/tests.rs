@@ -4,6 +4,7 @@ mod blocked;
 
 use std::sync::{Arc, atomic::Ordering};
 
+use checks::Outcome;
 use model::{
     CheckStatus, ConfigEntry, Tenancy,
     agent::{CheckDefinition, ScopedId, ServiceDefinition},
@@ -15,12 +16,9 @@ use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::{
-    checks::Outcome,
-    local::{
-        RegisterOptions, Source,
-        test_catalog::{TestCatalog, settings},
-    },
+use crate::local::{
+    RegisterOptions, Source,
+    test_catalog::{TestCatalog, settings},
 };
 
 struct Fixture {

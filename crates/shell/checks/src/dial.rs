@@ -9,16 +9,16 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
-use super::tls::{self, TlsOptions};
+use crate::tls::{self, TlsOptions};
 
 /// Connects to `host:port`. An empty host means `localhost`.
-pub(super) async fn dial(address: &str) -> Result<TcpStream, String> {
+pub(crate) async fn dial(address: &str) -> Result<TcpStream, String> {
     let stream = connector::connect(&*with_default_host(address)).await;
     stream.map_err(|error| format!("dial tcp {address}: {}", describe_connect_error(&error)))
 }
 
 /// Substitutes `localhost` for an empty host in `host:port`.
-pub(super) fn with_default_host(address: &str) -> Cow<'_, str> {
+pub(crate) fn with_default_host(address: &str) -> Cow<'_, str> {
     match address.strip_prefix(':') {
         Some(port) => format!("localhost:{port}").into(),
         None => address.into(),
@@ -26,7 +26,7 @@ pub(super) fn with_default_host(address: &str) -> Cow<'_, str> {
 }
 
 /// Performs the client-side TLS handshake on a connection to `address`.
-pub(super) async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
+pub(crate) async fn tls_handshake<S: AsyncRead + AsyncWrite + Unpin>(
     stream: S,
     address: &str,
     options: &TlsOptions,
@@ -78,7 +78,7 @@ fn host_part(address: &str) -> &str {
 }
 
 /// Formats a failed connection attempt.
-pub(super) fn describe_connect_error(error: &io::Error) -> String {
+pub(crate) fn describe_connect_error(error: &io::Error) -> String {
     if error.raw_os_error().is_some() {
         format!("connect: {}", describe_io_error(error))
     } else {
@@ -88,7 +88,7 @@ pub(super) fn describe_connect_error(error: &io::Error) -> String {
 
 /// Formats an I/O error. An OS error is lowercased and its error code is omitted, as in `connection
 /// refused`.
-pub(super) fn describe_io_error(error: &io::Error) -> String {
+pub(crate) fn describe_io_error(error: &io::Error) -> String {
     let text = error.to_string();
     match text.find(" (os error ") {
         Some(end) if error.raw_os_error().is_some() => text[..end].to_ascii_lowercase(),

@@ -4,17 +4,17 @@ use std::{path::Path, time::Duration};
 
 use model::{CheckStatus, Str};
 
-use super::{Outcome, script::ScriptProbe};
+use crate::{Outcome, script::ScriptProbe};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OsServiceProbe {
     /// Unit name, such as `nginx`.
-    pub(super) name: Str,
+    pub(crate) name: Str,
 }
 
 impl OsServiceProbe {
     /// Returns the reason why OS service checks cannot run on this host, if any.
-    pub(super) fn unavailable_reason() -> Option<String> {
+    pub(crate) fn unavailable_reason() -> Option<String> {
         // Detect systemd in the way that sd_booted(3) documents.
         let has_systemd = Path::new("/run/systemd/system").is_dir();
         (!has_systemd).then(|| {
@@ -23,7 +23,7 @@ impl OsServiceProbe {
     }
 
     /// Queries systemd for the unit's state.
-    pub(super) async fn run(&self, timeout: Duration) -> Outcome {
+    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         if let Some(reason) = Self::unavailable_reason() {
             return Outcome::critical(reason);
         }

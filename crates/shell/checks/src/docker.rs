@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{
+use crate::{
     Outcome,
     dial::{describe_io_error, dial},
     output::TailBuffer,
@@ -31,11 +31,11 @@ const MAX_RESPONSE_BYTES: usize = 64 * 1024;
 /// A probe that runs a command in a Docker container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DockerProbe {
-    pub(super) container: Str,
+    pub(crate) container: Str,
     /// The program and its arguments.
-    pub(super) args: Vec<Str>,
+    pub(crate) args: Vec<Str>,
     /// Maximum output size, in bytes.
-    pub(super) max_output: usize,
+    pub(crate) max_output: usize,
 }
 
 /// Address of the Docker engine.
@@ -82,7 +82,7 @@ impl Engine {
 
 impl DockerProbe {
     /// Returns the reason why Docker checks cannot run on this host, if any.
-    pub(super) fn unavailable_reason() -> Option<String> {
+    pub(crate) fn unavailable_reason() -> Option<String> {
         match Engine::from_env() {
             Ok(Engine::Socket(path)) if !path.exists() => {
                 Some(format!("Docker socket {} does not exist", path.display()))
@@ -93,7 +93,7 @@ impl DockerProbe {
     }
 
     /// Runs the command until it exits or `timeout` elapses.
-    pub(super) async fn run(&self, timeout: Duration) -> Outcome {
+    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         match Engine::from_env() {
             Ok(engine) => self.run_on_engine(engine, timeout).await,
             Err(error) => Outcome::critical(error),

@@ -10,7 +10,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Outcome, Plan, Probe, Streak};
+use crate::{Outcome, Plan, Probe, Streak};
 
 /// Maximum random delay before a check's first run. The delay staggers checks, and is capped so
 /// that a new service does not wait minutes for its first result.

@@ -9,25 +9,25 @@ use tokio::{
     process::{Child, Command},
 };
 
-use super::{dial::describe_io_error, launcher};
+use crate::{dial::describe_io_error, launcher};
 
 /// A running child process.
-pub(crate) struct Program {
-    pub(crate) child: Child,
+pub struct Program {
+    pub child: Child,
     /// Merged stdout and stderr of the process and its children.
-    pub(crate) output: pipe::Receiver,
+    pub output: pipe::Receiver,
     /// Guard that kills the process group on drop.
-    pub(crate) group: ProcessGroup,
+    pub group: ProcessGroup,
 }
 
 /// The process group of a running program. Dropping it kills the group, so that neither a timeout
 /// nor the removal of the check leaves a process behind.
-pub(crate) struct ProcessGroup(Option<Pid>);
+pub struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
     /// Disables the kill on drop. Call this once the process has exited, because its PID may be
     /// reused.
-    pub(crate) const fn disarm(&mut self) {
+    pub const fn disarm(&mut self) {
         self.0 = None;
     }
 }
@@ -43,7 +43,7 @@ impl Drop for ProcessGroup {
 
 impl Program {
     /// Spawns `args[0]` with the remaining arguments and an empty stdin.
-    pub(crate) fn start(args: &[Str]) -> Result<Self, String> {
+    pub fn start(args: &[Str]) -> Result<Self, String> {
         Self::start_with(args, |command| {
             command.stdin(Stdio::null());
         })
@@ -51,10 +51,7 @@ impl Program {
 
     /// Spawns a program like [`Self::start`], but first calls `configure` to set stdin and extra
     /// environment variables.
-    pub(crate) fn start_with(
-        args: &[Str],
-        configure: impl FnOnce(&mut Command),
-    ) -> Result<Self, String> {
+    pub fn start_with(args: &[Str], configure: impl FnOnce(&mut Command)) -> Result<Self, String> {
         let describe = |error: std::io::Error| describe_io_error(&error);
         let (program, args) =
             args.split_first().ok_or_else(|| "no program specified".to_owned())?;

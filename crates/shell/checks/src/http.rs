@@ -18,7 +18,7 @@ use hyper_util::{
 use model::{Secret, Str};
 use tokio::time::{Instant, timeout_at};
 
-use super::{
+use crate::{
     Outcome,
     dial::describe_io_error,
     output::TailBuffer,
@@ -39,34 +39,30 @@ const ACCEPT: &str = "text/plain, text/*, */*";
 /// A probe that sends an HTTP request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpProbe {
-    pub(super) url: Str,
+    pub(crate) url: Str,
     /// `true` if the URL itself is a credential, as is common for webhooks.
-    pub(super) has_secret_url: bool,
-    pub(super) method: Str,
-    pub(super) header: Secret<BTreeMap<String, Vec<String>>>,
-    pub(super) body: Secret<String>,
-    pub(super) follow_redirects: bool,
-    pub(super) tls: TlsOptions,
+    pub(crate) has_secret_url: bool,
+    pub(crate) method: Str,
+    pub(crate) header: Secret<BTreeMap<String, Vec<String>>>,
+    pub(crate) body: Secret<String>,
+    pub(crate) follow_redirects: bool,
+    pub(crate) tls: TlsOptions,
     /// Maximum output size, in bytes.
-    pub(super) max_output: usize,
+    pub(crate) max_output: usize,
 }
 
 /// One request in a redirect chain.
-pub(super) struct ProbeRequest {
-    pub(super) method: Method,
-    pub(super) uri: Uri,
-    pub(super) headers: HeaderMap,
-    pub(super) body: Bytes,
+pub(crate) struct ProbeRequest {
+    pub(crate) method: Method,
+    pub(crate) uri: Uri,
+    pub(crate) headers: HeaderMap,
+    pub(crate) body: Bytes,
 }
 
 impl HttpProbe {
     /// Builds the request for an HTTP watch handler. At most `max_output` bytes of the response are
     /// retained.
-    pub(crate) fn for_watch_handler(
-        handler: &HttpHandler,
-        body: String,
-        max_output: usize,
-    ) -> Self {
+    pub fn for_watch_handler(handler: &HttpHandler, body: String, max_output: usize) -> Self {
         Self {
             url: handler.url.expose().as_str().into(),
             has_secret_url: true,
@@ -80,7 +76,7 @@ impl HttpProbe {
     }
 
     /// Sends the request and maps the response to an outcome.
-    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
+    pub async fn run(&self, timeout: Duration) -> Outcome {
         let method = if self.method.is_empty() { "GET" } else { &self.method };
         let display_url = if self.has_secret_url {
             redact_to_host(&self.url)
@@ -166,7 +162,7 @@ impl HttpProbe {
 
 impl ProbeRequest {
     /// Sends the request on a new connection, so that a broken idle connection cannot fail a check.
-    pub(super) async fn send(
+    pub(crate) async fn send(
         &self,
         tls: &TlsOptions,
         proxies: &Matcher,
@@ -227,7 +223,7 @@ fn status_text(response: &Response<Incoming>) -> String {
 }
 
 /// Describes the root cause of an error.
-pub(super) fn describe_root_cause(error: &hyper_util::client::legacy::Error) -> String {
+pub(crate) fn describe_root_cause(error: &hyper_util::client::legacy::Error) -> String {
     let mut cause: &dyn Error = error;
     while let Some(inner) = cause.source() {
         cause = inner;

@@ -9,7 +9,7 @@ use percent_encoding::{
 };
 
 /// Characters to escape in a URL component: all but the unreserved ones (RFC 3986, 2.3).
-pub(crate) const COMPONENT_ENCODE_SET: &AsciiSet =
+pub const COMPONENT_ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 /// Characters that are invalid in a request target. Excludes `%`, so existing escapes are
 /// preserved.
@@ -29,7 +29,7 @@ const TARGET_ENCODE_SET: &AsciiSet = &CONTROLS
 ///
 /// # Errors
 /// Fails if the URL is malformed or its scheme is not `http` or `https`.
-pub(super) fn parse(text: &str) -> Result<Uri, String> {
+pub(crate) fn parse(text: &str) -> Result<Uri, String> {
     if !text.is_empty() && !text.contains("://") {
         return Err(format!("the URL has no scheme; use http://{}", redact_password(text)));
     }
@@ -42,7 +42,7 @@ pub(super) fn parse(text: &str) -> Result<Uri, String> {
 
 /// Percent-encodes characters that are invalid in a request target, as browsers do. The host is
 /// unchanged.
-pub(super) fn escape_url(url: &str) -> Cow<'_, str> {
+pub(crate) fn escape_url(url: &str) -> Cow<'_, str> {
     let start = url.find("://").map_or(0, |scheme| scheme + 3);
     let rest = url.get(start..).unwrap_or_default();
     let path = start + rest.find(['/', '?', '#']).unwrap_or(rest.len());
@@ -58,7 +58,7 @@ fn user_info(uri: &Uri) -> Option<&str> {
 }
 
 /// Returns the basic authentication header for `http://user:password@host/`.
-pub(super) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
+pub(crate) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
     let user: Vec<u8> = percent_decode_str(user_info(uri)?).collect();
     let user = if user.contains(&b':') { user } else { [user, vec![b':']].concat() };
     let mut value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(user))).ok()?;
@@ -67,7 +67,7 @@ pub(super) fn basic_credentials(uri: &Uri) -> Option<HeaderValue> {
 }
 
 /// Masks the URL's password for display.
-pub(super) fn redact_password(url: &str) -> String {
+pub(crate) fn redact_password(url: &str) -> String {
     let start = url.find("://").map_or(0, |scheme| scheme + 3);
     let (scheme, rest) = url.split_at(start);
     let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -85,7 +85,7 @@ pub(super) fn redact_password(url: &str) -> String {
 }
 
 /// Redacts a secret URL to `https://host:port/…`.
-pub(super) fn redact_to_host(url: &str) -> String {
+pub(crate) fn redact_to_host(url: &str) -> String {
     let Ok(uri) = parse(url) else { return "…".to_owned() };
     let host = uri
         .authority()

@@ -6,7 +6,7 @@ use h2::{Ping, client};
 use model::Str;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use super::{
+use crate::{
     Outcome,
     dial::{dial, tls_handshake},
     tls::TlsOptions,
@@ -15,14 +15,14 @@ use super::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct H2PingProbe {
     /// Target address, as `host:port`.
-    pub(super) address: Str,
+    pub(crate) address: Str,
     /// TLS settings; `None` for cleartext HTTP/2.
-    pub(super) tls: Option<TlsOptions>,
+    pub(crate) tls: Option<TlsOptions>,
 }
 
 impl H2PingProbe {
     /// Connects, pings once and disconnects.
-    pub(super) async fn run(&self, timeout: Duration) -> Outcome {
+    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         match tokio::time::timeout(timeout, self.connect_and_ping()).await {
             Ok(Ok(())) => Outcome::passing("HTTP2 ping was successful"),
             Ok(Err(error)) => Outcome::critical(error),

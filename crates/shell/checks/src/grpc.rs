@@ -12,7 +12,7 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
-use super::{
+use crate::{
     Outcome,
     dial::{dial, tls_handshake},
     tls::TlsOptions,
@@ -22,8 +22,8 @@ use super::{
 pub struct GrpcProbe {
     /// Target of the check, as `host:port[/service]`. Without a service name, the server's overall
     /// health is checked.
-    pub(super) target: Str,
-    pub(super) tls: Option<TlsOptions>,
+    pub(crate) target: Str,
+    pub(crate) tls: Option<TlsOptions>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -49,7 +49,7 @@ enum ServingStatus {
 
 impl GrpcProbe {
     /// Runs one health check on a new connection.
-    pub(super) async fn run(&self, timeout: Duration) -> Outcome {
+    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let target = &self.target;
         match tokio::time::timeout(timeout, self.check_health()).await {
             Ok(Ok(ServingStatus::Serving)) => {

@@ -11,19 +11,19 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Outcome, output::TailBuffer, program::Program};
+use crate::{Outcome, output::TailBuffer, program::Program};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScriptProbe {
     /// The program and its arguments.
-    pub(super) args: Vec<Str>,
+    pub(crate) args: Vec<Str>,
     /// Maximum output size, in bytes.
-    pub(super) max_output: usize,
+    pub(crate) max_output: usize,
 }
 
 impl ScriptProbe {
     /// Runs the program until it exits or `timeout` elapses.
-    pub(super) async fn run(&self, timeout: Duration) -> Outcome {
+    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let deadline = Instant::now() + timeout;
         let Program { mut child, mut output, mut group } = match Program::start(&self.args) {
             Ok(started) => started,

@@ -41,7 +41,7 @@ fn server_config(alpn: &[&[u8]]) -> Arc<ServerConfig> {
 }
 
 /// Responds to one HTTP/2 request with 200. Returns the address and a receiver for the request URI.
-pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
+pub(crate) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (sender, requested_uri) = oneshot::channel();
@@ -58,7 +58,7 @@ pub(super) async fn serve_http2() -> (String, oneshot::Receiver<String>) {
 }
 
 /// Responds to every connection with `response`. Returns the address.
-pub(super) async fn serve(response: &'static str) -> String {
+pub(crate) async fn serve(response: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let acceptor = TlsAcceptor::from(server_config(&[]));

@@ -5,7 +5,7 @@ use connector::proxy;
 use http::{HeaderMap, Method, Response, Uri, header};
 use hyper::body::Incoming;
 
-use super::{
+use crate::{
     http::ProbeRequest,
     tls::TlsOptions,
     url::{self, basic_credentials},

@@ -21,7 +21,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::{
+use crate::{
     dial::{dial, tls_handshake},
     tls::TlsOptions,
 };
@@ -31,7 +31,7 @@ const ALPN: &[&[u8]] = &[b"h2", b"http/1.1"];
 
 /// Connection parameters for a URL.
 #[derive(Clone, Debug)]
-pub(super) struct Route {
+pub(crate) struct Route {
     target: Uri,
     /// Address of the server, as `host:port`.
     address: String,
@@ -44,7 +44,7 @@ impl Route {
     ///
     /// # Errors
     /// Fails if the URL has no host or the proxy's scheme is not `http`.
-    pub(super) fn new(uri: &Uri, tls: &TlsOptions, proxies: &Matcher) -> Result<Self, String> {
+    pub(crate) fn new(uri: &Uri, tls: &TlsOptions, proxies: &Matcher) -> Result<Self, String> {
         let tls = (uri.scheme_str() == Some("https")).then(|| tls.clone());
         let proxy = proxy::for_target(uri, proxies);
         if let Some(unsupported) =
@@ -62,12 +62,12 @@ impl Route {
     }
 
     /// Returns the `Proxy-Authorization` value for requests that are not tunneled.
-    pub(super) fn proxy_credentials(&self) -> Option<&HeaderValue> {
+    pub(crate) fn proxy_credentials(&self) -> Option<&HeaderValue> {
         self.proxy.as_ref().filter(|_| self.tls.is_none())?.basic_auth()
     }
 
     /// Connects, tunneling and negotiating TLS as needed.
-    pub(super) async fn open(self) -> io::Result<HttpStream> {
+    pub(crate) async fn open(self) -> io::Result<HttpStream> {
         let stream = self.connect().await.map_err(io::Error::other)?;
         let Some(tls) = &self.tls else {
             return Ok(HttpStream { is_proxied: self.proxy.is_some(), ..HttpStream::new(stream) });
@@ -97,11 +97,11 @@ fn host_and_port(uri: &Uri, default_port: u16) -> Option<String> {
 }
 
 /// Object-safe combination of the async I/O traits.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
 /// An open connection to an HTTP server or proxy.
-pub(super) struct HttpStream {
+pub(crate) struct HttpStream {
     stream: TokioIo<Box<dyn Stream>>,
     /// `true` if requests go to a proxy, which requires absolute-form URLs.
     is_proxied: bool,
@@ -109,7 +109,7 @@ pub(super) struct HttpStream {
 }
 
 impl HttpStream {
-    pub(super) fn new(stream: impl Stream + 'static) -> Self {
+    pub(crate) fn new(stream: impl Stream + 'static) -> Self {
         Self { stream: TokioIo::new(Box::new(stream)), is_proxied: false, is_http2: false }
     }
 }

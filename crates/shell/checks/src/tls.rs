@@ -11,13 +11,13 @@ use rustls::{ClientConfig, client::Resumption, crypto::aws_lc_rs, pki_types::Cer
 
 /// TLS settings of a check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct TlsOptions {
+pub(crate) struct TlsOptions {
     /// Disables verification of the server's certificate.
-    pub(super) skip_verify: bool,
+    pub(crate) skip_verify: bool,
     /// Overrides the host name for SNI and verification.
-    pub(super) server_name: Option<Str>,
+    pub(crate) server_name: Option<Str>,
     /// Set by `enable_agent_tls_for_checks`.
-    pub(super) agent: Option<AgentTls>,
+    pub(crate) agent: Option<AgentTls>,
 }
 
 type Credentials = (Option<ClientCaBundle>, Option<OperatorIdentity>);
@@ -28,7 +28,7 @@ type Credentials = (Option<ClientCaBundle>, Option<OperatorIdentity>);
 pub struct AgentTls(Arc<dyn Fn() -> Credentials + Send + Sync>);
 
 impl AgentTls {
-    pub(crate) fn new(read: impl Fn() -> Credentials + Send + Sync + 'static) -> Self {
+    pub fn new(read: impl Fn() -> Credentials + Send + Sync + 'static) -> Self {
         Self(Arc::new(read))
     }
 }
@@ -52,7 +52,7 @@ impl Eq for AgentTls {}
 ///
 /// # Errors
 /// Fails if there is no usable CA.
-pub(super) fn client_config(options: &TlsOptions) -> Result<ClientConfig, String> {
+pub(crate) fn client_config(options: &TlsOptions) -> Result<ClientConfig, String> {
     static DEFAULT_CONFIG: OnceLock<ClientConfig> = OnceLock::new();
     let is_default = !options.skip_verify && options.agent.is_none();
     if let Some(config) = DEFAULT_CONFIG.get().filter(|_| is_default) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::Str;
 
-use super::{
+use crate::{
     Outcome,
     dial::{dial, tls_handshake},
     tls::TlsOptions,
@@ -14,14 +14,14 @@ use super::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TcpProbe {
     /// Target address, as `host:port`.
-    pub(super) address: Str,
+    pub(crate) address: Str,
     /// The TLS settings, if the check includes a handshake.
-    pub(super) tls: Option<TlsOptions>,
+    pub(crate) tls: Option<TlsOptions>,
 }
 
 impl TcpProbe {
     /// Connects once and disconnects.
-    pub(super) async fn run(&self, timeout: Duration) -> Outcome {
+    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let address = &self.address;
         let protocol = if self.tls.is_some() { "TCP+TLS" } else { "TCP" };
         match tokio::time::timeout(timeout, self.connect()).await {
@@ -79,7 +79,7 @@ mod tests {
 
     #[tokio::test]
     async fn untrusted_certificate_requires_skip_verify() {
-        let address = crate::checks::test_tls::serve("").await;
+        let address = crate::test_tls::serve("").await;
         let tls = |skip_verify| Some(TlsOptions { skip_verify, ..TlsOptions::default() });
         let expected = Outcome::passing(format!("TCP+TLS connect {address}: Success"));
         assert_eq!(run(&address, tls(true)).await, expected);

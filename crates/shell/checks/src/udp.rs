@@ -10,7 +10,7 @@ use std::{
 use model::Str;
 use tokio::net::{UdpSocket, lookup_host};
 
-use super::{
+use crate::{
     Outcome,
     dial::{describe_io_error, with_default_host},
 };
@@ -21,12 +21,12 @@ const ICMP_WAIT: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UdpProbe {
     /// Target address, as `host:port`.
-    pub(super) address: Str,
+    pub(crate) address: Str,
 }
 
 impl UdpProbe {
     /// Sends an empty datagram and waits for a response or an ICMP error.
-    pub(super) async fn run(&self, timeout: Duration) -> Outcome {
+    pub(crate) async fn run(&self, timeout: Duration) -> Outcome {
         let address = &self.address;
         let timed_out =
             || Err(io::Error::new(io::ErrorKind::TimedOut, "name resolution timed out"));

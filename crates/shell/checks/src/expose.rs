@@ -5,13 +5,13 @@ use model::{
     catalog::ExposePath,
 };
 
-use super::{Probe, url};
+use crate::{Probe, url};
 
 const GRPC_HEALTH_PATH: &str = "/grpc.health.v1.Health/Check";
 
 /// Returns the path that a sidecar must expose for a check, without a listener port. Exposed
 /// listeners are plaintext, so a check with TLS has none.
-pub(crate) fn exposable_path(definition: &CheckDefinition) -> Option<ExposePath> {
+pub fn exposable_path(definition: &CheckDefinition) -> Option<ExposePath> {
     let (path, local_path_port, protocol) = match definition.kind()? {
         CheckKind::Http => {
             let uri = url::parse(&definition.http).ok()?;
@@ -29,7 +29,7 @@ pub(crate) fn exposable_path(definition: &CheckDefinition) -> Option<ExposePath>
 
 impl Probe {
     /// Returns the same probe with `authority` (`host:port`) in place of its own.
-    pub(super) fn rerouted(&self, authority: &str) -> Self {
+    pub(crate) fn rerouted(&self, authority: &str) -> Self {
         let mut probe = self.clone();
         match &mut probe {
             Self::Http(http) => {
@@ -53,7 +53,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::checks::Plan;
+    use crate::Plan;
 
     fn definition(mut check: Value) -> CheckDefinition {
         check["Interval"] = json!("1s");

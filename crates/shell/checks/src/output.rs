@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 /// Ring buffer that retains the last bytes of a stream and counts its total length.
 #[derive(Debug)]
-pub(crate) struct TailBuffer {
+pub struct TailBuffer {
     limit: usize,
     buffer: VecDeque<u8>,
     total: u64,
@@ -12,11 +12,11 @@ pub(crate) struct TailBuffer {
 
 impl TailBuffer {
     /// Creates a buffer that keeps the last `limit` bytes.
-    pub(crate) fn new(limit: usize) -> Self {
+    pub fn new(limit: usize) -> Self {
         Self { limit, buffer: VecDeque::new(), total: 0 }
     }
 
-    pub(crate) fn push(&mut self, bytes: &[u8]) {
+    pub fn push(&mut self, bytes: &[u8]) {
         self.total = self.total.saturating_add(bytes.len() as u64);
         let bytes = &bytes[bytes.len().saturating_sub(self.limit)..];
         let excess = (self.buffer.len() + bytes.len()).saturating_sub(self.limit);
@@ -25,18 +25,18 @@ impl TailBuffer {
     }
 
     /// Returns the total number of bytes pushed.
-    pub(crate) const fn total(&self) -> u64 {
+    pub const fn total(&self) -> u64 {
         self.total
     }
 
     /// Returns the retained bytes as lossy UTF-8.
-    pub(crate) fn text(&self) -> String {
+    pub fn text(&self) -> String {
         let (front, back) = self.buffer.as_slices();
         String::from_utf8_lossy(&[front, back].concat()).into_owned()
     }
 
     /// Returns the retained text, preceded by a notice if it was truncated.
-    pub(crate) fn text_with_notice(&self) -> String {
+    pub fn text_with_notice(&self) -> String {
         let captured = self.buffer.len();
         if self.total > captured as u64 {
             format!("Captured {captured} of {} bytes\n...\n{}", self.total, self.text())

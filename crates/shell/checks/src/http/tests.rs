@@ -231,8 +231,7 @@ async fn redacts_password_in_malformed_url() {
 
 #[tokio::test]
 async fn verifies_certificates_unless_skipped() {
-    let address =
-        crate::checks::test_tls::serve("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
+    let address = crate::test_tls::serve("HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok").await;
     let tls = |skip_verify, name: Option<&str>| TlsOptions {
         skip_verify,
         server_name: name.map(Into::into),
@@ -307,7 +306,7 @@ async fn proxy_gets_absolute_url_or_connect() {
 
 #[tokio::test]
 async fn http2_authority_comes_from_host_header() {
-    let (address, requested_uri) = crate::checks::test_tls::serve_http2().await;
+    let (address, requested_uri) = crate::test_tls::serve_http2().await;
     let header = BTreeMap::from([("Host".to_owned(), vec!["virtual.example".to_owned()])]);
     let probe = HttpProbe {
         header: Secret::new(header),
@@ -318,7 +317,7 @@ async fn http2_authority_comes_from_host_header() {
     assert_eq!(outcome.status, CheckStatus::Passing, "{outcome:?}");
     assert_eq!(requested_uri.await.unwrap(), "https://virtual.example/x");
     let plain = HttpProbe { header: Secret::default(), ..probe };
-    let (address, requested_uri) = crate::checks::test_tls::serve_http2().await;
+    let (address, requested_uri) = crate::test_tls::serve_http2().await;
     run(&HttpProbe { url: format!("https://me:secret@{address}/").into(), ..plain }).await;
     assert_eq!(requested_uri.await.unwrap(), format!("https://{address}/"));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::Outcome;
+use crate::Outcome;
 
 /// Deadline and last output of a TTL check.
 #[derive(Clone, Debug, PartialEq, Eq)]

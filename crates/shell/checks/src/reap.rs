@@ -17,7 +17,7 @@ pub fn deregistration_delay(definition: &CheckDefinition) -> Option<Duration> {
 }
 
 /// Returns `true` if more than `after` has elapsed since the check became critical at `since`.
-pub(crate) fn is_overdue(since: Instant, after: Duration, now: Instant) -> bool {
+pub fn is_overdue(since: Instant, after: Duration, now: Instant) -> bool {
     now.saturating_duration_since(since) > after
 }
 

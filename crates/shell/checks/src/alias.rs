@@ -2,7 +2,7 @@
 
 use model::{CheckStatus, HealthCheck, agent::ScopedId};
 
-use super::{Outcome, truncate_output};
+use crate::{Outcome, truncate_output};
 
 /// Maximum size of an alias check's output, in bytes. Equal to the default limit of other checks.
 const MAX_OUTPUT_BYTES: usize = 4096;

@@ -19,7 +19,7 @@ mod launcher;
 mod program;
 mod redirect;
 mod route;
-pub(crate) mod url;
+mod url;
 
 mod docker;
 mod grpc;
@@ -36,17 +36,17 @@ mod plan;
 mod expose;
 mod runners;
 
+pub use self::http::HttpProbe;
 pub use alias::alias_outcome;
-pub(crate) use expose::exposable_path;
-pub(crate) use http::HttpProbe;
-pub use launcher::{LAUNCHER_ARGV0, launch};
+pub use expose::exposable_path;
+pub use launcher::{LAUNCHER_ARGV0, launch, raise_open_file_limit};
 pub use outcome::Outcome;
-pub(crate) use output::TailBuffer;
+pub use output::TailBuffer;
 pub use output::{truncate_output, truncate_ttl_output};
-pub(crate) use plan::output_limit;
+pub use plan::output_limit;
 pub use plan::{MIN_INTERVAL, Plan, Probe};
-pub(crate) use program::Program;
-pub(crate) use reap::is_overdue;
+pub use program::{ProcessGroup, Program};
+pub use reap::is_overdue;
 pub use reap::{MIN_DEREGISTRATION_DELAY, deregistration_delay};
 pub use redirect::resolve as redirect_target;
 pub use runners::{Generation, Runners, Sink};
@@ -54,6 +54,7 @@ pub use single_request::OutboundRequest;
 pub use thresholds::{Streak, Thresholds};
 pub use tls::AgentTls;
 pub use ttl::TtlClock;
+pub use url::COMPONENT_ENCODE_SET;
 
 #[cfg(test)]
 mod test_tls;

@@ -5,17 +5,17 @@
 
 use http::{HeaderMap, Method, StatusCode, Uri, header};
 
-use super::url::escape_url;
+use crate::url::escape_url;
 
 /// Maximum number of redirects to follow.
-pub(super) const MAX_REDIRECTS: usize = 10;
+pub(crate) const MAX_REDIRECTS: usize = 10;
 
-pub(super) fn is_redirect(status: StatusCode) -> bool {
+pub(crate) fn is_redirect(status: StatusCode) -> bool {
     matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308)
 }
 
 /// Returns the method to use after a redirect, and whether to resend the body.
-pub(super) fn next_method(status: StatusCode, method: &Method) -> (Method, bool) {
+pub(crate) fn next_method(status: StatusCode, method: &Method) -> (Method, bool) {
     match status.as_u16() {
         307 | 308 => (method.clone(), true),
         _ if method == Method::HEAD => (Method::HEAD, false),
@@ -25,7 +25,7 @@ pub(super) fn next_method(status: StatusCode, method: &Method) -> (Method, bool)
 
 /// Removes credential headers unless the redirect targets the same host (any port or scheme) or a
 /// subdomain, as Consul does.
-pub(super) fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
+pub(crate) fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
     if from.authority() != to.authority() || from.scheme() != to.scheme() {
         headers.remove(header::HOST);
     }

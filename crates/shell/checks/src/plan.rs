@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::agent::{CheckDefinition, CheckKind, SIDECAR_LISTENING_CHECK_NAME};
 use syntax::duration::GoDuration;
 
-use super::{
+use crate::{
     Outcome, Thresholds,
     docker::DockerProbe,
     grpc::GrpcProbe,
@@ -128,7 +128,7 @@ impl Plan {
     }
 
     /// Runs the probe once.
-    pub(super) async fn run(&self) -> Outcome {
+    pub(crate) async fn run(&self) -> Outcome {
         match &self.probe {
             Probe::Http(probe) => probe.run(self.timeout).await,
             Probe::Tcp(probe) => probe.run(self.timeout).await,
@@ -142,7 +142,7 @@ impl Plan {
     }
 
     /// Returns the reason why the check can never pass on this host, if any.
-    pub(super) fn unavailable_reason(&self) -> Option<String> {
+    pub(crate) fn unavailable_reason(&self) -> Option<String> {
         match &self.probe {
             Probe::Http(probe) => url::parse(&probe.url).err(),
             Probe::Docker(_) => DockerProbe::unavailable_reason(),
@@ -158,7 +158,7 @@ impl Plan {
 
 /// Returns a check's maximum output size in bytes: the lower of the agent's limit and the
 /// definition's.
-pub(crate) fn output_limit(definition: &CheckDefinition, agent_limit: usize) -> usize {
+pub fn output_limit(definition: &CheckDefinition, agent_limit: usize) -> usize {
     match usize::try_from(definition.output_max_size) {
         Ok(check_limit @ 1..) => check_limit.min(agent_limit),
         _ => agent_limit,

@@ -8,12 +8,13 @@
 
 use std::{
     convert::Infallible, ffi::OsString, io::Write, os::unix::process::CommandExt, path::Path,
+    sync::OnceLock,
 };
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::process::Command;
 
-use super::dial::describe_io_error;
-use crate::system::open_files;
+use crate::dial::describe_io_error;
 
 /// `argv[0]` that selects launcher mode. Not a user-facing command.
 pub const LAUNCHER_ARGV0: &str = "consul: check";
@@ -22,9 +23,32 @@ const SELF_EXE: &str = "/proc/self/exe";
 /// Exit code used when the program cannot be started. It maps to the critical status.
 const EXEC_FAILED_CODE: i32 = 2;
 
+/// The soft open-file limit that the process had before it was raised.
+static ORIGINAL_LIMIT: OnceLock<u64> = OnceLock::new();
+
+/// Raises the soft open-file limit to the hard limit. With a typical default of 1024, a thousand
+/// idle clients would leave no descriptor for writing a snapshot.
+pub fn raise_open_file_limit() {
+    let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+    // On failure, keep the current limit.
+    if current != maximum
+        && setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).is_ok()
+        && let Some(original_limit) = current
+    {
+        let _ = ORIGINAL_LIMIT.set(original_limit);
+    }
+}
+
+/// Sets the soft limit for this process and any program it executes. `None` selects the hard limit.
+fn set_limit(soft_limit: Option<u64>) {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    // Best effort: run the program even if the limit cannot be set.
+    let _ = setrlimit(Resource::Nofile, Rlimit { current: soft_limit.or(maximum), maximum });
+}
+
 /// Builds a command that runs `program` with the original open-file limit.
-pub(super) fn command(program: &str) -> Command {
-    match open_files::original_limit() {
+pub(crate) fn command(program: &str) -> Command {
+    match ORIGINAL_LIMIT.get() {
         Some(limit) if Path::new(SELF_EXE).exists() => {
             let mut command = Command::new(SELF_EXE);
             command.arg0(LAUNCHER_ARGV0).arg(limit.to_string()).arg(program);
@@ -37,7 +61,7 @@ pub(super) fn command(program: &str) -> Command {
 /// Sets the open-file limit and execs the program. `arguments` are the limit, the program and its
 /// arguments. Returns an exit code only if `exec` fails.
 pub fn launch(mut arguments: impl Iterator<Item = OsString>) -> i32 {
-    open_files::set_limit(arguments.next().and_then(|limit| limit.to_str()?.parse().ok()));
+    set_limit(arguments.next().and_then(|limit| limit.to_str()?.parse().ok()));
     let program = arguments.next().unwrap_or_default();
     let started: Result<Infallible, _> =
         Err(std::process::Command::new(&program).args(arguments).exec());
