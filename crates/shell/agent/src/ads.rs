@@ -1,13 +1,10 @@
 //! The aggregated discovery service (ADS), which configures Envoy over delta xDS.
 //!
 //! This module admits a stream: it reads the token and the first request, which names the proxy.
-//! [`stream`] then connects a [`ConfigWatch`](crate::proxy_config::ConfigWatch), a renderer and the
-//! protocol's state machine.
+//! [`AdsStream`] then serves it.
 
 pub(crate) mod exposure;
 mod node;
-mod rejections;
-mod stream;
 
 use std::{
     convert::Infallible,
@@ -28,6 +25,7 @@ use futures_util::{
 use mesh::planner::{Implementation, ProxyRef};
 use metrics::Metrics;
 use model::{Scope, Secret, acl::ANONYMOUS_SECRET};
+use proxy_config::{AdsStream, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource};
 use server::{ClusterClient, ReadOptions, ThrottledLog};
 use state::query::NodeServices;
 use tokio::{
@@ -42,13 +40,15 @@ use xds::{
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
-use self::{node::ConnectedProxy, stream::AdsStream};
-use crate::net::grpc::limits::CallPermit;
+use self::node::ConnectedProxy;
 use crate::{
     agent_tokens::AgentTokens,
     local::Local,
-    net::{connections::Connections, grpc::GrpcClient},
-    proxy_config::{ProxyConfigs, ProxySource},
+    net::{
+        connections::Connections,
+        grpc::{GrpcClient, limits::CallPermit},
+    },
+    xds_access::XdsAccess,
 };
 
 const DELTA_PATH: &str =
@@ -77,6 +77,7 @@ pub(crate) struct AdsService(Arc<AdsContext>);
 #[derive(Debug)]
 pub(crate) struct AdsContext {
     pub(crate) configs: ProxyConfigs,
+    pub(crate) access: Arc<XdsAccess>,
     pub(crate) local: Local,
     pub(crate) tokens: AgentTokens,
     pub(crate) metrics: Arc<Metrics>,
@@ -187,8 +188,9 @@ impl AdsContext {
         drop(opening);
         if let ProxySource::Local(id) = &proxy.source {
             let mut changes = self.local.subscribe();
-            let registered =
-                async { while !self.local.has_proxy(id) && changes.changed().await.is_ok() {} };
+            let registered = async {
+                while !self.local.proxies().has_proxy(id) && changes.changed().await.is_ok() {}
+            };
             self.stopping.run_until_cancelled(timeout(REGISTRATION_TIMEOUT, registered)).await;
         }
         let watch = self.configs.watch(
@@ -203,15 +205,17 @@ impl AdsContext {
         let (end, status) = oneshot::channel();
         let metrics = Arc::clone(&self.metrics);
         let id = proxy.id.clone();
+        let envoy = EnvoyProxy { id: proxy.id, drain_time: proxy.drain_time };
         let stream =
-            AdsStream::new(proxy, watch, requests, sender, metrics, opened_at, self.ack_timeout);
+            AdsStream::new(envoy, watch, requests, sender, metrics, opened_at, self.ack_timeout);
         let context = Arc::clone(&self);
         self.tasks.spawn(async move {
             let StreamCounts { all, unauthenticated } = &*context.counts;
             let counters =
                 || [all].into_iter().chain(is_unauthenticated.then_some(unauthenticated));
             counters().for_each(|counter| _ = counter.fetch_add(1, Relaxed));
-            let running = Box::pin(stream.run(first, &permit));
+            let on_authorized = || permit.mark_authorized();
+            let running = stream.run(first, &on_authorized);
             let ended = context.stopping.run_until_cancelled(running).await;
             counters().for_each(|counter| _ = counter.fetch_sub(1, Relaxed));
             if let Some(Some(status)) = &ended {
@@ -239,7 +243,7 @@ impl AdsContext {
         proxy: &ConnectedProxy,
         credential: Option<Secret<String>>,
     ) -> Result<(), Status> {
-        if self.configs.xds_access().admits(client, &proxy.digest, credential).await
+        if self.access.admits(client, &proxy.digest, credential).await
             || self.registered_address(&proxy.source).await == Some(client)
         {
             return Ok(());

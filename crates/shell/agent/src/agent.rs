@@ -29,19 +29,20 @@ use metrics::Metrics;
 use model::{Caller, Timestamp};
 use parking_lot::Mutex;
 use pki::ListenerTls;
+use proxy_config::{LeafCertCache, ProxyConfigs};
 use server::{ClusterClient, Server};
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::cluster_node::ClusterNode;
 use crate::{
-    AgentTokens, AuditLog, Connections, Events, LanPool, LeafCertCache, LogFeed, WanPool,
+    AgentTokens, AuditLog, Connections, Events, LanPool, LogFeed, WanPool,
     ads::StreamCounts,
     local::Local,
     net::{dns::DnsServer, rate_limiter::RateLimiter, socket_files::SocketFiles},
-    proxy_config::ProxyConfigs,
     storage::data_dir::DataDir,
     tls::expiry::Certificates,
+    xds_access::XdsAccess,
 };
 
 /// Handle to a running agent. Clones share state.
@@ -72,6 +73,7 @@ struct Shared {
     local: Local,
     leaf_certs: LeafCertCache,
     proxy_configs: ProxyConfigs,
+    xds_access: Arc<XdsAccess>,
     xds_streams: Arc<StreamCounts>,
     agent_tokens: AgentTokens,
     dns: DnsServer,
@@ -127,6 +129,10 @@ impl Agent {
     /// Returns the source of the proxies' configuration and status.
     pub fn proxy_configs(&self) -> &ProxyConfigs {
         &self.shared.proxy_configs
+    }
+
+    pub fn xds_access(&self) -> &XdsAccess {
+        &self.shared.xds_access
     }
 
     pub(crate) fn xds_streams(&self) -> &StreamCounts {

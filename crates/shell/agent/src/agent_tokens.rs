@@ -13,7 +13,6 @@ use std::{
 use config::{AgentTokenConfig as TokenConfig, AgentTokenKind};
 use model::{Caller, Secret};
 use parking_lot::{RwLock, RwLockReadGuard};
-use server::RpcError;
 use tokio::sync::Notify;
 
 use crate::{StartError, storage::small_file};
@@ -164,11 +163,6 @@ impl AgentTokens {
         let token = tokens.get(AgentTokenKind::Dns).or_else(|| tokens.get(AgentTokenKind::Default));
         Caller::Client(token.cloned())
     }
-}
-
-/// Returns `true` if the request failed because of its token.
-pub(crate) const fn is_denial(error: &RpcError) -> bool {
-    matches!(error, RpcError::PermissionDenied(_) | RpcError::TokenNotFound { .. })
 }
 
 impl Tokens {

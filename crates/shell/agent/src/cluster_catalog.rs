@@ -12,7 +12,6 @@ use state::{ApplyError, Command, gateway_verification::registered_gateways, quer
 
 use crate::{
     AgentTokens,
-    agent_tokens::is_denial,
     local::{Author, Catalog, CatalogRows, Local, Registrant, Source, WriteError, WriteResult},
 };
 
@@ -75,7 +74,7 @@ impl ClusterCatalog {
         index: u64,
         partitions: &BTreeSet<Str>,
     ) -> Result<Vec<Arc<ConfigEntry>>, RpcError> {
-        let registrants = self.local.proxy_registrants();
+        let registrants = self.local.proxies().registrants();
         let callers = registrants.iter().map(|registrant| self.registrant_caller(registrant));
         let key: EntriesKey = (index, partitions.clone(), callers.collect());
         if let Some((_, entries)) =
@@ -88,7 +87,7 @@ impl ClusterCatalog {
             match self.cluster.query(caller, &queries, ReadOptions::STALE).await {
                 Ok(read) => entries.extend(read.result.into_value().into_iter().flatten()),
                 // The sync of the proxy reports its invalid token.
-                Err(error) if is_denial(&error) => {}
+                Err(error) if error.is_denial() => {}
                 Err(error) => return Err(error),
             }
         }
@@ -102,7 +101,7 @@ impl Catalog for ClusterCatalog {
         let (caller, partition) = (self.tokens.own_caller(), &self.local.node().partition);
         match read_node_rows(&self.cluster, &caller, partition, node).await {
             // Services are synced with their own tokens, even if the agent token is invalid.
-            Err(error) if is_denial(&error) => {
+            Err(error) if error.is_denial() => {
                 Ok(CatalogRows { is_partial: true, ..CatalogRows::default() })
             }
             read => read.map_err(|error| error.to_string()),
@@ -119,7 +118,7 @@ impl Catalog for ClusterCatalog {
             ReadOptions { min_index: last_index, wait: MAX_QUERY_WAIT, ..ReadOptions::STALE };
         let mut caller = self.tokens.own_caller();
         let mut read = self.cluster.query(&caller, &queries, options).await;
-        if read.as_ref().is_err_and(is_denial) {
+        if read.as_ref().is_err_and(RpcError::is_denial) {
             // Hidden entries also raise the index, so any valid token detects changes.
             caller = Caller::ANONYMOUS;
             read = self.cluster.query(&caller, &queries, options).await;
@@ -147,7 +146,9 @@ impl Catalog for ClusterCatalog {
         let second = second.filter(|second| self.has_acls() && *second != first);
         let retry = second.map(|caller| (caller, command.clone()));
         let mut result = self.cluster.command(&first, command).await;
-        if let Some((caller, command)) = retry.filter(|_| result.as_ref().is_err_and(is_denial)) {
+        if let Some((caller, command)) =
+            retry.filter(|_| result.as_ref().is_err_and(RpcError::is_denial))
+        {
             result = self.cluster.command(&caller, command).await;
         }
         match result {
@@ -158,7 +159,7 @@ impl Catalog for ClusterCatalog {
             Err(RpcError::TooLarge(text)) => {
                 Ok(Err(WriteError::Rejected(ApplyError::Registration(text))))
             }
-            Err(error) if is_denial(&error) => Ok(Err(WriteError::Denied(error.to_string()))),
+            Err(error) if error.is_denial() => Ok(Err(WriteError::Denied(error.to_string()))),
             Err(error) => Err(error.to_string()),
         }
     }

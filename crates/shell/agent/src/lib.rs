@@ -10,15 +10,11 @@
 //! - [`watches`] runs the configured watches.
 //! - `gossip` joins the LAN pool, which also carries user events and keyring operations.
 //! - `net` binds the sockets, serves DNS and gRPC, and enforces connection and rate limits.
-//! - `leaf_certs` caches and renews service mesh certificates.
-//! - [`proxy_config`] keeps the configuration of proxies current, and `ads` serves it to Envoy.
+//! - `ads` admits Envoy's streams, which the `proxy-config` crate serves.
 //! - `storage` manages the data directory, and `logging` the log files and the audit log.
 //!
 //! All ports are bound before the data directory is modified. [`Agent::shutdown`] joins the
 //! background tasks before it releases the data directory.
-
-// Proving that the future of an xDS stream is `Send` takes about the default of 128 steps.
-#![recursion_limit = "256"]
 
 mod ads;
 mod agent;
@@ -31,7 +27,6 @@ mod error;
 mod events;
 mod fire_event;
 mod gossip;
-mod leaf_certs;
 mod logging;
 mod net;
 mod node_partitions;
@@ -44,7 +39,6 @@ mod tls;
 pub mod destination;
 pub mod local;
 pub mod metrics_backend;
-pub mod proxy_config;
 pub mod watches;
 pub mod xds_access;
 
@@ -58,7 +52,6 @@ pub use configuration::load::{LoadError, load};
 pub use error::StartError;
 pub use events::Events;
 pub use gossip::{JoinFailure, LanPool, PoolFailure, wan::WanPool};
-pub use leaf_certs::{Leaf, LeafCertCache};
 pub use logging::audit::{AuditGuard, AuditIdentity, AuditLog};
 pub use logging::feed::{LogFeed, LogReader};
 pub use logging::file::LogFile;

@@ -12,8 +12,8 @@ use server::{ClusterClient, RpcError};
 use state::Command;
 
 use crate::{
-    AgentTokens, StartError, agent_tokens::is_denial, cluster_catalog::read_node_rows,
-    local::leave_partition_commands, storage::small_file,
+    AgentTokens, StartError, cluster_catalog::read_node_rows, local::leave_partition_commands,
+    storage::small_file,
 };
 
 /// Delay between deregistration attempts.
@@ -51,7 +51,7 @@ impl FormerPartitions {
         let mut has_warned = false;
         for partition in &self.partitions {
             while let Err(error) = leave(partition, node, cluster, &tokens.own_caller()).await {
-                if is_denial(&error) {
+                if error.is_denial() {
                     tracing::warn!(%error, %partition, "the agent token cannot deregister this node from its former partition; remove the node with /v1/catalog/deregister, or it is tried again at the next start");
                     return;
                 }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use mesh::planner::ProxyRef;
 use model::{Str, Tenancy, agent::ScopedId, tenancy::DEFAULT};
 use prost_types::value::Kind;
+use proxy_config::ProxySource;
 use tonic::Status;
 use xds::{bootstrap::DRAIN_TIME_KEY, proto::Node};
 
-use crate::{proxy_config::ProxySource, xds_access::ProxyDigest};
+use crate::xds_access::ProxyDigest;
 
 /// The oldest major and minor version of Envoy that has every field that is rendered. There is no
 /// upper limit, because Envoy keeps its v3 API compatible.

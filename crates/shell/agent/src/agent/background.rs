@@ -8,7 +8,6 @@ use super::{Agent, coordinate, event_delivery::deliver_events, proxy_reports};
 use crate::{
     auto_encrypt::{requester::Requester, signer},
     configuration::{auto_reload::FileWatcher, bootstrap_entries},
-    leaf_certs,
     node_partitions::FormerPartitions,
     storage::last_seen,
     system::wall_clock,
@@ -134,7 +133,7 @@ pub(super) fn unix_seconds() -> u64 {
 /// Spawns the leaf certificate renewal task.
 pub(super) fn spawn_leaf_cert_renewal(agent: &Agent) {
     spawn(agent, |agent| async move {
-        agent.stopping().run_until_cancelled(leaf_certs::run_renewals(agent.leaf_certs())).await;
+        agent.stopping().run_until_cancelled(proxy_config::run_renewals(agent.leaf_certs())).await;
     });
 }
 

@@ -8,7 +8,6 @@ use server::{ReportProxies, RpcError};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Agent;
-use crate::agent_tokens::is_denial;
 
 /// Minimum interval at which every status is repeated.
 const MIN_INTERVAL: Duration = Duration::from_secs(15);
@@ -58,7 +57,7 @@ pub(super) async fn run(agent: &Agent) {
             sent = Sent::default();
         }
         let deadline = configs.status_deadline();
-        let ids = agent.local().proxy_ids().into_iter();
+        let ids = agent.local().proxies().ids().into_iter();
         let all = ids.map(|id| (id.clone(), configs.status_for_leader(&id).truncated())).collect();
         let result = send(agent, sent.replace(all), VALID_INTERVALS * interval).await;
         let cause = result.as_ref().err().and_then(lasting_cause);
@@ -102,7 +101,7 @@ async fn send(
 /// Returns the cause and the remedy of an error that a quick retry does not resolve.
 fn lasting_cause(error: &RpcError) -> Option<String> {
     match error {
-        _ if is_denial(error) => Some("the agent token needs node:write on this node".into()),
+        _ if error.is_denial() => Some("the agent token needs node:write on this node".into()),
         RpcError::InvalidRequest(_) => {
             Some("the servers do not accept the report; upgrade them to this release".into())
         }

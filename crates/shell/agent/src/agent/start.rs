@@ -9,6 +9,7 @@ use config::{AgentArgs, AgentConfig, FileDefinitions};
 use metrics::Metrics;
 use parking_lot::Mutex;
 use pki::ListenerTls;
+use proxy_config::{LeafCertCache, ProxyConfigs};
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -18,7 +19,7 @@ use super::{
     options::{dns_settings, local_settings},
 };
 use crate::{
-    AgentTokens, ApiListeners, AuditLog, Connections, Events, LeafCertCache, StartError,
+    AgentTokens, ApiListeners, AuditLog, Connections, Events, StartError,
     ads::{AdsContext, AdsService, exposure::exposure_warning},
     cluster_catalog::ClusterCatalog,
     configuration::auto_reload::FileWatcher,
@@ -31,12 +32,12 @@ use crate::{
         socket_files::SocketFiles,
     },
     node_partitions::FormerPartitions,
-    proxy_config::ProxyConfigs,
     storage::{
         data_dir::{DataDir, explain_bind_error},
         last_seen, node_id,
     },
     tls::{expiry::Certificates, files::TlsFiles, rpc::RpcTls},
+    xds_access::XdsAccess,
 };
 
 /// Everything that exists before the [`ClusterNode`] is opened.
@@ -171,12 +172,13 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     let proxy_configs = ProxyConfigs::new(
         node.cluster.clone(),
         leaf_certs.clone(),
-        local.clone(),
+        Arc::new(local.proxies()),
         config.subscribe(),
         tasks.clone(),
         stopping.clone(),
     );
     let shared = Shared {
+        xds_access: Arc::new(XdsAccess::new(&startup_config)),
         startup_config,
         config,
         proxy_configs,
@@ -217,6 +219,7 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
     }
     let ads = AdsService::new(AdsContext {
         configs: shared.proxy_configs.clone(),
+        access: Arc::clone(&shared.xds_access),
         local: shared.local.clone(),
         tokens: shared.agent_tokens.clone(),
         metrics: Arc::clone(&shared.metrics),

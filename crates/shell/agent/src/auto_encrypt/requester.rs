@@ -13,6 +13,7 @@ use model::{
 };
 use parking_lot::Mutex;
 use pki::{AgentId, OperatorChain, PeeringCertificate};
+use proxy_config::Leaf;
 use rand::seq::IteratorRandom;
 use rpc::{AUTO_ENCRYPT_METHOD, Lane};
 use server::{ClusterClient, SignedLeaf};
@@ -23,7 +24,7 @@ use tokio::{
 };
 
 use super::{ROOTS_RETRY_DELAY, SignRequest, SignResponse, read_roots};
-use crate::{AgentTokens, leaf_certs::Leaf, system::wall_clock::now, tls::rpc::RpcTls};
+use crate::{AgentTokens, system::wall_clock::now, tls::rpc::RpcTls};
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);

@@ -16,6 +16,7 @@ use model::{
         proxy_status::{ConfigState, ProxyStatus},
     },
 };
+use proxy_config::ProxyRegistry;
 use state::query::VirtualAddressGet;
 use troubleshoot::{
     call::{
@@ -201,8 +202,9 @@ fn own_sidecars(tracer: &Tracer<'_>, source: &Target) -> Vec<CheckServiceNode> {
     if node.partition != service.tenancy.partition || !tracer.may_read_node(&node.node) {
         return Vec::new();
     }
-    let ids = local.proxy_ids().into_iter().filter(|id| id.namespace == service.tenancy.namespace);
-    let proxies = ids.filter_map(|id| Some(local.watch_proxy(&id)?.service));
+    let ids =
+        local.proxies().ids().into_iter().filter(|id| id.namespace == service.tenancy.namespace);
+    let proxies = ids.filter_map(|id| Some(local.proxies().watch_proxy(&id)?.service));
     let sidecars = proxies.filter(|proxy| {
         &*proxy.kind == CONNECT_PROXY
             && proxy.proxy.destination_service_name.eq_ignore_ascii_case(&service.name)
@@ -252,7 +254,7 @@ fn running<'r>(
         (agent.local().node(), ScopedId::new(&source.service.tenancy.namespace, id));
     let is_own = own.node == node.node
         && own.partition == node.partition
-        && agent.local().has_proxy(&scoped);
+        && agent.local().proxies().has_proxy(&scoped);
     let own_status = is_own.then(|| agent.proxy_configs().status(&scoped));
     let report = reports.iter().find(|it| it.node == node.node && it.id == *id).cloned();
     let (status, findings) = match (report, own_status) {

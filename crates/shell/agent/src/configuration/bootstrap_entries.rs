@@ -7,8 +7,6 @@ use model::{Caller, ConfigEntry, Str, Tenancy};
 use server::{ClusterClient, RpcError};
 use state::{Accepted, ApplyError, Command, query};
 
-use crate::agent_tokens::is_denial;
-
 /// Delay between retries.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -70,7 +68,7 @@ impl PendingEntry {
             }
             // Only a follower can be denied. It waits until the leader has written the entry, or
             // until it leads.
-            Err(error) if is_denial(&error) => {
+            Err(error) if error.is_denial() => {
                 if !std::mem::replace(has_warned, true) {
                     tracing::warn!(%kind, %name, %error, "a follower cannot write an entry of config_entries.bootstrap; add the entry to the leader's configuration, or grant the permission to acl.tokens.agent");
                 }

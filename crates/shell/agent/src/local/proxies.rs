@@ -5,26 +5,23 @@ use std::sync::Arc;
 
 use checks::Outcome;
 use model::{
-    CheckStatus, HealthCheck, NodeService, Str,
+    CheckStatus, HealthCheck, Node, NodeService, Str,
     agent::ScopedId,
-    catalog::{CONNECT_PROXY, ExposePath, GATEWAY_KINDS},
+    catalog::{CONNECT_PROXY, GATEWAY_KINDS},
     mesh::proxy_status::WithdrawnProxy,
 };
-use tokio::sync::watch;
+use proxy_config::{ProxyRegistration, ProxyRegistry};
 
 use super::{
-    Local, Source,
+    Local, Registrant, Source,
     registry::{ChangeTime, CheckEntry, NewCheck, PROXY_CHECK_PREFIX, Registry},
+    shared::Shared,
 };
 
-/// The definition of a local proxy.
+/// Handle to the sidecars and gateways in the local registry.
 #[derive(Debug)]
-pub(crate) struct ProxyRegistration {
-    /// The instance as registered, without central configuration.
-    pub(crate) service: Arc<NodeService>,
-    pub(crate) exposed_checks: Vec<ExposePath>,
-    /// Closes when one of the other fields may have changed.
-    pub(crate) changed: watch::Receiver<()>,
+pub(crate) struct LocalProxies {
+    shared: Arc<Shared>,
 }
 
 pub(super) fn is_proxy(service: &NodeService) -> bool {
@@ -36,8 +33,40 @@ pub(super) fn problem_check_id(proxy: &ScopedId) -> ScopedId {
 }
 
 impl Local {
-    /// Returns the definition of a sidecar or gateway; `None` if `id` is neither.
-    pub(crate) fn watch_proxy(&self, id: &ScopedId) -> Option<ProxyRegistration> {
+    pub(crate) fn proxies(&self) -> LocalProxies {
+        LocalProxies { shared: Arc::clone(&self.shared) }
+    }
+}
+
+impl LocalProxies {
+    pub(crate) fn ids(&self) -> Vec<ScopedId> {
+        self.shared.with_registry(|state| {
+            let proxies = state.services.iter().filter(|(_, entry)| is_proxy(&entry.row));
+            proxies.map(|(id, _)| id.clone()).collect()
+        })
+    }
+
+    /// Returns the distinct registrants of the local proxies and gateways.
+    pub(crate) fn registrants(&self) -> Vec<Registrant> {
+        self.shared.with_registry(|state| {
+            let mut registrants = Vec::new();
+            for entry in state.services.values().filter(|entry| !entry.row.kind.is_typical()) {
+                let registrant = Registrant { source: entry.source, token: entry.token.clone() };
+                if !registrants.contains(&registrant) {
+                    registrants.push(registrant);
+                }
+            }
+            registrants
+        })
+    }
+}
+
+impl ProxyRegistry for LocalProxies {
+    fn node(&self) -> &Arc<Node> {
+        &self.shared.node
+    }
+
+    fn watch_proxy(&self, id: &ScopedId) -> Option<ProxyRegistration> {
         self.shared.with_registry(|state| {
             let service = Arc::clone(state.proxy(id)?);
             let exposed = state.exposed.values().filter(|exposure| exposure.proxy == *id);
@@ -47,19 +76,11 @@ impl Local {
         })
     }
 
-    pub(crate) fn has_proxy(&self, id: &ScopedId) -> bool {
+    fn has_proxy(&self, id: &ScopedId) -> bool {
         self.shared.with_registry(|state| state.proxy(id).is_some())
     }
 
-    pub(crate) fn proxy_ids(&self) -> Vec<ScopedId> {
-        self.shared.with_registry(|state| {
-            let proxies = state.services.iter().filter(|(_, entry)| is_proxy(&entry.row));
-            proxies.map(|(id, _)| id.clone()).collect()
-        })
-    }
-
-    /// Records the fingerprint of the token with which a proxy has received its configuration.
-    pub(crate) fn set_proxy_token(&self, id: &ScopedId, token: &Str) {
+    fn set_proxy_token(&self, id: &ScopedId, token: &Str) {
         self.shared.with_registry(|state| {
             if state.proxy(id).is_some() && state.proxy_tokens.get(id) != Some(token) {
                 state.proxy_tokens.insert(id.clone(), token.clone());
@@ -68,25 +89,24 @@ impl Local {
         });
     }
 
-    pub(crate) fn is_proxy_token(&self, id: &ScopedId, token: &Str) -> bool {
+    fn is_proxy_token(&self, id: &ScopedId, token: &Str) -> bool {
         self.shared.with_registry(|state| state.proxy_tokens.get(id) == Some(token))
     }
 
-    /// Sets the proxy's configuration check, or removes it. Returns `true` if that changed it.
-    pub(crate) fn set_proxy_problem(&self, id: &ScopedId, problem: Option<Outcome>) -> bool {
+    fn set_proxy_problem(&self, id: &ScopedId, problem: Option<Outcome>) -> bool {
         let change_time = self.shared.change_time();
         self.shared.with_registry(|state| state.set_proxy_problem(id, problem, change_time))
     }
 
-    pub(crate) fn proxy_problem(&self, id: &ScopedId) -> Option<String> {
+    fn proxy_problem(&self, id: &ScopedId) -> Option<String> {
         self.shared.with_registry(|state| Some(state.problem_check(id)?.row.output.to_string()))
     }
 
-    pub(crate) fn is_proxy_broken(&self, id: &ScopedId) -> bool {
+    fn is_proxy_broken(&self, id: &ScopedId) -> bool {
         self.shared.with_registry(|state| state.critical_problem(id).is_some())
     }
 
-    pub(crate) fn withdrawn_proxy(&self, id: &ScopedId) -> Option<WithdrawnProxy> {
+    fn withdrawn_proxy(&self, id: &ScopedId) -> Option<WithdrawnProxy> {
         self.shared.with_registry(|state| {
             state.critical_problem(id)?;
             let row = state.proxy(id).filter(|_| state.withdrawn.contains(id))?;
@@ -98,9 +118,7 @@ impl Local {
         })
     }
 
-    /// Runs the failing checks of a proxy, and those that go through it, without waiting for their
-    /// intervals.
-    pub(crate) fn check_proxy_now(&self, id: &ScopedId) {
+    fn check_proxy_now(&self, id: &ScopedId) {
         let failing: Vec<ScopedId> = self.shared.with_registry(|state| {
             let exposed = state.exposed.iter().filter(|(_, exposure)| exposure.proxy == *id);
             let own = state.by_service.get(id).into_iter().flatten();

@@ -2,7 +2,7 @@
 
 use model::{Secret, agent::ScopedId};
 
-use super::{Local, Source, registry::Registry};
+use super::{Source, registry::Registry};
 
 /// The party that registered a service or check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,21 +40,5 @@ impl Registry {
         let own = Registrant { source: entry.source, token: entry.token.clone() };
         let service = || self.service_registrant(&ScopedId::from_check_service(&entry.row));
         Some(if own.token.is_some() { own } else { service().unwrap_or(own) })
-    }
-}
-
-impl Local {
-    /// Returns the distinct registrants of the local proxies and gateways.
-    pub(crate) fn proxy_registrants(&self) -> Vec<Registrant> {
-        self.shared.with_registry(|state| {
-            let mut registrants = Vec::new();
-            for entry in state.services.values().filter(|entry| !entry.row.kind.is_empty()) {
-                let registrant = Registrant { source: entry.source, token: entry.token.clone() };
-                if !registrants.contains(&registrant) {
-                    registrants.push(registrant);
-                }
-            }
-            registrants
-        })
     }
 }

@@ -1,10 +1,7 @@
 //! Wall clock time, for certificate validity.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use model::Timestamp;
 
 pub(crate) fn now() -> Timestamp {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp::from_millis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+    Timestamp::from_millis(raft::rt::unix_millis())
 }

@@ -1,5 +1,7 @@
 //! Tests of proxies' checks: their status across a restart, problems, and exposed checks.
 
+use proxy_config::ProxyRegistry;
+
 use super::*;
 use crate::local::{report::unix_now, restart_state::RestartState};
 
@@ -80,20 +82,20 @@ async fn a_problem_outlasts_a_registration_and_a_restart() {
     let local = open(&dir);
     let web = json!({"Name": "web", "Connect": {"SidecarService": {}}});
     register(&local, web.clone()).await.unwrap();
-    assert!(!local.set_proxy_problem(&id("web"), Some(Outcome::critical("not a proxy"))));
+    assert!(!local.proxies().set_proxy_problem(&id("web"), Some(Outcome::critical("not a proxy"))));
     for (problem, is_new) in [
         (Outcome::warning("a"), true),
         (Outcome::critical("b"), true),
         (Outcome::critical("b"), false),
     ] {
-        assert_eq!(local.set_proxy_problem(&id(SIDECAR), Some(problem)), is_new);
+        assert_eq!(local.proxies().set_proxy_problem(&id(SIDECAR), Some(problem)), is_new);
     }
     let replace = RegisterOptions { replace_existing_checks: true, ..API_OPTIONS };
     local.register_service(ServiceDefinition::decode(&web).unwrap(), replace).await.unwrap();
     let local = restart(local, &dir).await;
     let check = format!("_proxy_config:{SIDECAR}");
     assert_eq!(status(&local.checks(DEFAULT), &check), ("critical", "b"));
-    assert!(local.set_proxy_problem(&id(SIDECAR), None));
+    assert!(local.proxies().set_proxy_problem(&id(SIDECAR), None));
     assert!(!local.checks(DEFAULT).contains_key(&id(&check)));
 }
 
@@ -111,11 +113,12 @@ async fn exposed_checks_keep_their_ports_and_wake_only_their_proxy() {
     let port = |local: &Local, check| local.checks(DEFAULT)[&id(check)].exposed_port;
     assert_eq!(["a", "b", "c"].map(|check| port(&local, check)), [21_500, 21_501, 0]);
 
-    let watches = [SIDECAR, "other-sidecar-proxy"].map(|proxy| local.watch_proxy(&id(proxy)));
+    let watches =
+        [SIDECAR, "other-sidecar-proxy"].map(|proxy| local.proxies().watch_proxy(&id(proxy)));
     local.deregister_check(DEFAULT, "a").await.unwrap();
     assert_eq!(watches.map(|watch| watch.unwrap().changed.has_changed().is_err()), [true, false]);
     let local = restart(local, &dir).await;
-    let paths = local.watch_proxy(&id(SIDECAR)).unwrap().exposed_checks;
+    let paths = local.proxies().watch_proxy(&id(SIDECAR)).unwrap().exposed_checks;
     assert_eq!((paths.len(), &*paths[0].path, port(&local, "b")), (1, "/b", 21_501));
     local.deregister_service(DEFAULT, SIDECAR).await.unwrap();
     assert_eq!(port(&local, "b"), 0);

@@ -7,7 +7,7 @@ use server::{Consistency, ReadOptions, RpcError};
 use state::query;
 
 use super::{LeafCertCache, Slot};
-use crate::{agent_tokens::is_denial, system::wall_clock::now};
+use crate::wall_clock::now;
 
 /// Maximum interval between renewal scans. The interval is bounded because renewal times are
 /// wall-clock times, and the wall clock may jump.
@@ -19,7 +19,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(15);
 const IDLE_TTL: Duration = Duration::from_secs(72 * 3_600);
 
 /// Renews certificates as they become due. Never returns.
-pub(crate) async fn run_renewals(cache: &LeafCertCache) {
+pub async fn run_renewals(cache: &LeafCertCache) {
     let mut root = (String::new(), Timestamp(0));
     let mut last_index = 0;
     loop {
@@ -71,7 +71,7 @@ async fn renew_due_certificates(
             if due(&slot).is_some_and(|due| due <= now()) {
                 match cache.renew(&slot, &roots).await {
                     // Dropping the certificate wakes its readers, which present their own tokens.
-                    Err(error) if is_denial(&error) => {
+                    Err(error) if error.is_denial() => {
                         tracing::warn!(identity = %slot.identity, %error, "leaf certificate renewal blocked by ACLs; request the certificate with a valid token");
                         slot.current.send_replace(None);
                     }

@@ -18,16 +18,16 @@ use model::{Caller, connect::CaRoots};
 use parking_lot::{Mutex, MutexGuard};
 use server::{ClusterClient, ReadOptions, RpcError, SignLeaf, SignedLeaf};
 use state::query;
+use subject::Subjects;
 use tokio::{
     sync::{Mutex as AsyncMutex, watch},
     time::timeout,
 };
 
-pub use leaf::Leaf;
-pub(crate) use renewal::run_renewals;
-use subject::Subjects;
+use crate::wall_clock::now;
 
-use crate::{agent_tokens::is_denial, system::wall_clock::now};
+pub use leaf::Leaf;
+pub use renewal::run_renewals;
 
 /// Cache of leaf certificates by identity. Clones share it.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ struct Slot {
 }
 
 impl LeafCertCache {
-    pub(crate) fn new(cluster: ClusterClient, config: &AgentConfig) -> Self {
+    pub fn new(cluster: ClusterClient, config: &AgentConfig) -> Self {
         Self {
             shared: Arc::new(Shared {
                 cluster,
@@ -91,7 +91,7 @@ impl LeafCertCache {
                 let is_trusted = |leaf: &Arc<Leaf>| {
                     leaf.not_after > now() && roots.roots.iter().any(|root| root.id == leaf.root_id)
                 };
-                previous.filter(|leaf| !is_denial(&error) && is_trusted(leaf)).ok_or(error)
+                previous.filter(|leaf| !error.is_denial() && is_trusted(leaf)).ok_or(error)
             }),
         }
     }
@@ -149,7 +149,7 @@ impl LeafCertCache {
         let request = || SignLeaf { csr_pem: csr_pem.to_owned() };
         if self.shared.is_server {
             match self.shared.cluster.operate(&Caller::Agent, request()).await {
-                Err(error) if is_denial(&error) => {}
+                Err(error) if error.is_denial() => {}
                 signed => return signed,
             }
         }

@@ -24,7 +24,7 @@ pub struct Leaf {
     pub not_after: Timestamp,
     /// Blocking-query index, which increases with each certificate of a service.
     pub index: u64,
-    pub(crate) root_id: String,
+    pub root_id: String,
     /// Random value from 0 to 1 that staggers renewals, so that agents do not all call the leader
     /// at once.
     jitter: f64,
@@ -33,7 +33,7 @@ pub struct Leaf {
 impl Leaf {
     /// Wraps a signed certificate. `previous_index` is the index of the certificate that it
     /// replaces.
-    pub(crate) fn new(
+    pub fn new(
         signed: SignedLeaf,
         private_key: Secret<String>,
         previous_index: u64,
@@ -56,12 +56,7 @@ impl Leaf {
     /// If `root`, the ID of the active root, is not the issuer, the renewal is due 3 to 30
     /// seconds after `root_seen_at`. Returns `now` if the certificate is not yet valid, which
     /// happens when the clock is set back.
-    pub(crate) fn renew_at(
-        &self,
-        root: &str,
-        root_seen_at: Timestamp,
-        now: Timestamp,
-    ) -> Timestamp {
+    pub fn renew_at(&self, root: &str, root_seen_at: Timestamp, now: Timestamp) -> Timestamp {
         if now < self.not_before {
             return now;
         }

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::proxy_config::feed::Feeds;
+use crate::configs::feed::Feeds;
 
 struct Fixture {
     feeds: Arc<Feeds>,

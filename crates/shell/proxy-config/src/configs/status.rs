@@ -26,7 +26,7 @@ use tokio::{sync::Notify, time::Instant};
 use troubleshoot::proxies::upstreams::Upstream;
 
 use super::progress::Progress;
-use crate::{local::Local, system::wall_clock::now};
+use crate::{registry::ProxyRegistry, wall_clock::now};
 
 /// The proxy's response to the updates so far. Until there is one, an earlier problem remains.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub enum Delivery {
 
 #[derive(Debug)]
 pub(super) struct StatusBoard {
-    local: Local,
+    local: Arc<dyn ProxyRegistry>,
     records: Mutex<Records>,
     /// Has a single waiter, which reports to the servers.
     pub(super) changed: Notify,
@@ -97,7 +97,7 @@ impl Record {
 }
 
 impl StatusBoard {
-    pub(super) fn new(local: Local) -> Self {
+    pub(super) fn new(local: Arc<dyn ProxyRegistry>) -> Self {
         Self { local, records: Mutex::default(), changed: Notify::new() }
     }
 

@@ -1,16 +1,4 @@
-//! Keeps the configuration of proxies current, for Envoy (`ads`) and the built-in proxy (`http`).
-//!
-//! ```text
-//! ClusterClient, LeafCertCache ─► follow ─► Feed ─┬─► Assembly ─► ConfigWatch ─► Update
-//!                                                 └─► Assembly ─► ...      └───► status, checks
-//! ```
-//!
-//! A *feed* holds the latest value of one plan, endpoints query or leaf certificate, and one task
-//! keeps it current. Proxies with the same token share it. A change wakes only the feed's
-//! subscribers, which note its ID and read the value when their proxy is ready for an update.
-//!
-//! The servers authorize every read, so a proxy loses its configuration only when a server rejects
-//! its token. While no server answers, the feeds keep their values.
+//! The source of proxy configurations, and of the status of local proxies.
 
 mod assembly;
 mod feed;
@@ -42,11 +30,12 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use troubleshoot::proxies::upstreams::Upstream;
 
 use self::{feed::Feeds, follow::Sources, status::StatusBoard};
+use crate::{leaf_certs::LeafCertCache, registry::ProxyRegistry};
+
 pub use self::{
     status::Delivery,
     watch::{ConfigWatch, ProxySource},
 };
-use crate::{leaf_certs::LeafCertCache, local::Local, xds_access::XdsAccess};
 
 /// The source of proxy configurations. Clones share it.
 #[derive(Clone, Debug)]
@@ -61,21 +50,20 @@ struct Shared {
     statuses: Arc<StatusBoard>,
     /// Set while reports do not reach the leader. Feeds do not show that: their reads may be stale.
     is_cut_off: AtomicBool,
-    local: Local,
+    local: Arc<dyn ProxyRegistry>,
     config: Receiver<Arc<AgentConfig>>,
     datacenter: Str,
     acls_deny_by_default: bool,
     servers_deny: Receiver<bool>,
-    xds_access: XdsAccess,
     merges_central_config: bool,
 }
 
 impl ProxyConfigs {
     /// Creates the source. `config` must still hold the startup configuration.
-    pub(crate) fn new(
+    pub fn new(
         cluster: ClusterClient,
         leaf_certs: LeafCertCache,
-        local: Local,
+        local: Arc<dyn ProxyRegistry>,
         config: Receiver<Arc<AgentConfig>>,
         tasks: TaskTracker,
         stopping: CancellationToken,
@@ -87,10 +75,9 @@ impl ProxyConfigs {
         });
         let shared = Shared {
             servers_deny: cluster.watch_default_denial(),
-            xds_access: XdsAccess::new(&startup),
             cluster,
             feeds,
-            statuses: Arc::new(StatusBoard::new(local.clone())),
+            statuses: Arc::new(StatusBoard::new(Arc::clone(&local))),
             is_cut_off: AtomicBool::new(false),
             local,
             config,
@@ -112,10 +99,6 @@ impl ProxyConfigs {
         own.with_servers_default(*self.shared.servers_deny.borrow())
     }
 
-    pub fn xds_access(&self) -> &XdsAccess {
-        &self.shared.xds_access
-    }
-
     /// Returns the query for a proxy's plan under the agent's current settings.
     pub fn plan_query(&self, proxy: ProxyRef) -> PlanQuery {
         PlanQuery {
@@ -129,7 +112,7 @@ impl ProxyConfigs {
     }
 
     /// Returns `true` if a proxy that is configured by flags runs for `service`.
-    pub(crate) fn has_unregistered_proxy(&self, service: &Service) -> bool {
+    pub fn has_unregistered_proxy(&self, service: &Service) -> bool {
         self.shared.feeds.has_inline_plan(service)
     }
 
@@ -143,11 +126,11 @@ impl ProxyConfigs {
     }
 
     /// Like [`Self::status`], but for a report, whose arrival proves that the agent is not cut off.
-    pub(crate) fn status_for_leader(&self, id: &ScopedId) -> ProxyStatus {
+    pub fn status_for_leader(&self, id: &ScopedId) -> ProxyStatus {
         self.shared.statuses.get(id)
     }
 
-    pub(crate) fn set_cut_off(&self, is_cut_off: bool) {
+    pub fn set_cut_off(&self, is_cut_off: bool) {
         self.shared.is_cut_off.store(is_cut_off, Relaxed);
     }
 
@@ -162,12 +145,12 @@ impl ProxyConfigs {
     }
 
     /// Returns the next time at which a status may change without an event.
-    pub(crate) fn status_deadline(&self) -> Option<Instant> {
+    pub fn status_deadline(&self) -> Option<Instant> {
         self.shared.statuses.deadline(Instant::now())
     }
 
     /// Waits until a status may have changed since the previous call. Only one task may wait.
-    pub(crate) async fn status_changed(&self) {
+    pub async fn status_changed(&self) {
         self.shared.statuses.changed.notified().await;
     }
 }

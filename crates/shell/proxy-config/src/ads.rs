@@ -3,9 +3,12 @@
 //! Envoy keeps its configuration when a stream ends. A stream whose token is rejected therefore
 //! first replaces every authorization filter with one that denies all callers.
 
-use std::{sync::Arc, time::Duration};
+mod rejections;
+
+use std::{fmt, sync::Arc, time::Duration};
 
 use checks::Outcome;
+use futures_util::future::BoxFuture;
 use mesh::plan::{StreamError, Update};
 use metrics::Metrics;
 use model::{CheckStatus, agent::ScopedId, mesh::proxy_status::ConfigState};
@@ -19,11 +22,8 @@ use xds::{
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
-use super::{node::ConnectedProxy, rejections::InboundResources};
-use crate::{
-    net::grpc::limits::CallPermit,
-    proxy_config::{ConfigWatch, Delivery},
-};
+use self::rejections::InboundResources;
+use crate::configs::{ConfigWatch, Delivery};
 
 /// Maximum time for which a denied stream waits for Envoy to acknowledge the denial.
 const DENIAL_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,7 +34,16 @@ const REJECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// The end of a stream: its status, or `None` if the client closed it.
 type End = Option<Status>;
 
-pub(super) struct AdsStream {
+/// The Envoy at the other end of a stream.
+#[derive(Debug)]
+pub struct EnvoyProxy {
+    pub id: ScopedId,
+    /// Envoy's `--drain-time-s`.
+    pub drain_time: Duration,
+}
+
+/// Connects a [`ConfigWatch`], a renderer and the protocol's state machine.
+pub struct AdsStream {
     proxy: ScopedId,
     watch: ConfigWatch,
     requests: Streaming<DeltaDiscoveryRequest>,
@@ -61,9 +70,15 @@ enum Report {
     Unresponsive,
 }
 
+impl fmt::Debug for AdsStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AdsStream").field("proxy", &self.proxy).finish_non_exhaustive()
+    }
+}
+
 impl AdsStream {
-    pub(super) fn new(
-        proxy: ConnectedProxy,
+    pub fn new(
+        proxy: EnvoyProxy,
         watch: ConfigWatch,
         requests: Streaming<DeltaDiscoveryRequest>,
         responses: Sender<Box<DeltaDiscoveryResponse>>,
@@ -90,41 +105,44 @@ impl AdsStream {
         })
     }
 
-    pub(super) async fn run(
+    /// Serves the stream to its end. Calls `on_authorized` once the servers accept its token.
+    pub fn run(
         mut self: Box<Self>,
         first: DeltaDiscoveryRequest,
-        permit: &CallPermit,
-    ) -> End {
-        // No request is answered before the configuration is complete, because an empty response
-        // would remove Envoy's listeners.
-        let verdict = tokio::select! {
-            verdict = self.watch.next() => verdict,
-            () = self.responses.closed() => return None,
-        };
-        let error = match verdict {
-            Ok(update) => {
-                self.apply(&update);
-                drop(update);
-                permit.mark_authorized();
-                self.metrics.measure("xds.server.streamStart", Instant::now() - self.opened_at);
-                tracing::debug!(proxy = %self.proxy, "xDS stream started");
-                match self.serve(first).await {
-                    Ok(error) => {
-                        Box::pin(self.deny_callers(&error, None)).await;
-                        error
+        on_authorized: &(dyn Fn() + Sync),
+    ) -> BoxFuture<'_, End> {
+        Box::pin(async move {
+            // No request is answered before the configuration is complete, because an empty response
+            // would remove Envoy's listeners.
+            let verdict = tokio::select! {
+                verdict = self.watch.next() => verdict,
+                () = self.responses.closed() => return None,
+            };
+            let error = match verdict {
+                Ok(update) => {
+                    self.apply(&update);
+                    drop(update);
+                    on_authorized();
+                    self.metrics.measure("xds.server.streamStart", Instant::now() - self.opened_at);
+                    tracing::debug!(proxy = %self.proxy, "xDS stream started");
+                    match self.serve(first).await {
+                        Ok(error) => {
+                            Box::pin(self.deny_callers(&error, None)).await;
+                            error
+                        }
+                        Err(end) => return end,
                     }
-                    Err(end) => return end,
                 }
-            }
-            Err(error) => {
-                Box::pin(self.deny_callers(&error, Some(first))).await;
-                error
-            }
-        };
-        Some(match error {
-            StreamError::Denied(text) => Status::permission_denied(text),
-            StreamError::UnknownToken(text) => Status::unauthenticated(text),
-            StreamError::NotRegistered(text) => Status::not_found(text),
+                Err(error) => {
+                    Box::pin(self.deny_callers(&error, Some(first))).await;
+                    error
+                }
+            };
+            Some(match error {
+                StreamError::Denied(text) => Status::permission_denied(text),
+                StreamError::UnknownToken(text) => Status::unauthenticated(text),
+                StreamError::NotRegistered(text) => Status::not_found(text),
+            })
         })
     }
 

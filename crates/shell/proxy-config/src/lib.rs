@@ -1,0 +1,30 @@
+//! Keeps the configuration of proxies current, for Envoy ([`AdsStream`]) and the built-in proxy.
+//!
+//! ```text
+//! ClusterClient, LeafCertCache ─► follow ─► Feed ─┬─► Assembly ─► ConfigWatch ─► Update
+//!                                                 └─► Assembly ─► ...      └───► status, checks
+//! ```
+//!
+//! A *feed* holds the latest value of one plan, endpoints query or leaf certificate, and one task
+//! keeps it current. Proxies with the same token share it. A change wakes only the feed's
+//! subscribers, which note its ID and read the value when their proxy is ready for an update.
+//!
+//! The servers authorize every read, so a proxy loses its configuration only when a server rejects
+//! its token. While no server answers, the feeds keep their values.
+//!
+//! The agent owns the listeners and admits each stream. This crate sees the agent's registrations
+//! only through [`ProxyRegistry`].
+
+// Proving that the future of an xDS stream is `Send` takes about the default of 128 steps.
+#![recursion_limit = "256"]
+
+mod ads;
+mod configs;
+mod leaf_certs;
+mod registry;
+mod wall_clock;
+
+pub use ads::{AdsStream, EnvoyProxy};
+pub use configs::{ConfigWatch, Delivery, ProxyConfigs, ProxySource};
+pub use leaf_certs::{Leaf, LeafCertCache, run_renewals};
+pub use registry::{ProxyRegistration, ProxyRegistry};
