@@ -31,7 +31,6 @@ mod central;
 mod shared;
 
 mod files;
-mod flush;
 mod health;
 mod maintenance;
 mod proxies;
@@ -52,7 +51,6 @@ pub use desired::{DesiredCheck, DesiredState};
 pub use diff::{CatalogRows, Plan, diff, leave_partition_commands};
 pub use error::LocalError;
 pub use files::FileRegistrationError;
-pub use flush::FlushTimeout;
 pub use maintenance::Maintenance;
 pub use open::OpenError;
 pub use register::RegisterOptions;
@@ -61,7 +59,7 @@ pub use registry_files::StoreError;
 pub(crate) use reserved::has_server_id;
 pub use settings::{Settings, Source};
 pub use shared::Local;
-pub use sync_control::SyncControl;
+pub use sync_control::{FlushTimeout, SyncControl};
 
 #[cfg(test)]
 mod test_catalog;

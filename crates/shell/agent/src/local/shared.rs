@@ -40,10 +40,6 @@ pub(super) struct Shared {
     /// The in-memory registry. The lock is held only briefly, never across I/O or an `await`.
     state: Mutex<Registry>,
     pub(super) runners: Runners,
-    /// Current registry version, published to subscribers.
-    pub(super) changes: watch::Sender<u64>,
-    /// Latest version that has been synced to the catalog.
-    pub(super) synced: watch::Sender<u64>,
     /// Notified when the next deadline may have become earlier.
     pub(super) deadlines_moved: Notify,
     pub(super) sync: SyncControl,
@@ -71,12 +67,10 @@ impl Shared {
         let state = Registry::new(settings.node.node.clone());
         Self {
             node: Arc::new(settings.node.clone()),
-            changes: watch::Sender::new(state.version()),
-            synced: watch::Sender::new(0),
+            sync: SyncControl::new(state.version()),
             state: Mutex::new(state),
             runners: Runners::default(),
             deadlines_moved: Notify::new(),
-            sync: SyncControl::default(),
             settings,
         }
     }
@@ -87,7 +81,7 @@ impl Shared {
         let result = work(&mut state);
         let version = state.version();
         // Publish the version while holding the lock, so that subscribers see versions in order.
-        self.changes.send_if_modified(|published| {
+        self.sync.changes.send_if_modified(|published| {
             let changed = *published != version;
             *published = version;
             changed
@@ -195,6 +189,6 @@ impl Local {
 
     /// Subscribes to the registry version, which increases with every change that must be synced.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
-        self.shared.changes.subscribe()
+        self.shared.sync.changes.subscribe()
     }
 }

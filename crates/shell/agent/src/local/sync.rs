@@ -92,7 +92,7 @@ pub(super) async fn keep_in_sync(local: &Local, catalog: &impl Catalog) {
 
 async fn sync_forever(local: &Local, catalog: &impl Catalog) {
     let control = &local.shared.sync;
-    let mut changes = local.shared.changes.subscribe();
+    let mut changes = local.subscribe();
     let mut progress = Progress::default();
     let (mut failures, mut blocked_syncs) = (0, 0);
     let mut next_full_sync = Instant::now();
@@ -117,7 +117,7 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
             |attempts| Instant::now() + control.scale(backoff_delay(attempts, rand::random()));
         match result {
             Ok(version) => {
-                local.shared.synced.send_replace(version);
+                control.synced.send_replace(version);
                 failures = 0;
                 if progress.is_blocked {
                     // The token or its policy may be about to be created.

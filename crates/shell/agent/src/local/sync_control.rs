@@ -1,4 +1,4 @@
-//! Schedules and stops anti-entropy in response to events in the cluster.
+//! The progress of anti-entropy, and the means to schedule, await and stop it.
 
 use std::{
     sync::atomic::{AtomicUsize, Ordering},
@@ -7,7 +7,7 @@ use std::{
 
 use tokio::{
     sync::{Mutex, Notify, watch},
-    time::timeout,
+    time::{Instant, timeout, timeout_at},
 };
 use tokio_util::sync::CancellationToken;
 use troubleshoot::cluster::sync::BlockedRow;
@@ -21,9 +21,20 @@ const MAX_STAGGER: Duration = Duration::from_secs(3);
 /// Maximum wait for the commands in flight when anti-entropy stops.
 const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// The sync did not finish before the deadline. It continues in the background.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "registered locally, but timed out syncing to the catalog; check that the cluster has a leader"
+)]
+pub struct FlushTimeout;
+
 /// The interface between anti-entropy and the rest of the agent.
 #[derive(Debug, Default)]
 pub struct SyncControl {
+    /// Current registry version, published to subscribers.
+    pub(super) changes: watch::Sender<u64>,
+    /// Latest version that has been synced to the catalog.
+    pub(super) synced: watch::Sender<u64>,
     members: AtomicUsize,
     blocked_rows: parking_lot::Mutex<Vec<BlockedRow>>,
     pub(super) full_sync_requested: Notify,
@@ -35,6 +46,41 @@ pub struct SyncControl {
 }
 
 impl SyncControl {
+    pub(super) fn new(version: u64) -> Self {
+        Self { changes: watch::Sender::new(version), ..Self::default() }
+    }
+
+    /// Waits until all earlier changes are in the catalog, so that clients can read their own
+    /// writes. Rows that the catalog rejected are logged and not waited for.
+    ///
+    /// # Errors
+    /// Fails if the sync is incomplete at `deadline`.
+    pub async fn flush(&self, deadline: Instant) -> Result<(), FlushTimeout> {
+        let version = *self.changes.borrow();
+        let mut synced = self.synced.subscribe();
+        let caught_up = synced.wait_for(|synced| *synced >= version);
+        match timeout_at(deadline, caught_up).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(FlushTimeout),
+        }
+    }
+
+    /// Like [`Self::flush`], but returns as soon as anti-entropy is failing or has stopped. After a
+    /// timeout, later calls do not wait until a sync has succeeded.
+    ///
+    /// # Errors
+    /// Fails if the sync is incomplete at `deadline`.
+    pub async fn flush_unless_failing(&self, deadline: Instant) -> Result<(), FlushTimeout> {
+        let mut is_failing = self.is_failing.subscribe();
+        tokio::select! {
+            flushed = self.flush(deadline) => flushed.inspect_err(|_| {
+                self.is_failing.send_replace(true);
+            }),
+            _ = is_failing.wait_for(|is_failing| *is_failing) => Ok(()),
+            () = self.stopped.cancelled() => Ok(()),
+        }
+    }
+
     pub fn set_cluster_size(&self, members: usize) {
         self.members.store(members, Ordering::Relaxed);
     }

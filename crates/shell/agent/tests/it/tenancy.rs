@@ -59,7 +59,7 @@ async fn an_agent_registers_when_its_partition_is_created() {
     let partition = Partition { name: "ops".into(), ..Partition::builtin() };
     let create = Command::PartitionPut { partition, create: true };
     agent.server().unwrap().cluster().command(&Caller::Server, create).await.unwrap();
-    agent.local().flush(Instant::now() + WAIT_TIMEOUT).await.unwrap();
+    agent.local().sync_control().flush(Instant::now() + WAIT_TIMEOUT).await.unwrap();
     let all = (vec!["web".to_owned()], vec!["serfHealth".to_owned(), "service:web".to_owned()]);
     wait_until(&agent, |agent| registered_ids(agent, "ops") == all).await;
     assert_eq!(registered_ids(&agent, "default"), server_rows);

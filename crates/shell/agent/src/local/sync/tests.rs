@@ -50,7 +50,7 @@ impl Fixture {
     }
 
     async fn flush(&self, seconds: u64) -> bool {
-        self.local.flush(Instant::now() + Duration::from_secs(seconds)).await.is_ok()
+        self.local.sync_control().flush(Instant::now() + Duration::from_secs(seconds)).await.is_ok()
     }
 
     async fn shutdown(self) {
@@ -177,7 +177,10 @@ async fn retries_after_failures() {
     let fixture = Fixture::start(catalog);
     fixture.register(web_definition()).await;
     assert!(!fixture.flush(1).await, "flush must time out while commands fail");
-    assert_eq!(fixture.local.flush_unless_failing(Instant::now() + MIN_BACKOFF).await, Ok(()));
+    assert_eq!(
+        fixture.local.sync_control().flush_unless_failing(Instant::now() + MIN_BACKOFF).await,
+        Ok(())
+    );
     assert!(fixture.flush(60).await);
     assert_eq!(fixture.catalog.service_ids(), ["web"]);
     fixture.shutdown().await;

@@ -18,7 +18,7 @@ async fn sync_and_get_tags(local: &Local, catalog: &Arc<TestCatalog>) -> String 
     let stop = CancellationToken::new();
     local.shared.with_registry(registry::Registry::bump_version);
     tokio::join!(local.run(Arc::clone(catalog), stop.clone()), async {
-        local.flush(Instant::now() + Duration::from_secs(30)).await.unwrap();
+        local.sync_control().flush(Instant::now() + Duration::from_secs(30)).await.unwrap();
         stop.cancel();
     });
     let rows = TestCatalog::node_rows(catalog, "alpha-node");
