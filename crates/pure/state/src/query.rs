@@ -41,7 +41,7 @@ mod visibility;
 use std::{collections::BTreeMap, fmt::Debug, hash::Hash, sync::Arc};
 
 use model::{
-    CheckServiceNode, Secret, Str, Timestamp,
+    CheckServiceNode, Secret, ServiceName, Str, Timestamp,
     acl::{Authorizer, Required},
     agent::ScopedId,
     mesh::proxy_status::ReportedStatus,
@@ -215,7 +215,7 @@ impl<T: Clone + Debug + PartialEq + Send + Sync + 'static> Rows for Option<T> {
     }
 }
 
-impl Rows for BTreeMap<Str, Vec<Str>> {
+impl Rows for BTreeMap<ServiceName, Vec<Str>> {
     fn denied() -> Self {
         Self::new()
     }
