@@ -12,6 +12,7 @@ use tokio::{
 use crate::{dial::describe_io_error, launcher};
 
 /// A running child process.
+#[derive(Debug)]
 pub struct Program {
     pub child: Child,
     /// Merged stdout and stderr of the process and its children.
@@ -22,6 +23,7 @@ pub struct Program {
 
 /// The process group of a running program. Dropping it kills the group, so that neither a timeout
 /// nor the removal of the check leaves a process behind.
+#[derive(Debug)]
 pub struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
