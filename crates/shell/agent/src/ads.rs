@@ -26,8 +26,9 @@ use mesh::planner::{Implementation, ProxyRef};
 use metrics::Metrics;
 use model::{Scope, Secret, acl::ANONYMOUS_SECRET};
 use proxy_config::{AdsStream, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource};
-use server::{ClusterClient, ReadOptions, ThrottledLog};
+use server::{ClusterClient, ReadOptions};
 use state::query::NodeServices;
+use throttle::KeyedLogThrottle;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout},
@@ -87,7 +88,7 @@ pub(crate) struct AdsContext {
     pub(crate) has_acls: bool,
     pub(crate) cluster: ClusterClient,
     /// Limits the warnings about streams, because Envoy reconnects every second or two.
-    pub(crate) warnings: ThrottledLog,
+    pub(crate) warnings: KeyedLogThrottle,
     /// Time after which an Envoy that has not answered a response is reported.
     pub(crate) ack_timeout: Duration,
     pub(crate) tasks: TaskTracker,
@@ -231,7 +232,7 @@ impl AdsContext {
     }
 
     fn warn(&self, message: &str) {
-        if self.warnings.is_due(message) {
+        if self.warnings.is_due(message, Instant::now()) {
             tracing::warn!("{message}");
         }
     }
@@ -254,7 +255,7 @@ impl AdsContext {
             proxy.id
         );
         // The client chooses the ID, so it must not be a part of the key.
-        if self.warnings.is_due(&client.to_string()) {
+        if self.warnings.is_due(&client.to_string(), Instant::now()) {
             tracing::warn!("xDS stream rejected: {text}");
         }
         Err(Status::permission_denied(text))

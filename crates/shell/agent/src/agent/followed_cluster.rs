@@ -8,16 +8,16 @@ mod choice;
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};
 
+use choice::{Choice, Observed, Statement, choose};
 use config::AgentConfig;
 use model::member::MemberStatus;
 use rand::seq::SliceRandom;
 use rpc::ClusterInfo;
-use server::ThrottledLog;
+use throttle::KeyedLogThrottle;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Agent;
 use crate::{StartError, storage::small_file};
-use choice::{Choice, Observed, Statement, choose};
 
 const FILE: &str = "cluster.json";
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
@@ -39,7 +39,7 @@ pub(super) fn load(config: &AgentConfig) -> Result<Option<ClusterInfo>, StartErr
 /// Keeps the choice up to date. Never returns.
 pub(super) async fn run(agent: &Agent) {
     let trust = agent.shared.node.links.rpc.trust();
-    let log = ThrottledLog::default();
+    let log = KeyedLogThrottle::default();
     let mut confirmed_at = None;
     let mut joined_at: Option<Instant> = None;
     let mut interval = None;
@@ -65,7 +65,7 @@ pub(super) async fn run(agent: &Agent) {
                 if is_due && agent.pool().may_retry_join() {
                     joined_at = Some(now);
                     drop(agent.pool().join_targets().await);
-                } else if log.is_due("stranded") {
+                } else if log.is_due("stranded", Instant::now()) {
                     tracing::warn!(
                         "no living server is known to be of this agent's cluster; to follow \
                          another cluster, run `consul join` here with one of its servers"

@@ -10,6 +10,7 @@ use metrics::Metrics;
 use parking_lot::Mutex;
 use pki::ListenerTls;
 use proxy_config::{LeafCertCache, ProxyConfigs};
+use throttle::KeyedLogThrottle;
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -228,7 +229,7 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
         is_connect_enabled: shared.startup_config.connect.enabled,
         has_acls: shared.startup_config.acl.enabled,
         cluster: agent.cluster().clone(),
-        warnings: server::ThrottledLog::default(),
+        warnings: KeyedLogThrottle::default(),
         ack_timeout: shared.startup_config.performance.grpc_keepalive_timeout,
         tasks: shared.tasks.clone(),
         stopping: shared.stopping.clone(),

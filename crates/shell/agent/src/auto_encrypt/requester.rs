@@ -18,6 +18,7 @@ use rand::seq::IteratorRandom;
 use rpc::{AUTO_ENCRYPT_METHOD, Lane};
 use server::{ClusterClient, SignedLeaf};
 use state::msgpack;
+use throttle::Backoff;
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -26,8 +27,7 @@ use tokio::{
 use super::{ROOTS_RETRY_DELAY, SignRequest, SignResponse, read_roots};
 use crate::{AgentTokens, system::wall_clock::now, tls::rpc::RpcTls};
 
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_millis(250, 10_000);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Limit for one wait, because renewal times are wall-clock times and that clock may jump.
 const MAX_WAIT: Duration = Duration::from_secs(60);
@@ -56,7 +56,7 @@ pub(crate) struct Requester {
 impl Requester {
     /// Runs until gossip stops.
     pub(crate) async fn run(mut self) {
-        let mut delay = MIN_RETRY_DELAY;
+        let mut delay = BACKOFF.initial;
         let mut rejection_delay = Duration::ZERO;
         while let Some(server) = self.choose_server().await {
             let obtained = self.obtain(server).await;
@@ -67,7 +67,7 @@ impl Requester {
                         serial = leaf.serial_hex,
                         "auto_encrypt: obtained a certificate"
                     );
-                    delay = MIN_RETRY_DELAY;
+                    delay = BACKOFF.initial;
                     sleep(MIN_RENEWAL_INTERVAL).await;
                     tokio::select! {
                         () = self.wait_until_due(&leaf) => rejection_delay = Duration::ZERO,
@@ -82,7 +82,7 @@ impl Requester {
                         "auto_encrypt: failed to obtain a certificate; will retry: {error}"
                     );
                     sleep(delay.mul_f64(0.5 + rand::random::<f64>())).await;
-                    delay = MAX_RETRY_DELAY.min(delay * 2);
+                    delay = BACKOFF.after(delay);
                 }
             }
         }

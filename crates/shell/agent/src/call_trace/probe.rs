@@ -5,7 +5,10 @@
 
 use std::{io, sync::Arc, time::Duration};
 
-use connector::connect_routable;
+use connector::{
+    connect_routable,
+    tls_probe::{Reaction, probe},
+};
 use futures_util::future::join_all;
 use mesh::HostPort;
 use model::connect::SpiffeId;
@@ -137,33 +140,33 @@ async fn request_http2(stream: impl AsyncRead + AsyncWrite + Unpin) -> Outcome {
     Outcome::NotRelayed(format!("{result} over HTTP/2"))
 }
 
-/// Tests whether the process behind a sidecar's public listener runs. The handshake is abandoned at
-/// the first byte of the response, so it needs no certificate and reaches no application.
+/// Tests whether the process behind a sidecar's public listener runs.
 pub(super) async fn liveness(address: Option<HostPort>) -> Liveness {
     let Some(address) = address else {
         return Liveness::Unproven("it has no public listener that can be dialed".to_owned());
     };
-    match timeout(TIMEOUT, connect_routable((&*address.address, address.port))).await {
-        Ok(Ok(socket)) => say_hello(socket).await,
-        Ok(Err(error)) => Liveness::Unproven(format!("cannot connect to {address}: {error}")),
-        Err(_) => Liveness::Unproven(format!("no connection to {address} within {TIMEOUT:?}")),
-    }
+    say_hello(&address, connect_routable((&*address.address, address.port))).await
 }
 
-async fn say_hello(mut socket: impl AsyncRead + AsyncWrite + Unpin) -> Liveness {
+async fn say_hello<S: AsyncRead + AsyncWrite + Unpin>(
+    address: &HostPort,
+    connecting: impl Future<Output = io::Result<S>>,
+) -> Liveness {
     let hello = match pki::client_hello("") {
         Ok(hello) => hello,
         Err(error) => return Liveness::Unproven(format!("cannot start a handshake: {error}")),
     };
-    let exchange = async {
-        socket.write_all(&hello).await?;
-        socket.read_u8().await
-    };
-    // A frozen process closes nothing. Envoy closes at once if its application refuses connections,
-    // which is normal for a service that only makes calls.
-    match timeout(TIMEOUT, exchange).await {
-        Ok(_) => Liveness::Responds,
-        Err(_) => Liveness::Silent,
+    match probe(connecting, &hello, TIMEOUT).await {
+        Reaction::ConnectFailed(error) => {
+            Liveness::Unproven(format!("cannot connect to {address}: {error}"))
+        }
+        Reaction::ConnectTimedOut => {
+            Liveness::Unproven(format!("no connection to {address} within {TIMEOUT:?}"))
+        }
+        // A frozen process closes nothing. Envoy closes at once if its application refuses
+        // connections, which is normal for a service that only makes calls.
+        Reaction::Tls | Reaction::NotTls | Reaction::Closed => Liveness::Responds,
+        Reaction::Silent => Liveness::Silent,
     }
 }
 
@@ -215,13 +218,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn response_or_close_shows_that_a_sidecar_runs() {
+        let address = HostPort { address: "127.0.0.1".into(), port: 21_000 };
         let (client, _server) = duplex(1 << 16);
-        assert_eq!(Box::pin(say_hello(client)).await, Liveness::Silent);
+        assert_eq!(Box::pin(say_hello(&address, async { Ok(client) })).await, Liveness::Silent);
         let (client, mut server) = duplex(1 << 16);
         server.write_all(&[22]).await.unwrap();
-        assert_eq!(Box::pin(say_hello(client)).await, Liveness::Responds);
+        assert_eq!(Box::pin(say_hello(&address, async { Ok(client) })).await, Liveness::Responds);
         let (client, _) = duplex(1 << 16);
-        assert_eq!(Box::pin(say_hello(client)).await, Liveness::Responds);
+        assert_eq!(Box::pin(say_hello(&address, async { Ok(client) })).await, Liveness::Responds);
     }
 
     #[tokio::test(start_paused = true)]

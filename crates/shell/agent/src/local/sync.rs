@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::{StreamExt, stream};
 use model::{HealthCheck, agent::ScopedId, catalog::Registration};
 use state::{ApplyError, Command};
+use throttle::Backoff;
 use tokio::time::{Instant, sleep, sleep_until};
 use troubleshoot::cluster::sync::{BlockedRow, Effect, partition_advice};
 
@@ -13,8 +14,7 @@ use super::{
     Author, Catalog, Local, Registrant, WriteError,
     blocked::{Blocked, Fallback},
     central::desired_state,
-    diff,
-    diff::node_command,
+    diff::{self, node_command},
     registry::Registry,
     tag_override::TagOverrides,
     written::Written,
@@ -25,10 +25,9 @@ const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// Fraction of [`FULL_SYNC_INTERVAL`] that is randomized, so that nodes that started together do
 /// not sync at the same time.
 const STAGGER_FRACTION: f64 = 0.25;
-/// Minimum delay before retrying a failed sync. A local change ends the backoff early, but never
-/// before this delay.
-const MIN_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(15);
+/// Delays before retrying a failed sync. A local change ends one early, but never before the
+/// initial delay.
+const BACKOFF: Backoff = Backoff::from_millis(250, 15_000);
 /// Polling interval while the agent's partition is missing.
 const PARTITION_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of commands in flight. The Raft log batches them.
@@ -135,7 +134,7 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
                 ));
                 next_full_sync = retry_at(failures);
                 failures = failures.saturating_add(1);
-                sleep(MIN_BACKOFF).await;
+                sleep(BACKOFF.initial).await;
             }
         }
         loop {
@@ -188,8 +187,7 @@ impl From<String> for SyncError {
 /// Returns the delay before the next retry, given the number of earlier consecutive `failures`.
 /// `jitter` is between 0 and 1.
 fn backoff_delay(failures: u32, jitter: f64) -> Duration {
-    let doubled = MIN_BACKOFF.saturating_mul(2u32.saturating_pow(failures.min(16)));
-    doubled.min(MAX_BACKOFF).mul_f64(0.75 + 0.25 * jitter).max(MIN_BACKOFF)
+    BACKOFF.delay(failures).mul_f64(0.75 + 0.25 * jitter).max(BACKOFF.initial)
 }
 
 /// Runs one sync and returns the registry version that is now synced.

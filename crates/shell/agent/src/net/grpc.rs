@@ -14,8 +14,11 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use pki::ListenerTls;
 use rpc::budget::Budget;
 use rustls::server::Acceptor;
-use server::ThrottledLog;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use throttle::KeyedLogThrottle;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite},
+    time::Instant,
+};
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, service::Routes};
@@ -70,7 +73,7 @@ pub(crate) struct Grpc {
     is_server: bool,
     handshakes: Connections,
     limits: Limits,
-    warnings: Arc<ThrottledLog>,
+    warnings: Arc<KeyedLogThrottle>,
     /// HTTP/2 keepalive interval and timeout.
     keepalive: [Duration; 2],
     tasks: TaskTracker,
@@ -160,7 +163,7 @@ impl Grpc {
     }
 
     fn warn(&self, message: &str, client: GrpcClient) {
-        if self.warnings.is_due(message) {
+        if self.warnings.is_due(message, Instant::now()) {
             tracing::warn!(client = %client.ip, "{message}");
         }
     }

@@ -9,6 +9,7 @@ use std::sync::{
 use config::{RequestLimitMode, RequestLimits};
 use metrics::{Metrics, Series};
 use parking_lot::{Mutex, MutexGuard};
+use throttle::TokenBucket;
 use tokio::time::Instant;
 
 /// Bucket capacity, in seconds' worth of tokens, as in Consul.
@@ -57,17 +58,9 @@ struct Shared {
 struct State {
     is_enforced: bool,
     /// Token bucket for reads; `None` if reads are unlimited.
-    reads: Option<Bucket>,
-    writes: Option<Bucket>,
+    reads: Option<TokenBucket>,
+    writes: Option<TokenBucket>,
     rejected_at: Option<Instant>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct Bucket {
-    /// Refill rate, in tokens per second.
-    rate: f64,
-    tokens: f64,
-    refilled_at: Instant,
 }
 
 impl RateLimiter {
@@ -81,10 +74,10 @@ impl RateLimiter {
 
     /// Applies new settings. A bucket whose rate is unchanged keeps its remaining tokens.
     pub(crate) fn reload(&self, limits: RequestLimits) {
-        let next = |old: Option<Bucket>, rate: Option<f64>| {
+        let next = |old: Option<TokenBucket>, rate: Option<f64>| {
             let rate = rate?;
-            let unchanged = old.filter(|old| old.rate.total_cmp(&rate).is_eq());
-            Some(unchanged.unwrap_or_else(|| Bucket::full(rate, Instant::now())))
+            let unchanged = old.filter(|old| old.rate().total_cmp(&rate).is_eq());
+            Some(unchanged.unwrap_or_else(|| full_bucket(rate, Instant::now())))
         };
         let mut state = self.state();
         *state = State {
@@ -149,27 +142,10 @@ impl RateLimiter {
     }
 }
 
-impl Bucket {
-    fn full(rate: f64, now: Instant) -> Self {
-        Self { rate, tokens: Self::capacity(rate), refilled_at: now }
-    }
-
-    /// Returns the bucket size for `rate`, in tokens. Any positive rate gets at least one token,
-    /// because otherwise a rate below 1 would admit no requests.
-    fn capacity(rate: f64) -> f64 {
-        if rate > 0.0 { (rate.floor() * BURST_SECONDS).max(1.0) } else { 0.0 }
-    }
-
-    fn try_take(&mut self, now: Instant) -> bool {
-        let earned = now.saturating_duration_since(self.refilled_at).as_secs_f64() * self.rate;
-        self.tokens = (self.tokens + earned).min(Self::capacity(self.rate));
-        self.refilled_at = now;
-        let has_token = self.tokens >= 1.0;
-        if has_token {
-            self.tokens -= 1.0;
-        }
-        has_token
-    }
+fn full_bucket(rate: f64, now: Instant) -> TokenBucket {
+    // Without the minimum of one token, a rate below 1 would admit no requests.
+    let capacity = if rate > 0.0 { (rate.floor() * BURST_SECONDS).max(1.0) } else { 0.0 };
+    TokenBucket::full(rate, capacity, now)
 }
 
 #[cfg(test)]
@@ -181,7 +157,7 @@ mod tests {
     /// Returns how many of 200 requests are admitted at each of `times`, in seconds.
     fn count_admitted<const N: usize>(rate: f64, times: [u64; N]) -> [usize; N] {
         let start = Instant::now();
-        let mut bucket = Bucket::full(rate, start);
+        let mut bucket = full_bucket(rate, start);
         times.map(|seconds| {
             (0..200).filter(|_| bucket.try_take(start + Duration::from_secs(seconds))).count()
         })

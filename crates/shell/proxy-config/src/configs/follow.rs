@@ -10,6 +10,7 @@ use mesh::{
     planner::{PlanError, PlanQuery},
 };
 use server::{ClusterClient, Consistency, ReadOptions, RpcError, RpcQuery};
+use throttle::{Backoff, jitter};
 use tokio::{
     sync::Semaphore,
     time::{Instant, sleep, timeout},
@@ -24,8 +25,7 @@ const WAIT: Duration = Duration::from_secs(300);
 /// together.
 const PLAN_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE: Duration = Duration::from_millis(10);
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+const BACKOFF: Backoff = Backoff::from_millis(100, 2_000);
 /// Time for which reads may fail, as in an election, before a feed's proxies are not current.
 const FAILURE_GRACE: Duration = Duration::from_secs(5);
 /// Interval at which a leaf certificate is requested again after a denial.
@@ -216,6 +216,5 @@ fn log_failure(error: &RpcError, earlier_failures: u32) {
 }
 
 fn backoff(failures: u32) -> Duration {
-    let doubled = MIN_BACKOFF.saturating_mul(1 << failures.min(8));
-    doubled.min(MAX_BACKOFF).mul_f64(0.5 + rand::random::<f64>() / 2.0)
+    jitter(BACKOFF.delay(failures), rand::random())
 }

@@ -178,7 +178,7 @@ async fn retries_after_failures() {
     fixture.register(web_definition()).await;
     assert!(!fixture.flush(1).await, "flush must time out while commands fail");
     assert_eq!(
-        fixture.local.sync_control().flush_unless_failing(Instant::now() + MIN_BACKOFF).await,
+        fixture.local.sync_control().flush_unless_failing(Instant::now() + BACKOFF.initial).await,
         Ok(())
     );
     assert!(fixture.flush(60).await);
@@ -345,8 +345,8 @@ fn backoff_grows_and_is_bounded() {
     let wait = |failures| backoff_delay(failures, 1.0);
     assert_eq!(wait(0), Duration::from_millis(250));
     assert_eq!(wait(2), Duration::from_secs(1));
-    assert_eq!((wait(10), wait(u32::MAX)), (MAX_BACKOFF, MAX_BACKOFF));
-    assert!(backoff_delay(5, 0.0) >= MIN_BACKOFF);
+    assert_eq!((wait(10), wait(u32::MAX)), (BACKOFF.max, BACKOFF.max));
+    assert!(backoff_delay(5, 0.0) >= BACKOFF.initial);
 }
 
 /// Starts an agent in partition `ops`, which does not exist in the catalog yet.
