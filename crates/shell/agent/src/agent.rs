@@ -25,6 +25,7 @@ use std::{
 };
 
 use config::{AgentArgs, AgentConfig};
+use futures_util::future::BoxFuture;
 use metrics::Metrics;
 use model::{Caller, Timestamp};
 use parking_lot::Mutex;
@@ -234,6 +235,11 @@ impl Agent {
 
     /// Runs a task that [`Self::shutdown`] waits for.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_boxed(Box::pin(task));
+    }
+
+    /// Not generic, so that Tokio's task code is compiled once.
+    fn spawn_boxed(&self, task: BoxFuture<'static, ()>) {
         self.shared.tasks.spawn(task);
     }
 }

@@ -13,6 +13,7 @@ mod tracer;
 
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use model::Caller;
 use server::RpcError;
 use tokio::time::timeout;
@@ -31,19 +32,21 @@ const TIMEOUT: Duration = Duration::from_secs(45);
 ///
 /// # Errors
 /// [`RpcError::TokenNotFound`] if the caller's token is unknown. Any later failure is a finding.
-pub async fn troubleshoot_call(
-    agent: &Agent,
-    caller: &Caller,
-    request: &CallRequest,
-) -> Result<CallReport, RpcError> {
-    agent.cluster().prepare(caller).await;
-    let mut tracer = Tracer::new(agent, caller, request)?;
-    if timeout(TIMEOUT, Box::pin(trace(&mut tracer))).await.is_err() {
-        let summary = format!("the remaining hops were not checked within {TIMEOUT:?}");
-        let advice = "Select one of the source's nodes with -node, or run `consul doctor`.";
-        tracer.trail.stop(Finding::unknown("trace.timeout", summary).detail(advice));
-    }
-    Ok(tracer.trail.into_report(request))
+pub fn troubleshoot_call<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    request: &'a CallRequest,
+) -> BoxFuture<'a, Result<CallReport, RpcError>> {
+    Box::pin(async move {
+        agent.cluster().prepare(caller).await;
+        let mut tracer = Tracer::new(agent, caller, request)?;
+        if timeout(TIMEOUT, Box::pin(trace(&mut tracer))).await.is_err() {
+            let summary = format!("the remaining hops were not checked within {TIMEOUT:?}");
+            let advice = "Select one of the source's nodes with -node, or run `consul doctor`.";
+            tracer.trail.stop(Finding::unknown("trace.timeout", summary).detail(advice));
+        }
+        Ok(tracer.trail.into_report(request))
+    })
 }
 
 async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {

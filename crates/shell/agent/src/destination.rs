@@ -1,5 +1,6 @@
 //! Diagnoses the hops at a call's destination, in this cluster or by asking a peer.
 
+use futures_util::future::BoxFuture;
 use model::{
     Caller, QualifiedName,
     intention::{self, Service},
@@ -17,21 +18,23 @@ use crate::Agent;
 ///
 /// With `peer`, the source is local and the destination's partition is that of the peering.
 /// Otherwise the source may be in a peer.
-pub async fn diagnose(
-    agent: &Agent,
-    caller: &Caller,
-    source: &intention::Caller,
-    destination: &Service,
-    peer: Option<&str>,
-) -> Vec<Finding> {
-    let peer = peer.unwrap_or_default().into();
-    let subject = Subject { source: source.clone(), destination: destination.clone(), peer };
-    let findings = if subject.peer.is_empty() {
-        Box::pin(diagnose_locally(agent, caller, &subject)).await
-    } else {
-        Box::pin(ask_peer(agent, caller, &subject)).await
-    };
-    findings.unwrap_or_else(|error| vec![describe_failure(&error, &subject)])
+pub fn diagnose<'a>(
+    agent: &'a Agent,
+    caller: &'a Caller,
+    source: &'a intention::Caller,
+    destination: &'a Service,
+    peer: Option<&'a str>,
+) -> BoxFuture<'a, Vec<Finding>> {
+    Box::pin(async move {
+        let peer = peer.unwrap_or_default().into();
+        let subject = Subject { source: source.clone(), destination: destination.clone(), peer };
+        let findings = if subject.peer.is_empty() {
+            Box::pin(diagnose_locally(agent, caller, &subject)).await
+        } else {
+            Box::pin(ask_peer(agent, caller, &subject)).await
+        };
+        findings.unwrap_or_else(|error| vec![describe_failure(&error, &subject)])
+    })
 }
 
 async fn diagnose_locally(

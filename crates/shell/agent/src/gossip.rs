@@ -20,14 +20,17 @@ pub(crate) mod wan;
 
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 
+use addresses::{MAX_CONCURRENT_JOINS, OwnAddresses};
 use config::{AgentConfig, JoinConfig};
-use futures_util::{StreamExt, stream};
+use former_members::FormerMembers;
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use metrics::Metrics;
 use model::{
     Str,
     member::{Member, MemberStatus, Members},
 };
 use parking_lot::Mutex;
+use role::Role;
 use serf::{Cidr, PoolState, Serf, SerfOptions, Timing};
 use tokio::{
     net::{TcpListener, UdpSocket},
@@ -37,10 +40,8 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{StartError, storage::keyrings::KeyringFiles};
+
 pub use addresses::JoinFailure;
-use addresses::{MAX_CONCURRENT_JOINS, OwnAddresses};
-use former_members::FormerMembers;
-use role::Role;
 
 /// Time for which a join counts as leading to a cluster. It covers the detection of failed servers.
 const JOIN_VALIDITY: Duration = Duration::from_secs(60);
@@ -177,21 +178,23 @@ impl LanPool {
     ///
     /// # Errors
     /// Fails if no agent was reached.
-    pub async fn join(&self, target: &str) -> Result<(), JoinFailure> {
-        if self.0.is_isolated {
-            return Err(JoinFailure(vec![format!(
-                "Failed to join {target}: ports.server or ports.serf_lan was in use when this \
+    pub fn join<'a>(&'a self, target: &'a str) -> BoxFuture<'a, Result<(), JoinFailure>> {
+        Box::pin(async move {
+            if self.0.is_isolated {
+                return Err(JoinFailure(vec![format!(
+                    "Failed to join {target}: ports.server or ports.serf_lan was in use when this \
                  agent started; choose free ports and restart it"
-            )]));
-        }
-        tracing::info!(lan_addresses = target, "(LAN) joining");
-        let joined = self.join_all(&[target.to_owned()], Vec::new()).await;
-        *self.0.join_error.lock() = joined.as_ref().err().map(|error| error.0.join("; "));
-        match &joined {
-            Ok(number_of_nodes) => tracing::info!(number_of_nodes, "(LAN) joined"),
-            Err(error) => tracing::warn!(error = error.0.join("; "), "(LAN) couldn't join"),
-        }
-        joined.map(drop)
+                )]));
+            }
+            tracing::info!(lan_addresses = target, "(LAN) joining");
+            let joined = self.join_all(&[target.to_owned()], Vec::new()).await;
+            *self.0.join_error.lock() = joined.as_ref().err().map(|error| error.0.join("; "));
+            match &joined {
+                Ok(number_of_nodes) => tracing::info!(number_of_nodes, "(LAN) joined"),
+                Err(error) => tracing::warn!(error = error.0.join("; "), "(LAN) couldn't join"),
+            }
+            joined.map(drop)
+        })
     }
 
     /// Makes one attempt to join the values of `retry_join`.

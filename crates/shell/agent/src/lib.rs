@@ -15,6 +15,9 @@
 //!
 //! All ports are bound before the data directory is modified. [`Agent::shutdown`] joins the
 //! background tasks before it releases the data directory.
+//!
+//! Large public functions return a `BoxFuture`, because an `async fn` is compiled again in every
+//! crate that polls it.
 
 mod ads;
 mod agent;

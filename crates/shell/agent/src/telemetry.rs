@@ -10,12 +10,13 @@ mod process;
 mod sinks;
 
 use config::TelemetryConfig;
+use futures_util::future::BoxFuture;
 use server::ServerStatus;
+
+use crate::Agent;
 
 pub use gauges::{Gauge, Labels};
 pub use process::{ProcessMetric, process_metrics};
-
-use crate::Agent;
 
 /// Builds full metric names and applies the prefix filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,12 +66,14 @@ impl Agent {
     }
 
     /// Returns the gauges for `/v1/agent/metrics`, including aliases from earlier releases.
-    pub async fn gauges(&self) -> Vec<Gauge> {
-        let (names, gauges) = (self.metric_names(), self.raw_gauges().await);
-        let mut all = aliases::legacy_gauges(&gauges, &names, &host_name());
-        all.extend(names.qualify(gauges));
-        all.sort_by(|a, b| a.name.cmp(&b.name));
-        all
+    pub fn gauges(&self) -> BoxFuture<'_, Vec<Gauge>> {
+        Box::pin(async move {
+            let (names, gauges) = (self.metric_names(), self.raw_gauges().await);
+            let mut all = aliases::legacy_gauges(&gauges, &names, &host_name());
+            all.extend(names.qualify(gauges));
+            all.sort_by(|a, b| a.name.cmp(&b.name));
+            all
+        })
     }
 
     /// Collects the gauges, without prefix or host name.

@@ -6,50 +6,53 @@ mod handler;
 use std::sync::Arc;
 
 use config::watch::{ChangeTracker, Watch, backoff};
+use futures_util::future::BoxFuture;
 use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use crate::Agent;
 
 /// Executes watch queries with the semantics of the HTTP API.
-pub trait WatchSource: Clone + Send + Sync + 'static {
+pub trait WatchSource: Send + Sync {
     /// Runs the watch's query and returns its index and result. If `after` is set, blocks until the
     /// index exceeds that value.
     ///
     /// # Errors
     /// Returns a one-line description of the failure.
-    fn fetch(
-        &self,
-        watch: &Watch,
+    fn fetch<'a>(
+        &'a self,
+        watch: &'a Watch,
         after: Option<u64>,
-    ) -> impl Future<Output = Result<(u64, Value), String>> + Send;
+    ) -> BoxFuture<'a, Result<(u64, Value), String>>;
 }
 
 /// Runs the watches until the agent stops. A reload restarts all of them, so every handler is
 /// invoked with the current state.
-pub async fn run(agent: Agent, source: impl WatchSource) {
-    let mut configs = agent.subscribe_config();
-    loop {
-        let replaced = agent.stopping().child_token();
-        let config = Arc::clone(&configs.borrow_and_update());
-        for watch in &config.watches {
-            let task = run_watch(watch.clone(), source.clone(), replaced.clone());
-            let stopping = agent.stopping().clone();
-            // Let a running handler finish even if a reload replaces its watch, because the handler
-            // itself may have triggered the reload.
-            agent.spawn(async move {
-                stopping.run_until_cancelled(Box::pin(task)).await;
-            });
+pub fn run(agent: Agent, source: Arc<dyn WatchSource>) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut configs = agent.subscribe_config();
+        loop {
+            let replaced = agent.stopping().child_token();
+            let config = Arc::clone(&configs.borrow_and_update());
+            for watch in &config.watches {
+                let task = run_watch(watch.clone(), Arc::clone(&source), replaced.clone());
+                let stopping = agent.stopping().clone();
+                // Let a running handler finish even if a reload replaces its watch, because the handler
+                // itself may have triggered the reload.
+                agent.spawn(async move {
+                    stopping.run_until_cancelled(Box::pin(task)).await;
+                });
+            }
+            let changed = agent.stopping().run_until_cancelled(configs.changed()).await;
+            replaced.cancel();
+            if !matches!(changed, Some(Ok(()))) {
+                return;
+            }
         }
-        let changed = agent.stopping().run_until_cancelled(configs.changed()).await;
-        replaced.cancel();
-        if !matches!(changed, Some(Ok(()))) {
-            return;
-        }
-    }
+    })
 }
 
-async fn run_watch(watch: Watch, source: impl WatchSource, replaced: CancellationToken) {
+async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: CancellationToken) {
     let (mut tracker, mut failures) = (ChangeTracker::default(), 0_u32);
     while let Some(response) =
         replaced.run_until_cancelled(source.fetch(&watch, tracker.index())).await

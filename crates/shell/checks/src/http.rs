@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, error::Error, time::Duration};
 use bytes::Bytes;
 use config::watch::HttpHandler;
 use connector::proxy;
+use futures_util::future::BoxFuture;
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
     uri::Authority,
@@ -76,35 +77,42 @@ impl HttpProbe {
     }
 
     /// Sends the request and maps the response to an outcome.
-    pub async fn run(&self, timeout: Duration) -> Outcome {
-        let method = if self.method.is_empty() { "GET" } else { &self.method };
-        let display_url = if self.has_secret_url {
-            redact_to_host(&self.url)
-        } else {
-            redact_password(&self.url)
-        };
-        let failed = |error: String| {
-            let (first, rest) = method.split_at(method.ceil_char_boundary(1));
-            Outcome::critical(format!("{first}{} \"{display_url}\": {error}", rest.to_lowercase()))
-        };
-        let deadline = Instant::now() + timeout;
-        let response =
-            match timeout_at(deadline, self.send_with_redirects(method, proxy::from_env())).await {
-                Ok(Ok(response)) => response,
-                Ok(Err(error)) => return failed(error),
-                Err(_) => return failed(format!("timed out after {timeout:?}")),
+    pub fn run(&self, timeout: Duration) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            let method = if self.method.is_empty() { "GET" } else { &self.method };
+            let display_url = if self.has_secret_url {
+                redact_to_host(&self.url)
+            } else {
+                redact_password(&self.url)
             };
-        let status = response.status();
-        let text = format!("HTTP {method} {display_url}: {} Output: ", status_text(&response));
-        let mut tail = TailBuffer::new(self.max_output.saturating_sub(text.len()));
-        // Only the status matters, so a truncated or slow body is ignored.
-        let _ = timeout_at(deadline, read_body(response, &mut tail)).await;
-        let output = text + &tail.text();
-        match status {
-            StatusCode::TOO_MANY_REQUESTS => Outcome::warning(output),
-            status if status.is_success() => Outcome::passing(output),
-            _ => Outcome::critical(output),
-        }
+            let failed = |error: String| {
+                let (first, rest) = method.split_at(method.ceil_char_boundary(1));
+                Outcome::critical(format!(
+                    "{first}{} \"{display_url}\": {error}",
+                    rest.to_lowercase()
+                ))
+            };
+            let deadline = Instant::now() + timeout;
+            let response =
+                match timeout_at(deadline, self.send_with_redirects(method, proxy::from_env()))
+                    .await
+                {
+                    Ok(Ok(response)) => response,
+                    Ok(Err(error)) => return failed(error),
+                    Err(_) => return failed(format!("timed out after {timeout:?}")),
+                };
+            let status = response.status();
+            let text = format!("HTTP {method} {display_url}: {} Output: ", status_text(&response));
+            let mut tail = TailBuffer::new(self.max_output.saturating_sub(text.len()));
+            // Only the status matters, so a truncated or slow body is ignored.
+            let _ = timeout_at(deadline, read_body(response, &mut tail)).await;
+            let output = text + &tail.text();
+            match status {
+                StatusCode::TOO_MANY_REQUESTS => Outcome::warning(output),
+                status if status.is_success() => Outcome::passing(output),
+                _ => Outcome::critical(output),
+            }
+        })
     }
 
     async fn send_with_redirects(

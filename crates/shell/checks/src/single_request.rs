@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use connector::proxy;
+use futures_util::future::BoxFuture;
 use http::{HeaderMap, Method, Response, Uri, header};
 use hyper::body::Incoming;
 
@@ -32,12 +33,14 @@ impl OutboundRequest {
 
     /// Sends the request, through the environment's forward proxy if one is set. Does not follow
     /// redirects.
-    pub async fn send(self) -> Result<Response<Incoming>, String> {
-        let Self { method, uri, mut headers, body } = self;
-        if let Some(credentials) = basic_credentials(&uri) {
-            headers.entry(header::AUTHORIZATION).or_insert(credentials);
-        }
-        let tls = TlsOptions::default();
-        ProbeRequest { method, uri, headers, body }.send(&tls, proxy::from_env()).await
+    pub fn send(self) -> BoxFuture<'static, Result<Response<Incoming>, String>> {
+        Box::pin(async move {
+            let Self { method, uri, mut headers, body } = self;
+            if let Some(credentials) = basic_credentials(&uri) {
+                headers.entry(header::AUTHORIZATION).or_insert(credentials);
+            }
+            let tls = TlsOptions::default();
+            ProbeRequest { method, uri, headers, body }.send(&tls, proxy::from_env()).await
+        })
     }
 }

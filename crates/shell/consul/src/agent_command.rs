@@ -101,7 +101,7 @@ async fn serve(
         agent.spawn(http_api::serve_tls(listener, agent.clone()));
     }
     tracing::info!("Consul agent running!");
-    agent.spawn(agent::watches::run(agent.clone(), HttpApi::new(agent.clone())));
+    agent.spawn(agent::watches::run(agent.clone(), Arc::new(HttpApi::new(agent.clone()))));
     notify_when_ready(&agent, Arc::clone(&manager));
     let mode = wait_for_shutdown(&agent, hangup, &manager).await;
     match &mode {
@@ -215,7 +215,7 @@ async fn wait_for_shutdown(
 /// cluster its quorum only stops, so that it restores the quorum when it starts again.
 async fn leave_if_safe(agent: &Agent) -> ShutdownMode {
     if let Some(server) = agent.server()
-        && let Err(error) = Box::pin(server.check_leave()).await
+        && let Err(error) = server.check_leave().await
     {
         tracing::warn!(%error, "stopping without leaving the cluster");
         return ShutdownMode::Immediate;

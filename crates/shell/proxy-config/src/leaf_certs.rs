@@ -13,6 +13,7 @@ use std::{
 };
 
 use config::AgentConfig;
+use futures_util::future::BoxFuture;
 use mesh::plan::Identity;
 use model::{Caller, connect::CaRoots};
 use parking_lot::{Mutex, MutexGuard};
@@ -75,25 +76,33 @@ impl LeafCertCache {
     ///
     /// # Errors
     /// [`RpcError::PermissionDenied`] without the permission, and the errors of [`SignLeaf`].
-    pub async fn get(&self, caller: &Caller, identity: &Identity) -> Result<Arc<Leaf>, RpcError> {
-        self.authorize(caller, identity)?;
-        let slot = self.slot(identity, caller);
-        let roots = self.roots().await?;
-        let is_valid = |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
-        if let Some(leaf) = slot.current().filter(|leaf| is_valid(leaf)) {
-            return Ok(leaf);
-        }
-        let _guard = slot.signing_lock.lock().await;
-        // Another caller may have renewed the certificate while this caller waited for the lock.
-        match slot.current() {
-            Some(leaf) if is_valid(&leaf) => Ok(leaf),
-            previous => self.renew(&slot, &roots).await.or_else(|error| {
-                let is_trusted = |leaf: &Arc<Leaf>| {
-                    leaf.not_after > now() && roots.roots.iter().any(|root| root.id == leaf.root_id)
-                };
-                previous.filter(|leaf| !error.is_denial() && is_trusted(leaf)).ok_or(error)
-            }),
-        }
+    pub fn get<'a>(
+        &'a self,
+        caller: &'a Caller,
+        identity: &'a Identity,
+    ) -> BoxFuture<'a, Result<Arc<Leaf>, RpcError>> {
+        Box::pin(async move {
+            self.authorize(caller, identity)?;
+            let slot = self.slot(identity, caller);
+            let roots = self.roots().await?;
+            let is_valid =
+                |leaf: &Leaf| leaf.root_id == roots.active_root_id && leaf.not_after > now();
+            if let Some(leaf) = slot.current().filter(|leaf| is_valid(leaf)) {
+                return Ok(leaf);
+            }
+            let _guard = slot.signing_lock.lock().await;
+            // Another caller may have renewed the certificate while this caller waited for the lock.
+            match slot.current() {
+                Some(leaf) if is_valid(&leaf) => Ok(leaf),
+                previous => self.renew(&slot, &roots).await.or_else(|error| {
+                    let is_trusted = |leaf: &Arc<Leaf>| {
+                        leaf.not_after > now()
+                            && roots.roots.iter().any(|root| root.id == leaf.root_id)
+                    };
+                    previous.filter(|leaf| !error.is_denial() && is_trusted(leaf)).ok_or(error)
+                }),
+            }
+        })
     }
 
     /// Returns the certificate like [`Self::get`], but first blocks until the

@@ -66,7 +66,7 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
     spawn(agent, |agent| async move {
         let tls = || agent.config().tls.clone();
         while let Some(is_due) = agent.stopping().run_until_cancelled(watcher.poll(tls())).await {
-            if is_due && let Err(error) = Box::pin(agent.reload()).await {
+            if is_due && let Err(error) = agent.reload().await {
                 tracing::error!(%error, "automatic reload failed; keeping the previous configuration");
             }
         }

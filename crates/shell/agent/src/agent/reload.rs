@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use config::FileDefinitions;
+use futures_util::future::BoxFuture;
 
 use super::{Agent, background, options::dns_settings};
 use crate::{LoadError, configuration::load::load, tls::files::TlsFiles};
@@ -13,62 +14,64 @@ impl Agent {
     ///
     /// # Errors
     /// Fails if the new configuration is invalid; the old one stays in effect.
-    pub async fn reload(&self) -> Result<(), LoadError> {
-        // Serialize reloads. Otherwise a slower reload could apply an older configuration over a
-        // newer one.
-        let _guard = self.shared.reload_lock.lock().await;
-        let args = self.shared.args.clone();
-        // Reading files blocks, so do it on a blocking thread.
-        let loaded = tokio::task::spawn_blocking(move || {
-            let (next, warnings) = load(&args)?;
-            let tls = TlsFiles::read(&next)?;
-            Ok::<_, LoadError>((next, warnings, tls))
-        });
-        let (mut next, warnings, tls) = loaded.await.map_err(|_| LoadError::Stopping)??;
-        let certificate = &self.shared.node.certificate;
-        let tls_configs = tls
-            .build_listener_configs(certificate)
-            .map_err(|error| LoadError::Tls(error.to_string()))?;
-        let rpc_tls = &self.shared.node.rpc_tls;
-        rpc_tls.check(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
-        // Keep the current partition until a restart: services are registered in it, so reads must
-        // use it too.
-        next.node.partition.clone_from(&self.config().node.partition);
-        let definitions = FileDefinitions::read(&next)?;
-        let FileDefinitions { services, checks, config_entries, .. } = definitions;
-        let warnings = warnings.iter().chain(&definitions.warnings).map(ToString::to_string);
-        for warning in warnings.chain(tls.warnings.iter().cloned()) {
-            tracing::warn!("{warning}");
-        }
-        for restart in config::needs_restart(&self.config(), &next) {
-            tracing::warn!("{restart}");
-        }
-        self.shared
-            .dns
-            .reload(dns_settings(&next))
-            .map_err(|error| LoadError::Dns(error.to_string()))?;
-        // Replace the certificates even if no setting has changed, because the contents of their
-        // files may have changed.
-        rpc_tls.reload(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
-        self.shared.tls.replace(tls_configs);
-        self.shared.certificates.replace(tls.certificates);
-        self.shared.certificates.warn_of_expiry();
-        self.shared.agent_tokens.reload(&next.agent_tokens);
-        self.shared.node.reload(&next);
-        self.shared.rate_limiter.reload(next.limits.requests);
-        self.cluster().reload_limits(super::options::rpc_limits(&next));
-        self.shared.config.send_replace(Arc::new(next));
-        let local = self.local().clone();
-        // Register in a separate task, so that the registration completes even if the client that
-        // requested the reload disconnects.
-        let registering = self.shared.tasks.spawn(async move {
-            for problem in local.register_file_definitions(services, checks).await {
-                tracing::error!("{problem}");
+    pub fn reload(&self) -> BoxFuture<'_, Result<(), LoadError>> {
+        Box::pin(async move {
+            // Serialize reloads. Otherwise a slower reload could apply an older configuration over a
+            // newer one.
+            let _guard = self.shared.reload_lock.lock().await;
+            let args = self.shared.args.clone();
+            // Reading files blocks, so do it on a blocking thread.
+            let loaded = tokio::task::spawn_blocking(move || {
+                let (next, warnings) = load(&args)?;
+                let tls = TlsFiles::read(&next)?;
+                Ok::<_, LoadError>((next, warnings, tls))
+            });
+            let (mut next, warnings, tls) = loaded.await.map_err(|_| LoadError::Stopping)??;
+            let certificate = &self.shared.node.certificate;
+            let tls_configs = tls
+                .build_listener_configs(certificate)
+                .map_err(|error| LoadError::Tls(error.to_string()))?;
+            let rpc_tls = &self.shared.node.rpc_tls;
+            rpc_tls.check(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
+            // Keep the current partition until a restart: services are registered in it, so reads must
+            // use it too.
+            next.node.partition.clone_from(&self.config().node.partition);
+            let definitions = FileDefinitions::read(&next)?;
+            let FileDefinitions { services, checks, config_entries, .. } = definitions;
+            let warnings = warnings.iter().chain(&definitions.warnings).map(ToString::to_string);
+            for warning in warnings.chain(tls.warnings.iter().cloned()) {
+                tracing::warn!("{warning}");
             }
-        });
-        registering.await.map_err(|_| LoadError::Stopping)?;
-        background::write_bootstrap_entries(self, config_entries);
-        tracing::info!("configuration reloaded");
-        Ok(())
+            for restart in config::needs_restart(&self.config(), &next) {
+                tracing::warn!("{restart}");
+            }
+            self.shared
+                .dns
+                .reload(dns_settings(&next))
+                .map_err(|error| LoadError::Dns(error.to_string()))?;
+            // Replace the certificates even if no setting has changed, because the contents of their
+            // files may have changed.
+            rpc_tls.reload(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
+            self.shared.tls.replace(tls_configs);
+            self.shared.certificates.replace(tls.certificates);
+            self.shared.certificates.warn_of_expiry();
+            self.shared.agent_tokens.reload(&next.agent_tokens);
+            self.shared.node.reload(&next);
+            self.shared.rate_limiter.reload(next.limits.requests);
+            self.cluster().reload_limits(super::options::rpc_limits(&next));
+            self.shared.config.send_replace(Arc::new(next));
+            let local = self.local().clone();
+            // Register in a separate task, so that the registration completes even if the client that
+            // requested the reload disconnects.
+            let registering = self.shared.tasks.spawn(async move {
+                for problem in local.register_file_definitions(services, checks).await {
+                    tracing::error!("{problem}");
+                }
+            });
+            registering.await.map_err(|_| LoadError::Stopping)?;
+            background::write_bootstrap_entries(self, config_entries);
+            tracing::info!("configuration reloaded");
+            Ok(())
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use config::{AgentArgs, AgentConfig, FileDefinitions};
+use futures_util::future::BoxFuture;
 use metrics::Metrics;
 use parking_lot::Mutex;
 use pki::ListenerTls;
@@ -58,70 +59,77 @@ impl Agent {
     ///
     /// # Errors
     /// See [`StartError`]. Nothing is left running on failure.
-    pub async fn start(
+    pub fn start(
         args: AgentArgs,
         config: AgentConfig,
-    ) -> Result<(Self, ApiListeners), StartError> {
-        // Create the watcher before reading the TLS files, so that no change to them is missed.
-        let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
-        let definitions = FileDefinitions::read(&config)?;
-        let tls = TlsFiles::read(&config)?;
-        let rpc_tls =
-            RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
-        let data_dir = config.data_dir.clone();
-        let bound = Listeners::bind(&config);
-        let Listeners { api, dns, grpc, grpc_tls, cluster } =
-            bound.map_err(|error| explain_bind_error(error, data_dir.as_deref()))?;
-        let socket_files = SocketFiles::new(&config.listeners);
-        let data_dir_lock = data_dir.as_deref().map(DataDir::acquire).transpose()?;
-        if let Some(directory) = config.state_dir().filter(|_| config.server) {
-            last_seen::check(directory, config.raft.rejoin_age_max, background::unix_seconds())?;
-        }
-        let resolved_id = node_id::resolve(&config.node.id, data_dir.as_deref())?;
-        let node_id = resolved_id.id.clone();
-        let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
-        let metrics = Arc::default();
-        let agent_tokens =
-            AgentTokens::open(&config.agent_tokens, data_dir.as_deref(), config.server)?;
-        let node = ClusterNode::open(&config, &node_id, cluster, rpc_tls, &agent_tokens, &metrics);
-        let node = Box::pin(node).await?;
-        if let Some(server) = &node.server {
-            resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
-        }
-        let agent = match assemble(
-            &node,
-            Prepared { args, config, node_id, metrics, agent_tokens, dns, tls },
-        ) {
-            Ok(agent) => agent,
-            Err(error) => {
-                node.shutdown().await;
+    ) -> BoxFuture<'static, Result<(Self, ApiListeners), StartError>> {
+        Box::pin(async move {
+            // Create the watcher before reading the TLS files, so that no change to them is missed.
+            let watcher = config.auto_reload.then(|| FileWatcher::new(&args, &config.tls));
+            let definitions = FileDefinitions::read(&config)?;
+            let tls = TlsFiles::read(&config)?;
+            let rpc_tls =
+                RpcTls::open(&config, &tls).map_err(|error| StartError::Tls(error.to_string()))?;
+            let data_dir = config.data_dir.clone();
+            let bound = Listeners::bind(&config);
+            let Listeners { api, dns, grpc, grpc_tls, cluster } =
+                bound.map_err(|error| explain_bind_error(error, data_dir.as_deref()))?;
+            let socket_files = SocketFiles::new(&config.listeners);
+            let data_dir_lock = data_dir.as_deref().map(DataDir::acquire).transpose()?;
+            if let Some(directory) = config.state_dir().filter(|_| config.server) {
+                last_seen::check(
+                    directory,
+                    config.raft.rejoin_age_max,
+                    background::unix_seconds(),
+                )?;
+            }
+            let resolved_id = node_id::resolve(&config.node.id, data_dir.as_deref())?;
+            let node_id = resolved_id.id.clone();
+            let former = FormerPartitions::load(&config.node.partition, data_dir.as_deref())?;
+            let metrics = Arc::default();
+            let agent_tokens =
+                AgentTokens::open(&config.agent_tokens, data_dir.as_deref(), config.server)?;
+            let node =
+                ClusterNode::open(&config, &node_id, cluster, rpc_tls, &agent_tokens, &metrics);
+            let node = Box::pin(node).await?;
+            if let Some(server) = &node.server {
+                resolved_id.warn_of_missing_files(server.has_new_log(), data_dir.as_deref());
+            }
+            let agent = match assemble(
+                &node,
+                Prepared { args, config, node_id, metrics, agent_tokens, dns, tls },
+            ) {
+                Ok(agent) => agent,
+                Err(error) => {
+                    node.shutdown().await;
+                    return Err(error);
+                }
+            };
+            node.doctor.attach(&agent);
+            super::doctor::stored_data::check_at_startup(&agent);
+            *agent.shared.data_dir.lock() = data_dir_lock;
+            *agent.shared.socket_files.lock() = Some(socket_files);
+            if let Err(error) = start_local_state(&agent, definitions).await {
+                agent.shutdown().await;
                 return Err(error);
             }
-        };
-        node.doctor.attach(&agent);
-        super::doctor::stored_data::check_at_startup(&agent);
-        *agent.shared.data_dir.lock() = data_dir_lock;
-        *agent.shared.socket_files.lock() = Some(socket_files);
-        if let Err(error) = start_local_state(&agent, definitions).await {
-            agent.shutdown().await;
-            return Err(error);
-        }
-        // A running Envoy reconnects at once, and must find the proxies that files define.
-        serve_grpc(&agent, grpc, grpc_tls);
-        background::deregister_from_former_partitions(&agent, former);
-        background::spawn_auto_reload(&agent, watcher);
-        background::spawn_sync_triggers(&agent);
-        background::spawn_auto_encrypt(&agent);
-        background::spawn_cluster_choice(&agent);
-        background::spawn_expiry_warnings(&agent);
-        background::spawn_leaf_cert_renewal(&agent);
-        background::spawn_last_seen_updates(&agent);
-        background::spawn_coordinate_updates(&agent);
-        background::spawn_proxy_reports(&agent);
-        background::spawn_event_delivery(&agent);
-        agent.pool().start_joining(leads_alone(&agent));
-        agent.spawn_metric_sinks();
-        Ok((agent, api))
+            // A running Envoy reconnects at once, and must find the proxies that files define.
+            serve_grpc(&agent, grpc, grpc_tls);
+            background::deregister_from_former_partitions(&agent, former);
+            background::spawn_auto_reload(&agent, watcher);
+            background::spawn_sync_triggers(&agent);
+            background::spawn_auto_encrypt(&agent);
+            background::spawn_cluster_choice(&agent);
+            background::spawn_expiry_warnings(&agent);
+            background::spawn_leaf_cert_renewal(&agent);
+            background::spawn_last_seen_updates(&agent);
+            background::spawn_coordinate_updates(&agent);
+            background::spawn_proxy_reports(&agent);
+            background::spawn_event_delivery(&agent);
+            agent.pool().start_joining(leads_alone(&agent));
+            agent.spawn_metric_sinks();
+            Ok((agent, api))
+        })
     }
 }
 

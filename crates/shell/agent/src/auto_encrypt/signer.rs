@@ -70,7 +70,12 @@ impl Signer {
 /// It reads the local store, so that client agents can connect while there is no leader.
 pub(crate) async fn follow_roots(server: &Server, tls: RpcTls) {
     loop {
-        let stored = server.cached_result(&CaRootsGet);
+        let stored = match server.cached_result(&CaRootsGet) {
+            Ok(stored) => stored,
+            Err(error) => {
+                return tracing::error!("auto_encrypt: failed to read the CA roots: {error}");
+            }
+        };
         let roots = stored.value().iter().flat_map(|it| &it.roots).map(|it| it.root_cert.clone());
         if let Err(error) = tls.set_connect_roots(roots.collect()) {
             tracing::error!("auto_encrypt: failed to trust the CA roots: {error}");

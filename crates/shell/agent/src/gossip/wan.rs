@@ -6,7 +6,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use config::AgentConfig;
-use futures_util::{StreamExt, stream};
+use futures_util::{StreamExt, future::BoxFuture, stream};
 use model::{Str, member::Member};
 use serf::{Cidr, ForceLeaveError, Serf, SerfOptions, Timing, WAN_TAG, reword_for_wan};
 use tokio::net::{TcpListener, UdpSocket};
@@ -71,38 +71,46 @@ impl WanPool {
     ///
     /// # Errors
     /// Fails if no server was reached.
-    pub async fn join(&self, target: &str) -> Result<bool, JoinFailure> {
-        let unsupported = || {
-            JoinFailure(vec![format!(
-                "Failed to join {target}: WAN gossip is not supported; connect datacenters with \
+    pub fn join<'a>(&'a self, target: &'a str) -> BoxFuture<'a, Result<bool, JoinFailure>> {
+        Box::pin(async move {
+            let unsupported = || {
+                JoinFailure(vec![format!(
+                    "Failed to join {target}: WAN gossip is not supported; connect datacenters with \
                  cluster peering"
-            )])
-        };
-        let own = self.own.ok_or_else(unsupported)?;
-        let mut errors = Vec::new();
-        let found = own.resolve_all(&[target.to_owned()], &mut errors).await;
-        if !errors.is_empty() {
-            return Err(JoinFailure(errors));
-        }
-        let (local, others): (Vec<_>, Vec<_>) = found.into_iter().partition(|it| own.contains(*it));
-        let Some(serf) = &self.serf else {
-            return if local.is_empty() { Err(unsupported()) } else { Ok(false) };
-        };
-        let join = |address: SocketAddr| async move {
-            let joined = serf.join(address).await;
-            joined.map_err(|error| reword_for_wan(&format!("Failed to join {address}: {error}")))
-        };
-        let joins = stream::iter(others).map(join).buffer_unordered(MAX_CONCURRENT_JOINS);
-        let outcomes: Vec<Result<(), String>> = joins.collect().await;
-        if outcomes.iter().any(Result::is_ok) {
-            tracing::warn!(wan_addresses = target, "(WAN) joined, but {}", Self::MEMBERSHIP_ONLY);
-            return Ok(true);
-        }
-        errors.extend(outcomes.into_iter().filter_map(Result::err));
-        if !errors.is_empty() {
-            tracing::warn!(error = errors.join("; "), "(WAN) couldn't join");
-        }
-        if local.is_empty() { Err(JoinFailure(errors)) } else { Ok(false) }
+                )])
+            };
+            let own = self.own.ok_or_else(unsupported)?;
+            let mut errors = Vec::new();
+            let found = own.resolve_all(&[target.to_owned()], &mut errors).await;
+            if !errors.is_empty() {
+                return Err(JoinFailure(errors));
+            }
+            let (local, others): (Vec<_>, Vec<_>) =
+                found.into_iter().partition(|it| own.contains(*it));
+            let Some(serf) = &self.serf else {
+                return if local.is_empty() { Err(unsupported()) } else { Ok(false) };
+            };
+            let join = |address: SocketAddr| async move {
+                let joined = serf.join(address).await;
+                joined
+                    .map_err(|error| reword_for_wan(&format!("Failed to join {address}: {error}")))
+            };
+            let joins = stream::iter(others).map(join).buffer_unordered(MAX_CONCURRENT_JOINS);
+            let outcomes: Vec<Result<(), String>> = joins.collect().await;
+            if outcomes.iter().any(Result::is_ok) {
+                tracing::warn!(
+                    wan_addresses = target,
+                    "(WAN) joined, but {}",
+                    Self::MEMBERSHIP_ONLY
+                );
+                return Ok(true);
+            }
+            errors.extend(outcomes.into_iter().filter_map(Result::err));
+            if !errors.is_empty() {
+                tracing::warn!(error = errors.join("; "), "(WAN) couldn't join");
+            }
+            if local.is_empty() { Err(JoinFailure(errors)) } else { Ok(false) }
+        })
     }
 
     /// Marks a failed member as left. With `prune`, the members also forget it.

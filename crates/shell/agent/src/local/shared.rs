@@ -115,7 +115,9 @@ impl Local {
     ) -> Result<T, LocalError> {
         let shared = Arc::clone(&self.shared);
         let mut disk = Arc::clone(&self.disk).lock_owned().await;
-        let result = tokio::task::spawn_blocking(move || work(&shared, &mut disk)).await;
+        // Boxed, so that Tokio's task code is not compiled for each kind of change.
+        let work: Box<dyn FnOnce() -> _ + Send> = Box::new(move || work(&shared, &mut disk));
+        let result = tokio::task::spawn_blocking(work).await;
         result.unwrap_or(Err(LocalError::Stopping))
     }
 

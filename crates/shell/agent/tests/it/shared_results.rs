@@ -45,14 +45,14 @@ async fn next_read_includes_acknowledged_write() {
         let (server, request) = (server.clone(), query());
         tokio::spawn(async move {
             loop {
-                server.cached_result(&request);
+                server.cached_result(&request).unwrap();
                 tokio::task::yield_now().await;
             }
         })
     };
     for port in 1..300 {
         register(server, "web-1", port).await;
-        assert_eq!(ports(server.cached_result(&query()).value()), [port]);
+        assert_eq!(ports(server.cached_result(&query()).unwrap().value()), [port]);
         let stale = server.cluster().query_stale(&Caller::ANONYMOUS, &query()).unwrap();
         assert_eq!(ports(&stale), [port]);
     }
@@ -72,7 +72,7 @@ async fn racing_result_is_not_cached_with_stale_dependencies() {
         let (server, running) = (server.clone(), Arc::downgrade(&running));
         tokio::task::spawn_blocking(move || {
             while running.strong_count() > 0 {
-                server.cached_result(&query());
+                server.cached_result(&query()).unwrap();
             }
         })
     };
@@ -84,7 +84,7 @@ async fn racing_result_is_not_cached_with_stale_dependencies() {
         for (id, port) in [("web-000", number), (&*id, 1), (&*id, 2)] {
             register(server, id, port).await;
         }
-        if ports(server.cached_result(&query()).value()).last() != Some(&2) {
+        if ports(server.cached_result(&query()).unwrap().value()).last() != Some(&2) {
             missed.push(id);
         }
     }
@@ -99,7 +99,8 @@ async fn result_is_computed_and_encoded_once_per_query() {
     let agent = start("dc1").await;
     let server = agent.server().unwrap();
     register(server, "web-1", 1).await;
-    let (first, second) = (server.cached_result(&query()), server.cached_result(&query()));
+    let (first, second) =
+        (server.cached_result(&query()).unwrap(), server.cached_result(&query()).unwrap());
     assert!(Arc::ptr_eq(&first, &second));
     let mut encodings = 0;
     for shared in [&first, &second, &first] {

@@ -128,7 +128,7 @@ impl Sources {
         loop {
             self.cluster.prepare(caller).await;
             let result = match index.take() {
-                None => Box::pin(self.leaf_certs.get(caller, subject)).await,
+                None => self.leaf_certs.get(caller, subject).await,
                 Some(index) => self.leaf_certs.get_blocking(caller, subject, index, WAIT).await,
             };
             let token = self.cluster.identify(caller).ok().filter(|token| !token.is_unresolved());

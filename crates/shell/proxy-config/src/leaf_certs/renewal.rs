@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::future::BoxFuture;
 use model::{Caller, Timestamp};
 use server::{Consistency, ReadOptions, RpcError};
 use state::query;
@@ -19,29 +20,32 @@ const RETRY_DELAY: Duration = Duration::from_secs(15);
 const IDLE_TTL: Duration = Duration::from_secs(72 * 3_600);
 
 /// Renews certificates as they become due. Never returns.
-pub async fn run_renewals(cache: &LeafCertCache) {
-    let mut root = (String::new(), Timestamp(0));
-    let mut last_index = 0;
-    loop {
-        let pause = match renew_due_certificates(cache, &mut root).await {
-            Ok(next) => next,
-            Err(error) => {
-                tracing::warn!("failed to renew leaf certificates; will retry: {error}");
-                RETRY_DELAY.mul_f64(1.0 + rand::random::<f64>())
+pub fn run_renewals(cache: &LeafCertCache) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let mut root = (String::new(), Timestamp(0));
+        let mut last_index = 0;
+        loop {
+            let pause = match renew_due_certificates(cache, &mut root).await {
+                Ok(next) => next,
+                Err(error) => {
+                    tracing::warn!("failed to renew leaf certificates; will retry: {error}");
+                    RETRY_DELAY.mul_f64(1.0 + rand::random::<f64>())
+                }
+            };
+            // This blocking query doubles as the sleep between scans, and returns early if the CA roots
+            // change.
+            let options = ReadOptions {
+                min_index: last_index,
+                wait: pause.min(MAX_SCAN_INTERVAL),
+                consistency: Consistency::Stale,
+            };
+            match cache.shared.cluster.query(&Caller::ANONYMOUS, &query::CaRootsGet, options).await
+            {
+                Ok(read) => last_index = read.index,
+                Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
-        };
-        // This blocking query doubles as the sleep between scans, and returns early if the CA roots
-        // change.
-        let options = ReadOptions {
-            min_index: last_index,
-            wait: pause.min(MAX_SCAN_INTERVAL),
-            consistency: Consistency::Stale,
-        };
-        match cache.shared.cluster.query(&Caller::ANONYMOUS, &query::CaRootsGet, options).await {
-            Ok(read) => last_index = read.index,
-            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
-    }
+    })
 }
 
 /// Renews the certificates that are due, and returns the time until the next renewal is due. `root`

@@ -206,8 +206,8 @@ async fn read_disk(agent: &Agent) -> Option<Result<Disk, String>> {
 }
 
 fn mesh_root(server: &Server) -> Option<Validity> {
-    let roots = server.cached_result(&CaRootsGet);
-    let root = roots.value().as_ref()?.roots.iter().find(|root| root.active)?;
+    let roots = server.store().query(&CaRootsGet);
+    let root = roots.as_ref()?.roots.iter().find(|root| root.active)?;
     Some(Validity { not_before: root.not_before, not_after: root.not_after })
 }
 
@@ -218,10 +218,10 @@ fn token_findings(server: &Server, caller: &Caller, now: Timestamp) -> Vec<Findi
     let may_read = |tenancy: Tenancy| {
         cluster.require(caller, &Permission::unnamed(Resource::Acl, Access::Read, &tenancy)).is_ok()
     };
-    let is_filtered = server.cached_result(&PartitionList).value().iter().any(|partition| {
+    let is_filtered = store.query(&PartitionList).iter().any(|partition| {
         let partition = &partition.name;
-        let namespaces = server.cached_result(&NamespaceList { partition: partition.clone() });
-        let mut names = namespaces.value().iter().map(|namespace| namespace.name.clone());
+        let namespaces = store.query(&NamespaceList { partition: partition.clone() });
+        let mut names = namespaces.iter().map(|namespace| namespace.name.clone());
         !names.all(|namespace| may_read(Tenancy { partition: partition.clone(), namespace }))
     });
     let stored = store

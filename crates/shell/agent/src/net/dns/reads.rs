@@ -15,7 +15,7 @@ use dns::Lookup;
 use futures_util::future::{BoxFuture, join_all};
 use metrics::Metrics;
 use model::Caller;
-use server::{ClusterClient, ReadOptions, RpcError, RpcQuery};
+use server::{AnyQuery, AnyResult, ClusterClient, ReadOptions, RpcError, RpcQuery};
 use state::{
     ExecuteRequest, Executed, ServiceQuery,
     query::{self, QueryLookupError, Rows, StoreQuery},
@@ -91,10 +91,10 @@ impl<Q: StoreQuery + RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q> fo
         let (cluster, query) = (self.cluster.clone(), query.clone());
         Read::Pending(Box::pin(async move {
             cluster.prepare(&caller).await;
-            rows_or_denied(match max_stale {
-                None => cluster.fetch_stale(&caller, &query).await,
-                Some(_) => read_within(&cluster, &caller, &query, max_stale).await,
-            })
+            rows_or_denied(into_value(match max_stale {
+                None => cluster.fetch_stale_any(&caller, query.erased()).await,
+                Some(limit) => read_within(&cluster, &caller, query.erased(), limit).await,
+            }))
         }))
     }
 }
@@ -116,7 +116,9 @@ impl DnsSource for DnsContext {
         Read::Pending(Box::pin(async move {
             match max_stale {
                 None => cluster.fetch_execution(&caller, &request).await.ok(),
-                Some(_) => read_within(&cluster, &caller, &request, max_stale).await.ok(),
+                Some(limit) => {
+                    into_value(read_within(&cluster, &caller, request.erased(), limit).await).ok()
+                }
             }
         }))
     }
@@ -140,19 +142,25 @@ fn rows_or_denied<R: Rows>(read: Result<R, RpcError>) -> Option<R> {
 }
 
 /// Reads from any server, and through the leader if that result is older than `max_stale`.
-async fn read_within<Q: RpcQuery>(
+async fn read_within(
     cluster: &ClusterClient,
     caller: &Caller,
-    query: &Q,
-    max_stale: Option<Duration>,
-) -> Result<Q::Output, RpcError> {
-    if max_stale != Some(Duration::ZERO) {
-        let read = cluster.query(caller, query, ReadOptions::STALE).await?;
-        if max_stale.is_none_or(|limit| read.last_contact <= limit) {
-            return Ok(read.result.into_value());
+    query: AnyQuery<'_>,
+    max_stale: Duration,
+) -> Result<AnyResult, RpcError> {
+    if !max_stale.is_zero() {
+        let read = cluster.query_any(caller, query, ReadOptions::STALE).await?;
+        if read.last_contact <= max_stale {
+            return Ok(read.result);
         }
     }
-    Ok(cluster.query(caller, query, ReadOptions::default()).await?.result.into_value())
+    Ok(cluster.query_any(caller, query, ReadOptions::default()).await?.result)
+}
+
+fn into_value<T: Clone + Send + Sync + 'static>(
+    read: Result<AnyResult, RpcError>,
+) -> Result<T, RpcError> {
+    Ok(read?.downcast::<T>()?.into_value())
 }
 
 /// A query that DNS resolution runs.
