@@ -1,9 +1,17 @@
 //! Sets `BUILD_COMMIT` to the commit's hash and date, or to an empty string outside a git checkout.
+//! Also makes the linker fold identical functions in an optimized build.
 
-use std::path::Path;
-use std::process::Command;
+use std::{env, fs, path::Path, process::Command};
+
+/// Identical code folding, which lld supports and GNU ld does not.
+const FOLD_CODE: &str = "-Wl,--icf=all";
 
 fn main() {
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release")
+        && links_with(FOLD_CODE) == Some(true)
+    {
+        println!("cargo::rustc-link-arg-bins={FOLD_CODE}");
+    }
     let git_log_args = ["log", "-1", "--abbrev=8", "--format=%h %cd", "--date=format-local:%FT%TZ"];
     // Check that this file is tracked, so that sources unpacked inside an unrelated repository do
     // not report that repository's commit.
@@ -17,6 +25,19 @@ fn main() {
             println!("cargo::rerun-if-changed={path}");
         }
     }
+}
+
+/// Links an empty program with this build's linker and flags, and `argument`.
+fn links_with(argument: &str) -> Option<bool> {
+    let directory = env::var_os("OUT_DIR")?;
+    let source = Path::new(&directory).join("link_probe.rs");
+    fs::write(&source, "fn main() {}").ok()?;
+    let flags = env::var("CARGO_ENCODED_RUSTFLAGS").unwrap_or_default();
+    let mut rustc = Command::new(env::var_os("RUSTC")?);
+    rustc.arg(source).arg("--out-dir").arg(directory).arg("--target").arg(env::var_os("TARGET")?);
+    rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+    rustc.args(flags.split('\x1f').filter(|flag| !flag.is_empty()));
+    Some(rustc.arg(format!("-Clink-arg={argument}")).output().ok()?.status.success())
 }
 
 fn run_git(arguments: &[&str]) -> Option<String> {
