@@ -151,7 +151,12 @@ impl Query for CallersQuery {
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
         let access = if self.source.is_some() { Read } else { Write };
-        Permission::named(Resource::Service, access, &self.service.tenancy, &self.service.name)
+        Permission::named(
+            Resource::Service,
+            access,
+            &self.service.tenancy,
+            self.service.name.as_shared(),
+        )
     }
 
     fn is_filtered(&self) -> bool {

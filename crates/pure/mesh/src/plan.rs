@@ -89,9 +89,12 @@ impl Identity {
     /// Returns the permission that obtaining the certificate requires.
     pub fn required_permission(&self) -> Required {
         match self {
-            Self::Service(service) | Self::Ingress { service, .. } => {
-                Permission::named(Resource::Service, Write, &service.tenancy, &service.name)
-            }
+            Self::Service(service) | Self::Ingress { service, .. } => Permission::named(
+                Resource::Service,
+                Write,
+                &service.tenancy,
+                service.name.as_shared(),
+            ),
             Self::MeshGateway { partition } => {
                 Permission::unnamed(Resource::Mesh, Write, &Tenancy::of_partition(partition))
             }

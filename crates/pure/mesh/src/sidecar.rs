@@ -132,7 +132,7 @@ impl ServiceAccess {
 
     pub fn required_permission(&self) -> Required {
         let access = if self.is_write { Write } else { Read };
-        Permission::named(Resource::Service, access, &self.tenancy, &self.service)
+        Permission::named(Resource::Service, access, &self.tenancy, self.service.as_shared())
     }
 }
 
