@@ -27,15 +27,22 @@ pub struct Record {
 impl Record {
     fn from_row<V: Serialize>(kind: &'static str, key: &Key, row: &Row<V>) -> Self {
         let stored = crate::msgpack::write(Vec::new(), &(key, row.index, &row.value));
+        let size = stored.map_or(0, |bytes| bytes.len() as u64);
+        Self::from_json(kind, key, row.index, size, serde_json::to_value(&row.value).ok())
+    }
+
+    // Separate from `from_row`, which is compiled for every table.
+    #[inline(never)]
+    fn from_json(kind: &'static str, key: &Key, index: u64, size: u64, row: Option<Value>) -> Self {
         let parts = key.parts();
-        // A `Secret` refuses to serialize to a human-readable format such as JSON, so an error here
+        // A `Secret` refuses to serialize to a human-readable format such as JSON, so a missing value
         // means that the row holds a secret.
-        let redacted = serde_json::to_value(&row.value).unwrap_or_else(|_| json!("has a secret"));
+        let redacted = row.unwrap_or_else(|| json!("has a secret"));
         Self {
             kind,
-            size: stored.map_or(0, |bytes| bytes.len() as u64),
+            size,
             key: if kind == "kv" { parts.last().cloned() } else { None },
-            data: json!({"Key": parts, "Index": row.index, "Row": redacted}),
+            data: json!({"Key": parts, "Index": index, "Row": redacted}),
         }
     }
 }

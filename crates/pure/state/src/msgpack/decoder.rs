@@ -74,8 +74,9 @@ fn mismatch_error(expected: &str) -> Error {
     Error::Syntax(format!("expected {expected}"))
 }
 
-// The container methods are `#[inline(never)]`, because rustc then reuses an instantiation from an
-// upstream crate. The decoders of commands and rows are compiled here, and RPC messages call them.
+// `#[inline(never)]` compiles a decoder once for each type instead of once for each field. It also
+// lets rustc reuse this crate's instantiations, so RPC messages call the decoders of commands and
+// rows instead of compiling their own.
 impl<'de> Deserializer<'de> for &mut Decoder<'_> {
     type Error = Error;
 
@@ -83,6 +84,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         false
     }
 
+    #[inline(never)]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.tokens.next()? {
             Token::Nil => visitor.visit_unit(),
@@ -98,6 +100,7 @@ impl<'de> Deserializer<'de> for &mut Decoder<'_> {
         }
     }
 
+    #[inline(never)]
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         if self.consume_if(Marker::Null)? { visitor.visit_none() } else { visitor.visit_some(self) }
     }
@@ -224,6 +227,7 @@ impl<'de> de::MapAccess<'de> for Items<'_, '_> {
         de::SeqAccess::next_element_seed(self, seed)
     }
 
+    #[inline(never)]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Error> {
         seed.deserialize(&mut *self.decoder)
     }
