@@ -70,6 +70,7 @@ impl ProxyConfigs {
     ) -> Self {
         let startup = Arc::clone(&config.borrow());
         let sources = Arc::new(Sources::new(cluster.clone(), leaf_certs, startup.server));
+        let statuses = StatusBoard::new(Arc::clone(&local), tasks.clone(), stopping.clone());
         let feeds = Feeds::new(stopping, move |feed| {
             tasks.spawn(Arc::clone(&sources).follow(feed));
         });
@@ -77,7 +78,7 @@ impl ProxyConfigs {
             servers_deny: cluster.watch_default_denial(),
             cluster,
             feeds,
-            statuses: Arc::new(StatusBoard::new(Arc::clone(&local))),
+            statuses: Arc::new(statuses),
             is_cut_off: AtomicBool::new(false),
             local,
             config,

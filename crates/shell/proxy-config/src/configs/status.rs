@@ -22,11 +22,19 @@ use model::{
     mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus},
 };
 use parking_lot::Mutex;
-use tokio::{sync::Notify, time::Instant};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep},
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use troubleshoot::proxies::upstreams::Upstream;
 
 use super::progress::Progress;
 use crate::{registry::ProxyRegistry, wall_clock::now};
+
+/// Time for which a built-in proxy may reconnect with a rotated token before its check fails. It
+/// keeps serving meanwhile, unlike Envoy, which is told to deny every caller.
+const ROTATION_GRACE: Duration = Duration::from_secs(5);
 
 /// The proxy's response to the updates so far. Until there is one, an earlier problem remains.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +48,8 @@ pub enum Delivery {
 pub(super) struct StatusBoard {
     local: Arc<dyn ProxyRegistry>,
     records: Mutex<Records>,
+    tasks: TaskTracker,
+    stopping: CancellationToken,
     /// Has a single waiter, which reports to the servers.
     pub(super) changed: Notify,
 }
@@ -61,6 +71,16 @@ struct Record {
     streams: BTreeMap<u64, Box<Progress>>,
     /// Set from the rejection of the proxy's token until a stream is authorized.
     is_denied: bool,
+    rotation: Option<Rotation>,
+}
+
+/// A rejection that is not published yet, because the proxy may have a new token.
+#[derive(Debug)]
+struct Rotation {
+    /// The stream that the rejection ended.
+    stream: u64,
+    /// The proxy tries its old token once more before it reads its token file again.
+    has_retried: bool,
 }
 
 /// The handle through which one stream writes its proxy's status.
@@ -97,8 +117,12 @@ impl Record {
 }
 
 impl StatusBoard {
-    pub(super) fn new(local: Arc<dyn ProxyRegistry>) -> Self {
-        Self { local, records: Mutex::default(), changed: Notify::new() }
+    pub(super) fn new(
+        local: Arc<dyn ProxyRegistry>,
+        tasks: TaskTracker,
+        stopping: CancellationToken,
+    ) -> Self {
+        Self { local, records: Mutex::default(), tasks, stopping, changed: Notify::new() }
     }
 
     pub(super) fn get(&self, proxy: &ScopedId) -> ProxyStatus {
@@ -136,6 +160,17 @@ impl StatusBoard {
         }
         self.changed.notify_one();
         true
+    }
+
+    fn set_problem(&self, proxy: &ScopedId, problem: Option<Outcome>) {
+        let output = problem.as_ref().map(|problem| problem.output.clone());
+        match (self.local.set_proxy_problem(proxy, problem), output) {
+            (true, Some(output)) => tracing::error!(%proxy, "{output}"),
+            (true, None) => {
+                tracing::info!(%proxy, "the proxy's configuration works again")
+            }
+            (false, _) => {}
+        }
     }
 
     pub(super) fn has_connected_proxy(&self) -> bool {
@@ -220,7 +255,7 @@ impl Reporter {
         });
         let problems = [unsigned, self.closed.clone(), failure].into_iter().flatten();
         let worst = problems.max_by_key(|problem| problem.status);
-        self.edit(|_| self.set_problem(worst));
+        self.edit(|_| self.board.set_problem(&self.proxy, worst));
         if std::mem::take(&mut self.may_start_listening) {
             self.board.local.check_proxy_now(&self.proxy);
         }
@@ -238,11 +273,19 @@ impl Reporter {
             record.streams.remove(&self.stream);
             record.is_denied = true;
             // This also covers a token that was revoked while the proxy or the agent was away.
-            self.set_problem(Some(Outcome::critical(format!(
+            let problem = Outcome::critical(format!(
                 "the proxy's token was rejected, so the proxy gets no updates, and denies every \
                  caller that it authorizes: {error}; restart it with a token that has \
                  service:write on its service"
-            ))));
+            ));
+            match &mut record.rotation {
+                None if self.is_authorized && record.status.is_built_in() => {
+                    record.rotation = Some(Rotation { stream: self.stream, has_retried: false });
+                    self.publish_after_grace(problem);
+                }
+                Some(rotation) if !rotation.has_retried => rotation.has_retried = true,
+                _ => self.board.set_problem(&self.proxy, Some(problem)),
+            }
         }
         self.is_authorized = false;
     }
@@ -281,15 +324,25 @@ impl Reporter {
         self.edit(|status| status.last_rejection = Some(rejection(status, resource_type, message)));
     }
 
-    fn set_problem(&self, problem: Option<Outcome>) {
-        let output = problem.as_ref().map(|problem| problem.output.clone());
-        match (self.board.local.set_proxy_problem(&self.proxy, problem), output) {
-            (true, Some(output)) => tracing::error!(proxy = %self.proxy, "{output}"),
-            (true, None) => {
-                tracing::info!(proxy = %self.proxy, "the proxy's configuration works again")
+    /// Publishes `problem` unless a stream is authorized within [`ROTATION_GRACE`].
+    fn publish_after_grace(&self, problem: Outcome) {
+        let board = Arc::clone(&self.board);
+        let proxy = self.proxy.clone();
+        let token = self.token.clone();
+        let stream = self.stream;
+        self.board.tasks.spawn(async move {
+            if board.stopping.run_until_cancelled(sleep(ROTATION_GRACE)).await.is_none() {
+                return;
             }
-            (false, _) => {}
-        }
+            let mut records = board.records.lock();
+            if let Some(record) = records.by_proxy.get_mut(&proxy)
+                && record.rotation.take_if(|rotation| rotation.stream == stream).is_some()
+                && board.local.is_proxy_token(&proxy, &token)
+            {
+                board.set_problem(&proxy, Some(problem));
+                board.changed.notify_one();
+            }
+        });
     }
 
     /// Changes the status, unless another connected stream owns it.
@@ -310,7 +363,9 @@ impl Reporter {
 
     fn take_over(&self, record: &mut Record) {
         self.board.local.set_proxy_token(&self.proxy, &self.token);
-        (record.stream, record.is_denied) = (self.stream, false);
+        record.stream = self.stream;
+        record.is_denied = false;
+        record.rotation = None;
         record.status.software.clone_from(&self.software);
         record.status.warnings.clone_from(&self.warnings);
         (record.status.connected, record.status.connected_at) = (true, Some(now()));
@@ -354,3 +409,6 @@ fn closed_chains(plan: &Plan) -> Option<Outcome> {
     let output = format!("listener {name} closes connections: {reason}");
     Some(if is_unreachable { Outcome::critical(output) } else { Outcome::warning(output) })
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,109 @@
+//! Tests of the configuration check of a proxy whose token is rejected.
+
+use model::{Node, mesh::proxy_status::WithdrawnProxy};
+
+use super::*;
+use crate::registry::ProxyRegistration;
+
+#[derive(Debug, Default)]
+struct OneProxy {
+    token: Mutex<Str>,
+    problem: Mutex<Option<Outcome>>,
+}
+
+impl ProxyRegistry for OneProxy {
+    fn node(&self) -> &Arc<Node> {
+        unreachable!("a status does not depend on the node")
+    }
+
+    fn watch_proxy(&self, _: &ScopedId) -> Option<ProxyRegistration> {
+        None
+    }
+
+    fn has_proxy(&self, _: &ScopedId) -> bool {
+        true
+    }
+
+    fn set_proxy_token(&self, _: &ScopedId, token: &Str) {
+        self.token.lock().clone_from(token);
+    }
+
+    fn is_proxy_token(&self, _: &ScopedId, token: &Str) -> bool {
+        *self.token.lock() == *token
+    }
+
+    fn set_proxy_problem(&self, _: &ScopedId, problem: Option<Outcome>) -> bool {
+        *self.problem.lock() = problem;
+        true
+    }
+
+    fn proxy_problem(&self, _: &ScopedId) -> Option<String> {
+        None
+    }
+
+    fn is_proxy_broken(&self, _: &ScopedId) -> bool {
+        self.problem.lock().is_some()
+    }
+
+    fn withdrawn_proxy(&self, _: &ScopedId) -> Option<WithdrawnProxy> {
+        None
+    }
+
+    fn check_proxy_now(&self, _: &ScopedId) {}
+}
+
+fn id() -> ScopedId {
+    ScopedId::in_default_namespace("proxy")
+}
+
+fn rejected() -> StreamError {
+    StreamError::UnknownToken("ACL not found".into())
+}
+
+/// Returns the board just after the deletion of the token `old` has ended a proxy's stream.
+fn after_revocation(software: &str) -> Arc<StatusBoard> {
+    let registry = Arc::new(OneProxy::default());
+    let board = Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
+    let mut stream = board.reporter(id(), 1, "old".into(), software.into());
+    stream.observe(&Update::default());
+    stream.end(&rejected());
+    board
+}
+
+fn reconnect(board: &Arc<StatusBoard>, stream: u64, token: &str) -> Reporter {
+    board.reporter(id(), stream, token.into(), ProxyStatus::BUILT_IN.into())
+}
+
+async fn outlast_grace(board: &StatusBoard) {
+    board.tasks.close();
+    board.tasks.wait().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rotating_the_token_never_fails_the_check() {
+    let board = after_revocation(ProxyStatus::BUILT_IN);
+    reconnect(&board, 2, "old").end(&rejected());
+    assert!(!board.get(&id()).problem_is_critical);
+    let mut stream = reconnect(&board, 3, "new");
+    stream.observe(&Update::default());
+    outlast_grace(&board).await;
+    assert!(!board.get(&id()).problem_is_critical);
+}
+
+#[tokio::test(start_paused = true)]
+async fn check_fails_at_once_for_envoy_and_for_an_unchanged_token_file() {
+    assert!(after_revocation("envoy 1.40.0").get(&id()).problem_is_critical);
+    let board = after_revocation(ProxyStatus::BUILT_IN);
+    for stream in [2, 3] {
+        reconnect(&board, stream, "old").end(&rejected());
+    }
+    assert!(board.get(&id()).problem_is_critical);
+}
+
+#[tokio::test(start_paused = true)]
+async fn check_fails_after_the_grace_period_if_no_stream_is_authorized() {
+    let board = after_revocation(ProxyStatus::BUILT_IN);
+    reconnect(&board, 2, "invalid").end(&rejected());
+    outlast_grace(&board).await;
+    assert!(board.get(&id()).problem_is_critical);
+}
