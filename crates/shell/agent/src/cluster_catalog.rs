@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use model::{
-    Caller, ConfigEntry, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
+    Caller, ConfigEntry, NodeName, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
     tenancy::ALL_NAMESPACES,
 };
 use parking_lot::Mutex;
@@ -173,7 +173,7 @@ pub(crate) async fn read_node_rows(
     node: &str,
 ) -> Result<CatalogRows, RpcError> {
     let (scope, namespace, node) =
-        (Scope::local(partition), Str::from(ALL_NAMESPACES), Str::from(node));
+        (Scope::local(partition), Str::from(ALL_NAMESPACES), NodeName::from(node));
     let query = (
         query::NodeServices {
             scope: scope.clone(),

@@ -2,7 +2,7 @@
 //! the cluster client.
 
 use model::{
-    Caller, HealthCheck, Str, Tenancy,
+    Caller, HealthCheck, NodeName, Str, Tenancy,
     acl::{
         Access::{self, Read, Write},
         Permission, Required, Resource,
@@ -173,10 +173,11 @@ impl RegistrationAcl<'_> {
 }
 
 impl AgentAction<'_> {
-    fn required_permission(self, partition: &Str, node: &Str) -> Required {
+    fn required_permission(self, partition: &Str, node: &NodeName) -> Required {
         let partition_tenancy = Tenancy::of_partition(partition);
-        let on_node =
-            |resource, access| Permission::named(resource, access, &partition_tenancy, node);
+        let on_node = |resource, access| {
+            Permission::named(resource, access, &partition_tenancy, node.as_shared())
+        };
         let service = |access: Access, namespace: &str, name: &str| {
             let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.into() };
             Permission::named(Resource::Service, access, &tenancy, &name.into())

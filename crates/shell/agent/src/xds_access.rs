@@ -10,7 +10,7 @@ use std::{collections::VecDeque, net::IpAddr, path::PathBuf, sync::Arc};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use config::{AgentConfig, ConnectConfig};
 use model::{
-    Secret, Str,
+    NodeName, Secret, Str,
     acl::{fingerprint, hmac},
     agent::ScopedId,
 };
@@ -38,7 +38,8 @@ pub struct ProxyDigest(Str);
 
 impl ProxyDigest {
     pub fn new(partition: &str, node: &str, proxy: &ScopedId) -> Self {
-        let names = serde_json::json!([partition, node.to_lowercase(), proxy.namespace, proxy.id]);
+        let names =
+            serde_json::json!([partition, NodeName::of(node).key(), proxy.namespace, proxy.id]);
         Self(fingerprint(&names.to_string()))
     }
 }

@@ -27,7 +27,7 @@ pub fn alias_outcome<'a>(
     };
     let mut outcome = Outcome::passing("No checks found.");
     for check in checks.into_iter().filter(is_relevant) {
-        let status = CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical);
+        let status = check.status.or_critical();
         if status > outcome.status {
             let output = format!("Aliased check \"{}\" failing: {}", check.name, check.output);
             // Without a limit, an alias cycle would grow the output indefinitely.

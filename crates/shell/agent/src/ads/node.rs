@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mesh::planner::ProxyRef;
-use model::{Str, Tenancy, agent::ScopedId, tenancy::DEFAULT};
+use model::{Tenancy, agent::ScopedId, tenancy::DEFAULT};
 use prost_types::value::Kind;
 use proxy_config::ProxySource;
 use tonic::Status;
@@ -59,14 +59,14 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
         }
     }
     // Consul's bootstrap says `default` if no partition was named.
-    let is_local = node_name.eq_ignore_ascii_case(&agent.node)
+    let is_local = agent.node.matches_ascii(node_name)
         && (partition == &*agent.partition || metadata("node_name").is_none());
     let source = if is_local {
         ProxySource::Local(id.clone())
     } else {
         ProxySource::Other(Box::new(ProxyRef::Registered {
             tenancy: Tenancy { partition: partition.into(), namespace: id.namespace.clone() },
-            node: Str::from(node_name),
+            node: node_name.into(),
             id: id.id.clone(),
         }))
     };

@@ -161,7 +161,9 @@ fn require_read(agent: &Agent, caller: &Caller, resource: Resource) -> Result<()
     let node = agent.local().node();
     let tenancy = Tenancy::of_partition(&node.partition);
     let required = match resource {
-        Resource::Agent => Permission::named(resource, Access::Read, &tenancy, &node.node),
+        Resource::Agent => {
+            Permission::named(resource, Access::Read, &tenancy, node.node.as_shared())
+        }
         Resource::Keyring => Permission::unnamed(resource, Access::Read, &Tenancy::default()),
         _ => Permission::unnamed(resource, Access::Read, &tenancy),
     };

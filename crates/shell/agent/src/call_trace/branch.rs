@@ -1,12 +1,12 @@
 //! The hops of one branch of an upstream, from its failover targets to the destination.
 
+use std::sync::Arc;
+
 use mesh::{
     HostPort, builtin,
     plan::{Discovery, Endpoints, EndpointsQuery, Plan, Protocol, UpstreamError, UpstreamTls},
 };
-use std::sync::Arc;
-
-use model::{ConfigEntry, Scope, catalog::MESH_GATEWAY};
+use model::{ConfigEntry, Scope, ServiceKind};
 use pki::{ServiceIdentity, TlsOptions};
 use state::query::{ConfigEntryGet, InstancesOfKind};
 use troubleshoot::{
@@ -113,7 +113,8 @@ async fn circumstances(
     let Some(target) = &member.target else { return Ok(facts) };
     if error == UpstreamError::NoLocalGateway {
         let scope = Scope::local(&target.service.tenancy.partition);
-        facts.gateways = tracer.read(&InstancesOfKind { scope, kind: MESH_GATEWAY.into() }).await?;
+        facts.gateways =
+            tracer.read(&InstancesOfKind { scope, kind: ServiceKind::MeshGateway }).await?;
     }
     if error == UpstreamError::Unhealthy && endpoints::is_only_passing(member) {
         facts.instances = tracer.instances(target, false).await?;
@@ -141,7 +142,7 @@ async fn chain_entries(tracer: &mut Tracer<'_>) -> Result<Vec<Arc<ConfigEntry>>,
     for kind in ["service-resolver", "service-splitter", "service-router"] {
         let (tenancy, name) =
             (destination.service.tenancy.clone(), destination.service.name.clone());
-        let query = ConfigEntryGet { tenancy, kind: kind.into(), name };
+        let query = ConfigEntryGet { tenancy, kind: kind.into(), name: name.into() };
         entries.extend(tracer.try_read(&query).await.ok().flatten());
     }
     Ok(entries)
@@ -190,7 +191,7 @@ async fn handshake(tracer: &Tracer<'_>, plan: &Plan, member: &Member) -> Result<
         return Err("the upstream does not use mutual TLS".to_owned());
     };
     let bundle = plan.trust.upstream_bundle(peer).ok_or("the peer's CA roots are missing")?;
-    let leaf = Box::pin(tracer.agent.leaf_certs().get(tracer.caller, identity)).await;
+    let leaf = tracer.agent.leaf_certs().get(tracer.caller, identity).await;
     let leaf = leaf.map_err(|error| format!("no leaf certificate for {identity}: {error}"))?;
     let parameters = builtin::tls_parameters(plan.tls.outgoing.as_ref());
     let is_http2 = matches!(member.cluster.protocol, Protocol::Http2 | Protocol::Grpc);

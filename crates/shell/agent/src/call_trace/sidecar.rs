@@ -8,9 +8,9 @@ use mesh::{
     planner::{Implementation, PlanError, PlanQuery, ProxyRef},
 };
 use model::{
-    CheckServiceNode,
+    CheckServiceNode, ServiceKind,
     agent::ScopedId,
-    catalog::{CONNECT_PROXY, SIDECAR_SUFFIX},
+    catalog::SIDECAR_SUFFIX,
     mesh::{
         discovery_chain::{ChainRequest, Overrides, ServiceId},
         proxy_status::{ConfigState, ProxyStatus},
@@ -157,7 +157,7 @@ async fn check_other_proxies(
 ) -> Result<(), Stopped> {
     let (node, now) = (&tracer.request.node, tracer.agent.cluster().now());
     let mut reports = tracer.try_read(query).await.unwrap_or_default();
-    reports.retain(|it| node.is_empty() || it.node.eq_ignore_ascii_case(node));
+    reports.retain(|it| node.is_empty() || it.node.matches_ascii(node));
     let reports = reports.iter().take(source::MAX_SIDECARS);
     tracer.trail.extend(reports.flat_map(|report| report.findings(now)))
 }
@@ -206,8 +206,8 @@ fn own_sidecars(tracer: &Tracer<'_>, source: &Target) -> Vec<CheckServiceNode> {
         local.proxies().ids().into_iter().filter(|id| id.namespace == service.tenancy.namespace);
     let proxies = ids.filter_map(|id| Some(local.proxies().watch_proxy(&id)?.service));
     let sidecars = proxies.filter(|proxy| {
-        &*proxy.kind == CONNECT_PROXY
-            && proxy.proxy.destination_service_name.eq_ignore_ascii_case(&service.name)
+        proxy.kind == ServiceKind::ConnectProxy
+            && proxy.proxy.destination_service_name.matches_ascii(&service.name)
             && tracer.may_read(&Target::new("", service.tenancy.clone(), &proxy.service))
     });
     let row = |service| CheckServiceNode { node: Arc::clone(node), service, checks: Vec::new() };
@@ -234,7 +234,7 @@ async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     match tracer.try_read(&chain).await {
         Ok(Ok(chain)) => {
             routing.targets.extend(chain.targets.values().map(Target::of_chain));
-            routing.protocol = Some(Protocol::from_name(&chain.protocol));
+            routing.protocol = Some(Protocol::from(&chain.protocol));
         }
         Ok(Err(error)) => routing.chain_error = Some(error.to_string()),
         Err(_) => {}

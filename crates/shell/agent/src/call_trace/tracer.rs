@@ -7,12 +7,11 @@ use std::{
 
 use mesh::HostPort;
 use model::{
-    Caller, CheckServiceNode, Scope, Str, Tenancy,
+    Caller, CheckServiceNode, NodeName, Scope, Tenancy,
     acl::{Access, Names, Permission, Resource},
     intention,
-    service_list::is_same_service,
 };
-use server::{Identity, ReadOptions, RpcError, RpcQuery};
+use server::{AnyQuery, AnyResult, Identity, ReadOptions, RpcError, RpcQuery};
 use state::{ServiceQuery, query};
 use troubleshoot::{
     call::{
@@ -67,21 +66,25 @@ impl<'t> Tracer<'t> {
         Vantage { node: if is_readable { &own.node } else { HIDDEN_NODE }, address: &own.address }
     }
 
-    /// Runs a query. Calls outlast the loss of the leader, so the trace then reads stale data.
     pub(super) async fn try_read<Q: RpcQuery>(&mut self, query: &Q) -> Result<Q::Output, RpcError> {
+        Ok(self.read_any(query.erased()).await?.downcast::<Q::Output>()?.into_value())
+    }
+
+    /// Runs a query. Calls outlast the loss of the leader, so the trace then reads stale data.
+    async fn read_any(&mut self, query: AnyQuery<'_>) -> Result<AnyResult, RpcError> {
         let cluster = self.agent.cluster();
-        let mut read = Box::pin(cluster.query(self.caller, query, self.options)).await;
+        let mut read = cluster.query_any(self.caller, query, self.options).await;
         if matches!(read, Err(RpcError::NoLeader)) {
             self.options = ReadOptions::STALE;
             let summary = "the cluster has no leader, so this trace may use outdated data";
             let finding = Finding::warning("trace.stale", summary).detail("Run `consul doctor`.");
             // A warning never ends a trace.
             let _ = self.trail.push(finding);
-            read = Box::pin(cluster.query(self.caller, query, self.options)).await;
+            read = cluster.query_any(self.caller, query, self.options).await;
         }
         let read = read?;
         self.was_filtered |= read.filtered_by_acls;
-        Ok(read.result.into_value())
+        Ok(read.result)
     }
 
     /// Runs a query without which the trace cannot go on.
@@ -107,14 +110,14 @@ impl<'t> Tracer<'t> {
         self.identity.can_read_service(&target.scope(), &service.tenancy.namespace, &service.name)
     }
 
-    pub(super) fn may_read_node(&self, node: &Str) -> bool {
+    pub(super) fn may_read_node(&self, node: &NodeName) -> bool {
         self.identity.can_read_node(&Scope::local(&self.request.source.tenancy.partition), node)
     }
 
     /// Returns `true` if ACLs cannot hide an instance of `target` because of its node.
     pub(super) fn may_read_nodes(&self, target: &Target) -> bool {
         if !target.is_local() {
-            return self.identity.can_read_node(&target.scope(), &Str::default());
+            return self.identity.can_read_node(&target.scope(), &NodeName::default());
         }
         let allows = |tenancy: Tenancy| {
             let (resource, access, names) = (Resource::Node, Access::Read, Names::Every);
@@ -131,11 +134,11 @@ impl<'t> Tracer<'t> {
         let imported = self.read(&query::AllImportedInstances { partition, namespace }).await?;
         let name = &target.service.name;
         let is_namesake = |instance: &&CheckServiceNode| {
-            is_same_service(&instance.service.service, name)
-                || is_same_service(&instance.service.proxy.destination_service_name, name)
+            name.matches(&instance.service.service)
+                || name.matches(&instance.service.proxy.destination_service_name)
         };
         let exporters = imported.iter().filter(is_namesake).map(|it| it.service.peer_name.clone());
-        let exporters: BTreeSet<Str> = exporters.collect();
+        let exporters: BTreeSet<_> = exporters.collect();
         Ok(Nearby {
             exporters: exporters.into_iter().collect(),
             local_names: names.into_keys().collect(),
@@ -184,7 +187,7 @@ impl<'t> Tracer<'t> {
         let source = intention::Caller { peer: source_peer.clone(), service: source.clone() };
         let peer = (!target.is_local()).then_some(&*target.peer);
         let hops = destination::diagnose(self.agent, self.caller, &source, &target.service, peer);
-        let hops = Box::pin(hops).await;
+        let hops = hops.await;
         self.destinations.insert(target.clone(), hops.clone());
         hops
     }

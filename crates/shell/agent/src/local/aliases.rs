@@ -49,7 +49,7 @@ impl Registry {
     /// Computes an alias's outcome. Returns `None` if the check is not an alias.
     fn alias_outcome(&self, id: &ScopedId, entry: &CheckEntry) -> Option<Outcome> {
         let (node, target) = (&entry.definition.as_deref()?.alias_node, alias_target(entry)?);
-        if !node.is_empty() && !node.eq_ignore_ascii_case(&self.node_name) {
+        if !node.is_empty() && !self.node_name.matches_ascii(node) {
             return Some(Outcome::critical(format!(
                 "cannot alias a service on another node ({node}); register the alias on that node"
             )));

@@ -171,7 +171,7 @@ impl<C: Catalog> Fallback<'_, C> {
 }
 
 fn is_critical(check: &HealthCheck) -> bool {
-    *check.status == *CheckStatus::Critical.as_str()
+    check.status == CheckStatus::Critical
 }
 
 /// Returns `true` if a check is critical, and not only because a probe has yet to run. Otherwise a

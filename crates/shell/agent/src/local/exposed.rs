@@ -7,11 +7,7 @@ use std::{
 };
 
 use checks::exposable_path;
-use model::{
-    NodeService, Str,
-    agent::ScopedId,
-    catalog::{CONNECT_PROXY, ExposePath},
-};
+use model::{NodeService, ServiceKind, Str, agent::ScopedId, catalog::ExposePath};
 
 use super::{
     Settings,
@@ -56,7 +52,7 @@ impl Registry {
         let is_undecided = settings.central_config && self.central.is_none();
         let mut wanted = BTreeMap::new();
         for (proxy, entry) in &self.services {
-            if *entry.row.kind != *CONNECT_PROXY
+            if entry.row.kind != ServiceKind::ConnectProxy
                 || entry.row.proxy.destination_service_id.is_empty()
             {
                 continue;

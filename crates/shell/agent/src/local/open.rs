@@ -91,7 +91,7 @@ impl Shared {
         let StoredCheck { mut row, definition, source, token } = check;
         row.node = self.node.node.clone();
         row.partition = self.node.partition.clone();
-        row.status = CheckStatus::Critical.as_str().into();
+        row.status = CheckStatus::Critical.into();
         row.output = "".into();
         row.exposed_port = 0;
         NewCheck { row, definition, source, token }

@@ -5,9 +5,7 @@ use std::sync::Arc;
 
 use checks::Outcome;
 use model::{
-    CheckStatus, HealthCheck, Node, NodeService, Str,
-    agent::ScopedId,
-    catalog::{CONNECT_PROXY, GATEWAY_KINDS},
+    CheckStatus, HealthCheck, Node, NodeService, ServiceKind, Str, agent::ScopedId,
     mesh::proxy_status::WithdrawnProxy,
 };
 use proxy_config::{ProxyRegistration, ProxyRegistry};
@@ -25,7 +23,7 @@ pub(crate) struct LocalProxies {
 }
 
 pub(super) fn is_proxy(service: &NodeService) -> bool {
-    *service.kind == *CONNECT_PROXY || GATEWAY_KINDS.contains(&&*service.kind)
+    service.kind == ServiceKind::ConnectProxy || service.kind.is_gateway()
 }
 
 pub(super) fn problem_check_id(proxy: &ScopedId) -> ScopedId {
@@ -110,11 +108,14 @@ impl ProxyRegistry for LocalProxies {
         self.shared.with_registry(|state| {
             state.critical_problem(id)?;
             let row = state.proxy(id).filter(|_| state.withdrawn.contains(id))?;
-            let is_sidecar = *row.kind == *CONNECT_PROXY;
+            let is_sidecar = row.kind == ServiceKind::ConnectProxy;
             let service =
                 if is_sidecar { &row.proxy.destination_service_name } else { &row.service };
-            let [name, kind, service] = [&row.service, &row.kind, service].map(ToString::to_string);
-            Some(WithdrawnProxy { name, kind, service })
+            Some(WithdrawnProxy {
+                name: row.service.to_string(),
+                kind: row.kind.to_string(),
+                service: service.to_string(),
+            })
         })
     }
 
@@ -123,8 +124,10 @@ impl ProxyRegistry for LocalProxies {
             let exposed = state.exposed.iter().filter(|(_, exposure)| exposure.proxy == *id);
             let own = state.by_service.get(id).into_iter().flatten();
             let is_failing = |check: &&ScopedId| {
-                let status = state.checks.get(*check).map(|entry| &*entry.row.status);
-                status != Some(CheckStatus::Passing.as_str())
+                state
+                    .checks
+                    .get(*check)
+                    .is_none_or(|entry| entry.row.status != CheckStatus::Passing)
             };
             own.chain(exposed.map(|(check, _)| check)).filter(is_failing).cloned().collect()
         });
@@ -142,7 +145,7 @@ impl Registry {
     }
 
     fn critical_problem(&self, proxy: &ScopedId) -> Option<&CheckEntry> {
-        self.problem_check(proxy).filter(|it| *it.row.status == *CheckStatus::Critical.as_str())
+        self.problem_check(proxy).filter(|it| it.row.status == CheckStatus::Critical)
     }
 
     pub(super) fn set_proxy_problem(
@@ -155,7 +158,7 @@ impl Registry {
         let Some(Outcome { status, output }) = problem else {
             return existing.is_some() && self.remove_check(&problem_check_id(proxy), change_time);
         };
-        let is_same = |row: &HealthCheck| *row.status == *status.as_str() && *row.output == *output;
+        let is_same = |row: &HealthCheck| row.status == status && *row.output == *output;
         let Some(service) =
             self.proxy(proxy).filter(|_| !existing.is_some_and(|row| is_same(&row)))
         else {
@@ -165,7 +168,7 @@ impl Registry {
         let row = HealthCheck {
             name: "Proxy Configuration".into(),
             kind: "proxy-config".into(),
-            status: status.as_str().into(),
+            status: status.into(),
             output: output.into(),
             service_id: service.id.clone(),
             service_name: service.service.clone(),

@@ -9,7 +9,7 @@ use std::{
 
 use checks::{Generation, Outcome, TtlClock, deregistration_delay, is_overdue};
 use model::{
-    CheckStatus, HealthCheck, NodeService, Secret, Str,
+    CheckStatus, HealthCheck, NodeName, NodeService, Secret, StoredStatus, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
     catalog::{ExposePath, SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
     mesh::central_config::CachedEntries,
@@ -86,7 +86,7 @@ pub(super) struct ChangeTime {
 /// In-memory registry of this node's services and checks, with lookup indexes.
 #[derive(Debug)]
 pub(super) struct Registry {
-    pub(super) node_name: Str,
+    pub(super) node_name: NodeName,
     pub(super) services: BTreeMap<ScopedId, ServiceEntry>,
     pub(super) checks: BTreeMap<ScopedId, CheckEntry>,
     /// Check IDs by service ID. Node-level checks are under an empty ID in the default namespace.
@@ -117,7 +117,7 @@ pub(super) struct Registry {
 }
 
 impl Registry {
-    pub(super) fn new(node_name: Str) -> Self {
+    pub(super) fn new(node_name: NodeName) -> Self {
         Self {
             node_name,
             services: BTreeMap::new(),
@@ -234,7 +234,7 @@ impl Registry {
     pub(super) fn put_check(
         &mut self,
         new: NewCheck,
-        restored: Option<(Str, Str)>,
+        restored: Option<(StoredStatus, Str)>,
         change_time: ChangeTime,
     ) -> Option<Generation> {
         let NewCheck { mut row, definition, source, token } = new;
@@ -364,7 +364,7 @@ impl Registry {
     ) -> Option<ScopedId> {
         let entry = self.checks.get_mut(id)?;
         entry.unconfirmed_since = None;
-        let same_status = *entry.row.status == *outcome.status.as_str();
+        let same_status = entry.row.status == outcome.status;
         let is_critical = outcome.status == CheckStatus::Critical;
         // Checks start as critical, so log a first critical result even though the status is
         // unchanged.
@@ -383,7 +383,7 @@ impl Registry {
         let is_first_failure_output =
             entry.row.output.is_empty() && outcome.status != CheckStatus::Passing;
         let row = Arc::make_mut(&mut entry.row);
-        row.status = outcome.status.as_str().into();
+        row.status = outcome.status.into();
         row.output = outcome.output.into();
         if same_status && !is_first_failure_output && !change_time.defer_output.is_zero() {
             if entry.output_deferred_until.is_none() {

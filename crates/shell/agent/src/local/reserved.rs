@@ -22,7 +22,7 @@ pub(crate) fn has_server_id(row: &NodeService, partition: &str) -> bool {
 
 /// Returns `true` if a service other than `consul` has the ID of the server's instance.
 pub(super) fn has_reserved_service_id(row: &NodeService) -> bool {
-    has_server_id(row, &row.partition) && !row.service.eq_ignore_ascii_case(CONSUL_SERVICE_NAME)
+    has_server_id(row, &row.partition) && !row.service.is_consul()
 }
 
 /// Returns `true` if a user-defined check has a reserved ID. Only the agent's own checks lack a

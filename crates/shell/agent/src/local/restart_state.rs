@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, fs, io, path::Path, time::Duration};
 
 use checks::Outcome;
 use model::{
-    CheckStatus, Str,
+    CheckStatus, StoredStatus, Str,
     agent::{CheckDefinition, CheckKind, ScopedId},
     catalog::ExposePath,
 };
@@ -39,13 +39,13 @@ type Id = (Str, Str);
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct RestartState {
     /// Checks that are not critical, with their status.
-    statuses: Vec<(Id, Str)>,
+    statuses: Vec<(Id, StoredStatus)>,
     /// Checks that have had no result since an earlier restart, with its time in Unix seconds.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     unconfirmed: Vec<(Id, i64)>,
     /// Proxies with the status and output of their configuration check. A proxy stays broken for
     /// any length of time, so these do not expire.
-    problems: Vec<(Id, Str, Str)>,
+    problems: Vec<(Id, StoredStatus, Str)>,
     /// Proxies with the fingerprint of their token, which may be revoked while the agent is down.
     tokens: Vec<(Id, Str)>,
     /// Checks with their proxy, its host, and the path on which it is already listening.
@@ -98,16 +98,16 @@ impl RestartState {
 
     /// Hands the state to the registry, which applies it as services and checks are registered.
     pub(super) fn restore(self, state: &mut Registry, disk: &mut Disk) {
-        let is_known = |(_, status): &(Id, Str)| CheckStatus::parse(status).is_some();
+        let is_known = |(_, status): &(Id, StoredStatus)| status.known().is_some();
         let statuses = self.statuses.into_iter().filter(is_known);
         let unconfirmed = BTreeMap::from_iter(self.unconfirmed);
-        let with_time = |(check, status): (Id, Str)| {
+        let with_time = |(check, status): (Id, StoredStatus)| {
             let since = unconfirmed.get(&check).copied().unwrap_or_else(unix_now);
             (from_id(check), (status, since))
         };
         disk.last_statuses = statuses.map(with_time).collect();
-        let problem = |(proxy, status, output): (Id, Str, Str)| {
-            let status = CheckStatus::parse(&status)?;
+        let problem = |(proxy, status, output): (Id, StoredStatus, Str)| {
+            let status = status.known()?;
             Some((from_id(proxy), Outcome { status, output: output.to_string() }))
         };
         disk.proxy_problems = self.problems.into_iter().filter_map(problem).collect();
@@ -129,7 +129,7 @@ impl RestartState {
             }
         }
         for (id, entry) in &state.checks {
-            if entry.definition.is_some() && *entry.row.status != *CheckStatus::Critical.as_str() {
+            if entry.definition.is_some() && entry.row.status != CheckStatus::Critical {
                 this.statuses.push((to_id(id), entry.row.status.clone()));
                 this.unconfirmed.extend(entry.unconfirmed_since.map(|since| (to_id(id), since)));
             }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use checks::{Outcome, Runners};
 use model::{
-    HealthCheck, Node, NodeService, Str,
+    HealthCheck, Node, NodeService, StoredStatus,
     agent::{AgentService, ScopedId},
     tenancy::namespace_matches,
 };
@@ -57,7 +57,7 @@ pub(super) struct Disk {
     pub(super) orphaned_checks: Vec<StoredCheck>,
     /// Statuses from before a short restart, for checks that have not been re-registered yet.
     /// Each has the time since which it is unconfirmed, in Unix seconds.
-    pub(super) last_statuses: BTreeMap<ScopedId, (Str, i64)>,
+    pub(super) last_statuses: BTreeMap<ScopedId, (StoredStatus, i64)>,
     /// Problems of proxies from before the restart.
     pub(super) proxy_problems: Vec<(ScopedId, Outcome)>,
 }

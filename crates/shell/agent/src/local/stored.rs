@@ -2,7 +2,7 @@
 //! They hold ACL tokens and check headers, so they are readable only by the agent's user.
 
 use model::{
-    HealthCheck, NodeService, Secret, Str,
+    HealthCheck, NodeService, Secret, StoredStatus, Str,
     agent::{CheckDefinition, ScopedId},
     tenancy::{DEFAULT, default_name},
 };
@@ -45,7 +45,7 @@ pub(super) struct StoredState {
     pub(super) check_id: Str,
     #[serde(default = "default_name", skip_serializing_if = "is_default")]
     pub(super) namespace: Str,
-    pub(super) status: Str,
+    pub(super) status: StoredStatus,
     pub(super) output: Str,
     /// Expiry time of the last TTL update, in Unix seconds.
     pub(super) expires: i64,

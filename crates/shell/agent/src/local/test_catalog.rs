@@ -91,8 +91,10 @@ impl TestCatalog {
     /// Returns the ID and status of each of the node's checks.
     pub(super) fn check_statuses(&self) -> Vec<(String, CheckStatus)> {
         let rows = self.node_rows("alpha-node");
-        let status = |text: &str| CheckStatus::parse(text).unwrap();
-        rows.checks.iter().map(|row| (row.check_id.to_string(), status(&row.status))).collect()
+        rows.checks
+            .iter()
+            .map(|row| (row.check_id.to_string(), row.status.known().unwrap()))
+            .collect()
     }
 
     /// Returns the IDs of the node's services.

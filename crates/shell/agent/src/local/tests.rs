@@ -52,7 +52,7 @@ fn status<'a>(
     id: &str,
 ) -> (&'a str, &'a str) {
     let check = &checks[&ScopedId::in_default_namespace(id)];
-    (&check.status, &check.output)
+    (check.status.as_str(), &check.output)
 }
 
 /// Replays the requests of the recorded Consul walkthrough and compares the sidecar's
@@ -91,7 +91,7 @@ async fn matches_consul_walkthrough() {
     .unwrap();
     assert_eq!(alias, expected);
     let tcp = &checks[&ScopedId::in_default_namespace("service:backend-1-sidecar-proxy:1")];
-    assert_eq!((&*tcp.status, &*tcp.kind, &*tcp.interval), ("critical", "tcp", "10s"));
+    assert_eq!((tcp.status.as_str(), &*tcp.kind, &*tcp.interval), ("critical", "tcp", "10s"));
     let hash = local.service(DEFAULT, "backend-1").unwrap().content_hash;
     assert_eq!(&*hash, "eeac2337e1e8ca21");
     assert_eq!(local.service(DEFAULT, "x"), None);
@@ -128,7 +128,7 @@ async fn acknowledged_registrations_survive_a_kill() {
     );
     // The service's health is unknown after a restart.
     assert_eq!(
-        &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].status,
+        local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].status.as_str(),
         "critical"
     );
     local.deregister_service(DEFAULT, "web").await.unwrap();
@@ -298,7 +298,7 @@ async fn toggles_maintenance_mode() {
     let checks = local.checks(DEFAULT);
     let check = &checks[&ScopedId::in_default_namespace("_service_maintenance:web")];
     assert_eq!(
-        (&*check.status, &*check.notes, &*check.kind),
+        (check.status.as_str(), &*check.notes, &*check.kind),
         ("critical", "upgrade", "maintenance")
     );
     assert_eq!((&*check.name, &*check.service_id), ("Service Maintenance Mode", "web"));
@@ -456,7 +456,7 @@ async fn a_running_check_reports_into_the_registry() {
     // With the minimum interval, the first run starts within a second.
     let check = json!({"TCP": address, "Interval": "1s"});
     register(&local, json!({"Name": "web", "Check": check})).await.unwrap();
-    while &*local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].status
+    while local.checks(DEFAULT)[&ScopedId::in_default_namespace("service:web")].status.as_str()
         != "passing"
     {
         with_timeout(changes.changed()).await.unwrap();

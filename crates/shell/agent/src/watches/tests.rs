@@ -35,21 +35,28 @@ impl ScriptedSource {
 
     /// Runs a watch to completion and returns the indexes it requested.
     async fn run_to_completion(self, watch: &str) -> Vec<Option<u64>> {
-        let following = run_watch(parse_watch(watch), self.clone(), self.replaced.clone());
+        let following =
+            run_watch(parse_watch(watch), Arc::new(self.clone()), self.replaced.clone());
         timeout(WAIT_TIMEOUT, following).await.expect("the watch did not finish");
         self.requested.lock().unwrap().clone()
     }
 }
 
 impl WatchSource for ScriptedSource {
-    async fn fetch(&self, _: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
-        let next = self.responses.lock().unwrap().pop_front();
-        let Some(response) = next else {
-            self.replaced.cancel();
-            return pending().await;
-        };
-        self.requested.lock().unwrap().push(after);
-        response
+    fn fetch<'a>(
+        &'a self,
+        _: &'a Watch,
+        after: Option<u64>,
+    ) -> BoxFuture<'a, Result<(u64, Value), String>> {
+        Box::pin(async move {
+            let next = self.responses.lock().unwrap().pop_front();
+            let Some(response) = next else {
+                self.replaced.cancel();
+                return pending().await;
+            };
+            self.requested.lock().unwrap().push(after);
+            response
+        })
     }
 }
 

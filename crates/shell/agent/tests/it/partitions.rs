@@ -41,7 +41,7 @@ async fn register_and_export(server: &Server, tenancy: &Tenancy, id: &str, peer:
     let mut check = HealthCheck::new(EXTERNAL_NODE.into(), "c".into());
     check.service_id = id.into();
     check.namespace = tenancy.namespace.clone();
-    check.status = CheckStatus::Passing.as_str().into();
+    check.status = CheckStatus::Passing.into();
     let service = NodeService {
         namespace: tenancy.namespace.clone(),
         ..NodeService::new(id.into(), "web".into())

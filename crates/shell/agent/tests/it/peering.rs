@@ -8,7 +8,7 @@ use model::{
 };
 use product_tests::{poll::WAIT_TIMEOUT, ports};
 use serde_json::json;
-use server::{Establish, GenerateToken, ReadOptions, RpcError, Server};
+use server::{DeletePeering, Establish, GenerateToken, ReadOptions, RpcError, Server};
 use state::{Command, ServiceQuery, query};
 use tokio::time::Instant;
 use wire::peerstream::ExchangeSecretRequest;
@@ -69,7 +69,7 @@ pub(super) fn external_node(server: &Server) -> Node {
 pub(super) async fn register(server: &Server, id: &str, status: CheckStatus) {
     let mut check = HealthCheck::new(EXTERNAL_NODE.into(), format!("c-{id}").into());
     check.service_id = id.into();
-    check.status = status.as_str().into();
+    check.status = status.into();
     let registration = Registration {
         scope: Scope::default(),
         node: external_node(server),
@@ -183,13 +183,13 @@ async fn services_replicate_both_ways_until_removed() {
     wait_for_web(beta, "alpha", &[]).await;
     wait_for_web(alpha, "beta", &[("web-1", Passing), ("web-2", Passing)]).await;
 
-    let delete = Command::PeeringDelete { partition: "default".into(), name: "alpha".into() };
-    beta.cluster().command(&Caller::Server, delete).await.unwrap();
+    let delete = DeletePeering { partition: "default".into(), name: "alpha".into() };
+    beta.cluster().operate(&Caller::Server, delete).await.unwrap();
     wait_for_state(beta, "alpha", None).await;
     wait_for_state(alpha, "beta", Some(PeeringState::Terminated)).await;
     wait_for_web(alpha, "beta", &[]).await;
-    let delete = Command::PeeringDelete { partition: "default".into(), name: "beta".into() };
-    alpha.cluster().command(&Caller::Server, delete).await.unwrap();
+    let delete = DeletePeering { partition: "default".into(), name: "beta".into() };
+    alpha.cluster().operate(&Caller::Server, delete).await.unwrap();
     wait_for_state(alpha, "beta", None).await;
     one.shutdown().await;
     two.shutdown().await;
@@ -202,8 +202,8 @@ async fn names_can_peer_again_after_acceptor_deletes() {
     let (alpha, beta) = (one.server().unwrap(), two.server().unwrap());
     for _ in 0..2 {
         peer_clusters(alpha, beta).await;
-        let delete = Command::PeeringDelete { partition: "default".into(), name: "beta".into() };
-        alpha.cluster().command(&Caller::Server, delete).await.unwrap();
+        let delete = DeletePeering { partition: "default".into(), name: "beta".into() };
+        alpha.cluster().operate(&Caller::Server, delete).await.unwrap();
         wait_for_state(alpha, "beta", None).await;
         wait_for_state(beta, "alpha", Some(PeeringState::Terminated)).await;
     }

@@ -3,8 +3,8 @@
 use agent::Agent;
 use model::{Caller, CheckStatus::Passing, PeeringState, Scope};
 use product_tests::poll::WAIT_TIMEOUT;
-use server::{ReadOptions, Server};
-use state::{Command, query};
+use server::{DeletePeering, ReadOptions, Server};
+use state::query;
 use tokio::time::Instant;
 
 use super::peering::{
@@ -13,8 +13,8 @@ use super::peering::{
 };
 
 async fn delete_peering(server: &Server, name: &str) {
-    let command = Command::PeeringDelete { partition: "default".into(), name: name.into() };
-    server.cluster().command(&Caller::Server, command).await.unwrap();
+    let delete = DeletePeering { partition: "default".into(), name: name.into() };
+    server.cluster().operate(&Caller::Server, delete).await.unwrap();
     wait_for_state(server, name, None).await;
 }
 

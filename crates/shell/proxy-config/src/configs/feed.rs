@@ -107,7 +107,7 @@ impl Feeds {
             let Topic::Plan(query) = feed.topic() else { return false };
             let ProxyRef::Inline(sidecar) = &query.proxy else { return false };
             sidecar.tenancy == service.tenancy
-                && sidecar.service.eq_ignore_ascii_case(&service.name)
+                && sidecar.service.matches_ascii(&service.name)
                 && matches!(feed.value(), Some(Value::Plan(Ok(_))))
         })
     }

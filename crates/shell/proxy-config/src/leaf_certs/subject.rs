@@ -42,7 +42,7 @@ impl Subjects {
                 partition: tenancy.partition.clone(),
                 namespace: tenancy.namespace.clone(),
                 datacenter: self.datacenter.clone(),
-                name: name.clone(),
+                name: name.clone().into(),
             })
         };
         match identity {

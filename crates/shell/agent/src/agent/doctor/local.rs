@@ -295,7 +295,8 @@ fn configuration(
 fn is_node_denied(agent: &Agent) -> bool {
     let node = agent.local().node();
     let tenancy = Tenancy::of_partition(&node.partition);
-    let required = Permission::named(Resource::Node, Access::Write, &tenancy, &node.node);
+    let required =
+        Permission::named(Resource::Node, Access::Write, &tenancy, node.node.as_shared());
     let (cluster, caller) = (agent.cluster(), agent.agent_tokens().agent_caller());
     cluster.identify(&caller).is_ok_and(|identity| !identity.is_unresolved())
         && matches!(cluster.require(&caller, &required), Err(RpcError::PermissionDenied(_)))

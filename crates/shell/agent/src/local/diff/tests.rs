@@ -27,7 +27,7 @@ fn desired(services: &[Value]) -> DesiredState {
         let definition = ServiceDefinition::decode(body).unwrap();
         let row = definition.instance();
         for mut check in definition.planned_checks("n", &row) {
-            check.row.status = CheckStatus::Passing.as_str().into();
+            check.row.status = CheckStatus::Passing.into();
             desired.checks.push(DesiredCheck { row: Arc::new(check.row), output_deferred: false });
         }
         desired.services.push(Arc::new(row));

@@ -62,7 +62,7 @@ impl Fixture {
 
     fn status_and_output(&self, id: &str) -> (&str, &str) {
         let row = &self.state.checks[&ScopedId::in_default_namespace(id)].row;
-        (&row.status, &row.output)
+        (row.status.as_str(), &row.output)
     }
 }
 

@@ -104,7 +104,7 @@ async fn merges_central_config_into_proxies() {
     };
     let read_config = || {
         let services = fixture.catalog.node_rows("alpha-node").services;
-        let proxy = services.iter().find(|row| &*row.kind == "connect-proxy").unwrap();
+        let proxy = services.iter().find(|row| row.kind.as_str() == "connect-proxy").unwrap();
         let agent_view = fixture.local.service(DEFAULT, &proxy.id).unwrap().proxy.unwrap();
         assert_eq!(agent_view.config, proxy.proxy.config);
         agent_view.config["said"].clone()
