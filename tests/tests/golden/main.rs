@@ -34,7 +34,7 @@ use report::Report;
 use step::{Cluster, Request, Response};
 use table::KnownDifferences;
 
-/// Covers peering/I-2 and peering/I-29 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-2 and peering/I-29 in `tests/inventory/peering.md`.
 #[test]
 fn replay_matches_recording() {
     assert_matches_recording(NameSet::A);

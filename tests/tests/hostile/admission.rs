@@ -22,7 +22,7 @@ const UNKNOWN_PEER_ID: &str = "7a8f9d6e-0000-4000-8000-000000000000";
 
 /// Consul dialers act on the gRPC status code, so each rejection uses the same code as Consul.
 /// Rejections are delayed because Consul dialers may retry without backoff. Covers peering/T-19,
-/// peering/T-40 and peering/I-22 in `docs/internals/peering-tests.md`.
+/// peering/T-40 and peering/I-22 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejections_use_consul_status_codes_and_are_delayed() {
     let guarded = GuardedCluster::start("door");
@@ -122,7 +122,7 @@ async fn rejects_oversized_first_message_without_reading_it() {
 }
 
 /// A peering read returns the index of the stored peering, so changes in stream status do not wake
-/// blocking queries. Covers peering/I-38 in `docs/internals/peering-tests.md`.
+/// blocking queries. Covers peering/I-38 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn blocking_peering_read_ignores_stream_status_changes() {
     let guarded = GuardedCluster::start("blocked");
@@ -147,7 +147,7 @@ async fn blocking_peering_read_ignores_stream_status_changes() {
     guarded.assert_unaffected(64);
 }
 
-/// Covers peering/I-33 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-33 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicates_change_to_fifty_peers() {
     let guarded = GuardedCluster::start("fifty");

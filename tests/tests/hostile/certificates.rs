@@ -46,7 +46,7 @@ async fn start_tls_acceptor(leaf: &ServerLeaf) -> (MockAcceptor, Arc<PeeringCert
     (MockAcceptor::start(Some(config)).await, certificate)
 }
 
-/// Covers peering/I-25 and peering/T-3 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-25 and peering/T-3 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn secret_is_not_sent_to_untrusted_acceptor() {
     let guarded = GuardedCluster::start("no-voucher");
@@ -80,7 +80,7 @@ async fn secret_is_not_sent_to_untrusted_acceptor() {
     guarded.assert_unaffected(64);
 }
 
-/// Covers peering/I-25 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-25 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_expired_certificate_and_recovers_after_renewal() {
     let guarded = GuardedCluster::start("expired");
@@ -121,7 +121,7 @@ async fn doctor_reports_clock_skew_of_peer() {
 }
 
 /// After the peer rotates its CA roots, the next dial trusts only the new roots. Covers
-/// peering/T-14 and peering/I-19 in `docs/internals/peering-tests.md`.
+/// peering/T-14 and peering/I-19 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn next_dial_trusts_roots_received_from_peer() {
     let guarded = GuardedCluster::start("new-roots");

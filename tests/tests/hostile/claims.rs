@@ -10,7 +10,7 @@ use crate::payload::{REMOTE_ADDRESS, exported_service, single_instance_service, 
 
 const LARGE_SERVICE_COUNT: usize = 100_000;
 
-/// Covers peering/T-38 and peering/T-42 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-38 and peering/T-42 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_names_are_scoped_to_their_peer() {
     let guarded = GuardedCluster::start("names");

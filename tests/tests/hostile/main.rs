@@ -1,4 +1,4 @@
-//! Tests of bad input and faults against the running binary. docs/internals/fault-tests.md lists
+//! Tests of bad input and faults against the running binary. tests/inventory/fault.md lists
 //! each test with the defense it covers.
 //!
 //! The HTTP, DNS and startup tests use the fixture in the `subject` module, and the peering tests

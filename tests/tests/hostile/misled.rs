@@ -61,7 +61,7 @@ async fn truncates_and_sanitizes_rejection_message() {
 }
 
 /// Invalid CA roots and server addresses from the peer are rejected, because storing them would
-/// break the next dial. Covers peering/T-34 in `docs/internals/peering-tests.md`.
+/// break the next dial. Covers peering/T-34 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_invalid_roots_and_server_addresses() {
     let guarded = GuardedCluster::start("nowhere");
@@ -97,7 +97,7 @@ async fn rejects_invalid_roots_and_server_addresses() {
 }
 
 /// A follower rejects the stream without naming a usable leader address, so the dialer tries the
-/// next address in the token. Covers peering/T-6 in `docs/internals/peering-tests.md`.
+/// next address in the token. Covers peering/T-6 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_next_address_after_follower_rejects() {
     let guarded = GuardedCluster::start("follower");
@@ -113,7 +113,7 @@ async fn dials_next_address_after_follower_rejects() {
     guarded.assert_unaffected(64);
 }
 
-/// Covers peering/I-8 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-8 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_server_addresses_received_from_peer() {
     let guarded = GuardedCluster::start("moved");
@@ -131,7 +131,7 @@ async fn dials_server_addresses_received_from_peer() {
 }
 
 /// Consul formats IPv6 addresses without brackets, so both forms must be accepted. Covers
-/// peering/T-17 and peering/I-35 in `docs/internals/peering-tests.md`.
+/// peering/T-17 and peering/I-35 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_ipv6_with_and_without_brackets() {
     if let Err(error) = std::net::TcpListener::bind("[::1]:0") {

@@ -11,7 +11,7 @@ use crate::guarded::GuardedCluster;
 use crate::payload::{exported_service, single_instance_service, spoofed_instance};
 use crate::session::assert_status;
 
-/// Covers peering/I-30 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-30 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rejects_and_reports_protocol_violations() {
     let guarded = GuardedCluster::start("rules");
@@ -62,7 +62,7 @@ async fn rejects_and_reports_protocol_violations() {
 }
 
 /// The message size limit is 50 MiB. A message that declares a greater length is rejected without
-/// being read. Covers peering/T-5 in `docs/internals/peering-tests.md`.
+/// being read. Covers peering/T-5 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_message_closes_only_its_stream() {
     let guarded = GuardedCluster::start("large");
@@ -200,7 +200,7 @@ async fn repeated_subscriptions_send_each_resource_once() {
 
 /// Two streams are opened concurrently with the same pending secret. Both are accepted as the same
 /// peer, and the secret is promoted to active only once. Covers peering/T-20 and peering/I-31 in
-/// `docs/internals/peering-tests.md`.
+/// `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn racing_streams_are_both_accepted_and_one_survives() {
     let guarded = GuardedCluster::start("two-streams");

@@ -47,7 +47,7 @@ fn assert_not_logged(cluster: &Cluster, token: &str) {
     assert!(!log.contains(token) && !log.contains(decoded.establishment_secret.expose()));
 }
 
-/// Covers peering/I-29 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-29 in `tests/inventory/peering.md`.
 #[test]
 fn rejects_malformed_tokens_with_one_line_error() {
     let guarded = GuardedCluster::start("no-token");
@@ -134,7 +134,7 @@ fn rejects_huge_tokens_without_echoing_them() {
     guarded.assert_unaffected(64);
 }
 
-/// Covers peering/T-22 and peering/I-3 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-22 and peering/I-3 in `tests/inventory/peering.md`.
 #[test]
 fn rejects_own_superseded_and_used_tokens() {
     let guarded = GuardedCluster::start("used-token");
@@ -165,7 +165,7 @@ fn rejects_own_superseded_and_used_tokens() {
     guarded.assert_unaffected(64);
 }
 
-/// Covers peering/I-3 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-3 in `tests/inventory/peering.md`.
 #[test]
 fn acceptor_rejects_token_of_deleted_peering() {
     let guarded = GuardedCluster::start("orphan-token");
@@ -183,7 +183,7 @@ fn acceptor_rejects_token_of_deleted_peering() {
 
 /// If the response to the secret exchange is lost, the establishment secret is still consumed. A
 /// retry fails with an error that asks for a new token. Covers peering/T-37 and peering/I-5 in
-/// `docs/internals/peering-tests.md`.
+/// `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_secret_exchange_requires_new_token() {
     let guarded = GuardedCluster::start("lost-exchange");

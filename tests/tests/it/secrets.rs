@@ -10,7 +10,7 @@ use crate::consul_binary;
 const VALID_TOKEN: &str = "7e57f00d-0000-4000-8000-00000000c0de";
 const UNKNOWN_TOKEN: &str = "7e57f00d-1111-4000-8000-00000000c0de";
 
-/// Covers acl/A-28 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-28 in `tests/inventory/acl.md`.
 #[test]
 fn tokens_are_never_logged() {
     let scratch = Scratch::new("secrets").unwrap();

@@ -52,7 +52,7 @@ fn wait_for_replication(exporter: &MeshCluster, importer: &MeshCluster, service:
     importer.wait_for_passing(&format!("{}/{service}", exporter.name), 1);
 }
 
-/// Covers `peering/I-26` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-26` in `tests/inventory/peering.md`.
 #[test]
 fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
     const WARNING: &str = "PeerThroughMeshGateways has no effect";
@@ -115,7 +115,7 @@ fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
     wait_for_replication(&west, &east, "cache");
 }
 
-/// Covers `peering/I-26` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-26` in `tests/inventory/peering.md`.
 /// Covers mesh/E-13.
 #[test]
 fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
@@ -177,7 +177,7 @@ fn servers_peer_through_either_kind_of_gateway_in_both_roles() {
     wait_for_doctor(&west, "east", "BROKEN", &summary);
 }
 
-/// Covers `peering/I-17` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-17` in `tests/inventory/peering.md`.
 /// Covers mesh/M-4, mesh/M-21.
 #[test]
 fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
@@ -238,7 +238,7 @@ fn imported_health_covers_the_gateway_and_the_instances_behind_it() {
     wait_for_doctor(&east, "west", "CONNECTED, BUT", "orders: no mesh gateway is healthy");
 }
 
-/// Covers `peering/I-16` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-16` in `tests/inventory/peering.md`.
 #[test]
 fn calls_follow_a_change_of_the_exported_protocol() {
     let scratch = Scratch::new("mesh-protocol-change").unwrap();

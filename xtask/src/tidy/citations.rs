@@ -149,8 +149,8 @@ mod tests {
 
     fn findings(comment: &str, exempt: &[&str]) -> Vec<String> {
         let files = [
-            SourceFile::new("docs/internals/peering-tests.md", "| id |\n| T-7 | x |\n"),
-            SourceFile::new("docs/internals/acl-tests.md", "| id |\n| A-7 | x |\n"),
+            SourceFile::new("tests/inventory/peering.md", "| id |\n| T-7 | x |\n"),
+            SourceFile::new("tests/inventory/acl.md", "| id |\n| A-7 | x |\n"),
             SourceFile::new("docs/x.md", "# X\n\n## Use it, now\n"),
             SourceFile::new("crates/pure/a/src/b.rs", comment),
         ];
@@ -177,7 +177,7 @@ mod tests {
             ("/// (mesh/T27)", "cites mesh/T27, and"),
             ("//! T-8", "has no row T-8"),
             ("x // peering/I-7.", "has no row I-7"),
-            ("// acl/A-8", "docs/internals/acl-tests.md has no row A-8"),
+            ("// acl/A-8", "tests/inventory/acl.md has no row A-8"),
             ("// acl/T-7", "has no row acl/T-7"),
             ("// `docs/y.md`", "cites docs/y.md, which does not exist"),
             ("// docs/x.md, \"Lost\"", "has no heading \"Lost\""),

@@ -1,4 +1,4 @@
-//! Checks the table in docs/internals/fault-tests.md. Every test of the fault suite must have a
+//! Checks the table in tests/inventory/fault.md. Every test of the fault suite must have a
 //! row. Every row must cite existing tests, name the defense and the crate that implements it, and
 //! describe the failure that the defense prevents.
 
@@ -8,7 +8,7 @@ use super::Finding;
 use super::files::SourceFile;
 use super::traps;
 
-const DOCUMENT: &str = "docs/internals/fault-tests.md";
+const DOCUMENT: &str = "tests/inventory/fault.md";
 const FAULT_SUITE_DIR: &str = "tests/tests/hostile/";
 
 pub(super) fn check(files: &[SourceFile]) -> Vec<Finding> {

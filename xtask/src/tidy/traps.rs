@@ -17,17 +17,13 @@ pub(super) struct Page {
 
 const PAGES: [Page; 4] = [
     Page {
-        path: "docs/internals/peering-tests.md",
+        path: "tests/inventory/peering.md",
         name: "peering",
         row_counts: &[('T', 45), ('I', 40)],
     },
-    Page { path: "docs/internals/acl-tests.md", name: "acl", row_counts: &[('A', 60)] },
-    Page { path: "docs/internals/cluster-tests.md", name: "cluster", row_counts: &[('C', 44)] },
-    Page {
-        path: "docs/internals/mesh-tests.md",
-        name: "mesh",
-        row_counts: &[('M', 27), ('E', 19)],
-    },
+    Page { path: "tests/inventory/acl.md", name: "acl", row_counts: &[('A', 60)] },
+    Page { path: "tests/inventory/cluster.md", name: "cluster", row_counts: &[('C', 44)] },
+    Page { path: "tests/inventory/mesh.md", name: "mesh", row_counts: &[('M', 27), ('E', 19)] },
 ];
 const CLASSES: [&str; 4] = ["test", "later:", "by hand:", "out of scope:"];
 

@@ -22,7 +22,7 @@ fn assert_denied(upstream_port: u16, backend: &Backend, context: &str) {
 
 #[test]
 fn peer_calls_reach_backend_only_while_allowed() {
-    // Covers peering/I-15 and peering/I-20 in `docs/internals/peering-tests.md`.
+    // Covers peering/I-15 and peering/I-20 in `tests/inventory/peering.md`.
     let mesh = MeshFixture::start("calls");
     let upstream_port = mesh.upstream_port;
     assert_denied(upstream_port, &mesh.backend, "exported, without an intention");

@@ -51,7 +51,7 @@ fn open_live_page(agent: &Agent, page: &str) -> impl Iterator<Item = String> + u
     lines.take(10_000)
 }
 
-/// Covers `cluster/C-24` in `docs/internals/cluster-tests.md`.
+/// Covers `cluster/C-24` in `tests/inventory/cluster.md`.
 #[test]
 fn blocked_readers_and_live_pages_survive_the_loss_of_each_server() {
     let scratch = Scratch::new("client-failover").unwrap();

@@ -15,7 +15,7 @@ const MAX_HEALTHY_AGE_MS: u64 = 20_000;
 for_each_pair!(scenario);
 
 /// Suspends the acceptor with SIGSTOP and checks the dialer's behavior. Covers peering/I-9 in
-/// `docs/internals/peering-tests.md`.
+/// `tests/inventory/peering.md`.
 fn scenario(pair: Pairing) {
     let clusters = pair.start("freeze");
     clusters.connect();

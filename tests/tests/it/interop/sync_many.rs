@@ -12,7 +12,7 @@ const INSTANCES_PER_SERVICE: usize = 5;
 
 for_each_pair!(scenario);
 
-/// Covers peering/I-13 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-13 in `tests/inventory/peering.md`.
 fn scenario(pair: Pairing) {
     let clusters = pair.start("many");
     let names: Vec<String> =

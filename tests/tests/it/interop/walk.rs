@@ -13,13 +13,13 @@ mod the_dialer_deletes {
 }
 
 /// Covers peering/T-43, peering/I-1, peering/I-2, peering/I-10 and peering/I-21 in
-/// `docs/internals/peering-tests.md`.
+/// `tests/inventory/peering.md`.
 fn acceptor_deletes_scenario(pair: Pairing) {
     let clusters = run_lifecycle(pair);
     check_deletion(&clusters, &clusters.acceptor, &clusters.dialer);
 }
 
-/// Covers peering/I-21 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-21 in `tests/inventory/peering.md`.
 fn dialer_deletes_scenario(pair: Pairing) {
     let clusters = run_lifecycle(pair);
     check_deletion(&clusters, &clusters.dialer, &clusters.acceptor);

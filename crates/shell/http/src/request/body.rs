@@ -225,7 +225,7 @@ mod tests {
             .map_err(|error| error.to_string())
     }
 
-    /// Covers peering/T-28 in `docs/internals/peering-tests.md`.
+    /// Covers peering/T-28 in `tests/inventory/peering.md`.
     #[test]
     fn accepts_any_key_spelling_and_rejects_unknown_keys() {
         for body in [r#"{"PeerName":"a"}"#, r#"{"peername":"a"}"#, r#" {"peer_name":"a"}"#] {

@@ -199,7 +199,7 @@ mod tests {
 
     use super::*;
 
-    /// Covers acl/A-34 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-34 in `tests/inventory/acl.md`.
     #[test]
     fn list_omits_expired_tokens() {
         let token = Token::new(&Tenancy::default(), "a".into(), Secret::default());

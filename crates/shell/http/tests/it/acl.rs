@@ -145,7 +145,7 @@ async fn policy_and_role_crud() {
     acl.cluster.agent.shutdown().await;
 }
 
-/// Covers acl/A-38 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-38 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn token_crud_and_clone() {
     let acl = AclCluster::start().await;

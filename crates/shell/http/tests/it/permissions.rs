@@ -58,7 +58,7 @@ fn classify_response(response: &crate::cluster::TestResponse) -> String {
 }
 
 /// Covers acl/A-10, acl/A-19, acl/A-20, acl/A-21, acl/A-26, acl/A-41 and peering/I-28 in
-/// `docs/internals/acl-tests.md` and `docs/internals/peering-tests.md`.
+/// `tests/inventory/acl.md` and `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_request_requires_same_permission_as_consul() {
     let mut fixture = DefaultDenyCluster::start().await;
@@ -123,7 +123,7 @@ async fn blocking_query(
     tokio::join!(read, change).0
 }
 
-/// Covers acl/A-24, acl/A-46 and acl/A-47 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-24, acl/A-46 and acl/A-47 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_change_wakes_blocking_queries() {
     let fixture = DefaultDenyCluster::start().await;
@@ -166,7 +166,7 @@ async fn permission_change_wakes_blocking_queries() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-24 and acl/A-47 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-24 and acl/A-47 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn permission_change_wakes_service_plan_and_leaf_queries() {
     let fixture = DefaultDenyCluster::start().await;
@@ -203,7 +203,7 @@ async fn permission_change_wakes_service_plan_and_leaf_queries() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-47 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-47 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn monitor_stream_ends_when_permission_is_revoked() {
     let fixture = DefaultDenyCluster::start().await;
@@ -308,7 +308,7 @@ async fn namespace_role_defaults_apply_to_its_tokens() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-29 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-29 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn anonymous_secret_is_equivalent_to_no_token() {
     let fixture = DefaultDenyCluster::start().await;
@@ -338,7 +338,7 @@ async fn anonymous_secret_is_equivalent_to_no_token() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-22 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-22 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn filter_does_not_reveal_hidden_rows() {
     let fixture = DefaultDenyCluster::start().await;
@@ -384,7 +384,7 @@ async fn intention_match_is_identical_with_and_without_cache() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-32 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-32 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn agent_without_tokens_syncs_catalog() {
     let fixture = DefaultDenyCluster::start().await;

@@ -152,7 +152,7 @@ async fn jwt_login_applies_binding_rules() {
     acl.cluster.agent.shutdown().await;
 }
 
-/// Covers acl/A-35 and acl/A-57 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-35 and acl/A-57 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn jwt_login_fetches_keys_by_discovery_or_jwks_url() {
     let acl = AclCluster::start().await;

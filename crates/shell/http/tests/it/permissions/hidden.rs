@@ -64,7 +64,7 @@ async fn agent_of_a_server_lends_no_permission_to_a_registration() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-31 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-31 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn cannot_modify_foreign_checks_indirectly() {
     let (fixture, service_token) = populated_cluster().await;
@@ -167,7 +167,7 @@ async fn hidden_rows_are_indistinguishable_from_absent() {
 
 /// Query results and certificates are cached across callers, so each caller's ACLs must still be
 /// applied. Covers acl/A-14, acl/A-20, acl/A-23, acl/A-25 and acl/A-50 in
-/// `docs/internals/acl-tests.md`.
+/// `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_results_are_filtered_per_caller() {
     let (fixture, service_token) = populated_cluster().await;
@@ -214,8 +214,8 @@ async fn cached_results_are_filtered_per_caller() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-15, acl/A-16, acl/A-18 and peering/I-28 in `docs/internals/acl-tests.md` and
-/// `docs/internals/peering-tests.md`.
+/// Covers acl/A-15, acl/A-16, acl/A-18 and peering/I-28 in `tests/inventory/acl.md` and
+/// `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn imported_rows_are_filtered_on_all_endpoints() {
     let (fixture, _) = populated_cluster().await;
@@ -250,7 +250,7 @@ async fn imported_rows_are_filtered_on_all_endpoints() {
     fixture.agent.shutdown().await;
 }
 
-/// Covers acl/A-30 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-30 in `tests/inventory/acl.md`.
 #[tokio::test(flavor = "multi_thread")]
 async fn ui_pages_use_default_token() {
     let fixture = DefaultDenyCluster::with_config(|config| config.acl.key_list_policy = true).await;
