@@ -105,32 +105,12 @@ impl Envelope {
     /// # Errors
     /// Fails only if a value cannot be serialized.
     pub fn encode(&self) -> Result<Vec<u8>, EnvelopeError> {
-        self.encode_with_wall_clock(None)
-    }
-
-    /// Like [`Self::encode`], but also records the leader's wall clock (milliseconds since the Unix
-    /// epoch) if it differs from the log time.
-    ///
-    /// # Errors
-    ///
-    /// See [`Self::encode`].
-    pub fn encode_with_wall_clock(
-        &self,
-        wall_clock: Option<u64>,
-    ) -> Result<Vec<u8>, EnvelopeError> {
-        let annotations = Annotations { wall_clock, first_attempt_index: None };
-        self.command.encode_entry(self.format, self.now, self.request_id, annotations)
+        self.command.encode_entry(self.format, self.now, self.request_id, Annotations::default())
     }
 
     /// Decodes the output of [`Self::encode`] from this or an earlier release.
     pub fn decode(bytes: &[u8]) -> Result<Self, EnvelopeError> {
-        Self::decode_with_wall_clock(bytes).map(|(envelope, _)| envelope)
-    }
-
-    /// Decodes the output of [`Self::encode_with_wall_clock`].
-    pub fn decode_with_wall_clock(bytes: &[u8]) -> Result<(Self, Option<u64>), EnvelopeError> {
-        Self::decode_annotated(bytes)
-            .map(|(envelope, annotations)| (envelope, annotations.wall_clock))
+        Self::decode_annotated(bytes).map(|(envelope, _)| envelope)
     }
 
     /// Decodes the output of [`Command::encode_entry`].

@@ -18,7 +18,7 @@ use model::{
     CheckServiceNode, ConfigEntry, PeerName, QualifiedName, Scope, ServiceKind, ServiceName, Str,
     Tenancy,
     catalog::SIDECAR_SUFFIX,
-    config_entry::{ExportedService, GroupMember},
+    config_entry::{EntryKind, ExportedService, GroupMember, TerminatingGateway},
     tenancy::{ALL_NAMESPACES, DEFAULT, default_name},
 };
 use serde::{Deserialize, Serialize};
@@ -29,7 +29,7 @@ pub use mesh::{MeshExport, export_chain, is_mesh_service, terminating_gateways};
 
 use self::{
     consumers::ConsumerResolver,
-    links::{chain_name, chain_names},
+    links::{chain_name, chain_names, watch_kinds},
 };
 use crate::{
     Reader, Store,
@@ -67,12 +67,6 @@ pub struct Consumers {
 }
 
 impl Store {
-    /// Returns `true` if the service has a proxy or a Connect-native instance.
-    pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
-        let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
-        self.services_by_destination.range(&prefix).next().is_some()
-    }
-
     /// Returns the lowercase names of the services imported from a peer.
     pub fn imported_names(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
         let prefix = scope_prefix(&Scope::peer(partition, peer));
@@ -91,51 +85,10 @@ impl Store {
 }
 
 impl Reader<'_> {
-    /// Like [`Store::has_proxy`], but also records a dependency, so that a blocking query wakes
-    /// when the result changes.
+    /// Returns `true` if a local service has a sidecar or a Connect-native instance.
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
         !self.range(&self.store.services_by_destination, &prefix).is_empty()
-    }
-
-    /// Returns the sorted names of the services exported to `peer`. A service exported by exact
-    /// name is listed even if it has no instances. `*` expands to all registered services except
-    /// proxies and gateways. With a mesh gateway, it also covers the names that have a resolver,
-    /// splitter or router. The `consul` service is never exported.
-    pub fn exports_to(&self, partition: &str, peer: &str) -> Vec<QualifiedName> {
-        collect_exports(self, partition, peer, |service| expand_names(self, partition, service))
-    }
-
-    /// Returns the names from [`Self::exports_to`] that are also in `candidates`. The candidates
-    /// must be lowercase. A `*` export is matched only against the candidates, instead of being
-    /// expanded to all services.
-    pub fn exports_among(
-        &self,
-        partition: &str,
-        peer: &str,
-        candidates: &BTreeSet<QualifiedName>,
-    ) -> Vec<QualifiedName> {
-        let candidate_names: BTreeSet<&str> =
-            candidates.iter().map(|service| &*service.name).collect();
-        collect_exports(self, partition, peer, |service| match &*service.name {
-            "*" => candidates
-                .iter()
-                .filter(|name| [ALL_NAMESPACES, &name.namespace].contains(&&*service.namespace))
-                .filter_map(|name| {
-                    typical_service(self, partition, name).or_else(|| {
-                        chain_name(self, partition, name)
-                            .filter(|_| has_mesh_gateway(self, partition))
-                    })
-                })
-                .collect(),
-            _ => {
-                let is_candidate = candidate_names.get(&*service.name.key()).is_some_and(|name| {
-                    let namespace = service.namespace.to_lowercase().into();
-                    candidates.contains(&QualifiedName { namespace, name: (*name).into() })
-                });
-                if is_candidate { expand_names(self, partition, service) } else { Vec::new() }
-            }
-        })
     }
 
     /// Returns the local instances of an exported service. Proxies, gateways and imported instances
@@ -179,15 +132,92 @@ impl Reader<'_> {
         retain_verified_gateways(self, &mut gateways);
         gateways
     }
+}
+
+/// The exports of one partition, with wildcards and sameness groups resolved on demand.
+#[derive(Debug)]
+pub struct PartitionExports<'r, 's> {
+    reader: &'r Reader<'s>,
+    partition: &'r str,
+    /// The partition's `exported-services` entry.
+    entry: Option<Arc<ConfigEntry>>,
+}
+
+impl<'s> Reader<'s> {
+    pub fn exports<'r>(&'r self, partition: &'r str) -> PartitionExports<'r, 's> {
+        let entry = self.entry(&Tenancy::of_partition(partition), "exported-services", partition);
+        PartitionExports { reader: self, partition, entry }
+    }
+}
+
+impl PartitionExports<'_, '_> {
+    /// Returns the exports that a mesh gateway of the partition forwards, sorted, and without two
+    /// names that differ only in case. The result does not depend on health checks.
+    pub fn in_mesh(&self) -> Vec<MeshExport> {
+        watch_kinds(self.reader, self.partition, &[TerminatingGateway::KIND]);
+        let peerings = self.reader.peerings(self.partition);
+        let live = peerings.iter().filter(|row| row.peering.state.is_live());
+        let live: BTreeSet<&PeerName> = live.map(|row| &row.peering.name).collect();
+        let mut exports: BTreeMap<QualifiedName, MeshExport> = BTreeMap::new();
+        for export in self.resolved() {
+            let service = QualifiedName { namespace: export.namespace, name: export.service };
+            let mut peers = export.consumers.peers;
+            peers.retain(|peer| live.contains(peer));
+            if !peers.is_empty() && is_mesh_service(self.reader, self.partition, &service) {
+                let entry = exports.entry(service.case_folded());
+                let new = || MeshExport { service, peers: BTreeSet::new() };
+                entry.or_insert_with(new).peers.append(&mut peers);
+            }
+        }
+        exports.into_values().collect()
+    }
+
+    /// Returns the sorted names of the services exported to `peer`. A service exported by exact
+    /// name is listed even if it has no instances. `*` expands to all registered services except
+    /// proxies and gateways. With a mesh gateway, it also covers the names that have a resolver,
+    /// splitter or router. The `consul` service is never exported.
+    pub fn to_peer(&self, peer: &str) -> Vec<QualifiedName> {
+        self.collect_exports(peer, |service| self.expand_names(service))
+    }
+
+    /// Returns the names from [`Self::to_peer`] that are also in `candidates`. The candidates
+    /// must be lowercase. A `*` export is matched only against the candidates, instead of being
+    /// expanded to all services.
+    pub fn to_peer_among(
+        &self,
+        peer: &str,
+        candidates: &BTreeSet<QualifiedName>,
+    ) -> Vec<QualifiedName> {
+        let candidate_names: BTreeSet<&str> =
+            candidates.iter().map(|service| &*service.name).collect();
+        self.collect_exports(peer, |service| match &*service.name {
+            "*" => candidates
+                .iter()
+                .filter(|name| [ALL_NAMESPACES, &name.namespace].contains(&&*service.namespace))
+                .filter_map(|name| {
+                    self.typical_service(name).or_else(|| {
+                        chain_name(self.reader, self.partition, name)
+                            .filter(|_| has_mesh_gateway(self.reader, self.partition))
+                    })
+                })
+                .collect(),
+            _ => {
+                let is_candidate = candidate_names.get(&*service.name.key()).is_some_and(|name| {
+                    let namespace = service.namespace.to_lowercase().into();
+                    candidates.contains(&QualifiedName { namespace, name: (*name).into() })
+                });
+                if is_candidate { self.expand_names(service) } else { Vec::new() }
+            }
+        })
+    }
 
     /// Returns every exported service with its consumers, with `*` expanded.
-    pub(crate) fn resolved_exports(&self, partition: &str) -> Vec<ResolvedExport> {
+    pub(crate) fn resolved(&self) -> Vec<ResolvedExport> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();
-        let entry = exported_services_entry(self, partition);
-        let mut resolver = ConsumerResolver::new(self, partition);
-        for service in entry_services(entry.as_deref()) {
+        let mut resolver = ConsumerResolver::new(self.reader, self.partition);
+        for service in self.services() {
             let members = resolver.members(service);
-            for name in expand_names(self, partition, service) {
+            for name in self.expand_names(service) {
                 let consumers = all.entry(name).or_default();
                 for GroupMember { peer, partition } in &members {
                     if !peer.is_local() {
@@ -200,90 +230,79 @@ impl Reader<'_> {
         }
         let row = |(name, consumers): (QualifiedName, _)| ResolvedExport {
             service: name.name,
-            partition: partition.into(),
+            partition: self.partition.into(),
             namespace: name.namespace,
             consumers,
         };
         all.into_iter().map(row).collect()
     }
-}
 
-/// Returns the services exported to `peer`, sorted and deduplicated. `expand` maps each element of
-/// the `exported-services` entry that lists the peer as a consumer to service names.
-fn collect_exports(
-    reader: &Reader<'_>,
-    partition: &str,
-    peer: &str,
-    expand: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
-) -> Vec<QualifiedName> {
-    // Consumer names are matched case-sensitively, as in Consul, although peerings are looked up
-    // case-insensitively (peering/T-21 in `docs/internals/peering-tests.md`).
-    let mut resolver = ConsumerResolver::new(reader, partition);
-    let is_for_peer = |service: &&ExportedService| {
-        resolver.members(service).iter().any(|member| &*member.peer == peer)
-    };
-    let entry = exported_services_entry(reader, partition);
-    let mut names: Vec<QualifiedName> =
-        entry_services(entry.as_deref()).iter().filter(is_for_peer).flat_map(expand).collect();
-    names.sort();
-    names.dedup();
-    names
-}
+    /// Returns the services exported to `peer`, sorted and deduplicated. `expand` maps each element of
+    /// the `exported-services` entry that lists the peer as a consumer to service names.
+    fn collect_exports(
+        &self,
+        peer: &str,
+        expand: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
+    ) -> Vec<QualifiedName> {
+        // Consumer names are matched case-sensitively, as in Consul, although peerings are looked up
+        // case-insensitively (peering/T-21 in `docs/internals/peering-tests.md`).
+        let mut resolver = ConsumerResolver::new(self.reader, self.partition);
+        let is_for_peer = |service: &&ExportedService| {
+            resolver.members(service).iter().any(|member| &*member.peer == peer)
+        };
+        let mut names: Vec<QualifiedName> =
+            self.services().iter().filter(is_for_peer).flat_map(expand).collect();
+        names.sort();
+        names.dedup();
+        names
+    }
 
-fn exported_services_entry(reader: &Reader<'_>, partition: &str) -> Option<Arc<ConfigEntry>> {
-    reader.entry(&Tenancy::of_partition(partition), "exported-services", partition)
-}
-
-/// Returns the names of the services that one element of the `exported-services` entry matches,
-/// expanding `*`.
-fn expand_names(
-    reader: &Reader<'_>,
-    partition: &str,
-    service: &ExportedService,
-) -> Vec<QualifiedName> {
-    match &*service.name {
-        "*" => {
-            let mut names = typical_services(reader, partition, &service.namespace);
-            if has_mesh_gateway(reader, partition) {
-                let mut seen: BTreeSet<QualifiedName> =
-                    names.iter().map(QualifiedName::case_folded).collect();
-                let chains = chain_names(reader, partition, &service.namespace).into_iter();
-                names.extend(chains.filter(|name| seen.insert(name.case_folded())));
+    /// Returns the names of the services that one element of the `exported-services` entry matches,
+    /// expanding `*`.
+    fn expand_names(&self, service: &ExportedService) -> Vec<QualifiedName> {
+        match &*service.name {
+            "*" => {
+                let mut names = self.typical_services(&service.namespace);
+                if has_mesh_gateway(self.reader, self.partition) {
+                    let mut seen: BTreeSet<QualifiedName> =
+                        names.iter().map(QualifiedName::case_folded).collect();
+                    let chains =
+                        chain_names(self.reader, self.partition, &service.namespace).into_iter();
+                    names.extend(chains.filter(|name| seen.insert(name.case_folded())));
+                }
+                names
             }
-            names
-        }
-        _ if service.name.is_consul() => Vec::new(),
-        _ => {
-            vec![QualifiedName { namespace: service.namespace.clone(), name: service.name.clone() }]
+            _ if service.name.is_consul() => Vec::new(),
+            _ => {
+                vec![QualifiedName {
+                    namespace: service.namespace.clone(),
+                    name: service.name.clone(),
+                }]
+            }
         }
     }
-}
 
-/// Returns the service's name as it was registered. Returns `None` for the `consul` service, and
-/// for a service that has no instances other than proxies and gateways.
-fn typical_service(
-    reader: &Reader<'_>,
-    partition: &str,
-    service: &QualifiedName,
-) -> Option<QualifiedName> {
-    let key = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
-    let name = reader.get(&reader.store.service_names, &key)?;
-    (!name.name.is_consul()).then(|| QualifiedName::clone(name))
-}
+    /// Returns the service's name as it was registered. Returns `None` for the `consul` service, and
+    /// for a service that has no instances other than proxies and gateways.
+    fn typical_service(&self, service: &QualifiedName) -> Option<QualifiedName> {
+        let key = name_prefix(&Scope::local(self.partition), &service.namespace, &service.name);
+        let name = self.reader.get(&self.reader.store.service_names, &key)?;
+        (!name.name.is_consul()).then(|| QualifiedName::clone(name))
+    }
 
-fn typical_services(reader: &Reader<'_>, partition: &str, namespace: &str) -> Vec<QualifiedName> {
-    let prefix = namespace_prefix(&Scope::local(partition), namespace);
-    let names = reader.range(&reader.store.service_names, &prefix).into_iter();
-    names
-        .map(|(_, name)| QualifiedName::clone(name))
-        .filter(|name| !name.name.is_consul())
-        .collect()
-}
+    fn typical_services(&self, namespace: &str) -> Vec<QualifiedName> {
+        let prefix = namespace_prefix(&Scope::local(self.partition), namespace);
+        let names = self.reader.range(&self.reader.store.service_names, &prefix).into_iter();
+        names
+            .map(|(_, name)| QualifiedName::clone(name))
+            .filter(|name| !name.name.is_consul())
+            .collect()
+    }
 
-/// Returns the services listed in an `exported-services` entry.
-fn entry_services(entry: Option<&ConfigEntry>) -> &[ExportedService] {
-    match entry {
-        Some(ConfigEntry::ExportedServices(entry)) => &entry.services,
-        _ => &[],
+    fn services(&self) -> &[ExportedService] {
+        match self.entry.as_deref() {
+            Some(ConfigEntry::ExportedServices(entry)) => &entry.services,
+            _ => &[],
+        }
     }
 }

@@ -373,7 +373,7 @@ fn export_consumer_match_is_case_sensitive() {
         entry.normalize().unwrap();
         let tenancy = Tenancy::default();
         apply(&mut store, Command::ConfigPut { tenancy, entry, cas: None });
-        let names = crate::Reader::new(&store).exports_to("default", "beta");
+        let names = crate::Reader::new(&store).exports("default").to_peer("beta");
         assert_eq!(names.len(), exported, "{consumer}");
     }
 }

@@ -1,12 +1,12 @@
 //! Exports as the service mesh sees them: the names that peers can call, and the services that
 //! those calls reach. Nothing here is filtered by ACLs.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use model::{
     CheckServiceNode, PeerName, QualifiedName, Scope, ServiceKind, Str,
     catalog::CONSUL_SERVICE_NAME,
-    config_entry::{Entries, EntryKind, ExportedService, TerminatingGateway},
+    config_entry::{Entries, ExportedService},
     mesh::discovery_chain::{Chain, ChainRequest, ChainTarget, Overrides, ServiceId},
     tenancy::namespace_matches,
 };
@@ -33,27 +33,6 @@ pub struct MeshExport {
 }
 
 impl Reader<'_> {
-    /// Returns the exports that a mesh gateway of `partition` forwards, sorted, and without two
-    /// names that differ only in case. The result does not depend on health checks.
-    pub fn mesh_exports(&self, partition: &str) -> Vec<MeshExport> {
-        watch_kinds(self, partition, &[TerminatingGateway::KIND]);
-        let peerings = self.peerings(partition);
-        let live = peerings.iter().filter(|row| row.peering.state.is_live());
-        let live: BTreeSet<&PeerName> = live.map(|row| &row.peering.name).collect();
-        let mut exports: BTreeMap<QualifiedName, MeshExport> = BTreeMap::new();
-        for export in self.resolved_exports(partition) {
-            let service = QualifiedName { namespace: export.namespace, name: export.service };
-            let mut peers = export.consumers.peers;
-            peers.retain(|peer| live.contains(peer));
-            if !peers.is_empty() && is_mesh_service(self, partition, &service) {
-                let entry = exports.entry(service.case_folded());
-                let new = || MeshExport { service, peers: BTreeSet::new() };
-                entry.or_insert_with(new).peers.append(&mut peers);
-            }
-        }
-        exports.into_values().collect()
-    }
-
     /// Returns the exports through which peers reach `service`: its own and, if the partition has a
     /// mesh gateway, those whose discovery chains have it as a target. Names are in lowercase. The
     /// result does not depend on health checks.

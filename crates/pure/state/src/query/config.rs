@@ -145,7 +145,7 @@ impl StoreQuery for ExportedServices {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.resolved_exports(&self.partition)
+        reader.exports(&self.partition).resolved()
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -170,7 +170,7 @@ impl StoreQuery for ExportedToPeer {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let mut exported = reader.resolved_exports(&self.partition);
+        let mut exported = reader.exports(&self.partition).resolved();
         exported.retain(|service| service.consumers.peers.contains(&self.peer));
         exported
     }

@@ -55,7 +55,7 @@ fn wildcard_export_scales_with_names_not_instances() {
         let mut store = store_with_instances(count);
         export_everything(&mut store);
         visits::count_during(|| {
-            let names = crate::Reader::new(&store).exports_to("default", "beta");
+            let names = crate::Reader::new(&store).exports("default").to_peer("beta");
             assert_eq!(names, [QualifiedName::in_default_namespace("web")]);
         })
     };
@@ -73,8 +73,9 @@ fn single_export_lookup_skips_other_services() {
         let candidates =
             ["web-7", "absent", "consul"].map(QualifiedName::in_default_namespace).into();
         visits::count_during(|| {
-            let among =
-                |peer| crate::Reader::new(&store).exports_among("default", peer, &candidates);
+            let among = |peer| {
+                crate::Reader::new(&store).exports("default").to_peer_among(peer, &candidates)
+            };
             assert_eq!(among("beta"), [QualifiedName::in_default_namespace("Web-7")]);
             assert_eq!(among("gamma"), []);
         })

@@ -216,7 +216,7 @@ fn exports_are_scoped_to_tenancy() {
     apply(&mut store, export_in(&tenancy("team", "default"), "*", "*", "beta"));
     let reader = crate::Reader::new(&store);
     let names = |partition: &str| {
-        let names = reader.exports_to(partition, "beta");
+        let names = reader.exports(partition).to_peer("beta");
         names.iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     assert_eq!(names("team"), ["web", "dev/web"]);
@@ -239,7 +239,7 @@ fn changing_name_case_updates_export_list() {
     apply(&mut store, export_in(&Tenancy::default(), "*", "default", "beta"));
     let mut register = |service: &str, status: &str| {
         let touched = apply(&mut store, register("n", service, "w", status)).touched;
-        let names = crate::Reader::new(&store).exports_to("default", "beta");
+        let names = crate::Reader::new(&store).exports("default").to_peer("beta");
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
         let relisted = Affected::from_touched(&store, "default", &touched).listing_changed;
         (relisted.contains(&model::QualifiedName::in_default_namespace("web")), names.join(" "))
@@ -265,9 +265,12 @@ fn exports_among_agrees_with_full_export_list() {
             for (peer, name) in [("beta", "web"), ("beta", "db"), ("gamma", "web")] {
                 let candidate =
                     model::QualifiedName { namespace: namespace.into(), name: name.into() };
-                let mut expected = reader.exports_to(partition, peer);
+                let mut expected = reader.exports(partition).to_peer(peer);
                 expected.retain(|name| name.case_folded() == candidate);
-                assert_eq!(reader.exports_among(partition, peer, &[candidate].into()), expected);
+                assert_eq!(
+                    reader.exports(partition).to_peer_among(peer, &[candidate].into()),
+                    expected
+                );
                 found += expected.len();
             }
         }
