@@ -1,7 +1,8 @@
-//! Integration tests of the store: format compatibility across releases, command permissions and
-//! secret redaction.
+//! Integration tests of the store: format compatibility across releases, command permissions,
+//! validation and secret redaction.
 
 mod permissions;
 mod recorded;
 mod samples;
 mod secrets;
+mod validation;

@@ -16,14 +16,14 @@ pub(crate) fn tenancy() -> Value {
     json!({"partition": "default", "namespace": "default"})
 }
 
-fn node() -> Value {
+pub(crate) fn node() -> Value {
     json!({
         "ID": "5c9c1d2e-3f40-4a51-8b62-7c8d9e0f1a2b", "Node": "node-1", "Address": "10.0.0.1", "Datacenter": "dc1",
         "TaggedAddresses": {"lan": "10.0.0.1", "wan": "192.0.2.1"}, "Meta": {"rack": "7"},
     })
 }
 
-fn service() -> Value {
+pub(crate) fn service() -> Value {
     json!({
         "ID": "web-1", "Service": "web", "Tags": ["v1", "primary"], "Address": "10.0.0.2", "Port": 8080,
         "Meta": {"version": "1.2.3"}, "Weights": {"Passing": 10, "Warning": 2}, "EnableTagOverride": true,
@@ -98,7 +98,7 @@ fn resolver(name: &str) -> Value {
     json!({"Kind": "service-resolver", "Name": name, "ConnectTimeout": "3s"})
 }
 
-fn export(name: &str) -> Value {
+pub(crate) fn export(name: &str) -> Value {
     json!({
         "Name": name, "Partition": "default", "Namespace": "default", "Services": ["shop"],
         "Consumers": [{"Peer": "beta"}], "Metadata": {"by": "ops"}, "Uid": ID, "Generation": POLICY_ID,
@@ -169,7 +169,7 @@ fn imported_service() -> Value {
     })
 }
 
-fn kv(key: &str) -> Value {
+pub(crate) fn kv(key: &str) -> Value {
     json!({
         "LockIndex": 0, "Key": key, "Flags": 42, "Value": "aGVsbG8=", "Partition": "default",
         "Namespace": "default", "CreateIndex": 0, "ModifyIndex": 0,
