@@ -82,7 +82,8 @@ impl ClusterCatalog {
         {
             return Ok(entries.clone());
         }
-        let (queries, mut entries) = (entry_queries(partitions), Vec::new());
+        let queries = entry_queries(partitions);
+        let mut entries = Vec::new();
         for caller in &key.2 {
             match self.cluster.query(caller, &queries, ReadOptions::STALE).await {
                 Ok(read) => entries.extend(read.result.into_value().into_iter().flatten()),
@@ -98,7 +99,8 @@ impl ClusterCatalog {
 
 impl Catalog for ClusterCatalog {
     async fn node_rows(&self, node: &str) -> Result<CatalogRows, String> {
-        let (caller, partition) = (self.tokens.own_caller(), &self.local.node().partition);
+        let caller = self.tokens.own_caller();
+        let partition = &self.local.node().partition;
         match read_node_rows(&self.cluster, &caller, partition, node).await {
             // Services are synced with their own tokens, even if the agent token is invalid.
             Err(error) if error.is_denial() => {
@@ -172,8 +174,9 @@ pub(crate) async fn read_node_rows(
     partition: &str,
     node: &str,
 ) -> Result<CatalogRows, RpcError> {
-    let (scope, namespace, node) =
-        (Scope::local(partition), Str::from(ALL_NAMESPACES), NodeName::from(node));
+    let scope = Scope::local(partition);
+    let namespace = Str::from(ALL_NAMESPACES);
+    let node = NodeName::from(node);
     let query = (
         query::NodeServices {
             scope: scope.clone(),

@@ -48,7 +48,8 @@ struct Payload {
 
 impl Events {
     pub(crate) fn new(incoming: broadcast::Receiver<serf::UserEvent>) -> Self {
-        let (incoming, recent) = (Mutex::new(incoming), watch::Sender::default());
+        let incoming = Mutex::new(incoming);
+        let recent = watch::Sender::default();
         Self { shared: Arc::new(Shared { incoming, recent }) }
     }
 

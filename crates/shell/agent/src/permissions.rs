@@ -92,7 +92,8 @@ impl RegistrationAcl<'_> {
         caller: &Caller,
         definition: &ServiceDefinition,
     ) -> Result<(), RpcError> {
-        let (local, row) = (self.agent.local(), definition.instance());
+        let local = self.agent.local();
+        let row = definition.instance();
         let existing = local.services_ignoring_case(&ScopedId::from_service(&row));
         let existing = existing.iter().map(|existing| &existing.service);
         let destination = &row.proxy.destination_service_name;

@@ -60,7 +60,8 @@ impl MetricNames {
 impl Agent {
     /// Returns this agent's current metric naming rules.
     pub fn metric_names(&self) -> MetricNames {
-        let (startup, current) = (&self.startup_config().telemetry, &self.config().telemetry);
+        let startup = &self.startup_config().telemetry;
+        let current = &self.config().telemetry;
         // The metric filter is the only telemetry setting that a reload can change.
         MetricNames { filter: current.filter.clone(), ..MetricNames::new(startup, host_name()) }
     }
@@ -68,7 +69,8 @@ impl Agent {
     /// Returns the gauges for `/v1/agent/metrics`, including aliases from earlier releases.
     pub fn gauges(&self) -> BoxFuture<'_, Vec<Gauge>> {
         Box::pin(async move {
-            let (names, gauges) = (self.metric_names(), self.raw_gauges().await);
+            let names = self.metric_names();
+            let gauges = self.raw_gauges().await;
             let mut all = aliases::legacy_gauges(&gauges, &names, &host_name());
             all.extend(names.qualify(gauges));
             all.sort_by(|a, b| a.name.cmp(&b.name));

@@ -53,7 +53,8 @@ pub fn run(agent: Agent, source: Arc<dyn WatchSource>) -> BoxFuture<'static, ()>
 }
 
 async fn run_watch(watch: Watch, source: Arc<dyn WatchSource>, replaced: CancellationToken) {
-    let (mut tracker, mut failures) = (ChangeTracker::default(), 0_u32);
+    let mut tracker = ChangeTracker::default();
+    let mut failures = 0_u32;
     while let Some(response) =
         replaced.run_until_cancelled(source.fetch(&watch, tracker.index())).await
     {

@@ -90,7 +90,8 @@ mod tests {
 
     #[test]
     fn ignores_other_namespaces_but_not_node_checks() {
-        let (alias, target) = (ScopedId::new("team", "me"), ScopedId::new("team", "web"));
+        let alias = ScopedId::new("team", "me");
+        let target = ScopedId::new("team", "web");
         let evaluate = |checks: &[HealthCheck]| alias_outcome(&alias, &target, "n", true, checks);
         let other = check("a", "web", "critical");
         assert_eq!(evaluate(&[other]), Outcome::passing("No checks found."));

@@ -152,7 +152,8 @@ impl DockerProbe {
 
 fn exec_error(step: &str, container: &str, status: StatusCode, response: &TailBuffer) -> String {
     let response = response.text();
-    let (status, response) = (status.as_u16(), response.trim());
+    let status = status.as_u16();
+    let response = response.trim();
     format!("{step} exec failed for container {container} with status {status}: {response}")
 }
 

@@ -216,7 +216,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_woken_check_runs_at_once_and_soon_returns_to_its_interval() {
         let (sender, mut results) = mpsc::channel(64);
-        let (runners, id) = (Runners::default(), ScopedId::in_default_namespace("c"));
+        let runners = Runners::default();
+        let id = ScopedId::in_default_namespace("c");
         let start = Instant::now();
         let plan = Plan { starts_at_once: true, ..plan(&failing_check()) };
         runners.start(&id, 1, plan, Arc::new(ChannelSink(sender)));

@@ -143,7 +143,8 @@ fn report_startup_error(error: &dyn std::error::Error, as_json: bool) -> i32 {
 /// once, because it accepts registrations without a server. A server that depends on other servers
 /// waits at most [`QUORUM_WAIT`], or systemd would kill it for as long as they are missing.
 fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
-    let (server, stopping) = (agent.server().cloned(), agent.stopping().clone());
+    let server = agent.server().cloned();
+    let stopping = agent.stopping().clone();
     let config = agent.config();
     let is_alone = config.raft.mode == config::BootstrapMode::Alone && !config.join.is_configured;
     agent.spawn(async move {
@@ -164,7 +165,8 @@ fn notify_when_ready(agent: &Agent, manager: Arc<ServiceManager>) {
 
 /// Applies log level changes from configuration reloads.
 fn watch_log_level(agent: &Agent, log: LogHandle) {
-    let (mut configs, stopping) = (agent.subscribe_config(), agent.stopping().clone());
+    let mut configs = agent.subscribe_config();
+    let stopping = agent.stopping().clone();
     agent.spawn(async move {
         while let Some(Ok(())) = stopping.run_until_cancelled(configs.changed()).await {
             log.set_level(configs.borrow_and_update().logging.level);

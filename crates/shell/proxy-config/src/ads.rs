@@ -192,7 +192,8 @@ impl AdsStream {
         }
         let changes = self.renderer.deny_all();
         self.session.invalidate(&changes, self.renderer.resources());
-        let (mut next, mut has_filters) = (first, !is_unauthorized);
+        let mut next = first;
+        let mut has_filters = !is_unauthorized;
         let deliver = async {
             loop {
                 let is_filter = |request: &DeltaDiscoveryRequest| {
@@ -313,7 +314,9 @@ impl AdsStream {
             }
             (Progress::Rejected(_), reported) => {
                 let rejected = self.session.rejected_resources();
-                let Some(outcome) = self.inbound.judge(rejected, self.has_synced) else { return };
+                let Some(outcome) = self.inbound.evaluate(rejected, self.has_synced) else {
+                    return;
+                };
                 if outcome.status != CheckStatus::Critical {
                     let is_answered = self.session.is_subscribed(ResourceType::Listener)
                         && ResourceType::ALL.into_iter().all(|kind| self.session.is_settled(kind));

@@ -49,7 +49,8 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     let id = ScopedId::new(namespace, &node.id);
     let mut software = node.user_agent_name.clone();
     if let Some(version) = node.user_agent_build_version.as_ref().and_then(|build| build.version) {
-        let (major, minor) = (version.major_number, version.minor_number);
+        let major = version.major_number;
+        let minor = version.minor_number;
         software = format!("{software} {major}.{minor}.{}", version.patch);
         if node.user_agent_name == "envoy" && (major, minor) < MIN_ENVOY {
             return Err(Status::invalid_argument(format!(

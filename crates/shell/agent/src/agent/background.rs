@@ -76,8 +76,10 @@ pub(super) fn spawn_auto_reload(agent: &Agent, watcher: Option<FileWatcher>) {
 /// Spawns this agent's half of `auto_encrypt`, if it is enabled.
 pub(super) fn spawn_auto_encrypt(agent: &Agent) {
     spawn(agent, |agent| async move {
-        let (config, node) = (agent.startup_config(), &agent.shared.node);
-        let (cluster, rpc_tls) = (node.cluster.clone(), node.rpc_tls.clone());
+        let config = agent.startup_config();
+        let node = &agent.shared.node;
+        let cluster = node.cluster.clone();
+        let rpc_tls = node.rpc_tls.clone();
         if let Some(server) = agent.server().filter(|_| config.tls.auto_encrypt.allow_tls) {
             let follow = Box::pin(signer::follow_roots(server, rpc_tls));
             agent.stopping().run_until_cancelled(follow).await;

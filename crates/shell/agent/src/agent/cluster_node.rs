@@ -102,7 +102,8 @@ impl ClusterNode {
         let acceptor =
             rpc::Acceptor::with_budget(hello, rpc_tls.handle(), Arc::new(handler), budget.clone());
         let rpc_listener = Some(RpcListener::start(rpc_socket, acceptor, &config.limits));
-        let (cluster, certificate) = (server.cluster(), Arc::clone(server.certificate()));
+        let cluster = server.cluster();
+        let certificate = Arc::clone(server.certificate());
         Ok(Self {
             server: Some(server),
             cluster,

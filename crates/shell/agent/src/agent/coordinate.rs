@@ -19,7 +19,8 @@ pub(super) async fn run(agent: &Agent) {
     loop {
         tokio::time::sleep(interval(agent.pool().members().len(), rand::random())).await;
         let Some(coord) = agent.pool().serf().coordinate() else { return };
-        let (partition, node) = (node.partition.clone(), node.node.clone());
+        let partition = node.partition.clone();
+        let node = node.node.clone();
         let row = NodeCoordinate { node, segment: "".into(), partition, coord };
         if is_stored(agent, &row) {
             continue;

@@ -134,7 +134,8 @@ async fn attempt(
     }
     let own = async {
         let report = Box::pin(local::report(agent, caller)).await;
-        let (sent_ms, received_ms) = (report.clock_ms, report.clock_ms);
+        let sent_ms = report.clock_ms;
+        let received_ms = report.clock_ms;
         Probe {
             node_id: agent.node_id().to_owned(),
             name: name.clone(),

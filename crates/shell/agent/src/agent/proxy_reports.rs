@@ -28,7 +28,8 @@ struct Sent(BTreeMap<ScopedId, ProxyStatus>);
 impl Sent {
     /// Records the statuses as sent, and returns those that changed.
     fn replace(&mut self, all: Vec<(ScopedId, ProxyStatus)>) -> Vec<(ScopedId, ProxyStatus)> {
-        let (previous, mut changed) = (std::mem::take(&mut self.0), Vec::new());
+        let previous = std::mem::take(&mut self.0);
+        let mut changed = Vec::new();
         for (id, mut status) in all {
             let last_acknowledged_at = status.last_acknowledged_at.take();
             if previous.get(&id) != Some(&status) {
@@ -46,9 +47,12 @@ impl Sent {
 
 /// Never returns.
 pub(super) async fn run(agent: &Agent) {
-    let (configs, mut registrations) = (agent.proxy_configs(), agent.local().subscribe());
-    let (mut sent, mut has_warned) = (Sent::default(), false);
-    let (mut repeat_at, mut interval) = (Instant::now(), MIN_INTERVAL);
+    let configs = agent.proxy_configs();
+    let mut registrations = agent.local().subscribe();
+    let mut sent = Sent::default();
+    let mut has_warned = false;
+    let mut repeat_at = Instant::now();
+    let mut interval = MIN_INTERVAL;
     loop {
         registrations.mark_unchanged();
         if Instant::now() >= repeat_at {
@@ -91,7 +95,8 @@ async fn send(
     for batch in statuses.chunks(ReportProxies::MAX_PROXIES) {
         let proxies =
             batch.iter().map(|(id, status)| (id.namespace.clone(), id.id.clone(), status.clone()));
-        let (partition, node) = (node.partition.clone(), node.node.clone());
+        let partition = node.partition.clone();
+        let node = node.node.clone();
         let report = ReportProxies { partition, node, valid_for, proxies: proxies.collect() };
         Box::pin(agent.cluster().operate(&agent.own_caller(), report)).await?;
     }

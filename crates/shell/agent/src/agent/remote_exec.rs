@@ -58,7 +58,8 @@ pub(crate) fn spawn(agent: &Agent, event: &UserEvent) {
         tracing::info!(id = %event.id, "ignoring remote exec event, disabled.");
         return;
     }
-    let (handle, payload) = (agent.clone(), event.payload.clone());
+    let handle = agent.clone();
+    let payload = event.payload.clone();
     agent.spawn(async move {
         let work = Box::pin(run(&handle, &payload));
         // Shutdown kills a running command.

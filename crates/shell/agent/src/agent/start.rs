@@ -150,7 +150,8 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     let Prepared { args, config, node_id, metrics, agent_tokens, dns, tls } = prepared;
     let local = Local::open(local_settings(&config, &node_id, node.rpc_tls.clone()))?;
     let leaf_certs = LeafCertCache::new(node.cluster.clone(), &config);
-    let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stopping = CancellationToken::new();
     for warning in &tls.warnings {
         tracing::warn!("{warning}");
     }
@@ -173,7 +174,8 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     let dns = dns::serve(dns, dns_context, dns_settings(&config), &tasks, &stopping)
         .map_err(StartError::Dns)?;
     let config = Arc::new(config);
-    let (startup_config, config) = (Arc::clone(&config), watch::Sender::new(config));
+    let startup_config = Arc::clone(&config);
+    let config = watch::Sender::new(config);
     let current = config.subscribe();
     node.links.set_default_allow(move || {
         current.borrow().default_intention_policy.is_some_and(|policy| policy.is_allow())
@@ -272,7 +274,8 @@ async fn start_local_state(agent: &Agent, definitions: FileDefinitions) -> Resul
             _ => return Err(problem.into()),
         }
     }
-    let (local, stop) = (agent.local().clone(), agent.stopping().child_token());
+    let local = agent.local().clone();
+    let stop = agent.stopping().child_token();
     let catalog = Arc::new(ClusterCatalog::new(
         agent.cluster().clone(),
         agent.agent_tokens().clone(),

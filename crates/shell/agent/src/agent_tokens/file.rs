@@ -37,7 +37,8 @@ fn decode(bytes: &[u8]) -> (Tokens, Option<&'static str>) {
     let Ok(mut members) = serde_json::from_slice::<Map<String, Value>>(bytes) else {
         return (Tokens::new(), Some("the file is not a JSON object"));
     };
-    let (stored, count) = (members.remove(CHECKSUM_KEY), members.len());
+    let stored = members.remove(CHECKSUM_KEY);
+    let count = members.len();
     let parse_member =
         |(name, secret): (String, Value)| match (AgentTokenKind::from_name(&name), secret) {
             (Some(token), Value::String(secret)) => Some((token, Secret::new(secret))),

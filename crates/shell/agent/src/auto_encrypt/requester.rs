@@ -153,7 +153,8 @@ impl Requester {
 
     /// Returns when `leaf` is old, its root is no longer active, or the servers stop responding.
     async fn wait_until_due(&self, leaf: &Leaf) {
-        let (mut index, mut last_response) = (0, Instant::now());
+        let mut index = 0;
+        let mut last_response = Instant::now();
         loop {
             let remaining = leaf.renew_at(&leaf.root_id, now(), now()).0.saturating_sub(now().0);
             let Ok(remaining @ 1..) = u64::try_from(remaining) else { return };

@@ -134,14 +134,15 @@ async fn circumstances(
 
 /// Reads the entries that route the destination's calls, if it has healthy endpoints of its own.
 async fn chain_entries(tracer: &mut Tracer<'_>) -> Result<Vec<Arc<ConfigEntry>>, Stopped> {
-    let (destination, mut entries) = (&tracer.request.destination, Vec::new());
+    let destination = &tracer.request.destination;
+    let mut entries = Vec::new();
     if !destination.is_local() || tracer.read(&destination.endpoints_query()).await?.error.is_some()
     {
         return Ok(entries);
     }
     for kind in ["service-resolver", "service-splitter", "service-router"] {
-        let (tenancy, name) =
-            (destination.service.tenancy.clone(), destination.service.name.clone());
+        let tenancy = destination.service.tenancy.clone();
+        let name = destination.service.name.clone();
         let query = ConfigEntryGet { tenancy, kind: kind.into(), name: name.into() };
         entries.extend(tracer.try_read(&query).await.ok().flatten());
     }

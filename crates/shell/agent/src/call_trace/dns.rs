@@ -54,13 +54,15 @@ pub(super) async fn check_token(
     tracer: &mut Tracer<'_>,
     instances: Option<&[CheckServiceNode]>,
 ) -> Result<(), Stopped> {
-    let (cluster, target) = (tracer.agent.cluster(), &tracer.request.destination);
+    let cluster = tracer.agent.cluster();
+    let target = &tracer.request.destination;
     if !cluster.acls_enabled() {
         return Ok(());
     }
     let caller = tracer.agent.agent_tokens().dns_caller();
     cluster.prepare(&caller).await;
-    let (scope, service) = (target.scope(), &target.service);
+    let scope = target.scope();
+    let service = &target.service;
     let access = match cluster.identify(&caller) {
         Ok(token) if !token.is_unresolved() => {
             let reads_nodes = instances

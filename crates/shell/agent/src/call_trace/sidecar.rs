@@ -57,9 +57,11 @@ struct Running<'r> {
 }
 
 pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
-    let (request, vantage) = (tracer.request, tracer.vantage());
+    let request = tracer.request;
+    let vantage = tracer.vantage();
     let next = check_source(tracer).await?;
-    let (tenancy, name) = (request.source.tenancy.clone(), request.source.name.clone());
+    let tenancy = request.source.tenancy.clone();
+    let name = request.source.name.clone();
     let query = ProxyStatusQuery { tenancy, service: Some(name) };
     let routing = routing(tracer).await;
     let rows = match next {
@@ -91,7 +93,8 @@ async fn trace_sidecar(
     traced: &mut Vec<Branch>,
 ) -> Result<(), Stopped> {
     let destination = &tracer.request.destination;
-    let (status, mut findings) = (sidecar.status.as_ref(), sidecar.findings.clone());
+    let status = sidecar.status.as_ref();
+    let mut findings = sidecar.findings.clone();
     // A proxy that runs and has never connected does not follow its registration.
     let plan = if status.is_some_and(|status| status.state == ConfigState::NeverConnected) {
         None
@@ -103,7 +106,8 @@ async fn trace_sidecar(
         return trace_without_plan(tracer, &routing.targets).await;
     };
     let known = [std::slice::from_ref(destination), &routing.targets].concat();
-    let (row, virtual_ip) = (sidecar.row, routing.virtual_ip);
+    let row = sidecar.row;
+    let virtual_ip = routing.virtual_ip;
     let facts = UpstreamFacts { sidecar: row, plan: &plan, destination, known: &known, virtual_ip };
     let found = facts.find();
     let rejection = found.as_ref().zip(status).and_then(|(found, status)| found.rejection(status));
@@ -155,7 +159,8 @@ async fn check_other_proxies(
     tracer: &mut Tracer<'_>,
     query: &ProxyStatusQuery,
 ) -> Result<(), Stopped> {
-    let (node, now) = (&tracer.request.node, tracer.agent.cluster().now());
+    let node = &tracer.request.node;
+    let now = tracer.agent.cluster().now();
     let mut reports = tracer.try_read(query).await.unwrap_or_default();
     reports.retain(|it| node.is_empty() || it.node.matches_ascii(node));
     let reports = reports.iter().take(source::MAX_SIDECARS);
@@ -166,7 +171,8 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
     let request = tracer.request;
     let source = request.source_target();
     if !tracer.may_read(&source) {
-        let (subject, permission) = (format!("source {source}"), "service:read on it");
+        let subject = format!("source {source}");
+        let permission = "service:read on it";
         let finding = Finding::needs("source.hidden", &subject, permission);
         tracer.trail.push(finding.detail("ACLs may hide it from the token of this command."))?;
         return Ok(Next::Destination { follows_chain: true });
@@ -197,7 +203,8 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
 
 /// Returns the source's sidecars that are registered with this agent and that the token may read.
 fn own_sidecars(tracer: &Tracer<'_>, source: &Target) -> Vec<CheckServiceNode> {
-    let (local, service) = (tracer.agent.local(), &source.service);
+    let local = tracer.agent.local();
+    let service = &source.service;
     let node = local.node();
     if node.partition != service.tenancy.partition || !tracer.may_read_node(&node.node) {
         return Vec::new();
@@ -216,9 +223,11 @@ fn own_sidecars(tracer: &Tracer<'_>, source: &Target) -> Vec<CheckServiceNode> {
 
 async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     let destination = &tracer.request.destination;
-    let (tenancy, name) = (&destination.service.tenancy, &destination.service.name);
+    let tenancy = &destination.service.tenancy;
+    let name = &destination.service.name;
     let mut routing = Routing::default();
-    let (scope, namespace) = (destination.scope(), tenancy.namespace.clone());
+    let scope = destination.scope();
+    let namespace = tenancy.namespace.clone();
     let address = VirtualAddressGet { scope, namespace, service: name.clone() };
     let address = tracer.try_read(&address).await.ok().flatten();
     routing.virtual_ip = address.map(|row| IpAddr::from(row.address()));
@@ -248,10 +257,13 @@ fn running<'r>(
     reports: &[ProxyReport],
     liveness: &Liveness,
 ) -> Running<'r> {
-    let (agent, node, id) = (tracer.agent, &row.node, row.service.effective_id());
-    let (source, now) = (tracer.request.source_target(), agent.cluster().now());
-    let (own, scoped) =
-        (agent.local().node(), ScopedId::new(&source.service.tenancy.namespace, id));
+    let agent = tracer.agent;
+    let node = &row.node;
+    let id = row.service.effective_id();
+    let source = tracer.request.source_target();
+    let now = agent.cluster().now();
+    let own = agent.local().node();
+    let scoped = ScopedId::new(&source.service.tenancy.namespace, id);
     let is_own = own.node == node.node
         && own.partition == node.partition
         && agent.local().proxies().has_proxy(&scoped);
@@ -278,7 +290,8 @@ fn running<'r>(
         acls_enabled: agent.cluster().acls_enabled(),
     };
     let findings = facts.judge(findings);
-    let (tenancy, id) = (source.service.tenancy, id.clone());
+    let tenancy = source.service.tenancy;
+    let id = id.clone();
     let proxy = if is_own {
         ProxyRef::local(node, &row.service, Vec::new())
     } else {

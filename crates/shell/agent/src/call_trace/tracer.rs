@@ -100,8 +100,10 @@ impl<'t> Tracer<'t> {
         target: &Target,
         connect: bool,
     ) -> Result<Vec<CheckServiceNode>, Stopped> {
-        let (scope, service) = (target.scope(), &target.service);
-        let (namespace, name) = (service.tenancy.namespace.clone(), service.name.clone());
+        let scope = target.scope();
+        let service = &target.service;
+        let namespace = service.tenancy.namespace.clone();
+        let name = service.name.clone();
         self.read(&ServiceQuery { scope, namespace, name, connect, tags: Vec::new() }).await
     }
 
@@ -120,7 +122,9 @@ impl<'t> Tracer<'t> {
             return self.identity.can_read_node(&target.scope(), &NodeName::default());
         }
         let allows = |tenancy: Tenancy| {
-            let (resource, access, names) = (Resource::Node, Access::Read, Names::Every);
+            let resource = Resource::Node;
+            let access = Access::Read;
+            let names = Names::Every;
             self.identity.allows(&Permission { resource, access, names, tenancy })
         };
         let tenancy = &target.service.tenancy;

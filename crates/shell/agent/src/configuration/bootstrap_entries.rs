@@ -39,10 +39,11 @@ pub(crate) async fn write(entries: Vec<ConfigEntry>, cluster: &ClusterClient) {
 
 impl PendingEntry {
     fn new(entry: ConfigEntry) -> Self {
-        let (kind, name) = (entry.kind().to_owned(), entry.name().to_owned());
+        let kind = entry.kind().to_owned();
+        let name = entry.name().to_owned();
         let entry_tenancy = entry.tenancy();
-        let (partition, namespace) =
-            (entry_tenancy.partition().clone(), entry_tenancy.namespace().clone());
+        let partition = entry_tenancy.partition().clone();
+        let namespace = entry_tenancy.namespace().clone();
         let tenancy = Tenancy { partition, namespace };
         // A CAS index of 0 only creates, so an existing entry is left unchanged.
         let command = Command::ConfigPut { tenancy, entry, cas: Some(0) };
@@ -88,7 +89,8 @@ impl PendingEntry {
 /// Returns `true` if an entry of that kind and name exists, regardless of its content.
 fn entry_exists(command: &Command, cluster: &ClusterClient) -> bool {
     let Command::ConfigPut { tenancy, entry, .. } = command else { return false };
-    let (kind, name) = (entry.kind().into(), entry.name().clone());
+    let kind = entry.kind().into();
+    let name = entry.name().clone();
     let query = query::ConfigEntryGet { tenancy: tenancy.clone(), kind, name };
     matches!(cluster.query_stale(&Caller::Agent, &query), Ok(Some(_)))
 }

@@ -91,7 +91,8 @@ impl OwnAddresses {
 
 /// Queries the cloud providers among `targets`. Returns all addresses and names, and the failures.
 pub(super) async fn discover(targets: &[JoinTarget]) -> (Vec<String>, Vec<String>) {
-    let (mut found, mut errors) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut errors = Vec::new();
     for target in targets {
         match target {
             JoinTarget::Address(address) => found.push(address.clone()),
@@ -119,7 +120,8 @@ fn reaches_listener(
     local: SocketAddr,
     machine: impl FnOnce() -> Vec<IpAddr>,
 ) -> bool {
-    let (ip, bound) = (address.ip().to_canonical(), local.ip().to_canonical());
+    let ip = address.ip().to_canonical();
+    let bound = local.ip().to_canonical();
     // A socket bound to `::` accepts IPv4 and IPv6 connections. A socket bound to `0.0.0.0` accepts
     // only IPv4.
     let covers = bound.is_unspecified() && (bound.is_ipv6() || ip.is_ipv4());

@@ -32,7 +32,8 @@ pub(super) async fn run<F: Future<Output = Result<usize, String>>>(
     };
     let interval = config.retry_interval.clamp(MIN_INTERVAL, MAX_INTERVAL);
     let retry_interval = GoDuration::from_std(interval);
-    let (mut has_joined, mut retries) = (false, 0);
+    let mut has_joined = false;
+    let mut retries = 0;
     tracing::info!(cluster = "LAN", "Joining cluster...");
     loop {
         let outcome = attempt().await;
@@ -98,14 +99,16 @@ mod tests {
     fn server(status: MemberStatus) -> Members {
         let tags = [("impl", "proconsul"), ("port", "8300")];
         let tags = tags.map(|(name, value)| (name.into(), value.into())).into();
-        let (name, address) = ("s1".into(), ([127, 0, 0, 1], 1).into());
+        let name = "s1".into();
+        let address = ([127, 0, 0, 1], 1).into();
         let member = Member { name, address, tags, status, versions: [0; 6] };
         Arc::new([(member.name.clone(), Arc::new(member))].into())
     }
 
     #[tokio::test(start_paused = true)]
     async fn gives_up_after_retry_max() {
-        let (members, attempts) = (watch::Sender::default(), Cell::new(0));
+        let members = watch::Sender::default();
+        let attempts = Cell::new(0);
         let attempt = || async {
             attempts.set(attempts.get() + 1);
             Err("refused".to_owned())
@@ -116,7 +119,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn resumes_without_limit_when_no_server_is_known() {
-        let (members, attempts) = (watch::Sender::default(), Cell::new(0));
+        let members = watch::Sender::default();
+        let attempts = Cell::new(0);
         let attempt = || async {
             if attempts.replace(attempts.get() + 1) > 0 {
                 return Err("refused".to_owned());

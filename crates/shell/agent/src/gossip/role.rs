@@ -159,7 +159,8 @@ mod tests {
         let role = |mut state: State, others: &[(&Tags, MemberStatus)]| {
             let all = [(&own, MemberStatus::Alive)].into_iter().chain(others.iter().copied());
             let members = all.enumerate().map(|(number, (tags, status))| {
-                let (name, address) = (number.to_string().into(), ([127, 0, 0, 1], 1).into());
+                let name = number.to_string().into();
+                let address = ([127, 0, 0, 1], 1).into();
                 let member = Member { name, address, tags: tags.clone(), status, versions: [0; 6] };
                 (member.name.clone(), Arc::new(member))
             });
@@ -167,7 +168,8 @@ mod tests {
             let tags = state.tags(&own);
             (tags["role"].to_string(), tags.contains_key(tag::STANDBY))
         };
-        let (consul, idle) = (tags(&[("role", "consul")]), State::default());
+        let consul = tags(&[("role", "consul")]);
+        let idle = State::default();
         let joining = State { joins: 1, ..idle };
         let restarted = State { has_consul_server: true, ..idle };
         assert_eq!(role(idle, &[]), ("consul".into(), false));

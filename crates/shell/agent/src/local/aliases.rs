@@ -48,7 +48,8 @@ impl Registry {
 
     /// Computes an alias's outcome. Returns `None` if the check is not an alias.
     fn alias_outcome(&self, id: &ScopedId, entry: &CheckEntry) -> Option<Outcome> {
-        let (node, target) = (&entry.definition.as_deref()?.alias_node, alias_target(entry)?);
+        let node = &entry.definition.as_deref()?.alias_node;
+        let target = alias_target(entry)?;
         if !node.is_empty() && !self.node_name.matches_ascii(node) {
             return Some(Outcome::critical(format!(
                 "cannot alias a service on another node ({node}); register the alias on that node"

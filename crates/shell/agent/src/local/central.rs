@@ -75,7 +75,8 @@ pub(super) async fn desired_state(
 /// Triggers a sync whenever the relevant config entries change. Never returns.
 pub(super) async fn watch_central_config(local: &Local, catalog: &impl Catalog) {
     let mut changes = local.subscribe();
-    let (mut watched, mut last_index) = (BTreeSet::new(), 0);
+    let mut watched = BTreeSet::new();
+    let mut last_index = 0;
     loop {
         changes.mark_unchanged();
         let partitions = partitions(local);

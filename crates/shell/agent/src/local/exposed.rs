@@ -29,7 +29,8 @@ impl Registry {
         let previous = std::mem::replace(&mut self.exposed, next);
         let mut has_changed_rows = false;
         for check in previous.keys().chain(self.exposed.keys()) {
-            let (before, after) = (previous.get(check), self.exposed.get(check));
+            let before = previous.get(check);
+            let after = self.exposed.get(check);
             for exposure in [before, after].into_iter().flatten().filter(|_| before != after) {
                 self.proxy_watchers.remove(&exposure.proxy);
             }

@@ -33,7 +33,8 @@ impl Local {
     ) -> Vec<FileRegistrationError> {
         let mut errors = Vec::new();
         let options = RegisterOptions { source: Source::File, replace_existing_checks: false };
-        let (mut service_ids, mut check_ids) = (BTreeSet::new(), BTreeSet::new());
+        let mut service_ids = BTreeSet::new();
+        let mut check_ids = BTreeSet::new();
         for definition in services {
             let subject = format!("service '{}'", definition.name);
             self.collect_ids(&definition, &mut service_ids, &mut check_ids);

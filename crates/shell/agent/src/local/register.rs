@@ -170,7 +170,8 @@ impl Shared {
         }
         let rows = state.services.values().map(|entry| &*entry.row).chain([parent]);
         let used: BTreeSet<u16> = rows.flat_map(NodeService::port_numbers).collect();
-        let (first, last) = (*range.start(), *range.end());
+        let first = *range.start();
+        let last = *range.end();
         let mut free = range.filter(|port| !used.contains(port));
         free.next().ok_or(LocalError::NoSidecarPort { first, last })
     }

@@ -136,7 +136,8 @@ impl Shared {
     ) -> Vec<PendingRunner> {
         let mut runners = Vec::new();
         for check in checks {
-            let (id, source) = (ScopedId::from_check(&check.row), check.source);
+            let id = ScopedId::from_check(&check.row);
+            let source = check.source;
             let definition = check.definition.clone();
             let report = disk.ttl_states.remove(&id).map(|report| (report.status, report.output));
             let is_ttl = |d: &CheckDefinition| d.kind() == Some(model::agent::CheckKind::Ttl);

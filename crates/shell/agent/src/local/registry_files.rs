@@ -108,7 +108,8 @@ impl RegistryFiles {
     }
 
     fn plan_file_ops(&self, changes: &[Change]) -> Result<FileOps, StoreError> {
-        let (mut services, mut checks) = (FileOps::default(), FileOps::default());
+        let mut services = FileOps::default();
+        let mut checks = FileOps::default();
         for change in changes {
             match change {
                 Change::PutService(service) => {

@@ -121,8 +121,10 @@ impl Shared {
     fn ttl_state_to_persist(&self, id: &ScopedId, ttl: Duration) -> Option<StoredState> {
         let row = self.with_registry(|state| Some(Arc::clone(&state.checks.get(id)?.row)))?;
         let expires = unix_now().saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
-        let (status, output) = (row.status.clone(), row.output.clone());
-        let (namespace, check_id) = (id.namespace.clone(), id.id.clone());
+        let status = row.status.clone();
+        let output = row.output.clone();
+        let namespace = id.namespace.clone();
+        let check_id = id.id.clone();
         Some(StoredState { check_id, namespace, status, output, expires })
     }
 

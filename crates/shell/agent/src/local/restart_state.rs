@@ -180,7 +180,9 @@ impl Local {
             return std::future::pending().await;
         }
         let mut changes = self.subscribe();
-        let (mut saved, mut refresh_at, mut is_failing) = (None, Instant::now(), false);
+        let mut saved = None;
+        let mut refresh_at = Instant::now();
+        let mut is_failing = false;
         loop {
             changes.mark_unchanged();
             let state = self.shared.with_registry(|state| RestartState::capture(state));

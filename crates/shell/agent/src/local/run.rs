@@ -43,8 +43,8 @@ impl Local {
                 return Ok(());
             };
             for check in &orphans {
-                let (id, service) =
-                    (ScopedId::from_check(&check.row), ScopedId::from_check_service(&check.row));
+                let id = ScopedId::from_check(&check.row);
+                let service = ScopedId::from_check_service(&check.row);
                 tracing::warn!(check = %id, %service, "check dropped: its service is not registered");
             }
             let removals = orphans.iter().map(|check| Change::RemoveCheck(ScopedId::from_check(&check.row)));

@@ -93,7 +93,8 @@ async fn sync_forever(local: &Local, catalog: &impl Catalog) {
     let control = &local.shared.sync;
     let mut changes = local.subscribe();
     let mut progress = Progress::default();
-    let (mut failures, mut blocked_syncs) = (0, 0);
+    let mut failures = 0;
+    let mut blocked_syncs = 0;
     let mut next_full_sync = Instant::now();
     loop {
         changes.mark_unchanged();

@@ -122,7 +122,8 @@ mod tests {
     fn registration_stays_pending_until_synced() {
         let row =
             NodeService { enable_tag_override: true, ..NodeService::new("a".into(), "a".into()) };
-        let (id, mut overrides) = (ScopedId::in_default_namespace("a"), TagOverrides::default());
+        let id = ScopedId::in_default_namespace("a");
+        let mut overrides = TagOverrides::default();
         overrides.register(&row, 5, true);
         overrides.confirm(4, &BTreeSet::new(), |_| true);
         overrides.confirm(5, &BTreeSet::from([id.clone()]), |_| true);

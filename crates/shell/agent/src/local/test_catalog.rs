@@ -149,7 +149,8 @@ impl Catalog for TestCatalog {
         let mut ticker = tokio::time::interval(Duration::from_secs(1));
         loop {
             ticker.tick().await;
-            let (mut index, mut entries) = (0, Vec::new());
+            let mut index = 0;
+            let mut entries = Vec::new();
             for partition in partitions {
                 for kind in CachedEntries::KINDS {
                     let tenancy = Tenancy::all_namespaces(partition);

@@ -115,7 +115,8 @@ async fn acknowledged_registrations_survive_a_kill() {
         .set_node_maintenance(Some(Maintenance { reason: "moving".into(), token: None }))
         .await
         .unwrap();
-    let (services, checks) = (local.services(DEFAULT), local.checks(DEFAULT));
+    let services = local.services(DEFAULT);
+    let checks = local.checks(DEFAULT);
     // Simulate a kill by skipping orderly shutdown.
     std::mem::forget(local);
     let local = open(&dir);

@@ -45,7 +45,8 @@ pub struct LogReader {
 impl Default for LogFeed {
     fn default() -> Self {
         let (sender, _) = broadcast::channel(CAPACITY);
-        let (readers, enabled_levels) = (Mutex::default(), AtomicUsize::new(0));
+        let readers = Mutex::default();
+        let enabled_levels = AtomicUsize::new(0);
         Self { shared: Arc::new(Shared { sender, readers, enabled_levels }) }
     }
 }
@@ -125,7 +126,8 @@ mod tests {
     use super::*;
 
     fn line(level: Level, message: &str) -> Line {
-        let (timestamp, message) = (SystemTime::UNIX_EPOCH, message.to_owned());
+        let timestamp = SystemTime::UNIX_EPOCH;
+        let message = message.to_owned();
         Line { timestamp, level, module: "test".to_owned(), message, fields: Vec::new() }
     }
 

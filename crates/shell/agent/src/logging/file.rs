@@ -37,7 +37,8 @@ impl LogFile {
         let metadata = file.metadata()?;
         // Not every file system records a creation time.
         let created_at = metadata.created().unwrap_or_else(|_| SystemTime::now());
-        let (identity, size_bytes) = (identity(&metadata), metadata.len());
+        let identity = identity(&metadata);
+        let size_bytes = metadata.len();
         Ok(Self {
             config,
             file,

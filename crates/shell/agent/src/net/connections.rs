@@ -53,7 +53,8 @@ impl Connections {
         }
         let client = clients.entry(address).or_default();
         client.last_id += 1;
-        let (id, last_request) = (client.last_id, Arc::<Mutex<LastRequest>>::default());
+        let id = client.last_id;
+        let last_request = Arc::<Mutex<LastRequest>>::default();
         client.permits.insert(id, Arc::clone(&last_request));
         Some(ConnectionPermit { connections: self.clone(), address, id, last_request })
     }
@@ -162,8 +163,9 @@ mod tests {
 
     #[test]
     fn rate_limits_warnings_per_address() {
-        let (connections, now, interval) =
-            (Connections::default(), Instant::now(), Duration::from_secs(60));
+        let connections = Connections::default();
+        let now = Instant::now();
+        let interval = Duration::from_secs(60);
         let a = [10, 0, 0, 1].into();
         assert!(!connections.should_warn(a, now, interval));
         let _permit = connections.try_acquire(a, 1);

@@ -121,7 +121,8 @@ fn serve_from_source(
     tasks: &TaskTracker,
     stopping: &CancellationToken,
 ) -> io::Result<DnsServer> {
-    let (node, max_stale) = (settings.node.clone(), settings.max_stale);
+    let node = settings.node.clone();
+    let max_stale = settings.max_stale;
     let zone =
         zone(settings).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
     let shared = Arc::new(Shared {
@@ -163,7 +164,8 @@ impl Shared {
 
     /// Processes a packet without waiting.
     fn handle_packet(&self, packet: &[u8], origin: QueryOrigin) -> Attempt {
-        let (context, started) = (Self::answer_context(), raft::rt::now());
+        let context = Self::answer_context();
+        let started = raft::rt::now();
         let (step, misses) =
             self.with_responder(context, origin, &Fetched::default(), |responder| {
                 responder.respond(packet, origin.transport)

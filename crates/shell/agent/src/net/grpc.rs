@@ -90,7 +90,8 @@ impl Grpc {
         stopping: CancellationToken,
     ) -> Self {
         let handshakes = Connections::default();
-        let (is_server, performance) = (config.server, &config.performance);
+        let is_server = config.server;
+        let performance = &config.performance;
         let keepalive = [performance.grpc_keepalive_interval, performance.grpc_keepalive_timeout];
         let routes = routes.prepare();
         let limits = Limits::new(open_files::limit(), memory);

@@ -64,7 +64,8 @@ impl ClusterSockets {
     /// Binds the configured ports. Earlier releases did not bind them, so several single servers on
     /// one host may share them. Such a server still starts, but cannot become part of a cluster.
     fn bind(config: &AgentConfig) -> Result<Self, StartError> {
-        let (rpc, gossip) = (config.cluster.rpc_bind, config.cluster.serf_lan_bind);
+        let rpc = config.cluster.rpc_bind;
+        let gossip = config.cluster.serf_lan_bind;
         let is_single_server = || {
             config.server
                 && config.raft.mode == BootstrapMode::Alone
@@ -158,7 +159,8 @@ fn bind_wan(config: &AgentConfig) -> Option<(AsyncUdpSocket, TcpListener)> {
 
 /// Returns every bind address with the name of its setting.
 fn bind_addresses(config: &AgentConfig) -> Vec<(&'static str, IpAddr)> {
-    let (cluster, listeners) = (&config.cluster, &config.listeners);
+    let cluster = &config.cluster;
+    let listeners = &config.listeners;
     let mut all = vec![("bind_addr", cluster.bind), ("serf_lan", cluster.serf_lan_bind.ip())];
     all.extend(cluster.serf_wan_bind.map(|address| ("serf_wan", address.ip())));
     for (name, address) in listeners.named_addrs() {

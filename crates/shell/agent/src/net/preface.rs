@@ -127,7 +127,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn no_timeout_after_preface() {
         let (mut client, server) = duplex(64);
-        let (permits, address) = (Connections::default(), [10, 0, 0, 1].into());
+        let permits = Connections::default();
+        let address = [10, 0, 0, 1].into();
         let mut stream = PrefaceTimeout::new(TIMEOUT, server, permits.try_acquire(address, 1));
         client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
         stream.read_exact(&mut [0; 23]).await.unwrap();

@@ -44,7 +44,8 @@ impl DataDir {
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => {
-                let (path, process) = (directory.to_owned(), describe_lock_holder(&lock));
+                let path = directory.to_owned();
+                let process = describe_lock_holder(&lock);
                 return Err(StartError::InUse { path, process });
             }
             Err(TryLockError::Error(cause)) => return Err(failed(&path, cause)),

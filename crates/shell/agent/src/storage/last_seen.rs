@@ -59,7 +59,8 @@ mod tests {
     #[test]
     fn rejects_only_an_old_server_that_has_data_and_peers() {
         let directory = tempfile::tempdir().unwrap();
-        let (path, hour) = (directory.path(), Duration::from_secs(3600));
+        let path = directory.path();
+        let hour = Duration::from_secs(3600);
         record(path, true, 1000).unwrap();
         check(path, hour, 9000).expect("a wiped server may start");
         std::fs::create_dir(path.join("raft")).unwrap();

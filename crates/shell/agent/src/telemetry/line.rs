@@ -45,7 +45,8 @@ impl Dialect {
             MetricType::Counter => "c",
             MetricType::Milliseconds => "ms",
         };
-        let (mut name, mut tags) = (sanitize(name), Vec::new());
+        let mut name = sanitize(name);
+        let mut tags = Vec::new();
         match self {
             // Skip empty label values, because some statsd servers reject names with an empty
             // component.

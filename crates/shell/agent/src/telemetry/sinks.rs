@@ -160,7 +160,8 @@ impl Sink {
         // socket does not show that the sink has recovered.
         let was_connected = self.connection.is_some();
         let sent = timeout(SEND_TIMEOUT, self.try_send(packet.as_bytes())).await;
-        let (setting, address) = (self.setting, &self.address);
+        let setting = self.setting;
+        let address = &self.address;
         match sent.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
             Ok(()) if self.is_down && was_connected => {
                 tracing::info!(setting, "metrics sink has recovered");

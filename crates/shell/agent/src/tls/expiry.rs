@@ -32,7 +32,8 @@ pub(crate) struct Certificates(Mutex<Vec<CertificateValidity>>);
 
 impl CertificateValidity {
     pub(crate) fn new(file: &TlsFile, chain: &OperatorChain) -> Self {
-        let (not_before, not_after) = (chain.not_before, chain.not_after);
+        let not_before = chain.not_before;
+        let not_after = chain.not_after;
         Self { file: file.clone(), not_before, not_after, is_authority: false }
     }
 
@@ -44,7 +45,8 @@ impl CertificateValidity {
     /// Returns a warning if the certificate has expired, is not yet valid or expires soon. The
     /// certificate is served regardless, because clients validate it against their own clocks.
     fn warning(&self, now: Timestamp) -> Option<String> {
-        let (not_before, not_after) = (self.not_before.0, self.not_after.0);
+        let not_before = self.not_before.0;
+        let not_after = self.not_after.0;
         let remaining = not_after.saturating_sub(now.0);
         let warning = if remaining < 0 {
             let date = gotime::format_rfc3339(not_after);
@@ -108,7 +110,8 @@ mod tests {
     /// `age_days` days.
     fn warning(lifetime_days: i64, age_days: i64) -> Option<String> {
         let file = TlsFile { key: "tls.https.cert_file", path: "/c.pem".into() };
-        let (not_before, not_after) = (Timestamp(0), Timestamp(lifetime_days * NANOS_PER_DAY));
+        let not_before = Timestamp(0);
+        let not_after = Timestamp(lifetime_days * NANOS_PER_DAY);
         CertificateValidity { file, not_before, not_after, is_authority: false }
             .warning(Timestamp(age_days * NANOS_PER_DAY))
     }

@@ -81,7 +81,8 @@ impl TlsFiles {
             settings.client_ca.take_if(|_| !section.verify_incoming);
             Ok(settings)
         };
-        let (grpc, https) = (read_listener(&config.grpc)?, read_listener(&config.https)?);
+        let grpc = read_listener(&config.grpc)?;
+        let https = read_listener(&config.https)?;
         let internal_rpc = read_section(&config.internal_rpc, &mut report)?;
         check_rpc_version(agent, &internal_rpc, &mut report)?;
         let LoadReport { certificates, warnings } = report;
@@ -198,7 +199,8 @@ fn collect_files(
     paths: &mut Vec<PathBuf>,
 ) -> Result<(), TlsFileError> {
     let unreadable = |path: &Path| {
-        let (key, path) = (setting.key, path.to_path_buf());
+        let key = setting.key;
+        let path = path.to_path_buf();
         move |cause| TlsFileError { key, path, cause: Cause::Unreadable(cause) }
     };
     if depth > MAX_DEPTH {
@@ -256,7 +258,8 @@ mod tests {
     #[test]
     fn missing_or_invalid_file_error_names_the_setting() {
         let folder = tempfile::tempdir().unwrap();
-        let (missing, junk) = (folder.path().join("missing.pem"), folder.path().join("junk.pem"));
+        let missing = folder.path().join("missing.pem");
+        let junk = folder.path().join("junk.pem");
         fs::write(&junk, "junk").unwrap();
         let error = |path: &Path| {
             let from = TlsAuthority::File(file("tls.https.ca_file", path));

@@ -37,7 +37,8 @@ impl Inputs {
 
     /// Applies the reloadable settings.
     fn load(&mut self, config: &AgentConfig, files: &TlsFiles) {
-        let (settings, section) = (&mut self.settings, files.internal_rpc.clone());
+        let settings = &mut self.settings;
+        let section = files.internal_rpc.clone();
         settings.identity = section.identity;
         settings.authority = section.client_ca;
         settings.tls13_only = section.tls13_only;

@@ -32,7 +32,8 @@ pub(super) async fn invoke(watch: &Watch, index: u64, update: &Value) {
 
 /// Runs a script handler. Only the program is logged, because its arguments may contain secrets.
 async fn invoke_program(watch: &Watch, args: &[Str], index: u64, text: String) {
-    let (kind, handler) = (&*watch.kind, args.first().map_or("", |program| &**program));
+    let kind = &*watch.kind;
+    let handler = args.first().map_or("", |program| &**program);
     match run_program(args, index, text).await {
         Ok((failure, output)) => {
             if let Some(error) = failure {
@@ -95,7 +96,8 @@ async fn invoke_http(watch: &Watch, http_handler: &HttpHandler, index: u64, text
     let outcome = HttpProbe::for_watch_handler(&http_handler, text, MAX_OUTPUT_BYTES)
         .run(http_handler.timeout)
         .await;
-    let (kind, output) = (&*watch.kind, &*outcome.output);
+    let kind = &*watch.kind;
+    let output = &*outcome.output;
     if outcome.status == CheckStatus::Passing {
         tracing::trace!(watch = kind, output, "http watch handler output");
     } else {

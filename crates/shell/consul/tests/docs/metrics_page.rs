@@ -83,7 +83,9 @@ pub(crate) fn page() -> String {
                 MetricType::Gauge => "gauge",
             };
             let labels: Vec<_> = metric.labels.iter().map(|label| format!("`{label}`")).collect();
-            let (name, labels, description) = (metric.name, labels.join(", "), metric.description);
+            let name = metric.name;
+            let labels = labels.join(", ");
+            let description = metric.description;
             writeln!(page, "| `{name}` | {kind} | {labels} | {description} |").unwrap();
         }
     }

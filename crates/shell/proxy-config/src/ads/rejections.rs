@@ -45,7 +45,7 @@ impl InboundResources {
 
     /// Returns the outcome of the configuration check, or `None` while it depends on which resource
     /// is at fault. With `has_served`, Envoy has a previous version of what inbound calls need.
-    pub(super) fn judge<'s>(
+    pub(super) fn evaluate<'s>(
         &self,
         rejected: impl Iterator<Item = RejectedResource<'s>>,
         has_served: bool,
@@ -113,7 +113,7 @@ mod tests {
                 rejected.iter().zip(&rejections).map(|(&(_, name, is_at_fault), rejection)| {
                     RejectedResource { name, is_at_fault, rejection }
                 });
-            let status = sidecar.judge(resources, has_served).map(|outcome| outcome.status);
+            let status = sidecar.evaluate(resources, has_served).map(|outcome| outcome.status);
             assert_eq!(status, expected, "{rejected:?}");
         }
     }

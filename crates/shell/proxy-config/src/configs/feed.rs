@@ -97,7 +97,8 @@ impl Feeds {
             Caller::Recovery => "recovery".into(),
             Caller::Agent | Caller::Server => "internal".into(),
         };
-        let (id, feeds) = (self.next_id(), Arc::clone(self));
+        let id = self.next_id();
+        let feeds = Arc::clone(self);
         Subscriber { id, feeds, caller, token, inbox: Arc::default(), subscribed: BTreeMap::new() }
     }
 
@@ -258,8 +259,8 @@ mod tests {
     fn a_failing_feed_affects_its_subscribers_until_it_recovers_or_they_leave() {
         let feeds = Feeds::new(CancellationToken::new(), drop);
         let topic = || Topic::Leaf(Identity::MeshGateway { partition: "default".into() });
-        let (mut early, mut late) =
-            (feeds.subscriber(Caller::Agent), feeds.subscriber(Caller::Agent));
+        let mut early = feeds.subscriber(Caller::Agent);
+        let mut late = feeds.subscriber(Caller::Agent);
         let id = early.subscribe(topic());
         early.feed(id).unwrap().set_failing(true);
         assert!(early.has_failing_feed() && !late.has_failing_feed());

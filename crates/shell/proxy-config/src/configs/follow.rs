@@ -53,7 +53,8 @@ struct Cursor {
 impl Sources {
     pub(super) fn new(cluster: ClusterClient, leaf_certs: LeafCertCache, is_server: bool) -> Self {
         let permits = if is_server { Semaphore::MAX_PERMITS } else { MAX_CLIENT_WATCHES };
-        let (watch_permits, limit_warning) = (Semaphore::new(permits), Once::new());
+        let watch_permits = Semaphore::new(permits);
+        let limit_warning = Once::new();
         Self { cluster, leaf_certs, watch_permits, limit_warning }
     }
 
@@ -104,7 +105,8 @@ impl Sources {
     /// Follows an endpoints query. An error leaves the last value in place; if the token is at
     /// fault, the plan's feed ends the stream.
     async fn endpoints(&self, feed: &Feed, query: &EndpointsQuery) {
-        let (mut cursor, mut permit) = (Cursor::new(), None);
+        let mut cursor = Cursor::new();
+        let mut permit = None;
         loop {
             let read: Result<Endpoints, _> = cursor.read(&self.cluster, feed, query).await;
             if let Ok(endpoints) = read {
@@ -124,7 +126,9 @@ impl Sources {
     }
 
     async fn leaf(&self, feed: &Feed, subject: &Identity) {
-        let (caller, mut index, mut failures) = (&feed.caller, None, 0);
+        let caller = &feed.caller;
+        let mut index = None;
+        let mut failures = 0;
         loop {
             self.cluster.prepare(caller).await;
             let result = match index.take() {
@@ -134,7 +138,8 @@ impl Sources {
             let token = self.cluster.identify(caller).ok().filter(|token| !token.is_unresolved());
             match (result, token) {
                 (Ok(leaf), _) => {
-                    let (chain_pem, key_pem) = (leaf.chain_pem.clone(), leaf.private_key.clone());
+                    let chain_pem = leaf.chain_pem.clone();
+                    let key_pem = leaf.private_key.clone();
                     feed.publish(Value::Leaf(Some(Arc::new(Leaf { chain_pem, key_pem }))));
                     (index, failures) = (Some(leaf.index), 0);
                     sleep(PAUSE).await;

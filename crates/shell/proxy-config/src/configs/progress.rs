@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn built_in_proxy_is_current_only_while_it_acknowledges() {
-        let (mut progress, start) = (Progress::new("built-in 1".into(), Some(7)), Instant::now());
+        let mut progress = Progress::new("built-in 1".into(), Some(7));
+        let start = Instant::now();
         progress.observe(&Update::default(), start);
         assert_eq!(state(&progress, start), ConfigState::Pending);
         assert!(!progress.acknowledge(&ack(8, 1, None), start), "another stream");
@@ -211,7 +212,8 @@ mod tests {
 
     #[test]
     fn idle_built_in_proxy_is_unresponsive_unless_it_repeats_its_acknowledgement() {
-        let (mut progress, start) = (Progress::new("built-in 1".into(), Some(7)), Instant::now());
+        let mut progress = Progress::new("built-in 1".into(), Some(7));
+        let start = Instant::now();
         progress.observe(&Update::default(), start);
         assert!(progress.acknowledge(&ack(7, 1, None), start));
         let silent_at = progress.deadline(start).unwrap();
@@ -223,7 +225,8 @@ mod tests {
 
     #[test]
     fn built_in_proxy_without_acknowledgements_is_never_current() {
-        let (mut progress, start) = (Progress::new("built-in".into(), None), Instant::now());
+        let mut progress = Progress::new("built-in".into(), None);
+        let start = Instant::now();
         progress.observe(&Update::default(), start);
         assert_eq!(state(&progress, start + 99 * SECOND), ConfigState::Unconfirmed);
     }
@@ -244,7 +247,8 @@ mod tests {
 
     #[test]
     fn envoy_is_pending_if_it_lags_or_its_plan_is_stalled() {
-        let (mut progress, start) = (Progress::new("envoy 1".into(), None), Instant::now());
+        let mut progress = Progress::new("envoy 1".into(), None);
+        let start = Instant::now();
         progress.set_state(ConfigState::Current, start);
         progress.set_state(ConfigState::Pending, start);
         assert_eq!(state(&progress, start + 4 * SECOND), ConfigState::Pending);

@@ -65,7 +65,8 @@ impl ProxyConfigs {
         let subscriber = self.shared.feeds.subscriber(caller);
         let reporter = match &source {
             ProxySource::Local(id) => {
-                let (stream, token) = (subscriber.id(), subscriber.token().clone());
+                let stream = subscriber.id();
+                let token = subscriber.token().clone();
                 Some(self.shared.statuses.reporter(id.clone(), stream, token, software))
             }
             ProxySource::Other(_) => None,

@@ -119,7 +119,8 @@ mod tests {
 
     #[test]
     fn renews_not_yet_valid_certificate_immediately() {
-        let (root_seen_at, now) = (Timestamp(10 * NANOS_PER_HOUR), Timestamp(-NANOS_PER_HOUR));
+        let root_seen_at = Timestamp(10 * NANOS_PER_HOUR);
+        let now = Timestamp(-NANOS_PER_HOUR);
         assert_eq!(leaf(0.0).renew_at("old", root_seen_at, now), now);
     }
 

@@ -66,7 +66,8 @@ async fn renew_due_certificates(
     if root.0 != roots.active_root_id {
         *root = (roots.active_root_id.clone(), now());
     }
-    let (mut next, mut failure) = (i64::MAX, None);
+    let mut next = i64::MAX;
+    let mut failure = None;
     for slot in slots {
         let due = |slot: &Slot| slot.current().map(|leaf| leaf.renew_at(&root.0, root.1, now()));
         if due(&slot).is_some_and(|due| due <= now()) {

@@ -48,7 +48,8 @@ impl Subjects {
         match identity {
             Identity::Service(service) => pki::generate_service_csr(&uri_of(service)),
             Identity::MeshGateway { partition } => {
-                let (partition, datacenter) = (partition.clone(), self.datacenter.clone());
+                let partition = partition.clone();
+                let datacenter = self.datacenter.clone();
                 let id = MeshGatewayId { host: trust_domain.into(), partition, datacenter };
                 pki::generate_service_csr(&id.uri())
             }

@@ -101,7 +101,8 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
     // Many clusters never use DNS, and need no token for it.
     let checks_dns = agent.cluster().acls_enabled() && has_served_dns(agent.metrics());
     let (disk, ()) = tokio::join!(read_disk(agent), resolve_tokens(agent, checks_dns, lookup));
-    let (status, now) = (agent.server().map(Server::local_status), wall_clock::now());
+    let status = agent.server().map(Server::local_status);
+    let now = wall_clock::now();
     let leader = agent.server().filter(|_| status.as_ref().is_some_and(is_leader));
     let is_current =
         status.as_ref().is_none_or(|it| it.last_contact.is_some_and(|age| age < MAX_STATE_AGE));
@@ -213,7 +214,8 @@ fn mesh_root(server: &Server) -> Option<Validity> {
 
 /// Reports the stored tokens that expire soon, in the namespaces whose tokens the caller may list.
 fn token_findings(server: &Server, caller: &Caller, now: Timestamp) -> Vec<Finding> {
-    let (cluster, store) = (server.cluster(), server.store());
+    let cluster = server.cluster();
+    let store = server.store();
     // A check for all namespaces at once would pass with a grant in any of them.
     let may_read = |tenancy: Tenancy| {
         cluster.require(caller, &Permission::unnamed(Resource::Acl, Access::Read, &tenancy)).is_ok()
@@ -297,7 +299,8 @@ fn is_node_denied(agent: &Agent) -> bool {
     let tenancy = Tenancy::of_partition(&node.partition);
     let required =
         Permission::named(Resource::Node, Access::Write, &tenancy, node.node.as_shared());
-    let (cluster, caller) = (agent.cluster(), agent.agent_tokens().agent_caller());
+    let cluster = agent.cluster();
+    let caller = agent.agent_tokens().agent_caller();
     cluster.identify(&caller).is_ok_and(|identity| !identity.is_unresolved())
         && matches!(cluster.require(&caller, &required), Err(RpcError::PermissionDenied(_)))
 }
@@ -316,7 +319,8 @@ fn is_dns_denied(agent: &Agent) -> bool {
 }
 
 fn read_exposure(agent: &Agent) -> Exposure {
-    let (config, current) = (agent.startup_config(), agent.config());
+    let config = agent.startup_config();
+    let current = agent.config();
     let remote = |address: SocketAddr| {
         (!address.ip().to_canonical().is_loopback()).then(|| address.to_string())
     };

@@ -70,7 +70,8 @@ impl ReportService {
 pub(super) async fn ask_servers(agent: &Agent, caller: &Caller) -> Vec<Probe> {
     let probe = |(node_id, (name, address)): (Str, (Str, SocketAddr))| async move {
         let outcome = ask(agent, caller, &node_id, address).await;
-        let (node_id, name) = (node_id.to_string(), name.to_string());
+        let node_id = node_id.to_string();
+        let name = name.to_string();
         Probe { node_id, name, address: Some(address.to_string()), outcome }
     };
     let probes = stream::iter(other_servers(agent)).map(probe);

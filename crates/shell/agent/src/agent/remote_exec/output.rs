@@ -66,7 +66,8 @@ mod tests {
             drop(program);
         };
         let consume = async {
-            let (mut sizes, mut last) = (Vec::new(), Instant::now());
+            let mut sizes = Vec::new();
+            let mut last = Instant::now();
             while let Some(chunk) = chunks.next().await {
                 let now = Instant::now();
                 assert!(now.saturating_duration_since(last) <= Duration::from_secs(2));

@@ -242,7 +242,8 @@ fn matches_ids_case_insensitively() {
 fn converges_with_ids_differing_only_in_case() {
     let checked = |id: &str| json!({"Name": id, "ID": id, "Check": {"TTL": "1s"}});
     let desired = desired(&[checked("web"), checked("WEB")]);
-    let (mut store, mut index) = (Store::default(), 0);
+    let mut store = Store::default();
+    let mut index = 0;
     apply(&mut store, &mut index, diff(&desired, &CatalogRows::default()), false);
     assert_eq!(diff_summary(&desired, &read_rows(&store)), [""; 0]);
 }
@@ -316,7 +317,8 @@ proptest! {
     fn commands_converge_in_any_order(
         before in any_services(), after in any_services(), backwards in any::<bool>(),
     ) {
-        let (mut store, mut index) = (Store::default(), 0);
+        let mut store = Store::default();
+        let mut index = 0;
         let team = Namespace { name: "team".into(), ..Namespace::builtin("default") };
         let commands = vec![Command::NamespacePut { namespace: team, create: true }];
         apply(&mut store, &mut index, Plan { commands, ..Plan::default() }, false);

@@ -68,10 +68,8 @@ mod tests {
 
     #[test]
     fn long_ids_get_distinct_names() {
-        let (first, second) = (
-            default_namespace_file_name(&"a".repeat(1_000)),
-            default_namespace_file_name(&"a".repeat(1_001)),
-        );
+        let first = default_namespace_file_name(&"a".repeat(1_000));
+        let second = default_namespace_file_name(&"a".repeat(1_001));
         assert!(first != second && first.len() < 250);
         let long = |id: usize| file_name(&ScopedId::new(&"n".repeat(300), &"a".repeat(id)));
         assert!(long(1_000) != long(1_001) && long(1_000).len() < 250);

@@ -36,7 +36,9 @@ impl Fixture {
     fn start_with(local: Local, catalog: TestCatalog) -> Self {
         let catalog = Arc::new(catalog);
         let stop = CancellationToken::new();
-        let (runner, task_catalog, token) = (local.clone(), Arc::clone(&catalog), stop.clone());
+        let runner = local.clone();
+        let task_catalog = Arc::clone(&catalog);
+        let token = stop.clone();
         let task = tokio::spawn(async move { runner.run(task_catalog, token).await });
         Self { local, catalog, stop, task }
     }

@@ -27,7 +27,8 @@ async fn restart(local: Local, dir: &TestDir) -> Local {
 
 #[tokio::test]
 async fn checks_keep_their_status_over_a_short_restart_and_run_at_once() {
-    let (dir, listener) = (TestDir::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let dir = TestDir::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let local = open(&dir);
     let sidecar = json!({"SidecarService": {}});
     let web = json!({"Name": "web", "Check": hanging_check("web", &listener), "Connect": sidecar});
@@ -101,7 +102,8 @@ async fn a_problem_outlasts_a_registration_and_a_restart() {
 
 #[tokio::test]
 async fn exposed_checks_keep_their_ports_and_wake_only_their_proxy() {
-    let (dir, listener) = (TestDir::new(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let dir = TestDir::new();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let local = open(&dir);
     let service = |name: &str, is_exposed: bool, checks: &[&str]| {
         let checks: Value = checks.iter().map(|name| hanging_check(name, &listener)).collect();

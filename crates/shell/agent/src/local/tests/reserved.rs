@@ -22,7 +22,8 @@ async fn stored_reserved_ids_are_loaded_but_not_synced() {
         json!({"Name": "web", "ID": "consul", "Check": {"TTL": "1h"}}),
     ] {
         let definition = ServiceDefinition::decode(&body).unwrap();
-        let (row, source) = (definition.instance(), Source::Api);
+        let row = definition.instance();
+        let source = Source::Api;
         for check in definition.planned_checks("alpha-node", &row) {
             let stored = StoredCheck {
                 token: None,

@@ -41,7 +41,8 @@ fn override_tag(catalog: &TestCatalog, tag: &str) {
 
 #[tokio::test]
 async fn latest_tag_writer_wins() {
-    let (local, catalog) = (open_in_memory(), Arc::default());
+    let local = open_in_memory();
+    let catalog = Arc::default();
     for tag in ["replica", "primary", "primary"] {
         register(&local, pg_definition(tag)).await.unwrap();
         assert_eq!(sync_and_get_tags(&local, &catalog).await, tag);
@@ -52,7 +53,8 @@ async fn latest_tag_writer_wins() {
 
 #[tokio::test]
 async fn restart_keeps_override_unless_registration_is_unsynced() {
-    let (dir, catalog) = (TestDir::new(), Arc::default());
+    let dir = TestDir::new();
+    let catalog = Arc::default();
     let local = open(&dir);
     register(&local, pg_definition("replica")).await.unwrap();
     sync_and_get_tags(&local, &catalog).await;
@@ -65,7 +67,8 @@ async fn restart_keeps_override_unless_registration_is_unsynced() {
 
 #[tokio::test]
 async fn a_file_writes_its_tags_only_when_they_have_changed() {
-    let (dir, catalog) = (TestDir::new(), Arc::default());
+    let dir = TestDir::new();
+    let catalog = Arc::default();
     for (in_file, expected) in [("a", "a"), ("a", "external"), ("b", "b")] {
         let local = open(&dir);
         let definition = ServiceDefinition::decode(&pg_definition(in_file)).unwrap();

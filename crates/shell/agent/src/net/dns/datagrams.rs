@@ -91,7 +91,8 @@ impl DatagramSocket {
     }
 
     fn send_from(&self, local_addr: LocalAddr, reply: &[u8], to: SocketAddr) -> nix::Result<usize> {
-        let (buffers, to) = ([IoSlice::new(reply)], SockaddrStorage::from(to));
+        let buffers = [IoSlice::new(reply)];
+        let to = SockaddrStorage::from(to);
         let send = |control| {
             let fd = self.socket.as_raw_fd();
             sendmsg(fd, &buffers, &[control], MsgFlags::empty(), Some(&to))

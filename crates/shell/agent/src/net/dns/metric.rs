@@ -33,7 +33,8 @@ pub(super) fn query_metric(packet: &[u8], step: &Step) -> Option<&'static str> {
 
 /// Returns the top-level label of the first question's name.
 fn last_label(packet: &[u8]) -> Option<&[u8]> {
-    let (mut rest, mut last) = (packet.get(HEADER_LEN..)?, None);
+    let mut rest = packet.get(HEADER_LEN..)?;
+    let mut last = None;
     while let (length @ 1..64, after) = rest.split_first()? {
         let (label, after) = after.split_at_checked(usize::from(*length))?;
         (rest, last) = (after, Some(label));

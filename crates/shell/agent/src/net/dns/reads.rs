@@ -88,7 +88,8 @@ impl<Q: StoreQuery + RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q> fo
                 read => return Read::Done(rows_or_denied(read)),
             }
         }
-        let (cluster, query) = (self.cluster.clone(), query.clone());
+        let cluster = self.cluster.clone();
+        let query = query.clone();
         Read::Pending(Box::pin(async move {
             cluster.prepare(&caller).await;
             rows_or_denied(into_value(match max_stale {
@@ -112,7 +113,8 @@ impl DnsSource for DnsContext {
                 read => return Read::Done(read.ok()),
             }
         }
-        let (cluster, request) = (self.cluster.clone(), request.clone());
+        let cluster = self.cluster.clone();
+        let request = request.clone();
         Read::Pending(Box::pin(async move {
             match max_stale {
                 None => cluster.fetch_execution(&caller, &request).await.ok(),
@@ -219,7 +221,8 @@ impl<'s> RequestReads<'s> {
         fetched: &'s Fetched,
     ) -> Self {
         let admitted = if fetched.0.is_empty() { OnceCell::new() } else { OnceCell::from(true) };
-        let (misses, succeeded) = (RefCell::default(), Cell::new(true));
+        let misses = RefCell::default();
+        let succeeded = Cell::new(true);
         Self { source, max_stale, fetched, admitted, misses, succeeded }
     }
 

@@ -38,7 +38,9 @@ pub(super) fn serve(
     stopping: &CancellationToken,
 ) -> io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
-    let (shared, stop, tracker) = (Arc::clone(shared), stopping.clone(), tasks.clone());
+    let shared = Arc::clone(shared);
+    let stop = stopping.clone();
+    let tracker = tasks.clone();
     tasks.spawn(async move {
         stop.run_until_cancelled(accept_loop(&shared, &listener, &tracker, &stop)).await;
     });
@@ -62,7 +64,8 @@ async fn accept_loop(
                     tracing::debug!(%client, "DNS connection dropped: per-client connection limit reached");
                     continue;
                 };
-                let (shared, stopping) = (Arc::clone(shared), stopping.clone());
+                let shared = Arc::clone(shared);
+                let stopping = stopping.clone();
                 tasks.spawn(async move {
                     let served = stopping
                         .run_until_cancelled(serve_connection(&shared, stream, client.ip()))

@@ -98,7 +98,8 @@ struct TestServer {
 }
 
 fn start(recursors: &[SocketAddr]) -> TestServer {
-    let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stopping = CancellationToken::new();
     let sockets = DnsSockets::bind(&[LOOPBACK]).unwrap();
     let address = sockets.tcp[0].local_addr().unwrap();
     let dns = serve_from_source(
@@ -122,7 +123,8 @@ impl TestServer {
 
 #[tokio::test]
 async fn replies_from_queried_address() {
-    let (tasks, stopping) = (TaskTracker::new(), CancellationToken::new());
+    let tasks = TaskTracker::new();
+    let stopping = CancellationToken::new();
     let sockets = DnsSockets::bind(&[(Ipv4Addr::UNSPECIFIED, 0).into()]).unwrap();
     let port = sockets.tcp[0].local_addr().unwrap().port();
     let dns = serve_from_source(

@@ -117,7 +117,8 @@ impl Worker {
             Err(Some(reply)) => return send(&self.socket, &reply, &client),
             Err(None) => return,
         };
-        let (shared, socket) = (Arc::clone(&self.shared), Arc::clone(&self.socket));
+        let shared = Arc::clone(&self.shared);
+        let socket = Arc::clone(&self.socket);
         let stopping = self.stopping.clone();
         let task = async move {
             let reply = shared.complete(attempt, &packet, query_origin(&client));

@@ -22,13 +22,16 @@ struct Fixture {
 }
 
 fn plan_query(proxy: &str) -> PlanQuery {
-    let (tenancy, node, id) = (Tenancy::default(), "n".into(), proxy.into());
+    let tenancy = Tenancy::default();
+    let node = "n".into();
+    let id = proxy.into();
     let default = DefaultPolicy::Explicit(false);
     PlanQuery::new(ProxyRef::Registered { tenancy, node, id }, "dc1".into(), default)
 }
 
 fn query(service: &str) -> EndpointsQuery {
-    let (scope, namespace) = (Scope::default(), "default".into());
+    let scope = Scope::default();
+    let namespace = "default".into();
     EndpointsQuery::LocalGateways { scope, namespace, name: service.into() }
 }
 
@@ -205,7 +208,9 @@ fn a_denial_is_reported_even_while_a_plan_is_incomplete() {
 
 #[test]
 fn a_mesh_gateway_learns_of_the_outage_of_an_export_after_a_delay() {
-    let (scope, namespace, name) = (Scope::default(), "default".into(), "db".into());
+    let scope = Scope::default();
+    let namespace = "default".into();
+    let name = "db".into();
     let query =
         EndpointsQuery::Connect { scope, namespace, name, filter: "".into(), only_passing: false };
     let set_error = |fixture: &Fixture, port: u16, error: Option<UpstreamError>| {
