@@ -310,7 +310,7 @@ impl Pool {
             .handshake(TokioIo::new(io));
         let (sender, connection) =
             handshake.await.map_err(|error| DialError::Failed(error.to_string()))?;
-        let (sender, permit) = if need == Http1Connection::Dedicated {
+        let (sender, permit) = if required == Http1Connection::Dedicated {
             (Sender::Dedicated { sender, _permit: permit }, None)
         } else {
             (Sender::Http1(sender, Some(protocol)), Some(permit))
