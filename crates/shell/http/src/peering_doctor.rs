@@ -3,7 +3,7 @@
 use agent::Agent;
 use mesh::DefaultPolicy;
 use model::{
-    Scope, Str, Tenancy,
+    NodeName, PeerName, Scope, ServiceName, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
     tenancy::default_name,
 };
@@ -22,7 +22,7 @@ enum DnsAccess {
 }
 
 /// Adds the agent's own settings. An empty `name` selects all peerings of the partition.
-pub(crate) async fn request(agent: &Agent, partition: Str, name: Str) -> DiagnosePeerings {
+pub(crate) async fn request(agent: &Agent, partition: Str, name: PeerName) -> DiagnosePeerings {
     let config = agent.config();
     let dns = if config.listeners.dns.is_empty() {
         DnsAccess::Allowed
@@ -50,7 +50,9 @@ async fn dns_access(agent: &Agent, partition: &str) -> DnsAccess {
         _ => return DnsAccess::Allowed,
     };
     let (scope, any) = (Scope::peer(partition, "peer"), default_name());
-    if token.can_read_service(&scope, &any, &any) && token.can_read_node(&scope, &any) {
+    if token.can_read_service(&scope, &any, &ServiceName::from(&any))
+        && token.can_read_node(&scope, &NodeName::from(&any))
+    {
         return DnsAccess::Allowed;
     }
     let (resource, tenancy) = (Resource::Service, Tenancy::all_namespaces(partition));

@@ -3,6 +3,7 @@
 use agent::watches::WatchSource;
 use bytes::Bytes;
 use config::watch::Watch;
+use futures_util::future::BoxFuture;
 use http::{Request, StatusCode};
 use http_body_util::{BodyExt, Full};
 use serde_json::Value;
@@ -10,31 +11,34 @@ use serde_json::Value;
 use crate::{api::HttpApi, uri::percent::encode_query};
 
 impl WatchSource for HttpApi {
-    async fn fetch(&self, watch: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
-        let mut request = Request::get(request_target(watch, after));
-        if !watch.token.expose().is_empty() {
-            request = request.header("x-consul-token", watch.token.expose());
-        }
-        let request = request.body(Full::<Bytes>::default()).map_err(|error| error.to_string())?;
-        let (parts, body) = self.respond(request).await.into_parts();
-        let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
-        let result = match parts.status {
-            StatusCode::NOT_FOUND if watch.query.allows_not_found() => None,
-            StatusCode::OK => {
-                Some(serde_json::from_slice(&body).map_err(|error| error.to_string())?)
-            }
-            status => {
-                let text = String::from_utf8_lossy(&body);
-                return Err(format!("Unexpected response code: {} ({text})", status.as_u16()));
-            }
-        };
-        let index = parts.headers.get("x-consul-index").and_then(|index| index.to_str().ok());
-        let index = index.and_then(|index| index.parse().ok());
-        Ok((
-            index.ok_or("the response has no X-Consul-Index header")?,
-            watch.query.to_payload(result),
-        ))
+    fn fetch<'a>(
+        &'a self,
+        watch: &'a Watch,
+        after: Option<u64>,
+    ) -> BoxFuture<'a, Result<(u64, Value), String>> {
+        Box::pin(fetch(self, watch, after))
     }
+}
+
+async fn fetch(api: &HttpApi, watch: &Watch, after: Option<u64>) -> Result<(u64, Value), String> {
+    let mut request = Request::get(request_target(watch, after));
+    if !watch.token.expose().is_empty() {
+        request = request.header("x-consul-token", watch.token.expose());
+    }
+    let request = request.body(Full::<Bytes>::default()).map_err(|error| error.to_string())?;
+    let (parts, body) = api.respond(request).await.into_parts();
+    let body = body.collect().await.map_err(|error| error.to_string())?.to_bytes();
+    let result = match parts.status {
+        StatusCode::NOT_FOUND if watch.query.allows_not_found() => None,
+        StatusCode::OK => Some(serde_json::from_slice(&body).map_err(|error| error.to_string())?),
+        status => {
+            let text = String::from_utf8_lossy(&body);
+            return Err(format!("Unexpected response code: {} ({text})", status.as_u16()));
+        }
+    };
+    let index = parts.headers.get("x-consul-index").and_then(|index| index.to_str().ok());
+    let index = index.and_then(|index| index.parse().ok());
+    Ok((index.ok_or("the response has no X-Consul-Index header")?, watch.query.to_payload(result)))
 }
 
 /// Builds the path and query string of a watch request.

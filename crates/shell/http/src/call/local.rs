@@ -23,7 +23,8 @@ impl Call {
                 return;
             }
         }
-        if let Err(error) = agent.local().flush_unless_failing(Instant::now() + SYNC_TIMEOUT).await
+        if let Err(error) =
+            agent.local().sync_control().flush_unless_failing(Instant::now() + SYNC_TIMEOUT).await
         {
             tracing::warn!(%error, "local service changes have not been synced to the catalog yet");
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{Str, Tenancy, prepared_query::NEAR_AGENT};
+use model::{NodeName, Tenancy, prepared_query::NEAR_AGENT};
 use server::Encodings;
 use state::query::NodesByDistance;
 
@@ -15,7 +15,7 @@ use crate::{
 /// Sorts rows by their distance from a reference node.
 pub(crate) struct DistanceSorter<'c> {
     call: &'c Call,
-    node: Str,
+    node: NodeName,
     tenancy: Tenancy,
 }
 
@@ -25,7 +25,7 @@ impl DistanceSorter<'_> {
     pub(crate) async fn sort<T>(
         &self,
         rows: &mut [T],
-        node: impl Fn(&T) -> &Str,
+        node: impl Fn(&T) -> &NodeName,
     ) -> Result<(), HttpError> {
         let nodes = rows.iter().map(&node).cloned().collect();
         let query =
@@ -33,8 +33,9 @@ impl DistanceSorter<'_> {
         let request = self.call.read_options()?.non_blocking().stale();
         let (groups, _) = Box::pin(self.call.query(&query, request)).await?.into_parts();
         let ranked =
-            |(rank, group): (usize, Vec<Str>)| group.into_iter().map(move |node| (node, rank));
-        let ranks: BTreeMap<Str, usize> = groups.into_iter().enumerate().flat_map(ranked).collect();
+            |(rank, group): (usize, Vec<NodeName>)| group.into_iter().map(move |node| (node, rank));
+        let ranks: BTreeMap<NodeName, usize> =
+            groups.into_iter().enumerate().flat_map(ranked).collect();
         rows.sort_by_cached_key(|row| ranks.get(node(row)).copied().unwrap_or(usize::MAX));
         Ok(())
     }

@@ -78,7 +78,7 @@ pub(super) async fn get(call: Call) -> Result<Reply, HttpError> {
             }
         };
         if !woken {
-            if !service.kind.is_empty() {
+            if !service.kind.is_typical() {
                 let id = &call.path_suffix;
                 super::proxy_config::record_registration_read(&call, local.node(), &namespace, id);
             }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use http::StatusCode;
-use model::{CheckServiceNode, Node, ServiceNode, Str, tenancy::ALL_NAMESPACES};
+use model::{CheckServiceNode, Node, ServiceName, ServiceNode, Str, tenancy::ALL_NAMESPACES};
 use state::{
     Command, ServiceQuery,
     query::{self, NodeWithServices},
@@ -117,8 +117,8 @@ async fn matching_instances(
     call.apply_filter(instances, SERVICE_NODE).await
 }
 
-fn tags_by_name(instances: &[ServiceNode]) -> BTreeMap<Str, Vec<Str>> {
-    let mut names: BTreeMap<Str, BTreeSet<Str>> = BTreeMap::new();
+fn tags_by_name(instances: &[ServiceNode]) -> BTreeMap<ServiceName, Vec<Str>> {
+    let mut names: BTreeMap<ServiceName, BTreeSet<Str>> = BTreeMap::new();
     for instance in instances {
         let tags = names.entry(instance.service_name.clone()).or_default();
         tags.extend(instance.service_tags.iter().cloned());
@@ -141,7 +141,7 @@ async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> 
     let query = ServiceQuery {
         scope,
         namespace,
-        name: call.required_suffix(MISSING_SERVICE)?,
+        name: call.required_suffix(MISSING_SERVICE)?.into(),
         connect,
         tags: call.params.all("tag").map(Str::from).collect(),
     };
@@ -194,7 +194,7 @@ pub(super) async fn node_services(call: Call) -> Result<Reply, HttpError> {
     // `consul connect envoy -node-name` selects its proxy with a filter.
     if let Some((node, services)) = &found
         && let [only] = services.as_slice()
-        && !only.kind.is_empty()
+        && !only.kind.is_typical()
         && !call.params.get("filter").is_empty()
     {
         super::proxy_config::record_registration_read(&call, node, &only.namespace, &only.id);

@@ -104,8 +104,9 @@ pub(super) async fn list_imported(call: Call) -> Result<Reply, HttpError> {
     let mut rows: BTreeSet<ImportedService> = BTreeSet::new();
     for instance in instances {
         let name = &instance.service.peer_name;
-        let source = peers.iter().find(|(peer, _)| peer.eq_ignore_ascii_case(name));
-        if let Some((peer, remote_partition)) = source.filter(|_| instance.service.kind.is_empty())
+        let source = peers.iter().find(|(peer, _)| name.matches(peer));
+        if let Some((peer, remote_partition)) =
+            source.filter(|_| instance.service.kind.is_typical())
         {
             rows.insert(ImportedService {
                 service: instance.service.service.clone(),

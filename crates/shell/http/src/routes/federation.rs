@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 
 use http::StatusCode;
 use model::{
-    CheckServiceNode, Scope, Str, Tenancy, Timestamp,
+    CheckServiceNode, Scope, ServiceKind, Str, Tenancy, Timestamp,
     acl::{Access, Permission, Resource},
-    catalog::MESH_GATEWAY,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -78,6 +77,6 @@ async fn local_state(call: &Call) -> Result<(FederationState, Meta), HttpError> 
 }
 
 async fn read_mesh_gateways(call: &Call) -> Result<(Vec<CheckServiceNode>, Meta), HttpError> {
-    let query = query::InstancesOfKind { scope: Scope::default(), kind: MESH_GATEWAY.into() };
+    let query = query::InstancesOfKind { scope: Scope::default(), kind: ServiceKind::MeshGateway };
     Ok(call.read(&query).await?.into_parts())
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    GatewayService, Scope, Str, Tenancy,
+    GatewayService, Scope, Tenancy,
     acl::{Access, Names, Permission, Resource},
     intention::{Intention as StoredIntention, Service, iter_intentions, sort_intentions},
 };
@@ -69,7 +69,7 @@ pub(super) async fn intentions(call: Call) -> Result<Reply, HttpError> {
 }
 
 fn gateway_services_query(call: &Call) -> Result<query::GatewayServices, HttpError> {
-    let gateway: Str = call.required_suffix(MISSING_GATEWAY_MESSAGE)?;
+    let gateway = call.required_suffix(MISSING_GATEWAY_MESSAGE)?.into();
     Ok(query::GatewayServices { tenancy: call.tenancy()?, gateway })
 }
 

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use model::{CheckServiceNode, CheckStatus, HealthCheck, Str, Tenancy};
+use model::{CheckServiceNode, CheckStatus, HealthCheck, PeerName, ServiceName, Str, Tenancy};
 use state::{ServiceQuery, query};
 
 use crate::{
@@ -21,19 +21,19 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
     if call.path_suffix.is_empty() && !call.peer().is_empty() {
         return list_imported_instances(&call).await;
     }
-    let name = call.required_suffix(MISSING_SERVICE)?;
+    let name = call.required_suffix(MISSING_SERVICE)?.into();
     list_instances(&call, name, false).await
 }
 
 /// `/v1/health/connect/NAME`
 pub(super) async fn connect(call: Call) -> Result<Reply, HttpError> {
     reject_sameness_groups(&call)?;
-    let name = call.required_suffix(MISSING_SERVICE)?;
+    let name = call.required_suffix(MISSING_SERVICE)?.into();
     list_instances(&call, name, true).await
 }
 
 async fn list_imported_instances(call: &Call) -> Result<Reply, HttpError> {
-    let peer: Str = call.peer().into();
+    let peer: PeerName = call.peer().into();
     let Tenancy { partition, namespace } = call.scope().tenancy_or_all_namespaces()?;
     let query = query::ImportedInstances { partition, namespace, peer: peer.clone() };
     // Check that the peering is active both before and after the read, because the read may block
@@ -58,7 +58,7 @@ async fn list_imported_instances(call: &Call) -> Result<Reply, HttpError> {
 /// `/v1/health/ingress/NAME`: the ingress gateways that expose a service.
 pub(super) async fn ingress(call: Call) -> Result<Reply, HttpError> {
     reject_sameness_groups(&call)?;
-    let service = call.required_suffix(MISSING_SERVICE)?;
+    let service = call.required_suffix(MISSING_SERVICE)?.into();
     let query = query::IngressInstances { tenancy: call.tenancy()?, service };
     instances_reply(
         &call,
@@ -68,7 +68,7 @@ pub(super) async fn ingress(call: Call) -> Result<Reply, HttpError> {
     .await
 }
 
-async fn list_instances(call: &Call, name: Str, connect: bool) -> Result<Reply, HttpError> {
+async fn list_instances(call: &Call, name: ServiceName, connect: bool) -> Result<Reply, HttpError> {
     let (scope, namespace) = call.scope().catalog_namespace()?;
     let tags = call.params.all("tag").map(Str::from).collect();
     let read = call
@@ -110,7 +110,7 @@ async fn serialize_instances(
 
 /// `/v1/health/node/NAME`
 pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
-    let node = call.required_suffix("Missing node name")?;
+    let node = call.required_suffix("Missing node name")?.into();
     let (scope, namespace) = call.scope().catalog_namespace_for_list()?;
     let query = query::NodeChecks { scope, namespace, node };
     checks_reply(&call, call.read_with_consistency(&query).await?).await
@@ -118,7 +118,7 @@ pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
 
 /// `/v1/health/checks/SERVICE`
 pub(super) async fn checks(call: Call) -> Result<Reply, HttpError> {
-    let service = call.required_suffix(MISSING_SERVICE)?;
+    let service = call.required_suffix(MISSING_SERVICE)?.into();
     let (scope, namespace) = call.scope().catalog_namespace()?;
     let query = query::ServiceChecks { scope, namespace, service };
     checks_reply(&call, call.read_with_consistency(&query).await?).await

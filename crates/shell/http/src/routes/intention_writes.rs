@@ -130,7 +130,7 @@ async fn put(call: &Call, mut pair: IntentionPair) -> Result<Reply, HttpError> {
             return Err(HttpError::bad_request(text));
         }
     }
-    if pair.caller.peer.is_empty() && !body.peer.is_empty() {
+    if pair.caller.peer.is_local() && !body.peer.is_local() {
         pair.caller = IntentionPair::from_body(call, &body)?.caller;
     }
     body.require_matches_url(&pair.caller, &pair.destination)?;

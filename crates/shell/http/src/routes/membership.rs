@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use agent::{AgentAction, ForceLeaveError, WanPool};
 use http::StatusCode;
-use model::{Node, Scope, Str, tenancy::DEFAULT};
+use model::{Node, NodeName, Scope, Str, tenancy::DEFAULT};
 use server::RpcError;
 use state::{Command, query};
 
@@ -29,7 +29,7 @@ pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
     }
     let (agent, identity) = (call.api.agent(), call.identity()?);
     let mut filtered_by_acls = false;
-    let mut is_readable = |partition: &str, name: &Str| {
+    let mut is_readable = |partition: &str, name: &NodeName| {
         let is_readable = identity.can_read_node(&Scope::local(partition), name);
         filtered_by_acls |= !is_readable;
         is_readable
@@ -53,11 +53,11 @@ pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
         let listed = known.values().filter(|member| {
             let is_server = member.server_address().is_some() || member.is_consul_server();
             (lists_all || is_server || member.partition() == &*partition)
-                && is_readable(member.partition(), &member.name)
+                && is_readable(member.partition(), &NodeName::from(&member.name))
         });
         let listed: Vec<Member> = listed.map(|member| Member::from(&**member)).collect();
         let awaited = awaited_nodes(&call, partition).await;
-        let awaited = awaited.iter().filter(|node| !known.contains_key(&node.node));
+        let awaited = awaited.iter().filter(|node| !known.contains_key(node.node.as_str()));
         listed.into_iter().chain(awaited.map(|node| Member::failed(node))).collect()
     };
     let members = call.apply_filter(members, MEMBER).await?;
@@ -68,7 +68,7 @@ pub(super) async fn members(call: Call) -> Result<Reply, HttpError> {
 async fn awaited_nodes(call: &Call, partition: Str) -> Vec<Arc<Node>> {
     let query = query::AwaitedNodes { partition };
     let nodes = call.cluster().fetch_stale(&call.caller, &query);
-    let nodes = tokio::time::timeout(AWAITED_NODES_TIMEOUT, Box::pin(nodes)).await;
+    let nodes = tokio::time::timeout(AWAITED_NODES_TIMEOUT, nodes).await;
     nodes.ok().and_then(Result::ok).unwrap_or_default()
 }
 
@@ -95,7 +95,7 @@ pub(super) async fn leave(call: Call) -> Result<Reply, HttpError> {
     if !call.flag_param("force")?
         && let Some(server) = agent.server()
     {
-        Box::pin(server.check_leave()).await.map_err(|error| match error {
+        server.check_leave().await.map_err(|error| match error {
             RpcError::Conflict(text) => HttpError::new(StatusCode::CONFLICT, text),
             other => other.into(),
         })?;

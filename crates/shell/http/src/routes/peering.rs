@@ -4,7 +4,7 @@ mod name_reuse;
 
 use http::Method;
 use model::{
-    Secret, Str,
+    PeerName, Secret,
     peering::{Peering, headers::VERIFY_REQUESTED},
 };
 use server::{DeletePeering, Establish, GenerateToken, GeneratedToken, RequestProof, RpcQuery};
@@ -68,12 +68,12 @@ fn loopback_origin(call: &Call) -> Option<String> {
 }
 
 /// Reads `PeerName`, or its alias `Peer`, which some guides use.
-fn read_peer_name(fields: &mut Fields<'_, '_>) -> Str {
+fn read_peer_name(fields: &mut Fields<'_, '_>) -> PeerName {
     let (peer_name, peer) = (fields.text("PeerName"), fields.text("Peer"));
     if !peer.is_empty() && !peer_name.is_empty() && peer != peer_name {
         fields.report_conflict("PeerName", "Peer");
     }
-    if peer_name.is_empty() { peer } else { peer_name }
+    PeerName::from(if peer_name.is_empty() { peer } else { peer_name })
 }
 
 /// `POST /v1/peering/establish`
@@ -103,7 +103,7 @@ pub(super) async fn establish(call: Call) -> Result<Reply, HttpError> {
 
 /// `GET`, `DELETE /v1/peering/NAME`
 pub(super) async fn get_or_delete(call: Call) -> Result<Reply, HttpError> {
-    let name = call.required_suffix("Must specify a name to fetch.")?;
+    let name = PeerName::from(call.required_suffix("Must specify a name to fetch.")?);
     call.cluster().require_peering()?;
     let partition = call.partition()?;
     if call.method == Method::DELETE {

@@ -2,12 +2,9 @@
 
 use std::{convert::Infallible, time::Duration};
 
-use agent::{
-    checks::Outcome,
-    proxy_config::{ConfigWatch, Delivery, ProxySource},
-    xds_access::ProxyDigest,
-};
+use agent::xds_access::ProxyDigest;
 use bytes::Bytes;
+use checks::Outcome;
 use http::StatusCode;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
@@ -26,6 +23,7 @@ use model::{
     mesh::proxy_status::ProxyStatus,
     tenancy::ALL_NAMESPACES,
 };
+use proxy_config::{ConfigWatch, Delivery, ProxySource};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use troubleshoot::proxies::ProxyStatusQuery;
@@ -94,7 +92,7 @@ pub(super) async fn xds_credential(call: Call) -> Result<Reply, HttpError> {
         "" => ProxyDigest::new(&own.partition, &own.node, &id),
         node => ProxyDigest::new(&tenancy.partition, node, &id),
     };
-    let access = call.api.agent().proxy_configs().xds_access();
+    let access = call.api.agent().xds_access();
     let credential = access.issue(call.address, &proxy).await.map_err(HttpError::internal)?;
     call.json(&serde_json::json!({"Credential": credential.expose()}))
 }
@@ -104,9 +102,9 @@ pub(super) async fn xds_credential(call: Call) -> Result<Reply, HttpError> {
 pub(super) fn record_registration_read(call: &Call, node: &Node, namespace: &str, id: &str) {
     let agent = call.api.agent();
     let path = format!("/v1/agent/connect/xds-credential/{id}");
-    if node.peer_name.is_empty() && !agent.startup_config().http_access.blocks(path.as_bytes()) {
+    if node.peer_name.is_local() && !agent.startup_config().http_access.blocks(path.as_bytes()) {
         let proxy = ProxyDigest::new(&node.partition, &node.node, &ScopedId::new(namespace, id));
-        agent.proxy_configs().xds_access().record_reader(call.address, proxy);
+        agent.xds_access().record_reader(call.address, proxy);
     }
 }
 
@@ -128,7 +126,7 @@ fn local_proxy(call: &Call) -> Result<(ScopedId, Tenancy, AgentService), HttpErr
     let id = proxy_id(call)?;
     call.cluster().identify(&call.caller)?;
     let proxy = call.api.agent().local().service(&id.namespace, &id.id);
-    let proxy = proxy.filter(|row| !row.kind.is_empty()).ok_or_else(|| {
+    let proxy = proxy.filter(|row| !row.kind.is_typical()).ok_or_else(|| {
         HttpError::not_found(format!("proxy \"{id}\" is not registered with this agent"))
     })?;
     let tenancy =

@@ -2,7 +2,7 @@
 //! `?peer=`, they include only the data imported from that peer.
 
 use http::StatusCode;
-use model::{Scope, Tenancy};
+use model::{NodeName, Scope, Tenancy};
 use state::query::{self, CatalogRows, CatalogTables};
 
 use super::ui_rows::{self, with_meta_headers};
@@ -53,8 +53,10 @@ pub(super) async fn nodes(call: Call) -> Result<Reply, HttpError> {
 
 /// `/v1/internal/ui/node/NAME`: responds with an empty 404 for an unknown node.
 pub(super) async fn node(call: Call) -> Result<Reply, HttpError> {
-    let ((scope, namespace), node) =
-        (call.scope().catalog_namespace_for_list()?, call.required_suffix("Missing node name")?);
+    let ((scope, namespace), node) = (
+        call.scope().catalog_namespace_for_list()?,
+        NodeName::from(call.required_suffix("Missing node name")?),
+    );
     let query = (
         query::NodeServices {
             scope: scope.clone(),

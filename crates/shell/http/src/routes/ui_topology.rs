@@ -1,9 +1,7 @@
 //! `/v1/internal/ui/service-topology/NAME?kind=`: the upstreams and downstreams of a service.
 
-use std::sync::Arc;
-
 use model::{
-    CheckServiceNode, ConfigEntry, Scope, Str, Tenancy, catalog::INGRESS_GATEWAY,
+    CheckServiceNode, ConfigEntry, Protocol, Scope, ServiceKind, Str, Tenancy,
     intention::sorted_by_precedence, mesh::discovery_chain,
 };
 use server::TopologyQuery;
@@ -24,8 +22,8 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
     if !call.params.has("kind") {
         return Err(HttpError::bad_request("Missing service kind"));
     }
-    match call.params.get("kind") {
-        "" | INGRESS_GATEWAY | "api-gateway" => {}
+    match call.params.get("kind").into() {
+        ServiceKind::Typical | ServiceKind::IngressGateway | ServiceKind::ApiGateway => {}
         kind => return Err(HttpError::bad_request(format!("Unsupported service kind {kind:?}"))),
     }
     let (request, tenancy) = (call.read_options()?, call.tenancy()?);
@@ -83,7 +81,7 @@ fn topology_query(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
 }
 
 /// Returns the protocol of a local service from its config entries.
-fn local_protocol(service: Option<&ConfigEntry>, global: Option<&ConfigEntry>) -> Str {
+fn local_protocol(service: Option<&ConfigEntry>, global: Option<&ConfigEntry>) -> Protocol {
     let service_defaults = match service {
         Some(ConfigEntry::ServiceDefaults(entry)) => Some(entry),
         _ => None,
@@ -92,7 +90,7 @@ fn local_protocol(service: Option<&ConfigEntry>, global: Option<&ConfigEntry>) -
         Some(ConfigEntry::ProxyDefaults(entry)) => Some(entry),
         _ => None,
     };
-    discovery_chain::protocol(service_defaults, proxy_defaults).into()
+    discovery_chain::protocol(service_defaults, proxy_defaults)
 }
 
 /// Returns the protocol of an imported service from its instances' peer metadata.
@@ -101,15 +99,15 @@ fn imported_protocol(
     name: &str,
     namespace: &str,
     peer: &str,
-) -> Str {
+) -> Protocol {
     let protocol = |instance: &CheckServiceNode| {
         let service = &instance.service;
         let is_match = (&*service.service, &*service.namespace) == (name, namespace)
-            && service.peer_name.eq_ignore_ascii_case(peer);
+            && service.peer_name.matches(peer);
         let meta = service.connect.peer_meta.as_ref().filter(|_| is_match)?;
         Some(meta.protocol.clone()).filter(|protocol| !protocol.is_empty())
     };
-    instances.iter().find_map(protocol).unwrap_or_else(|| Arc::from(discovery_chain::TCP))
+    instances.iter().find_map(protocol).unwrap_or(Protocol::Tcp)
 }
 
 #[cfg(test)]
@@ -126,10 +124,10 @@ mod tests {
         };
         let global = entry(json!({"Kind": "proxy-defaults", "Name": "global",
             "Config": {"protocol": "http"}}));
-        assert_eq!(&*local_protocol(None, None), "tcp");
-        assert_eq!(&*local_protocol(None, Some(&global)), "http");
-        assert_eq!(&*local_protocol(Some(&service("")), Some(&global)), "tcp");
-        assert_eq!(&*local_protocol(Some(&service("grpc")), Some(&global)), "grpc");
+        assert_eq!(local_protocol(None, None).as_str(), "tcp");
+        assert_eq!(local_protocol(None, Some(&global)).as_str(), "http");
+        assert_eq!(local_protocol(Some(&service("")), Some(&global)).as_str(), "tcp");
+        assert_eq!(local_protocol(Some(&service("grpc")), Some(&global)).as_str(), "grpc");
     }
 
     #[test]
@@ -142,7 +140,7 @@ mod tests {
         }))
         .unwrap();
         let instances = [instance];
-        assert_eq!(&*imported_protocol(&instances, "db", "default", "East"), "http2");
-        assert_eq!(&*imported_protocol(&instances, "db", "default", "west"), "tcp");
+        assert_eq!(imported_protocol(&instances, "db", "default", "East").as_str(), "http2");
+        assert_eq!(imported_protocol(&instances, "db", "default", "west").as_str(), "tcp");
     }
 }

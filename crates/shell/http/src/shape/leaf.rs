@@ -1,7 +1,7 @@
 //! The response of `/v1/agent/connect/ca/leaf/SERVICE`.
 
-use agent::Leaf;
 use model::Timestamp;
+use proxy_config::Leaf;
 use serde::Serialize;
 
 /// A service's leaf certificate, including its private key.

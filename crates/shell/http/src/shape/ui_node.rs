@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use model::{CheckServiceNode, HealthCheck, Node, NodeService, Nullable, Str};
+use model::{CheckServiceNode, HealthCheck, Node, NodeName, NodeService, Nullable, PeerName, Str};
 use serde::{Serialize, Serializer};
 use syntax::filter::{
     Field,
@@ -54,14 +54,15 @@ pub(crate) fn group_by_node(
     instances: Vec<CheckServiceNode>,
     checks: Vec<Arc<HealthCheck>>,
 ) -> Vec<NodeRow> {
-    let mut services_by_node: BTreeMap<(Str, Str), Vec<Arc<NodeService>>> = BTreeMap::new();
+    let mut services_by_node: BTreeMap<(PeerName, NodeName), Vec<Arc<NodeService>>> =
+        BTreeMap::new();
     for CheckServiceNode { node, service, .. } in instances {
         services_by_node
             .entry((node.peer_name.clone(), node.node.clone()))
             .or_default()
             .push(service);
     }
-    let mut checks_by_node: BTreeMap<(Str, Str), Vec<Arc<HealthCheck>>> = BTreeMap::new();
+    let mut checks_by_node: BTreeMap<(PeerName, NodeName), Vec<Arc<HealthCheck>>> = BTreeMap::new();
     for check in checks {
         checks_by_node
             .entry((check.peer_name.clone(), check.node.clone()))

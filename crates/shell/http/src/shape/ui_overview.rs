@@ -62,7 +62,7 @@ impl CatalogOverview {
             let service_checks =
                 instance.checks.iter().filter(|check| !check.service_id.is_empty());
             let worst = service_checks.map(|check| parse_status(&check.status)).max();
-            (instance.service.service.clone(), worst.unwrap_or(CheckStatus::Passing))
+            (instance.service.service.clone().into(), worst.unwrap_or(CheckStatus::Passing))
         };
         let check_status =
             |check: &Arc<HealthCheck>| (check.name.clone(), parse_status(&check.status));

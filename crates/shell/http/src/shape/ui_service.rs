@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{CheckServiceNode, CheckStatus, GatewayService, Str, catalog::ServiceName};
+use model::{
+    CheckServiceNode, CheckStatus, GatewayService, PeerName, ProxyMode, ServiceKind, ServiceName,
+    StoredStatus, Str, catalog::CompoundServiceName,
+};
 use serde::Serialize;
 use state::exports::ResolvedExport;
 
@@ -10,9 +13,9 @@ use state::exports::ResolvedExport;
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ServiceRow {
-    #[serde(skip_serializing_if = "str::is_empty")]
-    kind: Str,
-    pub(crate) name: Str,
+    #[serde(skip_serializing_if = "ServiceKind::is_typical")]
+    kind: ServiceKind,
+    pub(crate) name: ServiceName,
     datacenter: Str,
     tags: Option<BTreeSet<Str>>,
     nodes: Option<BTreeSet<Str>>,
@@ -25,7 +28,7 @@ pub(crate) struct ServiceRow {
     pub(crate) transparent_proxy: bool,
     connect_native: bool,
     #[serde(skip_serializing_if = "str::is_empty")]
-    pub(crate) peer_name: Str,
+    pub(crate) peer_name: PeerName,
     /// `true` if the service has a proxy. Like `connected_with_gateway`, present only in the full
     /// service list.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,8 +59,8 @@ const fn is_zero(count: &usize) -> bool {
 
 impl ServiceRow {
     /// Returns the name of a local service, or `None` for an imported one.
-    fn local_name(&self) -> Option<ServiceName> {
-        self.peer_name.is_empty().then(|| ServiceName {
+    fn local_name(&self) -> Option<CompoundServiceName> {
+        self.peer_name.is_local().then(|| CompoundServiceName {
             name: self.name.clone(),
             namespace: self.namespace.clone(),
             partition: self.partition.clone(),
@@ -87,13 +90,13 @@ impl ServiceRow {
 /// Counts the services linked to each gateway in `rows`, and sets `connected_with_gateway` on each
 /// linked service that has instances.
 pub(crate) fn link_gateways(rows: &mut [ServiceRow], links: &[GatewayService]) {
-    let index_by_name: BTreeMap<ServiceName, usize> = rows
+    let index_by_name: BTreeMap<CompoundServiceName, usize> = rows
         .iter()
         .enumerate()
         .filter_map(|(index, row)| Some((row.local_name()?, index)))
         .collect();
     for link in links {
-        let index = |name: &ServiceName| index_by_name.get(name).copied();
+        let index = |name: &CompoundServiceName| index_by_name.get(name).copied();
         let Some(gateway) = index(&link.gateway).and_then(|index| rows.get_mut(index)) else {
             continue;
         };
@@ -114,13 +117,13 @@ pub(crate) fn gateway_service_rows(
     // Gateways link to the services, not to their proxies.
     let instances: Vec<CheckServiceNode> =
         instances.iter().filter(|instance| !is_proxy(instance)).cloned().collect();
-    let mut rows: BTreeMap<ServiceName, ServiceRow> = summarize_services(&instances)
+    let mut rows: BTreeMap<CompoundServiceName, ServiceRow> = summarize_services(&instances)
         .into_iter()
         .filter_map(|row| Some((row.local_name()?, row)))
         .filter(|(name, _)| links.iter().any(|link| link.service == *name))
         .collect();
     for link in links {
-        let ServiceName { name, namespace, partition } = link.service.clone();
+        let CompoundServiceName { name, namespace, partition } = link.service.clone();
         let row = rows.entry(link.service.clone()).or_insert_with(|| ServiceRow {
             name,
             namespace,
@@ -144,6 +147,9 @@ pub(crate) fn gateway_service_rows(
     rows.into_values().map(ServiceRow::without_list_fields).collect()
 }
 
+/// A service's name, namespace and peer.
+type GroupKey<'i> = (&'i ServiceName, &'i Str, &'i PeerName);
+
 /// The instances and proxies of a service, grouped for aggregation.
 #[derive(Default)]
 struct ServiceGroup<'i> {
@@ -154,15 +160,15 @@ struct ServiceGroup<'i> {
 /// Aggregates instances into rows, sorted by name, namespace and peer (local first). Includes
 /// services that have only proxies.
 pub(crate) fn summarize_services(instances: &[CheckServiceNode]) -> Vec<ServiceRow> {
-    let mut groups: BTreeMap<[&Str; 3], ServiceGroup<'_>> = BTreeMap::new();
+    let mut groups: BTreeMap<GroupKey<'_>, ServiceGroup<'_>> = BTreeMap::new();
     for instance in instances {
         let service = &instance.service;
         let (namespace, peer) = (&service.namespace, &service.peer_name);
-        let group = groups.entry([&service.service, namespace, peer]).or_default();
+        let group = groups.entry((&service.service, namespace, peer)).or_default();
         group.instances.push(instance);
         if is_proxy(instance) {
             let destination = &service.proxy.destination_service_name;
-            let group = groups.entry([destination, namespace, peer]).or_default();
+            let group = groups.entry((destination, namespace, peer)).or_default();
             group.proxies.push(instance);
         }
     }
@@ -171,11 +177,11 @@ pub(crate) fn summarize_services(instances: &[CheckServiceNode]) -> Vec<ServiceR
 
 /// Returns `true` if the instance is a sidecar proxy.
 pub(crate) fn is_proxy(instance: &CheckServiceNode) -> bool {
-    &*instance.service.kind == "connect-proxy"
+    instance.service.kind == ServiceKind::ConnectProxy
 }
 
 impl ServiceGroup<'_> {
-    fn to_row(&self, [name, namespace, peer]: [&Str; 3]) -> ServiceRow {
+    fn to_row(&self, (name, namespace, peer): GroupKey<'_>) -> ServiceRow {
         let services = || self.instances.iter().map(|instance| &instance.service);
         let last = services().next_back();
         let some_instance = self.instances.last().or_else(|| self.proxies.last());
@@ -188,7 +194,9 @@ impl ServiceGroup<'_> {
                 .map(|instance| instance.node.datacenter.clone())
                 .unwrap_or_default(),
             tags: non_empty_set(services().flat_map(|service| service.tags.iter().cloned())),
-            nodes: non_empty_set(self.instances.iter().map(|instance| instance.node.node.clone())),
+            nodes: non_empty_set(
+                self.instances.iter().map(|instance| instance.node.node.clone().into()),
+            ),
             external_sources: non_empty_set(
                 services().filter_map(|service| service.meta.get("external-source").cloned()),
             ),
@@ -200,7 +208,10 @@ impl ServiceGroup<'_> {
             // `true` only if all of the service's proxies are transparent. Otherwise the UI shows a
             // warning.
             transparent_proxy: !self.proxies.is_empty()
-                && self.proxies.iter().all(|proxy| &*proxy.service.proxy.mode == "transparent"),
+                && self
+                    .proxies
+                    .iter()
+                    .all(|proxy| proxy.service.proxy.mode == ProxyMode::Transparent),
             connect_native: last.is_some_and(|service| service.connect.native),
             peer_name: peer.clone(),
             connected_with_proxy: Some(!self.proxies.is_empty()),
@@ -227,8 +238,8 @@ impl ServiceGroup<'_> {
 
 /// Parses a check status for UI counts. Unknown statuses, including a peer's `maintenance`, count
 /// as critical.
-pub(crate) fn parse_status(text: &str) -> CheckStatus {
-    CheckStatus::parse_settable(text).unwrap_or(CheckStatus::Critical)
+pub(crate) fn parse_status(status: &StoredStatus) -> CheckStatus {
+    CheckStatus::parse_settable(status.as_str()).unwrap_or(CheckStatus::Critical)
 }
 
 fn non_empty_set(texts: impl Iterator<Item = Str>) -> Option<BTreeSet<Str>> {
@@ -264,7 +275,7 @@ mod tests {
             instance(
                 "n",
                 &json!({"Kind": "connect-proxy", "ID": "b1-proxy", "Service": "b-proxy",
-                    "Proxy": {"DestinationServiceName": "b"}}),
+                    "Proxy": {"DestinationCompoundServiceName": "b"}}),
                 &json!({"serf": "passing", "tcp": "critical", "alias": "passing"}),
             ),
             instance(
@@ -303,7 +314,7 @@ mod tests {
             instance(
                 "n",
                 &json!({"Kind": "connect-proxy", "ID": id, "Service": "p",
-                    "Proxy": {"DestinationServiceName": "a", "Mode": mode}}),
+                    "Proxy": {"DestinationCompoundServiceName": "a", "Mode": mode}}),
                 &json!({}),
             )
         };

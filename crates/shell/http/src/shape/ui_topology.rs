@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    CheckServiceNode, GatewayService, Str, Tenancy,
-    catalog::INGRESS_GATEWAY,
+    CheckServiceNode, GatewayService, PeerName, Protocol, ServiceKind, Str, Tenancy,
     intention::{Intention, Service, find_match},
     tenancy::DEFAULT,
 };
@@ -17,7 +16,7 @@ use super::ui_service::{ServiceRow, is_proxy, summarize_services};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(crate) struct ServiceTopology {
-    protocol: Str,
+    protocol: Protocol,
     transparent_proxy: bool,
     upstreams: Vec<Link>,
     downstreams: Vec<Link>,
@@ -69,7 +68,7 @@ type ServiceKey<'w> = [&'w str; 3];
 
 impl TopologyInputs<'_> {
     /// Computes the topology of the service `target`, which may be imported.
-    pub(crate) fn topology(&self, target: ServiceKey<'_>, protocol: Str) -> ServiceTopology {
+    pub(crate) fn topology(&self, target: ServiceKey<'_>, protocol: Protocol) -> ServiceTopology {
         let rows = summarize_services(self.instances);
         let (mut upstreams, mut downstreams) = (BTreeSet::new(), BTreeSet::new());
         for (source, destination) in self.proxy_edges().chain(self.ingress_edges()) {
@@ -102,7 +101,7 @@ impl TopologyInputs<'_> {
     /// Returns a (source, destination) pair for each upstream of a local proxy.
     fn proxy_edges(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
         let is_local_proxy = |instance: &&CheckServiceNode| {
-            is_proxy(instance) && instance.service.peer_name.is_empty()
+            is_proxy(instance) && instance.service.peer_name.is_local()
         };
         self.instances.iter().filter(is_local_proxy).flat_map(|instance| {
             let (proxy, namespace) = (&instance.service.proxy, &*instance.service.namespace);
@@ -132,7 +131,7 @@ impl TopologyInputs<'_> {
 
     /// Returns a (gateway, service) pair for each ingress gateway link.
     fn ingress_edges(&self) -> impl Iterator<Item = (ServiceKey<'_>, ServiceKey<'_>)> {
-        let is_ingress = |link: &&GatewayService| &*link.gateway_kind == INGRESS_GATEWAY;
+        let is_ingress = |link: &&GatewayService| link.gateway_kind == ServiceKind::IngressGateway;
         let links = self.gateways.iter().filter(is_ingress);
         links.map(|GatewayService { gateway, service, .. }| {
             ([&*gateway.name, &*gateway.namespace, ""], [&*service.name, &*service.namespace, ""])
@@ -167,7 +166,7 @@ fn service_key(row: &ServiceRow) -> ServiceKey<'_> {
 /// Returns `true` if both keys identify the same service. Peer names are case-insensitive.
 fn is_same_service([name, namespace, peer]: ServiceKey<'_>, other: ServiceKey<'_>) -> bool {
     let [other_name, other_namespace, other_peer] = other;
-    name == other_name && namespace == other_namespace && peer.eq_ignore_ascii_case(other_peer)
+    name == other_name && namespace == other_namespace && PeerName::of(peer).matches(other_peer)
 }
 
 #[cfg(test)]

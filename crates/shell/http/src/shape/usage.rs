@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{CheckServiceNode, Str};
+use model::{CheckServiceNode, Str, catalog::CONSUL_SERVICE_NAME};
 use serde::Serialize;
 
 use super::query_meta::QueryMeta;
@@ -51,17 +51,17 @@ impl Counts {
     fn new(nodes: usize, instances: &[CheckServiceNode]) -> Self {
         let services = instances.iter().map(|instance| &instance.service);
         let count_kind =
-            |kind: &str| services.clone().filter(|service| &*service.kind == kind).count();
+            |kind: &str| services.clone().filter(|service| service.kind.as_str() == kind).count();
         let mut mesh_counts: BTreeMap<&'static str, usize> =
             MESH_KINDS.into_iter().map(|kind| (kind, count_kind(kind))).collect();
         mesh_counts.insert(
             CONNECT_NATIVE,
             services.clone().filter(|service| service.connect.native).count(),
         );
-        let is_billable =
-            |kind: &str, name: &str| kind.is_empty() && name != model::catalog::CONSUL_SERVICE_NAME;
-        let billable =
-            services.clone().filter(|service| is_billable(&service.kind, &service.service)).count();
+        let billable = services
+            .clone()
+            .filter(|service| service.kind.is_typical() && service.service != CONSUL_SERVICE_NAME)
+            .count();
         let names: BTreeSet<(&str, &str)> =
             services.map(|service| (&*service.namespace, &*service.service)).collect();
         Self {

@@ -1,6 +1,6 @@
 //! Runs the checks of a page's diagnostic report, with the permissions of the page's caller.
 
-use model::{Caller, Str, Tenancy, intention::Service};
+use model::{Caller, PeerName, Str, Tenancy, intention::Service};
 use server::ServerHealth;
 use troubleshoot::call::{CallRequest, Target};
 use ui::{
@@ -122,7 +122,7 @@ fn call_request(tenancy: &Tenancy, draft: &CallDraft) -> Result<CallRequest, Htt
     let source = Service { name: draft.source.clone(), tenancy };
     let request =
         CallRequest::new(source, Target::new(&draft.peer, destination, &draft.destination));
-    Ok(CallRequest { source_peer: draft.source_peer.to_ascii_lowercase().into(), ..request })
+    Ok(CallRequest { source_peer: PeerName::of(&draft.source_peer).folded(), ..request })
 }
 
 #[cfg(test)]

@@ -119,9 +119,9 @@ async fn open_pages_share_one_fresh_result() {
     let cluster = Cluster::with_config("").await;
     let query = || ui::Page::parse("dc1/kv/", "").unwrap();
     let server = cluster.agent.server().unwrap();
-    let first = server.cached_result(&query());
+    let first = server.cached_result(&query()).unwrap();
     for _ in 0..10 {
-        assert!(Arc::ptr_eq(&first, &server.cached_result(&query())));
+        assert!(Arc::ptr_eq(&first, &server.cached_result(&query()).unwrap()));
     }
     for number in 0..50 {
         let key = format!("key-{number}-");

@@ -1,6 +1,6 @@
 //! The body of `PUT /v1/coordinate/update`.
 
-use model::{NodeCoordinate, Str, coordinate::Coordinate};
+use model::{NodeCoordinate, NodeName, Str, coordinate::Coordinate};
 use syntax::decoder::Fields;
 
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 pub(crate) struct Body {
     datacenter: Str,
     partition: Str,
-    node: Str,
+    node: NodeName,
     segment: Str,
     coord: Coordinate,
 }
@@ -23,7 +23,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     Body {
         datacenter: fields.text("Datacenter"),
         partition: fields.text("Partition"),
-        node: fields.text("Node"),
+        node: fields.text("Node").into(),
         segment: fields.text("Segment"),
         coord: fields.nested("Coord", read_coordinate).unwrap_or_default(),
     }

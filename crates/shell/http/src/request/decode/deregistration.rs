@@ -1,6 +1,6 @@
 //! The body of `PUT /v1/catalog/deregister`.
 
-use model::{Scope, Str, Tenancy, catalog::Deregistration};
+use model::{NodeName, Scope, Str, Tenancy, catalog::Deregistration};
 use syntax::decoder::Fields;
 
 use super::CatalogTarget;
@@ -9,7 +9,7 @@ use crate::{error::HttpError, request::tenancy::BodyTenancy};
 #[derive(Debug)]
 pub(crate) struct Body {
     target: CatalogTarget,
-    node: Str,
+    node: NodeName,
     service_id: Str,
     check_id: Str,
 }
@@ -19,7 +19,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     fields.ignore(&["Address"]);
     Body {
         target: CatalogTarget::read(fields),
-        node: fields.text("Node"),
+        node: fields.text("Node").into(),
         service_id: fields.text("ServiceID"),
         check_id: fields.text("CheckID"),
     }

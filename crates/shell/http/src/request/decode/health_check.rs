@@ -10,13 +10,13 @@ use syntax::decoder::Fields;
 /// Reads one check. An empty partition or namespace defaults to that of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
     fields.ignore(&["PeerName", "CreateIndex", "ModifyIndex"]);
-    let mut check = HealthCheck::new(fields.text("Node"), fields.text("CheckID"));
+    let mut check = HealthCheck::new(fields.text("Node").into(), fields.text("CheckID"));
     check.name = fields.text("Name");
-    check.status = fields.text("Status");
+    check.status = fields.text("Status").into();
     check.notes = fields.text("Notes");
     check.output = fields.text("Output");
     check.service_id = fields.text("ServiceID");
-    check.service_name = fields.text("ServiceName");
+    check.service_name = fields.text("ServiceName").into();
     check.service_tags = fields.strings("ServiceTags");
     check.kind = fields.text("Type");
     check.interval = fields.text("Interval");

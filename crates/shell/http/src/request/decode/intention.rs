@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    Str,
+    PeerName, Str,
     intention::{Caller, Service},
 };
 use serde_json::{Map, Value};
@@ -16,7 +16,7 @@ use crate::{error::HttpError, request::tenancy::NameSource};
 pub(crate) struct Body {
     pub(crate) source: Str,
     /// The source's peer; empty for the local cluster.
-    pub(crate) peer: Str,
+    pub(crate) peer: PeerName,
     pub(crate) destination: Str,
     pub(crate) meta: BTreeMap<Str, Str>,
     /// `true` if the body has a JWT requirement. JWT requirements can only be changed through a
@@ -54,7 +54,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     }
     Body {
         source: fields.text("SourceName"),
-        peer: fields.text("SourcePeer"),
+        peer: fields.text("SourcePeer").into(),
         destination: fields.text("DestinationName"),
         meta: fields.string_map("Meta"),
         has_jwt,
@@ -92,17 +92,22 @@ impl Body {
         let (source, destination) = (&caller.service.tenancy, &destination.tenancy);
         let (source_partition, source_namespace) = &self.source_tenancy;
         let (destination_partition, destination_namespace) = &self.destination_tenancy;
+        let mismatch = |key: &str, in_body: &str, in_url: &str| {
+            HttpError::bad_request(format!(
+                "{key} is {in_body:?} in the request body but {in_url:?} in the URL"
+            ))
+        };
+        if !self.peer.is_local() && !self.peer.matches(&caller.peer) {
+            return Err(mismatch("SourcePeer", &self.peer, &caller.peer));
+        }
         for (key, in_body, in_url) in [
-            ("SourcePeer", &self.peer, &caller.peer),
             ("SourcePartition", source_partition, &source.partition),
             ("SourceNS", source_namespace, &source.namespace),
             ("DestinationPartition", destination_partition, &destination.partition),
             ("DestinationNS", destination_namespace, &destination.namespace),
         ] {
             if !in_body.is_empty() && !in_body.eq_ignore_ascii_case(in_url) {
-                let text =
-                    format!("{key} is {in_body:?} in the request body but {in_url:?} in the URL");
-                return Err(HttpError::bad_request(text));
+                return Err(mismatch(key, in_body, in_url));
             }
         }
         Ok(())
@@ -116,7 +121,7 @@ impl Body {
         set("Name", name);
         set("Peer", peer);
         set("Namespace", &tenancy.namespace);
-        if peer.is_empty() {
+        if peer.is_local() {
             set("Partition", &tenancy.partition);
         }
         serde_json::json!({

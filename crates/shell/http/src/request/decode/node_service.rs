@@ -9,8 +9,8 @@ use syntax::decoder::Fields;
 /// Reads one service. An empty partition or namespace defaults to that of the request.
 pub(crate) fn read(fields: &mut Fields<'_, '_>) -> NodeService {
     fields.ignore(&["PeerName", "CreateIndex", "ModifyIndex"]);
-    let mut service = NodeService::new(fields.text("ID"), fields.text("Service"));
-    service.kind = fields.text("Kind");
+    let mut service = NodeService::new(fields.text("ID"), fields.text("Service").into());
+    service.kind = fields.text("Kind").into();
     service.tags = fields.strings("Tags");
     service.address = fields.text("Address");
     service.tagged_addresses = fields.object_map("TaggedAddresses", ServiceAddress::read);
@@ -41,7 +41,7 @@ fn read_connect(fields: &mut Fields<'_, '_>) -> Connect {
         peer_meta: fields.nested("PeerMeta", |meta| PeerMeta {
             sni: meta.strings("SNI"),
             spiffe_id: meta.strings("SpiffeID"),
-            protocol: meta.text("Protocol"),
+            protocol: meta.text("Protocol").into(),
         }),
     }
 }

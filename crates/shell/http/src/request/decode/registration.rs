@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    HealthCheck, Node, NodeService, Nullable, Scope, Str, Tenancy,
+    HealthCheck, Node, NodeName, NodeService, Nullable, PeerName, Scope, Str, Tenancy,
     catalog::{Locality, Registration},
     tenancy::default_name,
 };
@@ -16,7 +16,7 @@ use crate::{error::HttpError, request::tenancy::BodyTenancy};
 pub(crate) struct Body {
     target: CatalogTarget,
     id: Str,
-    node: Str,
+    node: NodeName,
     address: Str,
     tagged_addresses: Nullable<BTreeMap<Str, Str>>,
     meta: Nullable<BTreeMap<Str, Str>>,
@@ -31,7 +31,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
     Body {
         target: CatalogTarget::read(fields),
         id: fields.text("ID"),
-        node: fields.text("Node"),
+        node: fields.text("Node").into(),
         address: fields.text("Address"),
         tagged_addresses: Nullable::read(fields, "TaggedAddresses", Fields::string_map),
         meta: Nullable::read(fields, "NodeMeta", Fields::string_map),
@@ -85,7 +85,7 @@ impl Body {
             address: self.address,
             datacenter: datacenter.clone(),
             partition: partition.clone(),
-            peer_name: "".into(),
+            peer_name: PeerName::local(),
             tagged_addresses: self.tagged_addresses,
             meta: self.meta,
             locality: self.locality,

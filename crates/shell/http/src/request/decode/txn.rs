@@ -1,7 +1,7 @@
 //! The body of `PUT /v1/txn`: a list of operations, each on one object.
 
 use model::{
-    KvEntry, Node, Nullable, Str, Tenancy, TxnOperation,
+    KvEntry, Node, Nullable, PeerName, Str, Tenancy, TxnOperation,
     catalog::Locality,
     tenancy::default_name,
     txn::{CatalogVerb, KvVerb},
@@ -130,11 +130,11 @@ fn read_node_operation(fields: &mut Fields<'_, '_>) -> DecodedOperation {
         row.ignore(&["CreateIndex"]);
         let node = Node {
             id: row.text("ID"),
-            node: row.text("Node"),
+            node: row.text("Node").into(),
             address: row.text("Address"),
             datacenter: row.text("Datacenter"),
             partition: row.text("Partition"),
-            peer_name: "".into(),
+            peer_name: PeerName::local(),
             tagged_addresses: Nullable::read(row, "TaggedAddresses", Fields::string_map),
             meta: Nullable::read(row, "Meta", Fields::string_map),
             locality: row.nested("Locality", Locality::read),

@@ -1,7 +1,7 @@
 //! Warnings about the access that comes with a peer's name. Exports and intentions refer to the
 //! name, so they apply to whichever cluster has it next. Only what the caller may read is listed.
 
-use model::{Str, Tenancy, intention::iter_intentions, tenancy::DEFAULT};
+use model::{PeerName, Str, Tenancy, intention::iter_intentions, tenancy::DEFAULT};
 use server::{ReadOptions, RpcQuery};
 use state::query;
 
@@ -10,7 +10,7 @@ use crate::call::Call;
 /// Length after which further names are only counted, because the warning travels in a header.
 const MAX_LIST_BYTES: usize = 400;
 
-pub(super) async fn before_peering(call: &Call, partition: &Str, name: &Str) -> Vec<String> {
+pub(super) async fn before_peering(call: &Call, partition: &Str, name: &PeerName) -> Vec<String> {
     let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
     let current = read(call, &query).await.filter(|row| row.peering.state.is_live());
     // An existing peering keeps its spelling, which exports must match.
@@ -29,7 +29,7 @@ pub(super) async fn before_peering(call: &Call, partition: &Str, name: &Str) -> 
     warnings
 }
 
-pub(super) async fn before_deletion(call: &Call, partition: &Str, name: &Str) -> Vec<String> {
+pub(super) async fn before_deletion(call: &Call, partition: &Str, name: &PeerName) -> Vec<String> {
     let remaining = grants(call, partition, name).await.map(|grants| {
         format!("unless you remove them, these apply to the next peer named {name}: {grants}")
     });
@@ -46,7 +46,7 @@ async fn shares_ca(call: &Call, partition: &Str, name: &str) -> bool {
     let rows = read(call, &query::PeeringList { partition: partition.clone() }).await;
     let local = read(call, &query::CaRootsGet).await;
     let peers = || rows.iter().map(|row| &row.peering);
-    let Some(peer) = peers().find(|peer| peer.name.eq_ignore_ascii_case(name)) else {
+    let Some(peer) = peers().find(|peer| peer.name.matches(name)) else {
         return false;
     };
     let others = peers().filter(|other| other.remote.datacenter != peer.remote.datacenter);
@@ -55,7 +55,7 @@ async fn shares_ca(call: &Call, partition: &Str, name: &str) -> bool {
     roots.any(|root| peer.peer_ca_pems.iter().any(|own| own.trim() == root.trim()))
 }
 
-async fn grants(call: &Call, partition: &Str, peer: &Str) -> Option<String> {
+async fn grants(call: &Call, partition: &Str, peer: &PeerName) -> Option<String> {
     let query = query::ExportedToPeer { partition: partition.clone(), peer: peer.clone() };
     let exports = read(call, &query).await;
     let query =
@@ -66,7 +66,7 @@ async fn grants(call: &Call, partition: &Str, peer: &Str) -> Option<String> {
         namespace => format!("{namespace}/{}", export.service),
     });
     let intentions = iter_intentions(entries.iter().map(|entry| &**entry))
-        .filter(|intention| intention.source.peer.eq_ignore_ascii_case(peer))
+        .filter(|intention| intention.source.peer.matches(peer))
         .map(|intention| format!("{} => {}", intention.source.name, intention.entry.name));
     let lists = [list("exports", exports), list("intentions", intentions)];
     lists.into_iter().flatten().reduce(|first, second| format!("{first}; {second}"))
@@ -86,6 +86,6 @@ fn list(kind: &str, names: impl Iterator<Item = String>) -> Option<String> {
 
 /// Returns an empty result on failure, because a warning must not fail or delay the request.
 async fn read<Q: RpcQuery<Output: Default>>(call: &Call, query: &Q) -> Q::Output {
-    let response = Box::pin(call.cluster().query(&call.caller, query, ReadOptions::STALE)).await;
+    let response = call.cluster().query(&call.caller, query, ReadOptions::STALE).await;
     response.map(|response| response.result.into_value()).unwrap_or_default()
 }
