@@ -38,8 +38,9 @@ fn ascii_key(name: &str) -> Cow<'_, str> {
     }
 }
 
+/// Folds a service or node name. ACL rules use it for labels, which may be either.
 #[inline]
-fn unicode_key(name: &str) -> Cow<'_, str> {
+pub(crate) fn unicode_key(name: &str) -> Cow<'_, str> {
     if name.is_ascii() { ascii_key(name) } else { Cow::Owned(name.to_lowercase()) }
 }
 

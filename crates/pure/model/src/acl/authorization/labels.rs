@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Bound};
 
 use super::{Access, Level};
-use crate::Str;
+use crate::{Str, name::unicode_key};
 
 /// Exact-match and prefix rules for one resource type.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -55,7 +55,7 @@ impl LabelRules {
     pub(super) fn lowercased(&self) -> Self {
         let mut lowercased = Self::default();
         for (is_prefix, label, level) in self.rules() {
-            let lower = label.to_lowercase();
+            let lower = unicode_key(label);
             // Reuse the label's allocation if the label is already lowercase.
             let lower = if *lower == **label { label.clone() } else { lower.into() };
             lowercased.add_restrictive(is_prefix, &lower, level);

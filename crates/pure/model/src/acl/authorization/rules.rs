@@ -19,7 +19,7 @@ use self::{
 use super::{
     Access, Level, Names, Permission, Resource, labels::LabelRules, tenancy_pattern::TenancyPattern,
 };
-use crate::{Tenancy, tenancy::ALL_NAMESPACES};
+use crate::{Tenancy, name::unicode_key, tenancy::ALL_NAMESPACES};
 
 /// The rules of one or more policies. Rules are merged *before* any name is looked up, so it does
 /// not matter which policy a rule came from.
@@ -304,7 +304,7 @@ impl Block {
 
     fn denies_ignoring_case(&self, resource: Resource, name: &str, access: Access) -> bool {
         let level =
-            self.folded.get(&resource).and_then(|rules| rules.level_for(&name.to_lowercase()));
+            self.folded.get(&resource).and_then(|rules| rules.level_for(&unicode_key(name)));
         level.is_some_and(|level| !level.grants(access))
     }
 
