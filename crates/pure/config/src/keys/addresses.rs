@@ -84,7 +84,7 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "ports.grpc_tls",
         Port,
-        "gRPC TLS port, used for cluster peering. Defaults to 8503; -1 disables it.",
+        "gRPC TLS port, used for cluster peering. Defaults to 8503 on servers; -1 disables it.",
     )
     .flags(&["grpc-tls-port"]),
     key("ports.server", Port, "Server RPC port; cannot be disabled.")
