@@ -55,7 +55,7 @@ pub(super) fn plan(builder: &mut Builder<'_>, LocalProxy { service, .. }: &Local
 
     // Add the clusters once. The listeners of all bind addresses share them.
     let mut exports = NamedChains::default();
-    for export in builder.reader.mesh_exports(&builder.plan.tenancy.partition.clone()) {
+    for export in builder.reader.exports(&builder.plan.tenancy.partition.clone()).in_mesh() {
         add_export(builder, &export, &mut exports);
     }
     let imports = imports(builder, service);
