@@ -67,7 +67,7 @@ fn query_node_names(
     query: &impl query::StoreQuery<Rows = Vec<Arc<Node>>>,
 ) -> Vec<Str> {
     let nodes = store.query(query);
-    nodes.iter().map(|node| node.node.clone()).collect()
+    nodes.iter().map(|node| node.node.clone().into()).collect()
 }
 
 fn nodes(store: &Store) -> Vec<Str> {

@@ -102,12 +102,12 @@ fn queries() -> Vec<Box<dyn Probe>> {
             queries.push(Box::new(query::NodeServices {
                 scope: scope.clone(),
                 namespace: namespace.clone(),
-                node: name.clone(),
+                node: name.clone().into(),
             }));
             queries.push(Box::new(ServiceQuery {
                 scope: scope.clone(),
                 namespace: namespace.clone(),
-                name,
+                name: name.into(),
                 connect: false,
                 tags: Vec::new(),
             }));

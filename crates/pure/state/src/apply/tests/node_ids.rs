@@ -110,7 +110,7 @@ fn duplicates_from_an_old_log_stay_and_are_reported() {
     apply(&mut store, Command::RaiseApplyVersion { version: APPLY_VERSION });
     apply(&mut store, register_with_id("b", ID));
     let duplicates: Vec<_> = crate::node_ids::duplicate_node_ids(&store).into_values().collect();
-    assert_eq!(duplicates, [["a".into(), "b".into()]]);
+    assert_eq!(duplicates, [["a", "b"]]);
     apply(&mut store, register_with_id("c", ID));
     assert_eq!(node_names(&store), ["c"]);
 }
