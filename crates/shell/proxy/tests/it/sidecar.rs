@@ -13,7 +13,7 @@ use mesh::{
         FilterChain, Forwarding, Health, Identity, Listener, Plan, ProxyKind, Update, UpstreamTls,
     },
 };
-use model::{Str, Tenancy, intention::Service, peering::TrustBundle};
+use model::{PeerName, Tenancy, intention::Service, peering::TrustBundle};
 use parking_lot::Mutex;
 use pki::ServiceIdentity;
 use proxy::{Authority, Counters, Limits, PlanOnlyAuthority, Proxy};
@@ -213,7 +213,7 @@ pub(crate) fn intentions(plan: &mut Plan) -> &mut Authorization {
     public_chain(plan).authorization.as_mut().unwrap()
 }
 
-pub(crate) fn caller_peers(plan: &mut Plan) -> &mut BTreeSet<Str> {
+pub(crate) fn caller_peers(plan: &mut Plan) -> &mut BTreeSet<PeerName> {
     let Some(DownstreamTls::Mutual { peers, .. }) = &mut public_chain(plan).tls else { panic!() };
     peers
 }
