@@ -1,9 +1,10 @@
 //! Traces a call from a source to a destination, for `consul troubleshoot call` and the UI.
 //!
-//! This module gathers the facts in the order of the path, and [`troubleshoot::call`] evaluates them.
-//! Every read uses the caller's token. The plan and the leaf certificate of the source require
-//! `service:write` on it, so a trace reveals nothing that the token could not fetch itself. The
-//! only addresses that are dialed are the source's sidecars and healthy endpoints from the catalog.
+//! This module gathers the facts in the order of the path, and [`troubleshoot::call`] evaluates
+//! them. Every read uses the caller's token. The plan and the leaf certificate of the source
+//! require `service:write` on it, so a trace reveals nothing that the token could not fetch itself.
+//! The only addresses that are dialed are the source's sidecars and healthy endpoints from the
+//! catalog.
 
 mod branch;
 mod dns;

@@ -37,8 +37,8 @@ pub fn run(agent: Agent, source: Arc<dyn WatchSource>) -> BoxFuture<'static, ()>
             for watch in &config.watches {
                 let task = run_watch(watch.clone(), Arc::clone(&source), replaced.clone());
                 let stopping = agent.stopping().clone();
-                // Let a running handler finish even if a reload replaces its watch, because the handler
-                // itself may have triggered the reload.
+                // Let a running handler finish even if a reload replaces its watch, because the
+                // handler itself may have triggered the reload.
                 agent.spawn(async move {
                     stopping.run_until_cancelled(Box::pin(task)).await;
                 });

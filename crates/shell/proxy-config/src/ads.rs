@@ -112,8 +112,8 @@ impl AdsStream {
         on_authorized: &(dyn Fn() + Sync),
     ) -> BoxFuture<'_, End> {
         Box::pin(async move {
-            // No request is answered before the configuration is complete, because an empty response
-            // would remove Envoy's listeners.
+            // No request is answered before the configuration is complete, because an empty
+            // response would remove Envoy's listeners.
             let verdict = tokio::select! {
                 verdict = self.watch.next() => verdict,
                 () = self.responses.closed() => return None,

@@ -91,7 +91,8 @@ impl LeafCertCache {
                 return Ok(leaf);
             }
             let _guard = slot.signing_lock.lock().await;
-            // Another caller may have renewed the certificate while this caller waited for the lock.
+            // Another caller may have renewed the certificate while this caller waited for the
+            // lock.
             match slot.current() {
                 Some(leaf) if is_valid(&leaf) => Ok(leaf),
                 previous => self.renew(&slot, &roots).await.or_else(|error| {

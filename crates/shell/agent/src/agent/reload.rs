@@ -16,8 +16,8 @@ impl Agent {
     /// Fails if the new configuration is invalid; the old one stays in effect.
     pub fn reload(&self) -> BoxFuture<'_, Result<(), LoadError>> {
         Box::pin(async move {
-            // Serialize reloads. Otherwise a slower reload could apply an older configuration over a
-            // newer one.
+            // Serialize reloads. Otherwise a slower reload could apply an older configuration over
+            // a newer one.
             let _guard = self.shared.reload_lock.lock().await;
             let args = self.shared.args.clone();
             // Reading files blocks, so do it on a blocking thread.
@@ -33,8 +33,8 @@ impl Agent {
                 .map_err(|error| LoadError::Tls(error.to_string()))?;
             let rpc_tls = &self.shared.node.rpc_tls;
             rpc_tls.check(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
-            // Keep the current partition until a restart: services are registered in it, so reads must
-            // use it too.
+            // Keep the current partition until a restart: services are registered in it, so reads
+            // must use it too.
             next.node.partition.clone_from(&self.config().node.partition);
             let definitions = FileDefinitions::read(&next)?;
             let FileDefinitions { services, checks, config_entries, .. } = definitions;
@@ -49,8 +49,8 @@ impl Agent {
                 .dns
                 .reload(dns_settings(&next))
                 .map_err(|error| LoadError::Dns(error.to_string()))?;
-            // Replace the certificates even if no setting has changed, because the contents of their
-            // files may have changed.
+            // Replace the certificates even if no setting has changed, because the contents of
+            // their files may have changed.
             rpc_tls.reload(&next, &tls).map_err(|error| LoadError::Tls(error.to_string()))?;
             self.shared.tls.replace(tls_configs);
             self.shared.certificates.replace(tls.certificates);
@@ -61,8 +61,8 @@ impl Agent {
             self.cluster().reload_limits(super::options::rpc_limits(&next));
             self.shared.config.send_replace(Arc::new(next));
             let local = self.local().clone();
-            // Register in a separate task, so that the registration completes even if the client that
-            // requested the reload disconnects.
+            // Register in a separate task, so that the registration completes even if the client
+            // that requested the reload disconnects.
             let registering = self.shared.tasks.spawn(async move {
                 for problem in local.register_file_definitions(services, checks).await {
                     tracing::error!("{problem}");

@@ -36,8 +36,8 @@ impl Agent {
             if let Some(server) = self.server() {
                 server.step_down().await;
             }
-            // Remove the socket files first: while the listeners are open, the paths cannot belong to
-            // another agent.
+            // Remove the socket files first: while the listeners are open, the paths cannot belong
+            // to another agent.
             drop(self.shared.socket_files.lock().take());
             self.shared.stopping.cancel();
             self.shared.node.stop_streams();

@@ -32,8 +32,8 @@ pub fn run_renewals(cache: &LeafCertCache) -> BoxFuture<'_, ()> {
                     RETRY_DELAY.mul_f64(1.0 + rand::random::<f64>())
                 }
             };
-            // This blocking query doubles as the sleep between scans, and returns early if the CA roots
-            // change.
+            // This blocking query doubles as the sleep between scans, and returns early if the CA
+            // roots change.
             let options = ReadOptions {
                 min_index: last_index,
                 wait: pause.min(MAX_SCAN_INTERVAL),
