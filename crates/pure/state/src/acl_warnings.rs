@@ -17,11 +17,13 @@ const MAX_REASON_CHARS: usize = 400;
 pub fn acl_warnings(store: &Store) -> Vec<String> {
     let policies = store.acl_policies.rows.values().filter_map(|row| policy_warning(&row.value));
     let roles = store.acl_roles.rows.values().filter_map(|row| {
-        let (role, warning) = (&row.value, row.value.grants.warning()?);
+        let role = &row.value;
+        let warning = row.value.grants.warning()?;
         Some(format!("{}: {warning}", describe_object("role", &role.name, &role.tenancy())))
     });
     let tokens = store.acl_tokens.rows.values().filter_map(|row| {
-        let (token, warning) = (&row.value, row.value.grants.warning()?);
+        let token = &row.value;
+        let warning = row.value.grants.warning()?;
         Some(format!(
             "{}: {warning}",
             describe_object("token", &token.accessor_id, &token.tenancy())
@@ -31,7 +33,8 @@ pub fn acl_warnings(store: &Store) -> Vec<String> {
     let rules = store.acl_binding_rules.rows.values();
     let rules = rules.filter_map(|row| binding_rule_warning(store, &row.value));
     let namespaces = store.namespaces.rows.values().filter_map(|row| {
-        let (namespace, problem) = (&row.value, escape_reason(&row.value.acl_problem()?));
+        let namespace = &row.value;
+        let problem = escape_reason(&row.value.acl_problem()?);
         let partition = Tenancy::of_partition(&namespace.partition);
         let description = describe_object("namespace", &namespace.name, &partition);
         Some(format!(

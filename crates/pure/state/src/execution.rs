@@ -144,7 +144,8 @@ impl Reader<'_> {
         }
         // The primary target is always tried, so `tried` is never `None`.
         let (Target { scope, namespace, .. }, nodes) = tried.ok_or(QueryLookupError::Unknown)?;
-        let (service, ttl) = (query.service.service.clone(), query.dns.ttl.clone());
+        let service = query.service.service.clone();
+        let ttl = query.dns.ttl.clone();
         Ok(Executed { service, namespace, nodes, ttl, scope, failovers })
     }
 
@@ -289,7 +290,8 @@ fn matches_criteria(instance: &CheckServiceNode, criteria: &PreparedQueryService
         Some(CheckStatus::Critical | CheckStatus::Maintenance) => false,
         Some(CheckStatus::Warning) | None => !criteria.only_passing,
     });
-    let (node, service) = (&instance.node, &instance.service);
+    let node = &instance.node;
+    let service = &instance.service;
     let has_tag =
         |tag: &str| service.tags.iter().any(|candidate| candidate.eq_ignore_ascii_case(tag));
     let mut tags = criteria.tags.iter();

@@ -237,15 +237,15 @@ impl PartitionExports<'_, '_> {
         all.into_iter().map(row).collect()
     }
 
-    /// Returns the services exported to `peer`, sorted and deduplicated. `expand` maps each element of
-    /// the `exported-services` entry that lists the peer as a consumer to service names.
+    /// Returns the services exported to `peer`, sorted and deduplicated. `expand` maps each element
+    /// of the `exported-services` entry that lists the peer as a consumer to service names.
     fn collect_exports(
         &self,
         peer: &str,
         expand: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
     ) -> Vec<QualifiedName> {
-        // Consumer names are matched case-sensitively, as in Consul, although peerings are looked up
-        // case-insensitively (peering/T-21 in `docs/internals/peering-tests.md`).
+        // Consumer names are matched case-sensitively, as in Consul, although peerings are looked
+        // up case-insensitively (peering/T-21 in `docs/internals/peering-tests.md`).
         let mut resolver = ConsumerResolver::new(self.reader, self.partition);
         let is_for_peer = |service: &&ExportedService| {
             resolver.members(service).iter().any(|member| &*member.peer == peer)
@@ -282,8 +282,8 @@ impl PartitionExports<'_, '_> {
         }
     }
 
-    /// Returns the service's name as it was registered. Returns `None` for the `consul` service, and
-    /// for a service that has no instances other than proxies and gateways.
+    /// Returns the service's name as it was registered. Returns `None` for the `consul` service,
+    /// and for a service that has no instances other than proxies and gateways.
     fn typical_service(&self, service: &QualifiedName) -> Option<QualifiedName> {
         let key = name_prefix(&Scope::local(self.partition), &service.namespace, &service.name);
         let name = self.reader.get(&self.reader.store.service_names, &key)?;

@@ -59,7 +59,9 @@ impl<'r> ValueReader<'r> {
     /// Copies the next value to `to` within the given limits. It iterates rather than recursing, so
     /// deep nesting cannot overflow the stack.
     fn transfer(&mut self, to: &mut dyn Write, max_bytes: u64, max_items: u64) -> io::Result<()> {
-        let (mut done, mut items, mut size) = (0_u64, 1_u64, 0_u64);
+        let mut done = 0_u64;
+        let mut items = 1_u64;
+        let mut size = 0_u64;
         while done < items {
             let (content, header_size) = self.copy_header(to)?;
             let (mut rest, nested) = match content {

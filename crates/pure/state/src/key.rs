@@ -76,7 +76,8 @@ impl Key {
     /// without decoding, because every secondary index lookup calls this.
     pub(crate) fn pick<const N: usize>(&self, positions: &[usize]) -> Option<Self> {
         let mut ends = [0; N];
-        let (mut count, mut offset) = (0, 0);
+        let mut count = 0;
+        let mut offset = 0;
         while let Some(zero) = self.0.get(offset..)?.iter().position(|byte| *byte == 0) {
             offset += zero + PART_TERMINATOR.len();
             if self.0.get(offset - 1) == Some(&PART_TERMINATOR[1]) {

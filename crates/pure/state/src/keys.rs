@@ -87,7 +87,9 @@ pub(crate) fn check_key(scope: &Scope, node: &str, namespace: &str, check_id: &s
 /// Returns the key of a node's coordinate in one network segment. If `segment` is `None`, returns
 /// the prefix of the node's coordinates in all segments.
 pub(crate) fn coordinate_key(scope: &Scope, node: &str, segment: Option<&str>) -> Key {
-    let (partition, peer, node) = (&scope.partition, &scope.peer, NodeName::of(node).key());
+    let partition = &scope.partition;
+    let peer = &scope.peer;
+    let node = NodeName::of(node).key();
     match segment {
         Some(segment) => Key::of(&[partition, peer, &node, &fold_case(segment)]),
         None => Key::of(&[partition, peer, &node]),
@@ -113,7 +115,8 @@ pub(crate) fn instance_checks_prefix(
 
 /// Returns a check's key in `checks_by_instance`.
 pub(crate) fn instance_check_key(scope: &Scope, node: &str, check: &HealthCheck) -> Key {
-    let (namespace, id) = (&check.namespace, fold_case(&check.service_id));
+    let namespace = &check.namespace;
+    let id = fold_case(&check.service_id);
     let (partition, peer): (&str, &str) = (&scope.partition, &scope.peer);
     Key::of(&[
         partition,

@@ -73,8 +73,9 @@ impl ReplyCache {
                 }
                 evicted = Some(oldest.index);
             }
-            let (index, request, bytes) =
-                (oldest.index, oldest.request, reply_bytes(&oldest.reply));
+            let index = oldest.index;
+            let request = oldest.request;
+            let bytes = reply_bytes(&oldest.reply);
             self.by_index.remove(&index);
             self.index_of.remove(&request);
             self.bytes -= bytes;

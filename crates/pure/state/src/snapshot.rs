@@ -49,7 +49,8 @@ struct TableSnapshot<V> {
 
 impl<V> From<&Table<V>> for TableSnapshot<V> {
     fn from(table: &Table<V>) -> Self {
-        let (rows, tombstones) = (table.rows.clone(), table.tombstones.clone());
+        let rows = table.rows.clone();
+        let tombstones = table.tombstones.clone();
         Self { rows, tombstones, floor: table.floor }
     }
 }

@@ -138,7 +138,8 @@ impl<V> Contents<V> {
     /// if that is higher. Scans the rows of at most two blocks.
     pub(crate) fn max_index_below(&self, prefix: &Key) -> u64 {
         let mut newest = self.covering_tombstone(prefix).unwrap_or(0).max(self.floor);
-        let (mut first, mut last) = (None, None);
+        let mut first = None;
+        let mut last = None;
         for (start, index) in self.blocks.below(prefix) {
             visits::record();
             first.get_or_insert(start);

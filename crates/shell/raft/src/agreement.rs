@@ -50,7 +50,8 @@ pub(crate) async fn raise_apply_version(
 
 /// Returns the lowest version among all voters and learners, or `None` until each has reported one.
 fn common_version(view: &ClusterView) -> Option<u32> {
-    let (stored, followers) = (view.membership(), view.followers());
+    let stored = view.membership();
+    let followers = view.followers();
     let mut others = stored.membership().nodes().filter(|(id, _)| **id != view.local.raft_id);
     others.try_fold(view.max_apply_version, |lowest, (raft_id, _)| {
         let (_, report) = followers.get(raft_id)?.last_report?;

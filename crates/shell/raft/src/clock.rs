@@ -41,7 +41,8 @@ impl Clock {
         // The thread may be preempted between reading the uptime and the wall clock. Read both
         // twice, and keep the attempt that took less time.
         let attempt = || {
-            let (before, wall) = (rt::uptime(), rt::unix_millis());
+            let before = rt::uptime();
+            let wall = rt::unix_millis();
             let clock = Self {
                 created_at: rt::now(),
                 wall: Duration::from_millis(wall),
@@ -75,7 +76,9 @@ impl Clock {
     /// stepped, so converted times keep their order.
     pub fn wall_offset(&self) -> i64 {
         let cached_offset = self.offset.load(Ordering::Relaxed);
-        let (before, wall, after) = (rt::uptime(), rt::unix_millis(), rt::uptime());
+        let before = rt::uptime();
+        let wall = rt::unix_millis();
+        let after = rt::uptime();
         // The wall clock was read between the two uptime readings, so the true offset lies between
         // these bounds.
         let [min_offset, max_offset] =

@@ -39,8 +39,9 @@ pub struct Counters {
 /// Handle to this server's Raft node. Clones share the node; [`Self::shutdown`] stops it for all of
 /// them.
 ///
-/// An `async fn` is compiled in the crate that polls it, so the methods that reach far into openraft
-/// return a boxed future. Proposals and reads do not, which saves an allocation for each request.
+/// An `async fn` is compiled in the crate that polls it, so the methods that reach far into
+/// openraft return a boxed future. Proposals and reads do not, which saves an allocation for each
+/// request.
 #[derive(Clone)]
 pub struct Consensus {
     pub(crate) inner: Arc<RaftNode>,

@@ -193,8 +193,9 @@ impl Inbound {
         request: AppendEntriesRequest<TypeConfig>,
         is_heartbeat: bool,
     ) -> Result<ResponseBody, String> {
-        let (vote, commit, has_entries) =
-            (request.vote, request.leader_commit, !request.entries.is_empty());
+        let vote = request.vote;
+        let commit = request.leader_commit;
+        let has_entries = !request.entries.is_empty();
         // A deposed leader's log may differ, and it must learn of the higher vote.
         if vote.leader_id.term >= self.durable_vote().leader_id.term {
             let entries = request.entries.iter().map(|entry| entry.log_id);
@@ -270,7 +271,8 @@ impl Inbound {
     /// Stores a chunk. After the last one, the snapshot is synced and loaded before Raft sees it,
     /// because a failure inside Raft would be permanent. After an error the leader starts over.
     async fn receive_snapshot(&self, chunk: SnapshotChunk<'_>) -> Result<ResponseBody, String> {
-        let (vote, ours) = (Vote::from(chunk.vote), self.durable_vote());
+        let vote = Vote::from(chunk.vote);
+        let ours = self.durable_vote();
         if ours > vote {
             return Ok(ResponseBody::HigherVote((&ours).into()));
         }

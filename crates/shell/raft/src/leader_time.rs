@@ -68,7 +68,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn new_leader_continues_log_time_although_its_clock_is_ahead() {
         let _simulation = rt::simulation::enter(1);
-        let (time, stored) = (LogClock::start(), rt::unix_millis() - 3_600_000);
+        let time = LogClock::start();
+        let stored = rt::unix_millis() - 3_600_000;
         time.follow(stored);
         tokio::time::advance(Duration::from_secs(2)).await;
         time.follow(stored);

@@ -333,7 +333,8 @@ impl ClusterView {
         let mut guard = self.state.lock();
         let state = &mut *guard;
         change(state);
-        let (now, local) = (self.now(), self.local.raft_id);
+        let now = self.now();
+        let local = self.local.raft_id;
         // A leader appends an entry at the start of its term, so applying any entry of that term
         // implies that all earlier commits are applied.
         let is_established = state.elected_at.is_some()

@@ -120,7 +120,8 @@ impl LogStore {
         };
         let tail = Mutex::new(Tail::starting_at(disk.next_index()?));
         let counters = LogCounters::default();
-        let (retry_delay, metrics) = (CancellableSleep::default(), OnceLock::new());
+        let retry_delay = CancellableSleep::default();
+        let metrics = OnceLock::new();
         let stall = StallDetector::default();
         let shared =
             Arc::new(Shared { disk, tail, counters, growth, health, stall, retry_delay, metrics });

@@ -123,7 +123,8 @@ impl StateMachine {
     /// log. That makes startup faster. It also prevents a later release with stricter validation
     /// from rejecting commands that were already accepted.
     pub(crate) async fn write_final_snapshot(&self) {
-        let (version, snapshots) = (self.publisher.version(), self.builder.snapshots().clone());
+        let version = self.publisher.version();
+        let snapshots = self.builder.snapshots().clone();
         if snapshots.is_current(&version) {
             return;
         }
@@ -208,7 +209,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         // Raft has already accepted the snapshot and would stop for good on an error, so retry.
         let mut has_failed = false;
         let version = loop {
-            let (meta, data, snapshots) = (meta.clone(), data.clone(), self.snapshots().clone());
+            let meta = meta.clone();
+            let data = data.clone();
+            let snapshots = self.snapshots().clone();
             let installed = rt::run_blocking(move || snapshots.install(&meta, data)).await;
             match installed.map_err(io::Error::other)? {
                 Ok(version) => break version,

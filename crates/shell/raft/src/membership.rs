@@ -66,7 +66,8 @@ impl Configurator {
     /// Returns the latest configuration, with this server's current name and address.
     pub(crate) fn servers(&self) -> Vec<(ServerInfo, bool)> {
         let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
-        let (membership, local) = (stored.membership(), &self.view.local);
+        let membership = stored.membership();
+        let local = &self.view.local;
         let servers = membership.nodes().map(|(raft_id, server)| {
             let server = if *raft_id == local.raft_id { local } else { server };
             (server.clone(), membership.voter_ids().any(|voter| voter == *raft_id))
@@ -78,7 +79,8 @@ impl Configurator {
         let Some(matched) = self.raft.data_metrics().borrow_watched().replication.clone() else {
             return Vec::new();
         };
-        let (mut followers, now) = (self.view.followers(), self.view.now());
+        let mut followers = self.view.followers();
+        let now = self.view.now();
         let statuses = self.servers().into_iter().map(|(server, is_voter)| {
             let follower = followers.remove(&server.raft_id).unwrap_or_default();
             let contact = if server.raft_id == self.view.local.raft_id {
@@ -188,7 +190,8 @@ impl Configurator {
     }
 
     fn is_local_outdated(&self) -> bool {
-        let (stored, local) = (self.view.membership(), &self.view.local);
+        let stored = self.view.membership();
+        let local = &self.view.local;
         stored.membership().get_node(&local.raft_id).is_some_and(|stored| stored != local)
     }
 

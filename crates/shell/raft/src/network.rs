@@ -179,7 +179,8 @@ impl Connection {
     ) -> Result<Vote, String> {
         let unreadable = |error| format!("cannot read the snapshot to send: {error}");
         let source = SnapshotSource::open(meta, data).await.map_err(unreadable)?;
-        let (transfer, mut offset) = (rt::random(), 0);
+        let transfer = rt::random();
+        let mut offset = 0;
         loop {
             let (data, is_last) = source.read_chunk(offset).await.map_err(unreadable)?;
             let mebibytes =
@@ -218,7 +219,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         _: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
         let view = &self.network.view;
-        let (target, term) = (self.target.raft_id, request.vote.leader_id.term);
+        let target = self.target.raft_id;
+        let term = request.vote.leader_id.term;
         let is_heartbeat = self.channel == Channel::Heartbeat;
         let append = Append::new(&request);
         let body =
@@ -290,7 +292,8 @@ impl RaftNetworkV2<TypeConfig> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let (term, last) = (vote.leader_id.term, snapshot.meta.last_log_id);
+        let term = vote.leader_id.term;
+        let last = snapshot.meta.last_log_id;
         let sent = tokio::select! {
             biased;
             closed = cancel => return Err(StreamingError::Closed(closed)),

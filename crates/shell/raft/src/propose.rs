@@ -134,7 +134,8 @@ impl Proposer {
         if self.view.is_sole_voter() {
             return std::future::pending().await;
         }
-        let (timers, mut leadership) = (self.view.timers, self.view.leadership.clone());
+        let timers = self.view.timers;
+        let mut leadership = self.view.leadership.clone();
         let lost = async {
             while leadership.wait_for(|now| !now.is_leader).await.is_ok() {
                 let regained = leadership.wait_for(|now| now.is_leader);

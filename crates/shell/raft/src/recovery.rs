@@ -190,8 +190,9 @@ fn resolve(
     known: &[ServerInfo],
     local: &str,
 ) -> Result<Membership<u64, ServerInfo>, String> {
-    let (mut servers, mut voters, mut addresses) =
-        (BTreeMap::new(), BTreeSet::new(), BTreeSet::new());
+    let mut servers = BTreeMap::new();
+    let mut voters = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
     for Peer { id, address, non_voter } in peers {
         if id.is_empty() {
             return Err(format!(

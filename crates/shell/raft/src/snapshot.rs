@@ -94,8 +94,8 @@ impl Snapshots {
             disk.snapshot().map(|bytes| snapshot_file::parse(&mut io::Cursor::new(bytes)));
         let version =
             version.transpose().map_err(|error| open_error(Path::new("snapshot"), error))?;
-        let (snapshots, version) =
-            (Self { simulated_disk: Some(disk), ..Self::default() }, version.unwrap_or_default());
+        let snapshots = Self { simulated_disk: Some(disk), ..Self::default() };
+        let version = version.unwrap_or_default();
         if let Some(LogId { index, .. }) = version.applied {
             snapshots.retain(index, version.meta(), SnapshotData::Memory(version.store.clone()));
         }
@@ -191,7 +191,8 @@ impl Snapshots {
         }
         retained.in_transfer.retain(|(_, file)| file.strong_count() > 0);
         let in_transfer: Vec<u64> = retained.in_transfer.iter().map(|(index, _)| *index).collect();
-        let (newest, older) = (index.max(before.unwrap_or_default()), retained.older);
+        let newest = index.max(before.unwrap_or_default());
+        let older = retained.older;
         drop(retained);
         if let Some(directory) = &self.directory {
             remove_obsolete_snapshots(directory, (newest, older), &in_transfer, &self.reclaimer);

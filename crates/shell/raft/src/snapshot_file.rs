@@ -149,7 +149,8 @@ pub(crate) fn parse(from: &mut (impl Read + Seek)) -> Result<StoreVersion, ReadE
         return Err(ReadError::ChecksumMismatch);
     }
     from.seek(SeekFrom::Start(HEADER_LEN as u64))?;
-    let (meta_length, mut meta) = (take_u32(&mut numbers), Vec::new());
+    let meta_length = take_u32(&mut numbers);
+    let mut meta = Vec::new();
     if from.by_ref().take(meta_length.into()).read_to_end(&mut meta)? != meta_length as usize {
         return Err(ReadError::NotASnapshot);
     }

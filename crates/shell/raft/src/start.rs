@@ -59,7 +59,8 @@ impl Drop for RaftNode {
 
 /// Opens the storage and starts Raft.
 pub(crate) async fn start(options: Options) -> Result<RaftNode, OpenError> {
-    let (storage, node_id) = (options.storage.clone(), options.node_id.clone());
+    let storage = options.storage.clone();
+    let node_id = options.node_id.clone();
     let opened = rt::run_blocking(move || open(&storage, &node_id)).await;
     let opened = opened.map_err(|closed| OpenError::Start(closed.to_string()))??;
     start_with_storage(opened, options).await
@@ -71,7 +72,8 @@ pub(crate) async fn start_with_storage(
     options: Options,
 ) -> Result<RaftNode, OpenError> {
     check_apply_version(&opened.version.store, options.apply_version).map_err(OpenError::Start)?;
-    let (health, has_new_log) = (HealthTracker::default(), opened.disk.is_new());
+    let health = HealthTracker::default();
+    let has_new_log = opened.disk.is_new();
     let start_error = |error: io::Error| OpenError::Start(error.to_string());
     let log = LogStore::start(opened.disk, opened.recovered.unsnapshotted_bytes, health.clone())
         .map_err(start_error)?;

@@ -27,8 +27,8 @@ impl Supervisor {
     /// Updates the view until Raft stops, then gives up leadership and records any fatal error.
     pub(crate) async fn track(self) {
         let Self { raft, view, health, .. } = &self;
-        let (mut metrics, mut applied_term) =
-            (raft.server_metrics(), view.publisher.applied_term());
+        let mut metrics = raft.server_metrics();
+        let mut applied_term = view.publisher.applied_term();
         let mut next_heartbeat = rt::now();
         loop {
             applied_term.mark_unchanged();
@@ -73,8 +73,8 @@ impl Supervisor {
     /// While this server leads others, hands over leadership if its disk fails and repairs the
     /// configuration. These steps wait for other servers, so they must not delay heartbeats.
     pub(crate) async fn maintain(self) {
-        let (mut leadership, mut metrics) =
-            (self.view.leadership.clone(), self.raft.server_metrics());
+        let mut leadership = self.view.leadership.clone();
+        let mut metrics = self.raft.server_metrics();
         while leadership.wait_for(|now| now.is_leader).await.is_ok() {
             if metrics.borrow_and_update().membership_config.membership().nodes().count() <= 1 {
                 if metrics.changed().await.is_err() {

@@ -43,7 +43,8 @@ pub(super) fn write(
         return Ok(Reply::Bool(false));
     }
     let before = tx.store.config.clone();
-    let (kind, name) = (entry.kind(), entry.name().clone());
+    let kind = entry.kind();
+    let name = entry.name().clone();
     let written = put_row(tx, &key, entry);
     config_validation::check_config_change(tx.store, &before, tenancy, kind, &name)?;
     if let Some(RowChange { before, after }) = written {

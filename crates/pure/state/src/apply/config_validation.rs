@@ -144,7 +144,8 @@ mod tests {
     }
 
     fn delete(store: &mut Store, kind: &str, name: &str) -> Applied {
-        let (kind, name) = (kind.into(), name.into());
+        let kind = kind.into();
+        let name = name.into();
         apply(store, Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas: None })
     }
 

@@ -30,7 +30,8 @@ pub(super) fn begin(
     if peer_id.is_some_and(|peer_id| *peer_id != peering.peer_id) {
         return Err(ApplyError::StaleEpoch);
     }
-    let (epoch, bytes) = (tx.index(), import_budget::imported_bytes(tx.store, id));
+    let epoch = tx.index();
+    let bytes = import_budget::imported_bytes(tx.store, id);
     tx.put(|store| &mut store.imports, Key::of(&[id]), ImportState { epoch, bytes });
     Ok(Reply::Index(epoch))
 }

@@ -24,7 +24,8 @@ pub(super) fn index_node_id(
     now: Option<&Node>,
 ) {
     let key = |node: &Node| node_id_key(scope, &node.id, &node.node);
-    let (old, new) = (before.and_then(key), now.and_then(key));
+    let old = before.and_then(key);
+    let new = now.and_then(key);
     if old == new {
         return;
     }
@@ -50,7 +51,8 @@ pub fn other_nodes_with_id(store: &Store, scope: &Scope, node: &Node) -> Vec<Arc
     if node_id_key(scope, &node.id, &node.node).is_none() {
         return Vec::new();
     }
-    let (prefix, this_key) = (node_id_prefix(scope, &node.id), node_key(scope, &node.node));
+    let prefix = node_id_prefix(scope, &node.id);
+    let this_key = node_key(scope, &node.node);
     let keys = store.nodes_by_id.range(&prefix).filter_map(|(key, _)| node_key_from_id_index(key));
     keys.filter(|key| *key != this_key).filter_map(|key| store.nodes.get(&key).cloned()).collect()
 }

@@ -32,7 +32,8 @@ pub(super) fn put_part(
     if number == 0 {
         discard_parts(tx);
     }
-    let (index, key) = (tx.index(), Key::of(&[restore, &format!("{number:08}")]));
+    let index = tx.index();
+    let key = Key::of(&[restore, &format!("{number:08}")]);
     tx.store.restores.put(index, key, bytes.clone());
     Reply::Done
 }

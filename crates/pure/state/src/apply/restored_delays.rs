@@ -12,7 +12,8 @@ pub(super) fn limit_lock_delays(tx: &mut Transaction<'_>) {
     if tx.store.apply_version < WALL_CLOCK_VERSION {
         return;
     }
-    let (index, limit) = (tx.index(), tx.store.now.saturating_add(MAX_LOCK_DELAY_MS));
+    let index = tx.index();
+    let limit = tx.store.now.saturating_add(MAX_LOCK_DELAY_MS);
     let rows = tx.store.lock_delays.rows.iter();
     let over_limit: Vec<Key> =
         rows.filter(|(_, row)| *row.value > limit).map(|(key, _)| key.clone()).collect();

@@ -121,7 +121,8 @@ pub(super) fn invalidate_session(tx: &mut Transaction<'_>, key: &Key) {
 fn invalidate_one_session(tx: &mut Transaction<'_>, key: &Key, queue: &mut VecDeque<Key>) {
     let Some(session) = tx.remove(|store| &mut store.sessions, key) else { return };
     let SessionKeys { by_node, by_check, .. } = session_keys(&session);
-    let (index, group) = (tx.index(), node_sessions_prefix(&session.tenancy(), &session.node));
+    let index = tx.index();
+    let group = node_sessions_prefix(&session.tenancy(), &session.node);
     tx.store.sessions_by_node.remove_from_group(index, &by_node, &group);
     tx.touched.push(Touched { table: TableId::SessionsByNode, key: by_node });
     by_check.iter().for_each(|key| tx.store.sessions_by_check.remove_untracked(key));
@@ -149,7 +150,8 @@ fn release_lock(tx: &mut Transaction<'_>, key: &Key, session: &Session) {
     }
     let delay = u64::try_from(session.lock_delay().as_millis()).unwrap_or(u64::MAX);
     if delay > 0 {
-        let (index, until) = (tx.index(), tx.store.now.saturating_add(delay));
+        let index = tx.index();
+        let until = tx.store.now.saturating_add(delay);
         tx.store.lock_delays.put(index, key.clone(), until);
     }
 }

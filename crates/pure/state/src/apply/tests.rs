@@ -436,7 +436,8 @@ fn interrupted_cleanup_releases_import_budget() {
     };
     let epoch = establish(&mut store);
     for number in 100..300 {
-        let (node, service) = (format!("n{number}"), format!("s{number}"));
+        let node = format!("n{number}");
+        let service = format!("s{number}");
         let rows = vec![instance(&node, &service, "id", "passing")];
         apply(&mut store, import("id-1", epoch, &service, rows));
     }
@@ -464,7 +465,8 @@ fn interrupted_cleanup_releases_import_budget() {
 
 #[test]
 fn ca_replace_is_check_and_set() {
-    let (mut store, id) = (Store::default(), "5090d317-eb97-c17c-debe-b4d8243f97f6");
+    let mut store = Store::default();
+    let id = "5090d317-eb97-c17c-debe-b4d8243f97f6";
     let ca = |leaf_ttl: &str| CaState {
         cluster_id: id.to_owned(),
         roots: Vec::new(),

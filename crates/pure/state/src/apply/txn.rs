@@ -23,8 +23,10 @@ pub(super) fn apply(
     tx: &mut Transaction<'_>,
     operations: &[TxnOperation],
 ) -> Result<Reply, ApplyError> {
-    let (mut results, mut errors) = (Vec::new(), Vec::new());
-    let (mut bytes, mut largest) = (0, 0);
+    let mut results = Vec::new();
+    let mut errors = Vec::new();
+    let mut bytes = 0;
+    let mut largest = 0;
     for (position, operation) in operations.iter().enumerate() {
         match apply_operation(tx, operation) {
             Ok(rows) => {

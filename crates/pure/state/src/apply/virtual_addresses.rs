@@ -96,7 +96,8 @@ pub(super) fn tag_virtual_addresses(
     } else if service.kind == ServiceKind::TerminatingGateway && scope.is_local() {
         let is_other = |tag: &Str| !tag.starts_with(&format!("{VIRTUAL_IP_TAG}:"));
         service.tagged_addresses.retain(|tag, _| is_other(tag));
-        let (partition, namespace) = (scope.partition.clone(), service.namespace.clone());
+        let partition = scope.partition.clone();
+        let namespace = service.namespace.clone();
         let tenancy = Tenancy { partition, namespace };
         let key = config_key(&tenancy, TerminatingGateway::KIND, &service.service);
         let entry = tx.store.config.get(&key).cloned();
@@ -207,7 +208,8 @@ fn needs_virtual_address(
     {
         return true;
     }
-    let (partition, namespace) = (scope.partition.clone(), namespace.clone());
+    let partition = scope.partition.clone();
+    let namespace = namespace.clone();
     let tenancy = Tenancy { partition, namespace };
     let has_entry = |kind: &&str| store.config.get(&config_key(&tenancy, kind, name)).is_some();
     let is_linked = || {
@@ -222,7 +224,8 @@ fn needs_virtual_address(
 
 pub(super) fn entry_service_id(entry: &ConfigEntry) -> ServiceId {
     let tenancy = entry.tenancy();
-    let (partition, namespace) = (tenancy.partition().clone(), tenancy.namespace().clone());
+    let partition = tenancy.partition().clone();
+    let namespace = tenancy.namespace().clone();
     ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().into() }
 }
 

@@ -35,8 +35,8 @@ impl Record {
     #[inline(never)]
     fn from_json(kind: &'static str, key: &Key, index: u64, size: u64, row: Option<Value>) -> Self {
         let parts = key.parts();
-        // A `Secret` refuses to serialize to a human-readable format such as JSON, so a missing value
-        // means that the row holds a secret.
+        // A `Secret` refuses to serialize to a human-readable format such as JSON, so a missing
+        // value means that the row holds a secret.
         let redacted = row.unwrap_or_else(|| json!("has a secret"));
         Self {
             kind,

@@ -58,7 +58,8 @@ fn each_table_record(
         }
         let mut remaining = values.enter_array().map_err(row_error)?;
         while remaining > 0 {
-            let (mut rows, mut count) = (Vec::new(), 0);
+            let mut rows = Vec::new();
+            let mut count = 0;
             while remaining > 0 && rows.len() < BATCH_BYTES {
                 values.copy(&mut rows, u64::MAX).map_err(row_error)?;
                 remaining -= 1;

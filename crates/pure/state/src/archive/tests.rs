@@ -134,7 +134,8 @@ fn accepts_manually_repacked_archive() {
     GzDecoder::new(&archive(&store(1, "a"))[..]).read_to_end(&mut plain).unwrap();
     let mut rest = &plain[..];
     let [meta, state, sums] = [META_FILE, STATE_FILE, SUMS_FILE].map(|name| {
-        let (head, mut content) = (tar::read_header(&mut rest).unwrap().unwrap(), Vec::new());
+        let head = tar::read_header(&mut rest).unwrap().unwrap();
+        let mut content = Vec::new();
         assert_eq!(head.name, name);
         tar::copy(&mut rest, head.size, &mut content).unwrap();
         content
@@ -152,8 +153,8 @@ fn oversized_archive_is_rejected_for_restore_only() {
         tar::begin_member(&mut to, STATE_FILE, size).unwrap();
         to.finish().unwrap()
     };
-    let (largest, larger) =
-        (with_declared_size(MAX_STATE_BYTES), with_declared_size(MAX_STATE_BYTES + 1));
+    let largest = with_declared_size(MAX_STATE_BYTES);
+    let larger = with_declared_size(MAX_STATE_BYTES + 1);
     assert_eq!(Archive::read(&largest).unwrap_err(), ArchiveError::Truncated);
     assert_eq!(Archive::read(&larger).unwrap_err(), ArchiveError::TooLarge(8 << 30));
     assert_eq!(Archive::verify(&mut &larger[..]).unwrap_err(), ArchiveError::Truncated);
@@ -207,11 +208,13 @@ fn inspection_streams_rows() {
         }
     }
     let store = compressible_store(30);
-    let (state, position) = (store.write_snapshot().unwrap(), std::rc::Rc::default());
+    let state = store.write_snapshot().unwrap();
+    let position = std::rc::Rc::default();
     let meta = json!({"Version": NATIVE_VERSION, "Size": state.len()}).to_string();
     let archive =
         Archive::from_parts(meta.as_bytes(), CountingSource(state, std::rc::Rc::clone(&position)));
-    let (mut records, mut expected) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut expected = Vec::new();
     let visit = |record| {
         assert!(position.get() < records.len() * 100_100 + 500_000, "read too far ahead");
         records.push(record);
@@ -225,7 +228,8 @@ fn inspection_streams_rows() {
 fn inspection_matches_store_for_every_table() {
     let consul = include_bytes!("../../tests/archives/1.22-accepts.snap");
     let store = Archive::read(consul).unwrap().to_store().unwrap().store;
-    let (mut records, mut expected) = (Vec::new(), Vec::new());
+    let mut records = Vec::new();
+    let mut expected = Vec::new();
     Archive::read(&archive(&store)).unwrap().each_record(|record| records.push(record)).unwrap();
     store.each_record(|record| expected.push(record));
     assert_eq!(records, expected);

@@ -101,7 +101,8 @@ impl Members {
         let mut verified_size = |name: &str| {
             let missing = || ArchiveError::NotAnArchive(format!("it has no {name}"));
             let checksum = self.checksums.remove(name).ok_or_else(missing)?;
-            let (size, hex) = (checksum.size, checksum.into_hex());
+            let size = checksum.size;
+            let hex = checksum.into_hex();
             let matches = sums.lines().any(|line| {
                 line.split_once(char::is_whitespace)
                     .is_some_and(|(listed, of)| listed == hex && of.trim() == name)

@@ -32,7 +32,8 @@ impl Store {
         store.restores = Table::new(TableId::Restores);
         let mut checksum = Checksum::default();
         store.write_snapshot_to(&mut checksum)?;
-        let (index, size) = (self.index(), checksum.size);
+        let index = self.index();
+        let size = checksum.size;
         let meta = ArchiveMeta {
             version: NATIVE_VERSION,
             id: format!("{term}-{index}-{now}"),

@@ -23,7 +23,8 @@ impl<'r, 's> ConsumerResolver<'r, 's> {
 
     /// Returns the peers and partitions that consume `export`, possibly with repetitions.
     pub(super) fn members(&mut self, export: &ExportedService) -> Vec<GroupMember> {
-        let (reader, home) = (self.reader, self.partition);
+        let reader = self.reader;
+        let home = self.partition;
         let mut members = Vec::new();
         for Consumer { peer, partition, sameness_group } in &export.consumers {
             if sameness_group.is_empty() {

@@ -40,7 +40,8 @@ impl Reader<'_> {
         let partition = &*service.tenancy.partition;
         let Some(entry) = self.exported_services(partition) else { return Vec::new() };
         watch_kinds(self, partition, &CHAIN_KINDS);
-        let (namespace, name) = (service.tenancy.namespace.clone(), service.name.clone());
+        let namespace = service.tenancy.namespace.clone();
+        let name = service.name.clone();
         let own = QualifiedName { namespace, name }.case_folded();
         let mut candidates = BTreeSet::from([own.clone()]);
         add_referrers(self.store, partition, &mut candidates);

@@ -27,7 +27,8 @@ pub(crate) struct SessionKeys {
 
 pub(crate) fn session_keys(session: &Session) -> SessionKeys {
     let Session { id, node, partition, namespace, .. } = session;
-    let (id, node) = (fold_case(id), NodeName::of(node).key());
+    let id = fold_case(id);
+    let node = NodeName::of(node).key();
     let check_index_key = |(check_namespace, check): (model::Str, &model::Str)| {
         Key::of(&[partition, &node, &check_namespace, &fold_case(check), namespace, &id])
     };

@@ -124,7 +124,8 @@ fn node_write_allows_deregistering_its_services_and_checks() {
         !is_allowed(&["service web"], &deregister("", ""), &store),
         "deregistering the node requires node:write"
     );
-    let (mut store, mut unnamed_check) = (store, registration("web"));
+    let mut store = store;
+    let mut unnamed_check = registration("web");
     (unnamed_check.checks[0].check_id, unnamed_check.checks[0].name) = ("".into(), "".into());
     let command = Command::Register(unnamed_check);
     store.apply(3, &Envelope { format: FORMAT, now: 1, request_id: RequestId(1, 2), command });
@@ -142,7 +143,8 @@ fn is_allowed_by_rules(rules: &str, command: &Command, store: &Store) -> bool {
 /// Regression test for acl/A-5 and acl/A-6 in `docs/internals/acl-tests.md`.
 #[test]
 fn deleting_key_tree_requires_write_on_all_keys() {
-    let (tenancy, key) = (Tenancy::default(), Str::from("a/"));
+    let tenancy = Tenancy::default();
+    let key = Str::from("a/");
     let entry = serde_json::from_value(json!({"Key": key, "Value": null})).unwrap();
     let tree = Command::Txn(vec![TxnOperation::Kv(KvVerb::DeleteTree, entry)]);
     let recurse = Command::KvDelete { tenancy, key, recurse: true, cas: None };
@@ -169,7 +171,8 @@ fn changing_namespace_acl_defaults_requires_acl_write() {
         let namespace: Namespace = serde_json::from_value(namespace).unwrap();
         Command::NamespacePut { namespace, create: false }
     };
-    let (plain, denying) = (put(json!({})), put(json!({"PolicyDefaults": [{"Name": "denies"}]})));
+    let plain = put(json!({}));
+    let denying = put(json!({"PolicyDefaults": [{"Name": "denies"}]}));
     let operator = r#"operator = "write""#;
     let both = r#"operator = "write" acl = "write""#;
     let mut store = Store::default();
@@ -202,7 +205,8 @@ fn changing_export_requires_write_on_previous_services() {
         is_allowed_by_rules(web, &export("web"), &store)
             && !is_allowed_by_rules(web, &export("db"), &store)
     );
-    let (request_id, command) = (RequestId(1, 1), export("db"));
+    let request_id = RequestId(1, 1);
+    let command = export("db");
     store.apply(2, &Envelope { format: FORMAT, now: 1, request_id, command });
     assert!(!is_allowed_by_rules(web, &export("web"), &store), "it would unexport db");
     assert!(is_allowed_by_rules(&both, &export("web"), &store));

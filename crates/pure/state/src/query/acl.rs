@@ -467,7 +467,8 @@ impl AclObject for AuthMethod {
 
 impl AclFilter<'_> {
     pub(super) fn has_acl_access(&self, access: Access, tenancy: Tenancy) -> bool {
-        let (resource, names) = (Resource::Acl, Names::Unnamed);
+        let resource = Resource::Acl;
+        let names = Names::Unnamed;
         self.authorizer.allows(&Permission { resource, access, names, tenancy })
     }
 

@@ -193,7 +193,8 @@ impl StoreQuery for ServiceQuery {
         }
         // Require `service:read` on the destination service. Its proxies have different names, so
         // filtering them by name would not protect it.
-        let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
+        let partition = self.scope.partition.clone();
+        let namespace = self.namespace.clone();
         Permission::named(
             Resource::Service,
             Read,

@@ -136,7 +136,8 @@ impl Reader<'_> {
     pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
         let mut found = self.service_instances(query);
         if query.connect && query.scope.is_local() {
-            let (partition, namespace) = (query.scope.partition.clone(), query.namespace.clone());
+            let partition = query.scope.partition.clone();
+            let namespace = query.namespace.clone();
             let tenancy = Tenancy { partition, namespace };
             found.extend(read_gateway_instances_for(
                 self,
@@ -183,8 +184,8 @@ fn read_all_gateway_services(reader: &Reader<'_>, partition: &str) -> Vec<Gatewa
         .iter()
         .flat_map(|kind| entries_in_partition(reader, partition, kind))
         .map(|entry| {
-            let (partition, namespace) =
-                (entry.tenancy().partition().clone(), entry.tenancy().namespace().clone());
+            let partition = entry.tenancy().partition().clone();
+            let namespace = entry.tenancy().namespace().clone();
             ServiceId { tenancy: Tenancy { partition, namespace }, name: entry.name().into() }
         })
         .collect();

@@ -130,7 +130,8 @@ fn list_keys(
     prefix: &str,
     separator: &str,
 ) -> Vec<KvListItem> {
-    let (table, all) = (&reader.store.kv, kv_prefix(tenancy, prefix));
+    let table = &reader.store.kv;
+    let all = kv_prefix(tenancy, prefix);
     reader.watch(table, &all);
     let mut items = Vec::new();
     let mut rows = table.range_from(&all, all.clone()).peekable();
@@ -192,7 +193,8 @@ mod tests {
     }
 
     fn names(store: &Store, prefix: &str, separator: &str) -> (Vec<String>, u64) {
-        let (prefix, separator) = (prefix.into(), separator.into());
+        let prefix = prefix.into();
+        let separator = separator.into();
         let query = KvListKeys { tenancy: Tenancy::default(), prefix, separator };
         let (items, index, _) = store.query_tracked(&query);
         (items.into_iter().map(|row| row.name.to_string()).collect(), index)

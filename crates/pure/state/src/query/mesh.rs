@@ -71,7 +71,8 @@ impl StoreQuery for VirtualAddressGet {
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
-        let (partition, namespace) = (self.scope.partition.clone(), self.namespace.clone());
+        let partition = self.scope.partition.clone();
+        let namespace = self.namespace.clone();
         Permission::named(
             Resource::Service,
             Read,

@@ -37,7 +37,8 @@ impl Blocks {
     /// Builds blocks from sorted keys.
     pub(super) fn from_sorted<'k>(changes: impl Iterator<Item = (&'k Key, u64)>) -> Self {
         let mut blocks = Self::default();
-        let (mut changes, mut first) = (changes.peekable(), Key::of(&[]));
+        let mut changes = changes.peekable();
+        let mut first = Key::of(&[]);
         while changes.peek().is_some() {
             let chunk: Vec<(&Key, u64)> = changes.by_ref().take(BLOCK_SIZE / 2).collect();
             blocks.0.insert(first, Block::from_changes(&chunk));

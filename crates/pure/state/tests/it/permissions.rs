@@ -90,8 +90,10 @@ fn rules_granting_all(level: &str, partition: &str) -> Rules {
 }
 
 fn assert_permissions(command: &Command, store: &Store) {
-    let (required, senders) = (command.required_permissions(store), senders(command));
-    let (is_open, is_for_clients) = (matches!(senders, Anonymous), !matches!(senders, Servers));
+    let required = command.required_permissions(store);
+    let senders = senders(command);
+    let is_open = matches!(senders, Anonymous);
+    let is_for_clients = !matches!(senders, Servers);
     let mut tokens = vec![
         ("anonymous", Rules::default(), is_open),
         ("read-only", rules_granting_all("read", "default").for_all_tenancies(), is_open),

@@ -148,7 +148,8 @@ fn retry_after_snapshot_uses_cached_reply() {
     let mut store =
         Store::read_snapshot(&fs::read(current_release_dir().join("snapshot.msgpack")).unwrap())
             .unwrap();
-    let (next, count) = (store.index() + 1, samples_in(&store));
+    let next = store.index() + 1;
+    let count = samples_in(&store);
     for (position, command) in samples::commands().into_iter().take(count).enumerate() {
         let again = store.apply(next + position as u64, &samples::envelope(position, command));
         assert_eq!(again.touched, []);

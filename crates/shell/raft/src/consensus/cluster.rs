@@ -53,7 +53,8 @@ impl Consensus {
 
     pub fn identity(&self) -> RaftIdentity {
         let view = &self.inner.view;
-        let (servers, stats) = (self.configuration(), self.stats());
+        let servers = self.configuration();
+        let stats = self.stats();
         RaftIdentity {
             server: view.local.clone(),
             cluster_id: view.cluster_id.get(),

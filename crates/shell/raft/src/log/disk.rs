@@ -151,7 +151,8 @@ impl DiskLog {
             }
             None => create_log(folder).map_err(|error| io_error("write", &name, error))?,
         };
-        let (log, reclaimer) = (Mutex::new(Some(log)), Reclaimer::default());
+        let log = Mutex::new(Some(log));
+        let reclaimer = Reclaimer::default();
         let watermark = Watermark::default();
         Ok(Self { name, segment_bytes: SEGMENT_BYTES, log, reclaimer, watermark, is_new })
     }
@@ -313,7 +314,8 @@ impl Log {
     /// Starts a new active segment at index `first`, or at the next index if `None`.
     fn rotate(&mut self, first: Option<u64>) -> io::Result<()> {
         let first = first.unwrap_or_else(|| self.next_index());
-        let (number, next_frame) = (self.current.number, self.current.next_frame);
+        let number = self.current.number;
+        let next_frame = self.current.next_frame;
         let file = self.folder.create(LogFileName::Temporary)?;
         let next = (number + 1, rt::random());
         let segment = Segment::create(file, next, (first, next_frame), &self.metadata)?;

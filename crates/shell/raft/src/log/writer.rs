@@ -164,7 +164,8 @@ impl Writer {
     /// corrupt or the server is shutting down. Returns `None` if a simulation must wait to retry.
     fn commit(&mut self, batch: &mut Batch) -> Option<io::Result<()>> {
         batch.changes = self.with_committed_hint(std::mem::take(&mut batch.changes));
-        let (shared, changes) = (&self.shared, &batch.changes);
+        let shared = &self.shared;
+        let changes = &batch.changes;
         if let Some(reason) = shared.health.fatal_reason() {
             return Some(Err(io::Error::other(&*reason)));
         }

@@ -58,7 +58,8 @@ impl Applier {
         health: HealthTracker,
         apply_version: u32,
     ) -> Self {
-        let (store, metrics) = ((*latest.store).clone(), Arc::default());
+        let store = (*latest.store).clone();
+        let metrics = Arc::default();
         Self { store, latest, publisher, health, apply_version, metrics }
     }
 
@@ -138,7 +139,8 @@ impl Applier {
     fn check_contiguous(&self, id: LogId) -> io::Result<()> {
         match self.latest.applied {
             Some(last) if id.index != last.index + 1 => {
-                let (missing, found) = (last.index + 1, id.index);
+                let missing = last.index + 1;
+                let found = id.index;
                 let text =
                     format!("committed log entry {missing} is missing: found {found} instead");
                 Err(self.health.record_fatal(io::Error::new(io::ErrorKind::NotFound, text)))

@@ -75,8 +75,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotWriter {
     /// case the previous snapshot is returned to Raft, and compaction retries later.
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, SnapshotData>> {
         let write_lock = self.write_lock.clone().lock_owned().await;
-        let (version, snapshots) =
-            (self.version.take().unwrap_or_default(), self.snapshots.clone());
+        let version = self.version.take().unwrap_or_default();
+        let snapshots = self.snapshots.clone();
         let written = rt::run_blocking(move || {
             let result = snapshots.save(&version);
             drop(write_lock);

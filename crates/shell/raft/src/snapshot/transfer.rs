@@ -87,8 +87,9 @@ impl SnapshotReceiver {
         if offset > 0 && expected != Some((transfer, offset)) {
             return Err(io::Error::other("a chunk is missing or out of order"));
         }
-        let (previous, snapshots, data) =
-            (unfinished.take(), self.snapshots.clone(), chunk.data.to_vec());
+        let previous = unfinished.take();
+        let snapshots = self.snapshots.clone();
+        let data = chunk.data.to_vec();
         let stored = rt::run_blocking(move || {
             let mut download = match previous.filter(|_| offset > 0) {
                 Some(download) => download,

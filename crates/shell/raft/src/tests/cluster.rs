@@ -50,7 +50,8 @@ impl Transport for Link {
         channel: Channel,
         request: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
-        let (from, network) = (self.from, self.network.clone());
+        let from = self.from;
+        let network = self.network.clone();
         let to: usize = target.address.trim_start_matches("host:").parse().unwrap();
         Box::pin(async move {
             let mut request = request.to_vec();

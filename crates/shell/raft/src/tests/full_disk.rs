@@ -139,9 +139,11 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
     let (stop, stopped) = rt::channel::watch::channel(false);
     let writers: Vec<_> = (0..WRITERS)
         .map(|writer| {
-            let (consensus, stopped) = (consensus.clone(), stopped.clone());
+            let consensus = consensus.clone();
+            let stopped = stopped.clone();
             rt::spawn(async move {
-                let (mut acknowledged, mut unconfirmed) = (Vec::new(), Vec::new());
+                let mut acknowledged = Vec::new();
+                let mut unconfirmed = Vec::new();
                 for number in 0.. {
                     let key = format!("{writer}/{number}");
                     match put(&consensus, &key, key.as_bytes()).await {
@@ -173,7 +175,8 @@ async fn acknowledged_writes_survive_repeated_disk_faults() {
         wait_until_healthy(&consensus).await;
     }
     stop.send_replace(true);
-    let (mut acknowledged, mut unconfirmed) = (Vec::new(), Vec::new());
+    let mut acknowledged = Vec::new();
+    let mut unconfirmed = Vec::new();
     for writer in writers {
         let (done, in_flight) = writer.await.unwrap();
         acknowledged.extend(done);

@@ -9,7 +9,8 @@ use crate::{
 };
 
 async fn add_voter(cluster: &Cluster, server: &Consensus) {
-    let (leader, server) = (cluster.server(cluster.leader().await), server.identity().server);
+    let leader = cluster.server(cluster.leader().await);
+    let server = server.identity().server;
     leader.add_learner(server.clone()).await.unwrap();
     cluster.converge().await;
     leader.promote(server.raft_id).await.unwrap();
@@ -84,7 +85,8 @@ async fn foreign_log_is_rejected_with_both_ids_and_the_remedy() {
 async fn wiped_server_does_not_answer_for_its_old_id() {
     let mut cluster = Cluster::of_three().await;
     let [leader, wiped, _] = cluster.roles().await;
-    let (leader, old_id) = (cluster.server(leader), cluster.raft_id(wiped));
+    let leader = cluster.server(leader);
+    let old_id = cluster.raft_id(wiped);
     cluster.kill(wiped).await;
     cluster.disks.insert(wiped, SimulatedDisk::default());
     let server = cluster.start(wiped).await;
@@ -119,7 +121,8 @@ async fn follower_with_an_old_disk_catches_up_even_if_the_quorum_needs_it() {
 async fn changes_that_need_a_dead_server_are_rejected() {
     let mut cluster = Cluster::of_three().await;
     let [leader, alive, dead] = cluster.roles().await;
-    let (leader, dead_id) = (cluster.server(leader), cluster.raft_id(dead));
+    let leader = cluster.server(leader);
+    let dead_id = cluster.raft_id(dead);
     let learner = cluster.start(3).await.identity().server;
     leader.add_learner(learner.clone()).await.unwrap();
     cluster.kill(dead).await;

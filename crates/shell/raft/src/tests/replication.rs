@@ -113,7 +113,8 @@ async fn write_is_bounded_when_a_quorum_responds_but_does_not_sync() {
 async fn retry_is_applied_once_or_reports_an_unknown_outcome() {
     let cluster = Cluster::of_three().await;
     let first = cluster.server(cluster.leader().await);
-    let (request, command) = (rt::request_id(), put_command("once", 1));
+    let request = rt::request_id();
+    let command = put_command("once", 1);
     let known_index = Some(first.store().index());
     first.propose(request, command.clone()).await.unwrap();
     let written_at = keys(&first)["once"];

@@ -103,7 +103,8 @@ fn no_wake_up_is_lost() {
 
     let readers: Vec<_> = (0..6)
         .map(|reader| {
-            let (watchers, versions) = (watchers.clone(), versions.clone());
+            let watchers = watchers.clone();
+            let versions = versions.clone();
             thread::spawn(move || {
                 let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
                 runtime.unwrap().block_on(async move {
@@ -132,7 +133,8 @@ fn no_wake_up_is_lost() {
         .into_iter()
         .enumerate()
         .map(|(slot, name)| {
-            let (watchers, versions) = (watchers.clone(), versions.clone());
+            let watchers = watchers.clone();
+            let versions = versions.clone();
             thread::spawn(move || {
                 for version in 1..=LAST {
                     versions[slot].store(version, Ordering::SeqCst);

@@ -59,7 +59,8 @@ impl SnapshotImport<'_> {
         if record.text("Namespace").is_empty()
             && let Some(rewritten) = Rules::rewrite_from_consul(&policy.rules)
         {
-            let (name, reason) = (&policy.name, rewritten.reason);
+            let name = &policy.name;
+            let reason = rewritten.reason;
             self.warn(&format!("the policy \"{name}\" was rewritten to grant the same permissions as in Consul; its original rules are kept as a comment: {reason}"));
             policy.rules = rewritten.text.into();
         }

@@ -38,7 +38,8 @@ impl SnapshotImport<'_> {
             return Ok(());
         }
         let number = |field| entry.get(field).and_then(Value::number).unwrap_or_default();
-        let (create, modify) = (number("CreateIndex"), number("ModifyIndex"));
+        let create = number("CreateIndex");
+        let modify = number("ModifyIndex");
         let mut fields = object_fields(&entry)?;
         drop_empty_strings(&mut fields);
         fields["Kind"] = kind.into();

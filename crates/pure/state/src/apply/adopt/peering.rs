@@ -30,7 +30,8 @@ impl SnapshotImport<'_> {
         let damaged = |_| "it is corrupt".to_owned();
         let remote = row.message(17).map_err(damaged)?;
         let deleted = row.message(4).map_err(damaged)?;
-        let (create, modify) = (row.number(11), row.number(12));
+        let create = row.number(11);
+        let modify = row.number(12);
         let peering = Peering {
             id: row.text(1).into(),
             name: row.text(2).into(),
@@ -70,7 +71,8 @@ impl SnapshotImport<'_> {
 
     pub(super) fn import_trust_bundle(&mut self, record: &Value<'_>) -> Result<(), String> {
         let row = decode_message(record)?;
-        let (create, modify) = (row.number(6), row.number(7));
+        let create = row.number(6);
+        let modify = row.number(7);
         let key = peering_key(DEFAULT, row.text(2));
         let bundle = TrustBundle {
             trust_domain: row.text(1).into(),
@@ -91,7 +93,8 @@ impl SnapshotImport<'_> {
     pub(super) fn import_peering_secrets(&mut self, record: &Value<'_>) -> Result<(), String> {
         let row = decode_message(record)?;
         let damaged = |_| "it is corrupt".to_owned();
-        let (token, stream) = (row.message(2).map_err(damaged)?, row.message(3).map_err(damaged)?);
+        let token = row.message(2).map_err(damaged)?;
+        let stream = row.message(3).map_err(damaged)?;
         let secret = |text: &str| (!text.is_empty()).then(|| Secret::new(text.to_owned()));
         let secrets = PeeringSecrets {
             establishment: secret(token.text(1)),

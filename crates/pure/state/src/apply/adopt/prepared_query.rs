@@ -20,7 +20,8 @@ impl SnapshotImport<'_> {
             self.warn(&format!("the prepared query \"{name}\" is invalid in this release and may fail until it is updated: {error}"));
         }
         let key = query_key(&query.partition, &query.id);
-        let (create, modify) = (query.create_index, query.modify_index);
+        let create = query.create_index;
+        let modify = query.modify_index;
         self.write_at(modify, |tx| prepared_query::put_prepared_query(tx, &query));
         set_create_index(&mut self.store.prepared_queries, &key, create);
         Ok(())

@@ -47,7 +47,8 @@ impl SnapshotImport<'_> {
     pub(super) fn check_utf8(&mut self, kind: u8, row: &Value<'_>) -> bool {
         let Some(name_fields) = identifying_fields(kind) else { return true };
         let Some(field) = row.field_with_invalid_text() else { return true };
-        let (mut described, mut has_valid_name) = (Vec::new(), true);
+        let mut described = Vec::new();
+        let mut has_valid_name = true;
         for (type_name, path) in name_fields {
             let name = path.iter().try_fold(row, |value, field| value.get(field));
             if let Some(name) = name.and_then(Value::bytes).filter(|name| !name.is_empty()) {

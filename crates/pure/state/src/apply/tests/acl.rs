@@ -18,7 +18,9 @@ fn apply_acl(store: &mut Store, command: AclCommand) -> Result<(), String> {
 }
 
 fn policy(id: &str, name: &str, rules: &str) -> Policy {
-    let (id, name, rules) = (id.into(), name.into(), rules.into());
+    let id = id.into();
+    let name = name.into();
+    let rules = rules.into();
     Policy { id, name, rules, ..Policy::new(&Tenancy::default()) }
 }
 

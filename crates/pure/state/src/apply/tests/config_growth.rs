@@ -32,7 +32,9 @@ fn put(store: &mut Store, json: &Value) -> Reply {
 }
 
 fn delete(store: &mut Store, kind: &str, name: &str) -> Reply {
-    let (tenancy, kind, name) = (Tenancy::default(), kind.into(), name.into());
+    let tenancy = Tenancy::default();
+    let kind = kind.into();
+    let name = name.into();
     apply(store, Command::ConfigDelete { tenancy, kind, name, cas: None }).reply
 }
 

@@ -14,7 +14,8 @@ use crate::{
 fn store_with_instances(count: usize) -> Store {
     let mut store = Store::default();
     for number in 0..count {
-        let (node, id) = (format!("n{number}"), format!("web-{number}"));
+        let node = format!("n{number}");
+        let id = format!("web-{number}");
         apply(&mut store, register(&node, "web", &id, "passing"));
     }
     store
@@ -30,7 +31,8 @@ fn export_everything(store: &mut Store) {
 }
 
 fn count_checks_in_state(store: &Store, state: &str) -> usize {
-    let (scope, namespace) = (Scope::default(), "default".into());
+    let scope = Scope::default();
+    let namespace = "default".into();
     store.query(&query::ChecksInState { scope, namespace, state: state.into() }).len()
 }
 
@@ -207,7 +209,8 @@ fn key_listing_scales_with_folder_count() {
             apply(&mut store, kv_put(&format!("app/{number}/x"), ""));
         }
         apply(&mut store, kv_put("web/x", ""));
-        let (prefix, separator) = ("".into(), "/".into());
+        let prefix = "".into();
+        let separator = "/".into();
         let query = query::KvListKeys { tenancy: Tenancy::default(), prefix, separator };
         visits::count_during(|| {
             let listed = store.query(&query);
@@ -226,12 +229,14 @@ fn individual_kv_tombstones_are_scanned_in_blocks() {
         let names = || (0..count).map(|number| format!("app/{number}/x"));
         names().for_each(|name| drop(apply(&mut store, kv_put(&name, ""))));
         for name in names() {
-            let (tenancy, key) = (Tenancy::default(), name.into());
+            let tenancy = Tenancy::default();
+            let key = name.into();
             apply(&mut store, Command::KvDelete { tenancy, key, cas: None, recurse: false });
         }
         let index = store.index();
         apply(&mut store, kv_put("other", ""));
-        let (tenancy, prefix) = (Tenancy::default(), "app/".into());
+        let tenancy = Tenancy::default();
+        let prefix = "app/".into();
         let query = query::KvList { tenancy, prefix };
         visits::count_during(|| assert_eq!(store.query_tracked(&query).1, index))
     };
@@ -247,7 +252,8 @@ fn recursive_delete_adds_constant_read_cost() {
             apply(&mut store, kv_put(&format!("app/{number}/x"), ""));
         }
         let delete = |store: &mut Store, key: &str| {
-            let (tenancy, key) = (Tenancy::default(), key.into());
+            let tenancy = Tenancy::default();
+            let key = key.into();
             let delete = Command::KvDelete { tenancy, key, cas: None, recurse: true };
             assert!(!apply(store, delete).touched.is_empty());
             store.index()
@@ -256,7 +262,8 @@ fn recursive_delete_adds_constant_read_cost() {
         let index = delete(&mut store, "app/");
         apply(&mut store, kv_put("other", ""));
         let read = |prefix: &str| {
-            let (tenancy, prefix) = (Tenancy::default(), prefix.into());
+            let tenancy = Tenancy::default();
+            let prefix = prefix.into();
             store.query_tracked(&query::KvList { tenancy, prefix }).1
         };
         for prefix in ["app/", "ap", "app/1/x"] {
@@ -323,7 +330,8 @@ fn single_tombstone_for_recursive_delete_requires_version_4() {
         for key in ["a/1", "a/2", "a/3"] {
             apply(&mut store, kv_put(key, ""));
         }
-        let (tenancy, key) = (Tenancy::default(), "a/".into());
+        let tenancy = Tenancy::default();
+        let key = "a/".into();
         apply(&mut store, Command::KvDelete { tenancy, key, cas: None, recurse: true });
         store.kv.tombstones.len()
     };

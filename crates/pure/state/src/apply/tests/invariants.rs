@@ -75,7 +75,8 @@ fn queries() -> Vec<Box<dyn Probe>> {
         [("default", "default"), ("default", "team"), ("team", "default"), ("team", "*")]
     {
         let tenancy = tenancy(partition, namespace);
-        let (scope, namespace) = (Scope::local(partition), tenancy.namespace.clone());
+        let scope = Scope::local(partition);
+        let namespace = tenancy.namespace.clone();
         queries.extend(probes![
             query::NodeList { scope: scope.clone() },
             query::InstanceList { scope: scope.clone(), namespace: namespace.clone() },

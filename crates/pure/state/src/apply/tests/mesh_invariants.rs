@@ -120,7 +120,8 @@ fn any_command() -> impl Strategy<Value = Command> {
 }
 
 fn queries() -> Vec<Box<dyn Probe>> {
-    let (tenancy, partition) = (Tenancy::default, || "default".into());
+    let tenancy = Tenancy::default;
+    let partition = || "default".into();
     let mut queries = probes![
         query::AllGatewayServices { partition: partition() },
         query::GatewayServices { tenancy: tenancy(), gateway: "in".into() },

@@ -186,7 +186,8 @@ fn deleting_keys_and_sessions_leaves_no_index_rows() {
         acquire(&mut store, key, ID);
     }
     let delete = |key: &str, recurse| {
-        let (tenancy, key) = (Tenancy::default(), key.into());
+        let tenancy = Tenancy::default();
+        let key = key.into();
         Command::KvDelete { tenancy, key, cas: None, recurse }
     };
     apply(&mut store, delete("a/", true));
@@ -207,7 +208,8 @@ fn lock_query_wakes_only_when_the_sessions_locks_change() {
     let query = query::SessionLocks { tenancy: Tenancy::default(), id: ID.into() };
     let lock = |key, session| Command::KvAcquire { entry: entry(key, session) };
     let delete = |key: &str, recurse| {
-        let (tenancy, key) = (Tenancy::default(), key.into());
+        let tenancy = Tenancy::default();
+        let key = key.into();
         Command::KvDelete { tenancy, key, cas: None, recurse }
     };
     for (command, expected) in [
@@ -233,8 +235,8 @@ fn lock_query_wakes_only_when_the_sessions_locks_change() {
 
 #[test]
 fn session_destroy_raises_only_affected_indexes() {
-    let (default_tenancy, all_namespaces) =
-        (Tenancy::default(), Tenancy::all_namespaces("default"));
+    let default_tenancy = Tenancy::default();
+    let all_namespaces = Tenancy::all_namespaces("default");
     let get_session =
         |id: &str| query::SessionGet { tenancy: default_tenancy.clone(), id: id.into() };
     let node_sessions = |tenancy: &Tenancy, node: &str| query::NodeSessions {

@@ -43,13 +43,15 @@ fn put_entry_command(json: &serde_json::Value) -> Command {
 }
 
 fn delete_entry_command(kind: &str, name: &str) -> Command {
-    let (kind, name) = (kind.into(), name.into());
+    let kind = kind.into();
+    let name = name.into();
     Command::ConfigDelete { tenancy: Tenancy::default(), kind, name, cas: None }
 }
 
 /// Returns the last octet of a service's virtual IP.
 fn last_octet(store: &Store, service: &str) -> Option<u8> {
-    let (scope, namespace) = (Scope::default(), "default".into());
+    let scope = Scope::default();
+    let namespace = "default".into();
     let query = query::VirtualAddressGet { scope, namespace, service: service.into() };
     store.query(&query).map(|row| row.address().octets()[3])
 }
@@ -189,7 +191,8 @@ fn manual_address_belongs_to_one_service() {
     }
     let assign = |store: &mut Store, service: &str, addresses: &[&str]| {
         let addresses: Vec<Str> = addresses.iter().map(|address| Str::from(*address)).collect();
-        let (tenancy, service) = (Tenancy::default(), service.into());
+        let tenancy = Tenancy::default();
+        let service = service.into();
         apply(store, Command::VirtualAddressesPut { tenancy, service, addresses }).reply
     };
     let unassigned_from = |reply: Reply| match reply {

@@ -113,7 +113,8 @@ pub(super) fn apply_check(
     check: &HealthCheck,
 ) -> OperationResult {
     let scope = Scope::local(&check.partition);
-    let (node, id) = (&check.node, check.effective_id());
+    let node = &check.node;
+    let id = check.effective_id();
     let key = check_key(&scope, node, &check.namespace, id);
     let stored = tx.store.checks.get(&key).cloned();
     let stale =

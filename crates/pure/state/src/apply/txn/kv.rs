@@ -12,7 +12,8 @@ use crate::{
 };
 
 pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> OperationResult {
-    let (tenancy, name) = (entry.tenancy(), &entry.key);
+    let tenancy = entry.tenancy();
+    let name = &entry.key;
     let key = kv_key(&tenancy, name);
     let stored = || tx.store.kv.get(&key).cloned();
     match verb {
@@ -53,7 +54,9 @@ pub(super) fn apply(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> 
 }
 
 fn write(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> Result<(), String> {
-    let (tenancy, name, index) = (entry.tenancy(), &entry.key, entry.modify_index);
+    let tenancy = entry.tenancy();
+    let name = &entry.key;
+    let index = entry.modify_index;
     let (reply, problem) = match verb {
         KvVerb::Cas => (kv::put(tx, entry, Some(index)), "set key {}, index is stale"),
         KvVerb::Lock => (kv::acquire(tx, entry), "lock key {}, lock is already held"),
@@ -78,7 +81,8 @@ fn write(tx: &mut Transaction<'_>, verb: KvVerb, entry: &KvEntry) -> Result<(), 
 }
 
 fn check_index(expected: &KvEntry, stored: Option<&KvEntry>) -> Result<(), String> {
-    let (name, index) = (&expected.key, expected.modify_index);
+    let name = &expected.key;
+    let index = expected.modify_index;
     match stored.map(|row| row.modify_index) {
         None => Err(format!("failed to check index, key {name:?} doesn't exist")),
         Some(found) if found != index => Err(format!(
@@ -89,7 +93,8 @@ fn check_index(expected: &KvEntry, stored: Option<&KvEntry>) -> Result<(), Strin
 }
 
 fn check_session(expected: &KvEntry, stored: Option<&KvEntry>) -> Result<(), String> {
-    let (name, session) = (&expected.key, &expected.session);
+    let name = &expected.key;
+    let session = &expected.session;
     match stored.map(|row| &row.session) {
         None => Err(format!("failed to check session, key {name:?} doesn't exist")),
         Some(found) if found != session => Err(format!(

@@ -101,7 +101,8 @@ impl Reader<'_> {
                     .copied()
                     .chain(checks_by_instance.for_instance(&service.namespace, &service.id));
                 let checks = sort_checks(all.cloned().collect());
-                let (node, service) = (node.clone(), service.clone());
+                let node = node.clone();
+                let service = service.clone();
                 instances.push(CheckServiceNode { node, service, checks });
             }
         }
@@ -259,7 +260,8 @@ fn instance(reader: &Reader<'_>, scope: &Scope, key: &Key) -> Option<CheckServic
     let mut checks = instance_checks(reader, scope, &row.node, DEFAULT, "");
     // In `checks_by_instance`, the keys of an instance's checks start with the instance's key.
     checks.extend(checks_with_prefix(reader, key));
-    let (node, service) = (row.clone(), service.clone());
+    let node = row.clone();
+    let service = service.clone();
     Some(CheckServiceNode { node, service, checks: sort_checks(checks) })
 }
 

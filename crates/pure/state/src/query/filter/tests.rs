@@ -70,7 +70,8 @@ fn store() -> Store {
 
 /// Like [`run`], but also checks that the result is consistent with the unfiltered result.
 fn run_checked<Q: StoreQuery>(rules: &str, query: &Q) -> (Q::Rows, bool) {
-    let (authorizer, store) = (authorizer(rules), store());
+    let authorizer = authorizer(rules);
+    let store = store();
     let reader = Reader::with_authorizer(&store, &authorizer);
     let rows = reader.query(query);
     let (all, index, _) = store.query_tracked(query);
@@ -223,10 +224,12 @@ fn token_secret_is_redacted_without_acl_write() {
     };
 
     use crate::{AclCommand, query::TokenFilter};
-    let (mut store, tenancy) = (store(), Tenancy::default());
+    let mut store = store();
+    let tenancy = Tenancy::default();
     let token = Token::new(&tenancy, "a".into(), Secret::new("hunter2".to_owned()));
     let command = Command::Acl(AclCommand::TokenPut { token, create: true });
-    let (index, request_id) = (store.index() + 1, RequestId(2, 1));
+    let index = store.index() + 1;
+    let request_id = RequestId(2, 1);
     store.apply(index, &Envelope { format: FORMAT, now: 1, request_id, command });
     let secrets = |rules: &str| {
         let tenancy = || tenancy.clone();

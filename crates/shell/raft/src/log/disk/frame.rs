@@ -105,7 +105,8 @@ impl<'f> FrameReader<'f> {
     /// Returns the next frame's items, or `None` if no valid frame with the expected number
     /// follows.
     pub(super) fn next(&mut self) -> io::Result<Option<Items<'_>>> {
-        let (offset, number) = (self.offset, self.number);
+        let offset = self.offset;
+        let number = self.number;
         let Some(len) = self.valid_frame_len(offset, |found| found == number)? else {
             return Ok(None);
         };
@@ -119,7 +120,8 @@ impl<'f> FrameReader<'f> {
     /// indicates corruption rather than a torn write: each frame is synced before the next is
     /// written, so the missing frame was once durable.
     pub(super) fn has_later_frame(&mut self) -> io::Result<bool> {
-        let (number, end) = (self.number, self.end);
+        let number = self.number;
+        let end = self.end;
         if self.is_remainder_zeroed()? {
             return Ok(false);
         }
@@ -192,7 +194,8 @@ impl<'a> Iterator for Items<'a> {
     type Item = Item<'a>;
 
     fn next(&mut self) -> Option<Item<'a>> {
-        let (kind, len) = (*self.0.first()?, u32_at(self.0, 1)? as usize);
+        let kind = *self.0.first()?;
+        let len = u32_at(self.0, 1)? as usize;
         let data = self.0.get(5..)?.get(..len)?;
         self.0 = &self.0[5 + len..];
         if kind == ENTRY_KIND {

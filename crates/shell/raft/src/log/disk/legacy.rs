@@ -114,7 +114,8 @@ fn copy_to_segment(
     let created = Segment::create(file, (1, rt::random()), (first, 1), &rows);
     let mut segment = created.map_err(CopyError::Write)?;
 
-    let (mut entries, mut bytes) = (Vec::new(), 0);
+    let mut entries = Vec::new();
+    let mut bytes = 0;
     for (expected, row) in (first..).zip(log.iter()?) {
         let (index, value) = row?;
         if index.value() != expected {

@@ -98,7 +98,8 @@ pub(super) fn find_missing_segment(log: &Log) -> Option<(u64, u64)> {
 /// not yet durable.
 fn read_older_segments(log: &mut Log, numbers: &[u64], name: &Path) -> Result<(), OpenError> {
     let mut segments: Vec<Arc<Segment>> = Vec::new();
-    let (mut next, mut until) = (log.current.number, log.current.first_frame());
+    let mut next = log.current.number;
+    let mut until = log.current.first_frame();
     for number in numbers.iter().rev().copied() {
         let mut path = name.as_os_str().to_owned();
         path.push(format!(".{number}"));

@@ -256,7 +256,8 @@ fn single_commit_has_small_overhead() {
     let length = || simulated.image()[&LogFileName::Current].len();
     let change = append(0, 1);
     let Change::Append(_, entry) = &change else { unreachable!() };
-    let (before, entry) = (length(), entry.len());
+    let before = length();
+    let entry = entry.len();
     disk.commit(&[change]).unwrap();
     disk.close();
     assert_eq!(length() - before, entry + 21, "one frame, in one write");
@@ -266,7 +267,8 @@ fn single_commit_has_small_overhead() {
 #[test]
 fn small_commits_use_preallocated_space_and_survive_crash() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, copy) = (directory.path().join("raft.db"), directory.path().join("crashed.db"));
+    let path = directory.path().join("raft.db");
+    let copy = directory.path().join("crashed.db");
     let disk = DiskLog::open(&path).unwrap();
     disk.commit(&[append(0, 1)]).unwrap();
     let length = path.metadata().unwrap().len();

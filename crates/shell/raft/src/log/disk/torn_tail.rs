@@ -41,7 +41,8 @@ pub(super) fn report(log: &Log, name: &Path) -> io::Result<()> {
 }
 
 fn save_dropped_bytes(log: &Log, range: Range<u64>) -> io::Result<()> {
-    let (file, start) = (log.folder.create(LogFileName::Dropped)?, range.start);
+    let file = log.folder.create(LogFileName::Dropped)?;
+    let start = range.start;
     for_each_block(log, range, |offset, block| file.write(offset - start, block))?;
     file.sync()
 }

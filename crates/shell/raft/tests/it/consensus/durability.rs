@@ -21,7 +21,8 @@ async fn acknowledged_writes_survive_restart() {
     for writer in writers {
         writer.await.unwrap();
     }
-    let (before, index) = (keys(&consensus.store(), ""), consensus.store().index());
+    let before = keys(&consensus.store(), "");
+    let index = consensus.store().index();
     assert_eq!(before.len(), 1000);
     let term = consensus.leadership().borrow().term;
     consensus.shutdown().await;
@@ -66,8 +67,8 @@ async fn many_writers_share_commits() {
         writer.await.unwrap();
     }
     let after = consensus.counters();
-    let (commits, entries) =
-        (after.log_commits - before.log_commits, after.log_entries - before.log_entries);
+    let commits = after.log_commits - before.log_commits;
+    let entries = after.log_entries - before.log_entries;
     assert_eq!(entries, 1000);
     assert!(commits <= entries / 2, "{entries} entries in {commits} commits");
     consensus.shutdown().await;

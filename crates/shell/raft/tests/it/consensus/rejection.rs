@@ -137,7 +137,8 @@ async fn queued_writes_are_bounded_in_bytes() {
             )
         })
         .collect();
-    let (mut done, mut rejected) = (0, 0);
+    let mut done = 0;
+    let mut rejected = 0;
     for writer in writers {
         match writer.await.unwrap() {
             Ok(()) => done += 1,

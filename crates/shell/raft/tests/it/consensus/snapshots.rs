@@ -33,7 +33,8 @@ async fn startup_restores_latest_snapshot_and_replays_log() {
     let consensus = open_ready(frequent_snapshot_options(directory.path())).await.unwrap();
     let written = write_until_snapshots(&consensus, 8).await;
     put(&consensus, "last", b"").await;
-    let (before, index) = (keys(&consensus.store(), ""), consensus.store().index());
+    let before = keys(&consensus.store(), "");
+    let index = consensus.store().index();
     consensus.shutdown().await;
     assert_eq!(snapshot_file_names(directory.path()).len(), 2, "the newest two");
     let log = log_bytes(directory.path());

@@ -34,7 +34,9 @@ fn may_write(restored: &Restored, resource: Resource, name: &str) -> bool {
     let Some(token) = restored.store.query(&query) else { panic!() };
     let policies = token.policies.iter().filter(|policy| policy.applies_in("dc1"));
     let rules: Vec<Rules> = policies.map(|policy| policy.load_rules().unwrap()).collect();
-    let (access, names, tenancy) = (Access::Write, Names::One(name.into()), Tenancy::default());
+    let access = Access::Write;
+    let names = Names::One(name.into());
+    let tenancy = Tenancy::default();
     let authorizer = Authorizer::new(Rules::merged(&rules), DefaultPolicy::Deny);
     authorizer.allows(&Permission { resource, access, names, tenancy })
 }

@@ -31,7 +31,9 @@ fn active_segment(image: &mut Image) -> &mut Vec<u8> {
 #[test]
 fn rejects_log_missing_acknowledged_entries() {
     let (intact, last, end) = image_after_kill(40);
-    let (mut truncated, mut zeroed, mut flipped) = (intact.clone(), intact.clone(), intact);
+    let mut truncated = intact.clone();
+    let mut zeroed = intact.clone();
+    let mut flipped = intact;
     active_segment(&mut truncated).truncate(last);
     active_segment(&mut zeroed)[last..].fill(0);
     active_segment(&mut flipped)[end - 1] ^= 1;
