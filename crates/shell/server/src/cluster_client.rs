@@ -8,8 +8,9 @@
 //! The client assigns each write a request ID, and the write is applied once under that ID however
 //! often it is sent. Forwarding and retries therefore belong in the backends.
 //!
-//! An `async fn` is compiled in every crate that awaits it, together with all the futures and codecs
-//! inside it. The methods therefore return boxed futures, and the generic ones only convert types.
+//! An `async fn` is compiled in every crate that awaits it, together with all the futures and
+//! codecs inside it. The methods therefore return boxed futures, and the generic ones only convert
+//! types.
 
 use std::sync::Arc;
 

@@ -22,9 +22,9 @@
 //! | `InitialState` | readiness after the first election | `SelfRegistration`, `CaManager` |
 //! | `SnapshotSaver`, `SnapshotRestorer` | concurrency limits | `InitialState`, `PeeringManager` |
 //!
-//! Two types drive the components: `OperationRouter` for each request, and `LeaderTasks` for the
-//! duration of a term. Components write only through `Replica`, which never forwards. All failures
-//! are reported as [`RpcError`].
+//! Two types drive the components: `Executor` with its `OperationRouter` for each request, and
+//! `LeaderTasks` for the duration of a term. Components write only through `Replica`, which never
+//! forwards. All failures are reported as [`RpcError`].
 
 // Wiring and entry points.
 mod cluster_client;

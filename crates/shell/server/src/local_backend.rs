@@ -98,8 +98,8 @@ impl LocalBackend {
                 self.verify_gateway(caller, gateway).await?;
             }
             let Some(identity) = restricted else { return Ok(read) };
-            // Authorize again after the read, so that data written after a token was revoked is never
-            // returned.
+            // Authorize again after the read, so that data written after a token was revoked is
+            // never returned.
             let identity = self.reauthorize(caller, query, identity)?;
             Ok(engine.filter(query, read, &identity))
         })

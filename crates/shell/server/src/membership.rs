@@ -1,8 +1,8 @@
 //! The cluster's members (docs/internals/membership.md).
 //!
 //! Servers form a cluster through [`bootstrap`] or [`recovery`], join it through [`admission`] and
-//! [`autopilot`], and leave it through [`departure`]. [`self_registration`] and [`catalog`] keep the
-//! catalog rows of this server and of the other members.
+//! [`autopilot`], and leave it through [`departure`]. [`self_registration`] and [`catalog`] keep
+//! the catalog rows of this server and of the other members.
 
 pub(crate) mod admission;
 pub(crate) mod autopilot;

@@ -329,7 +329,7 @@ fn token_not_found() -> RpcError {
 mod tests {
     use super::*;
 
-    /// Covers acl/A-44 in `docs/internals/acl-tests.md`: the reset file permits only one additional
+    /// Covers acl/A-44 in `tests/inventory/acl.md`: the reset file permits only one additional
     /// bootstrap.
     #[test]
     fn bootstrap_reset_file_is_consumed_once() {

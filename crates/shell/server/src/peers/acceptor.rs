@@ -40,7 +40,7 @@ const ON_FOLLOWER: &str = "cannot establish a peering stream on a follower node"
 /// Timeout for the first message of a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before rejecting an `Open` message, because Consul dialers may retry without backoff
-/// (`peering/T-19` in `docs/internals/peering-tests.md`).
+/// (`peering/T-19` in `tests/inventory/peering.md`).
 const REJECT_DELAY: Duration = Duration::from_millis(250);
 
 type FrameStream = Pin<Box<dyn Stream<Item = Result<ReplicationMessage, Status>> + Send>>;

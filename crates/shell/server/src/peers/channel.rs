@@ -33,7 +33,7 @@ const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(crate) const TIMEOUT_MESSAGE: &str =
     "timed out; check that the address is reachable from this server";
 /// Interval between HTTP/2 pings. Consul acceptors close connections that ping more often than
-/// every 15 s (`peering/T-9` in `docs/internals/peering-tests.md`).
+/// every 15 s (`peering/T-9` in `tests/inventory/peering.md`).
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(30);
 /// Timeout for a ping's acknowledgement.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -42,7 +42,7 @@ const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug)]
 pub(crate) struct DialTarget {
     /// Address as `host:port`. An IPv6 host may be written with or without brackets
-    /// (`peering/T-17` in `docs/internals/peering-tests.md`).
+    /// (`peering/T-17` in `tests/inventory/peering.md`).
     pub(crate) address: String,
     /// Server name that is sent in SNI and expected in the peer's certificate.
     pub(crate) server_name: String,
@@ -71,7 +71,7 @@ impl ConnectError {
 }
 
 /// Connects to a peer. Uses HTTP/2 even if the server negotiates no ALPN protocol (`peering/T-1` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 pub(crate) async fn connect(target: &DialTarget) -> Result<PeerClient, ConnectError> {
     let address: Str = target.address.as_str().into();
     let protocol_error = |error: &dyn std::error::Error| {
@@ -284,7 +284,7 @@ mod transport {
 mod tests {
     use super::*;
 
-    /// Covers peering/T-9 in `docs/internals/peering-tests.md`: Consul closes connections that ping
+    /// Covers peering/T-9 in `tests/inventory/peering.md`: Consul closes connections that ping
     /// too often.
     #[test]
     fn keepalive_interval_is_accepted_by_consul() {

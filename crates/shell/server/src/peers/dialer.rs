@@ -168,7 +168,7 @@ pub(super) async fn dial_loop(
             Wakeup::Stopped => return,
         };
         // Reload the dial parameters, because the previous stream may have updated the peer's CA
-        // roots and addresses (`peering/T-14` in `docs/internals/peering-tests.md`).
+        // roots and addresses (`peering/T-14` in `tests/inventory/peering.md`).
         let Some(latest) = DialConfig::load(&peerings.replica.store(), &dial.id) else { return };
         dial = latest;
         let order = dial_order(&peerings.replica.store(), dial.is_routable, &dial.addresses);
@@ -356,7 +356,7 @@ async fn open_stream_on_client(
     );
     let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
     // The acceptor sends nothing, not even headers, until it receives `Open` (`peering/T-4` in
-    // `docs/internals/peering-tests.md`).
+    // `tests/inventory/peering.md`).
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
     let open = link.poll_transmit(peerings.replica.clock().millis(), &source);
     let mut open = open.ok_or_else(|| Status::internal("the stream has no first frame"))?;

@@ -205,8 +205,8 @@ impl QueryEngine {
     }
 
     /// Waits until the index of the query's result exceeds `options.min_index`, or `options.wait`
-    /// has passed, and leaves the last result seen in `polled`. Returns `false` if there was no need
-    /// to wait.
+    /// has passed, and leaves the last result seen in `polled`. Returns `false` if there was no
+    /// need to wait.
     pub(crate) async fn wait(
         &self,
         query: &dyn ErasedQuery,

@@ -182,7 +182,8 @@ pub(crate) struct ResultState {
 }
 
 impl ResultState {
-    /// Creates the state of a result for a single reader. It is not watched and caches no encodings.
+    /// Creates the state of a result for a single reader. It is not watched and caches no
+    /// encodings.
     pub(crate) fn unshared(index: u64) -> Self {
         Self {
             index,

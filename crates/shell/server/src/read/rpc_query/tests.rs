@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    Scope, Str, Tenancy, Timestamp,
+    NodeName, PeerName, Scope, ServiceName, Str, Tenancy, Timestamp,
     intention::Service,
     mesh::discovery_chain::{ChainRequest, Overrides, ServiceId},
     peering::StoredPeering,
@@ -68,7 +68,8 @@ fn default_name() -> Str {
 }
 
 fn check_catalog(checker: &mut RoundTripChecker) {
-    let (node, web) = (|| Str::from("node-1"), || Str::from("web"));
+    let node = || NodeName::from("node-1");
+    let web = || ServiceName::from("web");
     let nodes = checker.check(NodeList { scope: scope() });
     let names = checker.check(ServiceList { scope: scope(), namespace: default_name() });
     let services =
@@ -132,7 +133,7 @@ fn check_catalog(checker: &mut RoundTripChecker) {
 }
 
 fn check_mesh(checker: &mut RoundTripChecker) {
-    let peer = || Str::from("beta");
+    let peer = || PeerName::from("beta");
     checker.check(IntentionsTo { services: vec![Service::in_default_tenancy("web")] });
     checker.check(ExportedServices { partition: default_name() });
     checker.check(ExportedToPeer { partition: default_name(), peer: peer() });
