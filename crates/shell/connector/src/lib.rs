@@ -13,6 +13,7 @@ mod once;
 mod tcp;
 
 pub mod proxy;
+pub mod tls_probe;
 
 pub use once::once;
 pub use tcp::{connect, connect_routable};
