@@ -54,7 +54,7 @@ impl Backoff {
 
 /// Returns `base * 2^exponent`, capped at `max`.
 fn exponential_delay(base: u64, exponent: u32, max: u64) -> u64 {
-    2u64.checked_pow(exponent).and_then(|factor| base.checked_mul(factor)).unwrap_or(max).min(max)
+    throttle::Backoff::from_millis(base, max).delay(exponent).as_millis() as u64
 }
 
 #[cfg(test)]
