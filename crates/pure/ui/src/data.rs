@@ -209,31 +209,32 @@ impl Page {
             }
             PageKind::Settings => Body::Settings,
             PageKind::Peers => Body::Peers,
-            PageKind::Peer { name, .. } => match Peer::read(reader, live, &self.location, name) {
-                Some(peer) => Body::Peer(Box::new(peer)),
-                None => not_found("peer", name),
-            },
+            PageKind::Peer { name, .. } => {
+                match Peer::read(reader, live, &self.location, &name.into()) {
+                    Some(peer) => Body::Peer(Box::new(peer)),
+                    None => not_found("peer", name),
+                }
+            }
             PageKind::Services => Body::Services(catalog::services(reader, self)),
-            PageKind::Service { name } => match Service::read(reader, &self.location, name) {
+            PageKind::Service { name } => match Service::read(reader, &self.location, &name.into())
+            {
                 Some(service) => Body::Service(Box::new(service)),
                 None => not_found("service", name),
             },
             PageKind::Mesh(page) => MeshData::read(reader, leader, &self.location, page)
                 .map_or_else(|(kind, name)| not_found(kind, name), Body::Mesh),
             PageKind::Nodes => Body::Nodes(catalog::nodes(reader, self)),
-            PageKind::Node { name } => match Node::read(reader, &self.location, name) {
+            PageKind::Node { name } => match Node::read(reader, &self.location, &name.into()) {
                 Some(node) => Body::Node(Box::new(node)),
                 None => not_found("node", name),
             },
             PageKind::Intentions(draft) => {
                 Body::Intentions(Intentions::read(reader, &self.location, draft))
             }
-            PageKind::Exports { peer } => {
-                match peers.iter().find(|row| row.name.eq_ignore_ascii_case(peer)) {
-                    Some(row) => Body::Exports(Exports::read(reader, &self.location, &row.name)),
-                    None => not_found("peer", peer),
-                }
-            }
+            PageKind::Exports { peer } => match peers.iter().find(|row| row.name.matches(peer)) {
+                Some(row) => Body::Exports(Exports::read(reader, &self.location, &row.name)),
+                None => not_found("peer", peer),
+            },
             PageKind::Keys { .. } | PageKind::Key { .. } | PageKind::NewKey { .. } => {
                 match (Keys::read(reader, self), &self.topic) {
                     (Some(keys), _) => Body::Keys(keys),
@@ -301,6 +302,6 @@ impl PageData {
 
     /// Looks up a peer by name, ignoring case.
     pub(crate) fn peer(&self, name: &str) -> Option<&PeerRow> {
-        self.peers.iter().find(|peer| peer.name.eq_ignore_ascii_case(name))
+        self.peers.iter().find(|peer| peer.name.matches(name))
     }
 }

@@ -1,6 +1,6 @@
 //! The datacenter, partition, namespace and peer that a page refers to.
 
-use model::{Scope, Str, Tenancy, tenancy::DEFAULT};
+use model::{PeerName, Scope, Str, Tenancy, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
 
@@ -14,7 +14,7 @@ pub struct PageLocation {
     pub datacenter: Str,
     pub tenancy: Tenancy,
     /// The peer whose imported data is shown; empty for local data.
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 impl PageLocation {

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use model::{
-    ConfigEntry, Str, Tenancy,
+    ConfigEntry, PeerName, ServiceName, Str, Tenancy,
     acl::{Access, Permission, Resource},
     config_entry::permissions::required_to_read,
     intention::{Caller, Intention, Service, iter_intentions, sort_intentions},
@@ -59,12 +59,13 @@ impl Callers {
         let Service { name, tenancy } = service;
         let entries = intention_entries(reader, service);
         let all = matching_intentions(&entries, service);
-        let check_permission = Permission::named(Resource::Service, Access::Read, tenancy, name);
+        let check_permission =
+            Permission::named(Resource::Service, Access::Read, tenancy, name.as_shared());
         let is_decided = reader.missing_permission(&check_permission).is_none();
         let peers = importing_peers(reader, service);
         let decision = |intention: &Intention<'_>, overrider: Option<&Intention<'_>>| {
             let peer = &intention.source.peer;
-            if !peer.is_empty() && !peers.iter().any(|name| name.eq_ignore_ascii_case(peer)) {
+            if !peer.is_local() && !peers.iter().any(|name| name.matches(peer)) {
                 return Decision::NotExported;
             }
             overrider.map_or(Decision::Applies, |overrider| {
@@ -110,8 +111,7 @@ impl PeerCallers {
     /// of these intentions.
     pub(super) fn read(reader: &Reader<'_>, service: &Service, peer: &str) -> Option<Self> {
         let entries = intention_entries(reader, service);
-        let is_from_peer =
-            |intention: &Intention<'_>| intention.source.peer.eq_ignore_ascii_case(peer);
+        let is_from_peer = |intention: &Intention<'_>| intention.source.peer.matches(peer);
         let all = matching_intentions(&entries, service)
             .into_iter()
             .filter(is_from_peer)
@@ -130,7 +130,11 @@ impl PeerCallers {
             // Show the source `*/*` as plain `*`, unless an earlier intention already has the
             // source `*` in the default namespace.
             let is_wildcard = &*rule.source_namespace == WILDCARD && !has_wildcard;
-            let name = if is_wildcard { rule.source.clone() } else { rule.source_name().into() };
+            let name = if is_wildcard {
+                rule.source.as_shared().clone()
+            } else {
+                rule.source_name().into()
+            };
             has_wildcard |= &*name == WILDCARD;
             rules.push((name, rule.effect));
         }
@@ -162,16 +166,18 @@ fn matching_intentions<'e>(
 }
 
 fn can_read_intentions(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> bool {
-    reader.missing_permission(&required_to_read(tenancy, "service-intentions", name)).is_none()
+    reader
+        .missing_permission(&required_to_read(tenancy, "service-intentions", name.as_shared()))
+        .is_none()
 }
 
 /// Returns the peers that a service is exported to, not filtered by ACLs.
-fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> Vec<Str> {
+fn importing_peers(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> Vec<PeerName> {
     let query = query::ExportedServices { partition: tenancy.partition.clone() };
     let all = reader.query_unfiltered(&query);
     all.into_iter()
         .filter(|export| {
-            export.namespace == tenancy.namespace && export.service.eq_ignore_ascii_case(name)
+            export.namespace == tenancy.namespace && export.service.matches_ascii(name)
         })
         .flat_map(|export| export.consumers.peers)
         .collect()
@@ -189,7 +195,8 @@ fn find_overriding_intentions<'a, 'e>(
         let Caller { peer, service: Service { name, tenancy } } = intention.caller();
         let Tenancy { partition, namespace } = &tenancy;
         let key = |namespace: &str, name: &str| {
-            [peer.to_lowercase(), partition.to_string(), namespace.to_owned(), name.to_lowercase()]
+            [&*peer.unicode_key(), partition, namespace, &ServiceName::of(name).key()]
+                .map(str::to_owned)
         };
         let patterns = [
             key(namespace, &name),

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    CheckServiceNode, Scope, Str, Tenancy,
-    catalog::{ServiceName, TERMINATING_GATEWAY},
+    CheckServiceNode, NodeName, PeerName, Scope, ServiceKind, ServiceName, Str, Tenancy,
+    catalog::CompoundServiceName,
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query};
@@ -18,9 +18,9 @@ use crate::{
 /// A row of the node list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeRow {
-    pub name: Str,
+    pub name: NodeName,
     /// The peer that the node was imported from; empty if local.
-    pub peer: Str,
+    pub peer: PeerName,
     /// IP address or host name.
     pub address: Str,
     /// The Consul version that the node's agent reports; empty without an agent.
@@ -47,7 +47,8 @@ impl NodeRow {
 /// unless the URL selects a single cluster.
 fn selected_scopes(reader: &Reader<'_>, page: &Page) -> Vec<Scope> {
     let (partition, filter) = (&page.location.tenancy.partition, &page.list.peer);
-    let selected = if page.location.peer.is_empty() { filter } else { &page.location.peer };
+    let selected =
+        if page.location.peer.is_local() { filter } else { page.location.peer.as_shared() };
     match &**selected {
         "" => {
             // As in the API, imported rows have their own ACL filter and need no `peering:read`.
@@ -89,11 +90,11 @@ pub(super) fn services(reader: &Reader<'_>, page: &Page) -> Vec<ServiceRow> {
 
 /// Returns the namespace and name of each service that is linked to a terminating gateway with at
 /// least one instance.
-fn behind_gateways(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeSet<(Str, Str)> {
+fn behind_gateways(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeSet<(Str, ServiceName)> {
     let mut links =
         reader.query(&query::AllGatewayServices { partition: tenancy.partition.clone() });
-    links.retain(|link| &*link.gateway_kind == TERMINATING_GATEWAY);
-    let is_registered = |gateway: &ServiceName| {
+    links.retain(|link| link.gateway_kind == ServiceKind::TerminatingGateway);
+    let is_registered = |gateway: &CompoundServiceName| {
         let (namespace, name) = (gateway.namespace.clone(), gateway.name.clone());
         let scope = Scope::local(&tenancy.partition);
         let query = ServiceQuery { scope, namespace, name, connect: false, tags: Vec::new() };
@@ -112,7 +113,7 @@ fn behind_gateways(reader: &Reader<'_>, tenancy: &Tenancy) -> BTreeSet<(Str, Str
 fn matching_instances(
     list: &ListOptions,
     instances: &[CheckServiceNode],
-) -> BTreeMap<(Str, Str), Str> {
+) -> BTreeMap<(Str, ServiceName), Str> {
     let mut matched = BTreeMap::new();
     if list.text.is_empty() {
         return matched;
@@ -120,7 +121,7 @@ fn matching_instances(
     for CheckServiceNode { node, service, .. } in instances {
         let host = if service.address.is_empty() { &node.address } else { &service.address };
         let endpoint = Str::from(format!("{host}:{}", service.port));
-        let texts = [&node.node, &endpoint, &node.address, &service.id];
+        let texts = [node.node.as_shared(), &endpoint, &node.address, &service.id];
         if let Some(text) = texts.into_iter().find(|text| list.matches_text(text)) {
             let key = (service.namespace.clone(), service.service.clone());
             matched.entry(key).or_insert_with(|| text.clone());
@@ -133,7 +134,7 @@ fn matching_instances(
 pub(super) fn export_consumers(
     reader: &Reader<'_>,
     tenancy: &Tenancy,
-) -> BTreeMap<Str, BTreeSet<Str>> {
+) -> BTreeMap<ServiceName, BTreeSet<PeerName>> {
     reader
         .query(&query::ExportedServices { partition: tenancy.partition.clone() })
         .into_iter()
@@ -148,7 +149,7 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
     for scope in selected_scopes(reader, page) {
         let namespace = &page.location.tenancy.namespace;
         let nodes = reader.query(&query::NodeList { scope: scope.clone() });
-        let mut counts: BTreeMap<Str, (usize, usize)> = BTreeMap::new();
+        let mut counts: BTreeMap<NodeName, (usize, usize)> = BTreeMap::new();
         let mut servers = BTreeSet::new();
         for instance in instances(reader, scope.clone(), namespace) {
             if &*instance.service.id == "consul" {
@@ -159,7 +160,7 @@ pub(super) fn nodes(reader: &Reader<'_>, page: &Page) -> Vec<NodeRow> {
             *failing_count += usize::from(Health::worst(&instance.checks).is_failing());
         }
         let (namespace, state) = (namespace.clone(), "any".into());
-        let mut worst: BTreeMap<Str, (Health, Str)> = BTreeMap::new();
+        let mut worst: BTreeMap<NodeName, (Health, Str)> = BTreeMap::new();
         let checks = reader.query(&query::ChecksInState { scope, namespace, state });
         for check in checks.iter().filter(|check| check.service_id.is_empty()) {
             let found = (Health::from_status(&check.status), check.name.clone());

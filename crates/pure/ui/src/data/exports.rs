@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::{ConfigEntry, Scope, Str, Tenancy, config_entry::Consumer};
+use model::{ConfigEntry, PeerName, Scope, ServiceName, Str, Tenancy, config_entry::Consumer};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
@@ -12,7 +12,7 @@ use crate::{location::PageLocation, url::element_id};
 /// The exportable services and the current state of the `exported-services` entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exports {
-    pub peer: Str,
+    pub peer: PeerName,
     /// The entry's modify index, used for check-and-set; 0 if there is no entry.
     pub index: u64,
     /// The entry's metadata, preserved on write.
@@ -25,7 +25,7 @@ pub struct Exports {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExportChoice {
     /// Service name, or `*` for all current and future services.
-    pub name: Str,
+    pub name: ServiceName,
     pub namespace: Str,
     /// `true` if the service is currently exported to the peer.
     pub is_chosen: bool,
@@ -45,19 +45,19 @@ impl ExportChoice {
 impl Exports {
     /// Reads the form's data. `peer` must be spelled as in the stored peering, because consumer
     /// names are compared case-sensitively.
-    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Self {
+    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, peer: &PeerName) -> Self {
         let Tenancy { partition, namespace } = &location.tenancy;
         let registered = service_names(reader, location, Scope::local(partition));
-        let mut choices: BTreeMap<(Str, Str), ExportChoice> = BTreeMap::new();
-        let choice = |namespace: &Str, name: &Str| ExportChoice {
+        let mut choices: BTreeMap<(Str, ServiceName), ExportChoice> = BTreeMap::new();
+        let choice = |namespace: &Str, name: &ServiceName| ExportChoice {
             name: name.clone(),
             namespace: namespace.clone(),
             is_chosen: false,
             others: Vec::new(),
-            exists: &**name == "*" || registered.contains(name),
+            exists: name.is_wildcard() || registered.contains(name.as_str()),
         };
-        for name in [Str::from("*")].iter().chain(&registered) {
-            choices.insert((namespace.clone(), name.clone()), choice(namespace, name));
+        for name in [Str::from("*")].iter().chain(&registered).map(ServiceName::from) {
+            choices.insert((namespace.clone(), name.clone()), choice(namespace, &name));
         }
         let query = query::ConfigEntryGet {
             tenancy: Tenancy::of_partition(partition),

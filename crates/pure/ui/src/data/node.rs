@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{HealthCheck, Node as Row, NodeService, Str};
+use model::{HealthCheck, Node as Row, NodeName, NodeService};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
@@ -21,7 +21,11 @@ pub struct Node {
 }
 
 impl Node {
-    pub(super) fn read(reader: &Reader<'_>, location: &PageLocation, name: &Str) -> Option<Self> {
+    pub(super) fn read(
+        reader: &Reader<'_>,
+        location: &PageLocation,
+        name: &NodeName,
+    ) -> Option<Self> {
         let (scope, namespace) = (location.scope(), location.tenancy.namespace.clone());
         let node_query = query::NodeServices {
             scope: scope.clone(),
@@ -34,7 +38,7 @@ impl Node {
         let sessions_query =
             query::NodeSessions { tenancy: location.tenancy.clone(), node: name.clone() };
         let mut sessions = reader.query(&sessions_query);
-        sessions.retain(|_| location.peer.is_empty());
+        sessions.retain(|_| location.peer.is_local());
         let sessions = sessions.into_iter().map(|row| SessionRow::read(reader, row)).collect();
         Some(Self { node, services, checks, sessions })
     }

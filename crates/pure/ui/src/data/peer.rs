@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use model::{Scope, Str, Timestamp, intention::Service, tenancy::ALL_NAMESPACES};
+use model::{
+    PeerName, Scope, ServiceName, Str, Timestamp, intention::Service, tenancy::ALL_NAMESPACES,
+};
 use serde::{Deserialize, Serialize};
 use state::{Reader, exports::ResolvedExport, query};
 
@@ -13,7 +15,7 @@ use crate::{live::LivePeerings, location::PageLocation, url::element_id};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Peer {
     /// The peering's name, in its stored spelling.
-    pub name: Str,
+    pub name: PeerName,
     pub meta: BTreeMap<Str, Str>,
     /// Server addresses in dial order; empty if this cluster is the acceptor.
     pub addresses: Vec<Str>,
@@ -30,7 +32,7 @@ pub struct Peer {
 /// A service exported to the peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ExportRow {
-    pub name: Str,
+    pub name: ServiceName,
     pub namespace: Str,
     /// `true` if any instance accepts mesh connections for the service. Otherwise intentions do not
     /// apply to the service.
@@ -52,7 +54,7 @@ impl Peer {
         reader: &Reader<'_>,
         live: &LivePeerings,
         location: &PageLocation,
-        name: &Str,
+        name: &PeerName,
     ) -> Option<Self> {
         let partition = location.tenancy.partition.clone();
         let query = query::PeeringGet { partition: partition.clone(), name: name.clone() };
@@ -77,7 +79,11 @@ impl Peer {
     }
 }
 
-fn read_export_rows(reader: &Reader<'_>, location: &PageLocation, peer: &Str) -> Vec<ExportRow> {
+fn read_export_rows(
+    reader: &Reader<'_>,
+    location: &PageLocation,
+    peer: &PeerName,
+) -> Vec<ExportRow> {
     let partition = location.tenancy.partition.clone();
     let all = reader.query(&query::ExportedServices { partition });
     let is_in_mesh = |service: &ResolvedExport| {

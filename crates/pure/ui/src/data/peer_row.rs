@@ -1,7 +1,7 @@
 //! Peer summaries, which are included in the data of every page.
 
 use model::{
-    PeeringState, Str, Timestamp,
+    PeerName, PeeringState, Str, Timestamp,
     peering::{Freshness, StoredPeering},
 };
 use serde::{Deserialize, Serialize};
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerRow {
     /// The local name of the peering.
-    pub name: Str,
+    pub name: PeerName,
     /// The local UUID of the peering.
     pub id: Str,
     /// Peering state as reported by the leader.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use model::{
-    ConfigEntry, Str,
+    ConfigEntry, PeerName, ServiceName, Str,
     acl::{Access, Permission, Resource},
     config_entry::IntentionPermission,
     intention::{Intention, Service, sorted_by_precedence},
@@ -19,9 +19,9 @@ use crate::url::element_id;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rule {
     /// The source's peer; empty if local.
-    pub peer: Str,
+    pub peer: PeerName,
     /// Source service name, or `*`.
-    pub source: Str,
+    pub source: ServiceName,
     pub source_namespace: Str,
     /// The source's partition. It is empty if the source is in the destination's partition or in a
     /// peer.
@@ -29,7 +29,7 @@ pub struct Rule {
     /// The sameness group whose members are the source; empty for a single cluster.
     pub sameness_group: Str,
     /// Destination service name, or `*`.
-    pub destination: Str,
+    pub destination: ServiceName,
     /// The destination's namespace.
     pub namespace: Str,
     pub effect: Effect,
@@ -56,7 +56,7 @@ impl Rule {
         let with_permission = |intention: &Intention<'_>| {
             let Service { name, tenancy } = intention.destination();
             let write_permission =
-                Permission::named(Resource::Intention, Access::Write, &tenancy, &name);
+                Permission::named(Resource::Intention, Access::Write, &tenancy, name.as_shared());
             Self {
                 missing_permission: reader
                     .missing_permission(&write_permission)
@@ -71,7 +71,7 @@ impl Rule {
         let (caller, destination) = (intention.caller(), intention.destination());
         let partition = caller.service.tenancy.partition;
         let is_same_partition =
-            !caller.peer.is_empty() || partition == destination.tenancy.partition;
+            !caller.peer.is_local() || partition == destination.tenancy.partition;
         Self {
             source_partition: if is_same_partition { "".into() } else { partition },
             peer: caller.peer,
@@ -107,7 +107,7 @@ impl Rule {
     /// Formats the API's `source` parameter: `web`, `team/web` or `peer:east/web`.
     pub(crate) fn caller(&self) -> String {
         let name = self.source_name();
-        if self.peer.is_empty() { name } else { format!("peer:{}/{name}", self.peer) }
+        if self.peer.is_local() { name } else { format!("peer:{}/{name}", self.peer) }
     }
 
     /// Formats the source without its peer: `web`, `team/web` or `finance/team/web`.
@@ -122,7 +122,7 @@ impl Rule {
     /// namespace or partition fields, so it cannot edit intentions that refer to another namespace
     /// or partition, or to a sameness group.
     pub(crate) fn is_editable_in(&self, namespace: &str) -> bool {
-        let source_namespace = if self.peer.is_empty() { namespace } else { DEFAULT };
+        let source_namespace = if self.peer.is_local() { namespace } else { DEFAULT };
         *self.namespace == *namespace
             && *self.source_namespace == *source_namespace
             && self.source_partition.is_empty()

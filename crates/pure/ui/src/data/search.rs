@@ -1,6 +1,6 @@
 //! Data for the global search.
 
-use model::Str;
+use model::{PeerName, Str};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
@@ -23,7 +23,7 @@ pub struct Hit {
     pub kind: HitKind,
     pub name: Str,
     /// The peer that a service or node was imported from; empty if local.
-    pub peer: Str,
+    pub peer: PeerName,
     /// The tag, address or ID that matched, if the name did not.
     pub matched: Str,
     /// Health of a service or node.
@@ -67,15 +67,16 @@ impl SearchResults {
         }
         results.add(catalog::services(reader, page).into_iter().filter_map(|row| {
             let others = row.tags.iter().chain(&row.matched_instance);
-            let hit = find(list, HitKind::Service, &row.name, others)?;
+            let hit = find(list, HitKind::Service, row.name.as_shared(), others)?;
             Some(Hit { peer: row.peer, status: Some(row.status), ..hit })
         }));
         results.add(catalog::nodes(reader, page).into_iter().filter_map(|row| {
-            let hit = find(list, HitKind::Node, &row.name, [&row.address])?;
+            let hit = find(list, HitKind::Node, row.name.as_shared(), [&row.address])?;
             Some(Hit { peer: row.peer, status: Some(row.status), ..hit })
         }));
-        let find_peer =
-            |peer: &PeerRow| find(list, HitKind::Peer, &peer.name, [&peer.datacenter, &peer.id]);
+        let find_peer = |peer: &PeerRow| {
+            find(list, HitKind::Peer, peer.name.as_shared(), [&peer.datacenter, &peer.id])
+        };
         results.add(peers.iter().filter_map(find_peer));
         for (kind, names) in [
             (HitKind::Partition, &tenancies.partitions),

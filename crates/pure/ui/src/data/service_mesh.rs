@@ -53,15 +53,15 @@ impl MeshData {
                 Ok(Self::Proxies(ProxyRow::list(reader, leader, &location.tenancy)))
             }
             MeshPage::ServiceTopology { name } => {
-                ServiceTopology::read(reader, leader, location, name)
+                ServiceTopology::read(reader, leader, location, &name.into())
                     .map(|topology| Self::ServiceTopology(Box::new(topology)))
                     .ok_or(("service", name))
             }
-            MeshPage::Routing { name } => Routing::read(reader, leader, location, name)
+            MeshPage::Routing { name } => Routing::read(reader, leader, location, &name.into())
                 .map(|routing| Self::Routing(Box::new(routing)))
                 .ok_or(("discovery chain", name)),
             MeshPage::Instance { name, node, id } => {
-                Instance::read(reader, leader, location, name, node, id)
+                Instance::read(reader, leader, location, &name.into(), node, id)
                     .map(|instance| Self::Instance(Box::new(instance)))
                     .ok_or(("instance", id))
             }

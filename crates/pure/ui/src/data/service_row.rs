@@ -5,7 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use model::{CheckServiceNode, CheckStatus, HealthCheck, Str};
+use model::{
+    CheckServiceNode, CheckStatus, HealthCheck, NodeName, PeerName, ServiceKind, ServiceName,
+    StoredStatus, Str,
+};
 use serde::{Deserialize, Serialize};
 
 use super::sidecars::{Sidecars, is_sidecar};
@@ -14,12 +17,12 @@ use crate::url::element_id;
 /// A summary of all instances of one service in one cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceRow {
-    pub name: Str,
+    pub name: ServiceName,
     pub namespace: Str,
     /// The peer that the service was imported from; empty if local.
-    pub peer: Str,
+    pub peer: PeerName,
     /// Service kind, such as `mesh-gateway`; empty for a typical service.
-    pub kind: Str,
+    pub kind: ServiceKind,
     /// The worst status among the checks of all instances and their sidecars.
     pub status: Health,
     /// Number of instances.
@@ -37,9 +40,9 @@ pub struct ServiceRow {
     /// The tags of all instances.
     pub tags: BTreeSet<Str>,
     /// Check name and node name of the worst failing check, if any check is failing.
-    pub trouble: Option<(Str, Str)>,
+    pub trouble: Option<(Str, NodeName)>,
     /// The peers that the service is exported to.
-    pub exported_to: BTreeSet<Str>,
+    pub exported_to: BTreeSet<PeerName>,
     /// A node name, address or instance ID that contains the list's search text.
     pub matched_instance: Option<Str>,
 }
@@ -66,8 +69,8 @@ impl Health {
     }
 
     /// Parses a check status. Unknown values count as critical.
-    pub(crate) fn from_status(status: &str) -> Self {
-        match CheckStatus::parse(status) {
+    pub(crate) fn from_status(status: &StoredStatus) -> Self {
+        match status.known() {
             Some(CheckStatus::Passing) => Self::Passing,
             Some(CheckStatus::Warning) => Self::Warning,
             _ => Self::Critical,
@@ -99,7 +102,7 @@ impl ServiceRow {
     /// no row of their own; their checks count toward their destination service.
     pub(super) fn summarize(instances: &[CheckServiceNode]) -> Vec<Self> {
         let sidecars = Sidecars::from_instances(instances);
-        let mut rows: BTreeMap<(&Str, &Str), Self> = BTreeMap::new();
+        let mut rows: BTreeMap<(&ServiceName, &Str), Self> = BTreeMap::new();
         for instance in instances.iter().filter(|candidate| !is_sidecar(candidate)) {
             let service = &instance.service;
             let key = (&service.service, &service.namespace);
@@ -108,13 +111,13 @@ impl ServiceRow {
         }
         let mut by_destination: BTreeMap<_, Vec<&CheckServiceNode>> = BTreeMap::new();
         for proxy in instances.iter().filter(|candidate| is_sidecar(candidate)) {
-            let destination = proxy.service.proxy.destination_service_name.to_lowercase();
+            let destination = proxy.service.proxy.destination_service_name.folded();
             let key = (destination, proxy.service.namespace.clone());
             by_destination.entry(key).or_default().push(proxy);
         }
         let mut rows: Vec<Self> = rows.into_values().collect();
         for row in &mut rows {
-            let key = (row.name.to_lowercase(), row.namespace.clone());
+            let key = (row.name.folded(), row.namespace.clone());
             for proxy in by_destination.get(&key).into_iter().flatten() {
                 row.is_in_mesh = true;
                 row.add_checks(proxy);

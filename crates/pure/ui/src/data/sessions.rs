@@ -39,7 +39,8 @@ impl SessionRow {
     pub(super) fn read(reader: &Reader<'_>, session: Arc<Session>) -> Self {
         let tenancy = session.tenancy();
         let read_all = Permission::prefixed(Resource::Key, Access::Read, &tenancy, &"".into());
-        let end = Permission::named(Resource::Session, Access::Write, &tenancy, &session.node);
+        let end =
+            Permission::named(Resource::Session, Access::Write, &tenancy, session.node.as_shared());
         let locked = reader.query(&query::SessionLocks { tenancy, id: session.id.clone() });
         Self {
             session,

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use model::{CheckServiceNode, Scope, Str, catalog::CONNECT_PROXY};
+use model::{CheckServiceNode, NodeName, Scope, ServiceKind, ServiceName, Str};
 use state::ServiceQuery;
 
 /// Index of one cluster's sidecar proxies, keyed by the lowercased namespace, destination service
 /// and node name.
 #[derive(Debug)]
-pub(crate) struct Sidecars<'a>(BTreeMap<[String; 3], Vec<&'a CheckServiceNode>>);
+pub(crate) struct Sidecars<'a>(
+    BTreeMap<(String, ServiceName, NodeName), Vec<&'a CheckServiceNode>>,
+);
 
 impl<'a> Sidecars<'a> {
     /// Indexes the sidecars among `instances`.
@@ -33,17 +35,24 @@ impl<'a> Sidecars<'a> {
     }
 }
 
-fn index_key(instance: &CheckServiceNode, service: &str) -> [String; 3] {
-    [&*instance.service.namespace, service, &*instance.node.node].map(str::to_lowercase)
+fn index_key(
+    instance: &CheckServiceNode,
+    service: &ServiceName,
+) -> (String, ServiceName, NodeName) {
+    (instance.service.namespace.to_lowercase(), service.folded(), instance.node.node.folded())
 }
 
 pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
-    &*instance.service.kind == CONNECT_PROXY
+    instance.service.kind == ServiceKind::ConnectProxy
 }
 
 /// Builds the query for a service's mesh endpoints: sidecars, Connect-native instances and
 /// terminating gateways.
-pub(super) fn mesh_endpoints_query(scope: Scope, namespace: &Str, name: &Str) -> ServiceQuery {
+pub(super) fn mesh_endpoints_query(
+    scope: Scope,
+    namespace: &Str,
+    name: &ServiceName,
+) -> ServiceQuery {
     let (namespace, name) = (namespace.clone(), name.clone());
     ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }
 }

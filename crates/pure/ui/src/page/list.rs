@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use model::Str;
+use model::{PeerName, Str};
 use serde::{Deserialize, Serialize};
 
 use crate::url;
@@ -104,7 +104,7 @@ impl ListOptions {
         match &*self.peer {
             "" => true,
             LOCAL_CLUSTER => peer.is_empty(),
-            selected => selected.eq_ignore_ascii_case(peer),
+            selected => PeerName::of(selected).matches(peer),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The "Can A call B?" page: a form, and the hops of the call that it names.
 
 use askama::Template;
-use model::{Str, tenancy::DEFAULT};
+use model::{PeerName, Str, tenancy::DEFAULT};
 use syntax::shell::quoted;
 
 use super::{ICONS, panel::ReportPanel};
@@ -64,7 +64,7 @@ fn peer_choices<'a>(context: &'a RenderContext<'a>, chosen: &'a Str) -> Vec<Peer
     if !chosen.is_empty() && context.data.peer(chosen).is_none() {
         names.push(chosen);
     }
-    let choice = |name: &'a Str| PeerChoice { name, is_chosen: name.eq_ignore_ascii_case(chosen) };
+    let choice = |name: &'a PeerName| PeerChoice { name, is_chosen: name.matches(chosen) };
     names.into_iter().map(choice).collect()
 }
 

@@ -1,7 +1,7 @@
 //! The intention list and the form that creates or edits an intention.
 
 use askama::Template;
-use model::service_list::is_same_service;
+use model::PeerName;
 use syntax::shell::{quote_arguments, quoted};
 
 use super::{
@@ -92,7 +92,7 @@ impl<'a> View<'a> {
         let edited = data.rules.iter().find(|rule| {
             rule.is_editable_in(namespace)
                 && (&rule.peer, &rule.source) == (&draft.peer, &draft.source)
-                && is_same_service(&rule.destination, &draft.destination)
+                && rule.destination.matches(&draft.destination)
         });
         let action = match edited.map(|rule| rule.effect) {
             None | Some(Effect::Allow) => "allow",
@@ -104,7 +104,7 @@ impl<'a> View<'a> {
         let description = edited.map_or("", |rule| &*rule.description);
         let peer_names = context.data.peers.iter().map(|peer| &*peer.name);
         let mut peers: Vec<&str> =
-            peer_names.filter(|peer| !peer.eq_ignore_ascii_case(&draft.peer)).collect();
+            peer_names.filter(|peer| !PeerName::of(peer).matches(&draft.peer)).collect();
         peers.extend(Some(&*draft.peer).filter(|peer| !peer.is_empty()));
         peers.sort_unstable();
         Self {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
-use model::{NodeService, Str, catalog::CONNECT_PROXY};
+use model::{NodeService, ServiceKind, Str};
 use syntax::shell::quoted;
 
 use super::{
@@ -65,8 +65,10 @@ impl<'a> View<'a> {
             by_instance.get(&key).map_or(node_health, |worst| node_health.max(*worst))
         };
         let mut sidecars: BTreeMap<_, Vec<&NodeService>> = BTreeMap::new();
-        for proxy in node.services.iter().filter(|service| &*service.kind == CONNECT_PROXY) {
-            let key = (proxy.proxy.destination_service_name.to_lowercase(), &*proxy.namespace);
+        for proxy in
+            node.services.iter().filter(|service| service.kind == ServiceKind::ConnectProxy)
+        {
+            let key = (proxy.proxy.destination_service_name.folded(), &*proxy.namespace);
             sidecars.entry(key).or_default().push(proxy);
         }
         let row = |service: &'a NodeService| {
@@ -74,7 +76,7 @@ impl<'a> View<'a> {
                 let id = &proxy.proxy.destination_service_id;
                 id.is_empty() || id.eq_ignore_ascii_case(&service.id)
             };
-            let proxies = sidecars.get(&(service.service.to_lowercase(), &*service.namespace));
+            let proxies = sidecars.get(&(service.service.folded(), &*service.namespace));
             let proxies = proxies.into_iter().flatten().copied().filter(is_own);
             let worst = proxies.chain([service]).map(own_health).max();
             let (name, id) = (service.service.clone(), service.id.clone());
@@ -85,7 +87,7 @@ impl<'a> View<'a> {
         let mut instances: Vec<_> = node.services.iter().map(|service| row(service)).collect();
         instances.sort_by_key(|(_, mark, _)| mark.tone.sort_key());
         let name = &node.node.node;
-        let commands = if location.peer.is_empty() {
+        let commands = if location.peer.is_local() {
             Commands::new(format!(
                 "consul catalog services -node={}{}",
                 quoted(name),

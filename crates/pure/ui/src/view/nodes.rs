@@ -53,7 +53,7 @@ impl<'a> View<'a> {
             let urgency = if list.sort == Sort::Name { 0 } else { row.mark.tone.sort_key() };
             (urgency, &row.node.name, &row.node.peer)
         });
-        let has_server = rows.iter().any(|row| row.node.is_server && row.node.peer.is_empty());
+        let has_server = rows.iter().any(|row| row.node.is_server && row.node.peer.is_local());
         Self {
             context,
             icons: ICONS,

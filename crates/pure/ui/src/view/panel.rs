@@ -89,7 +89,7 @@ fn peerings_digest(context: &RenderContext<'_>) -> String {
     let mut hash = Sha256::new();
     for peer in &context.data.peers {
         let is_shown = match &context.data.page.topic {
-            PageKind::Peer { name, .. } => name.eq_ignore_ascii_case(&peer.name),
+            PageKind::Peer { name, .. } => peer.name.matches(name),
             _ => true,
         };
         if is_shown {

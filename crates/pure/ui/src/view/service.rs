@@ -81,7 +81,7 @@ impl<'a> View<'a> {
         let passing = rows.iter().filter(|row| !row.status.is_failing()).count();
         let sidecar_health = Health::worst(service.sidecars.iter().flat_map(|item| &item.checks));
         let worst = rows.iter().map(|row| row.status.max(sidecar_health)).max();
-        let is_typical = |item: &CheckServiceNode| item.service.kind.is_empty();
+        let is_typical = |item: &CheckServiceNode| item.service.kind.is_typical();
         let tags: BTreeSet<_> =
             service.instances.iter().flat_map(|instance| &instance.service.tags).cloned().collect();
         let sources: BTreeSet<_> = service.instances.iter().filter_map(external_source).collect();
@@ -97,7 +97,7 @@ impl<'a> View<'a> {
                 (peer_query, format!("{}.service.{peer}.peer.consul", service.name))
             }
         };
-        let commands = if location.peer.is_empty() {
+        let commands = if location.peer.is_local() {
             Commands::new(format!(
                 "consul catalog nodes -service={}{}",
                 quoted(&service.name),
@@ -166,7 +166,7 @@ fn filter(
     rows: &mut Vec<Row<'_>>,
 ) -> Option<FilterBar> {
     let Page { list, location, .. } = &context.data.page;
-    if rows.len() <= FEW_INSTANCES || !location.peer.is_empty() {
+    if rows.len() <= FEW_INSTANCES || !location.peer.is_local() {
         return None;
     }
     rows.retain(|Row { instance, address, tags, .. }| {
@@ -179,9 +179,9 @@ fn filter(
 }
 
 fn proxies_url(context: &RenderContext<'_>, service: &Service) -> String {
-    let is_proxy = |instance: &CheckServiceNode| !instance.service.kind.is_empty();
+    let is_proxy = |instance: &CheckServiceNode| !instance.service.kind.is_typical();
     let has_proxies = service.sidecars.iter().chain(&service.instances).any(is_proxy);
-    if !has_proxies || !context.data.page.location.peer.is_empty() {
+    if !has_proxies || !context.data.page.location.peer.is_local() {
         return String::new();
     }
     let list = ListOptions { text: service.name.clone(), ..ListOptions::default() };

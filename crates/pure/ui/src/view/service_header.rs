@@ -65,7 +65,7 @@ impl ServiceHeader {
 /// URL would lead to the local service of the same name.
 fn dashboard_url(context: &RenderContext<'_>, name: &str) -> Option<String> {
     let location = &context.data.page.location;
-    let template = context.shell.service_dashboard.as_ref().filter(|_| location.peer.is_empty())?;
+    let template = context.shell.service_dashboard.as_ref().filter(|_| location.peer.is_local())?;
     let values = [
         ("{{Service.Name}}", name),
         ("{{Service.Namespace}}", &*location.tenancy.namespace),

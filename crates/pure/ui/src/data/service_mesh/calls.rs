@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use model::{
-    Scope, Str, Tenancy,
+    MeshGatewayMode, Scope, ServiceKind, Str, Tenancy,
     acl::{Access, Permission, Resource},
-    catalog::MESH_GATEWAY,
     intention::{Caller, Service},
 };
 use serde::{Deserialize, Serialize};
@@ -86,8 +85,9 @@ pub(super) struct Calls<'l> {
 
 impl<'l> Calls<'l> {
     pub(super) fn new(reader: &Reader<'_>, leader: &'l dyn LeaderView, partition: &Str) -> Self {
-        let kind: Str = MESH_GATEWAY.into();
-        let gateway = ServiceRef::new("", partition, &Tenancy::default().namespace, &kind);
+        let kind = ServiceKind::MeshGateway;
+        let gateway =
+            ServiceRef::new("", partition, &Tenancy::default().namespace, &kind.as_str().into());
         let gateways =
             reader.query(&query::InstancesOfKind { scope: Scope::local(partition), kind });
         let tenancy = Tenancy::of_partition(partition);
@@ -113,7 +113,7 @@ impl<'l> Calls<'l> {
     pub(super) fn resolve(&mut self, reader: &Reader<'_>, link: Link) -> Call {
         let destination = self.directory.get(reader, &link.destination);
         let mut source = self.party(reader, &link.source);
-        if !link.source.peer.is_empty() && !matches!(source.presence, Presence::Known { .. }) {
+        if !link.source.peer.is_local() && !matches!(source.presence, Presence::Known { .. }) {
             // A peer need not export the services that call this cluster.
             source.presence = Presence::Untracked;
         }
@@ -141,11 +141,13 @@ impl<'l> Calls<'l> {
         }
         let local = &self.mesh_gateways;
         let other = |role, presence| Gateway { role, presence, proxy_fault: None };
-        let is_inbound = !link.source.peer.is_empty();
-        let gateway = match &*link.mode {
+        let is_inbound = !link.source.peer.is_local();
+        let gateway = match link.mode {
             _ if verdict == Verdict::NotInMesh && !is_remote => None,
-            "local" if is_remote => Some(local.clone()),
-            "remote" if is_remote => Some(other(GatewayRole::RemoteMesh, Presence::Untracked)),
+            MeshGatewayMode::Local if is_remote => Some(local.clone()),
+            MeshGatewayMode::Remote if is_remote => {
+                Some(other(GatewayRole::RemoteMesh, Presence::Untracked))
+            }
             _ if is_inbound && local.presence != Presence::Absent => Some(local.clone()),
             _ => None,
         };
@@ -177,7 +179,7 @@ impl<'l> Calls<'l> {
             let entries = reader.query_unfiltered(&query);
             mesh::rules(entries.iter().map(|entry| &**entry), &service)
         });
-        let tenancy = if from.peer.is_empty() {
+        let tenancy = if from.peer.is_local() {
             from.tenancy()
         } else {
             Tenancy { namespace: from.namespace.clone(), ..Tenancy::default() }
@@ -196,7 +198,7 @@ impl<'l> Calls<'l> {
 
     /// Returns `true` if `to` is exported to the peer or partition of `from`, or need not be.
     fn is_exported(&mut self, reader: &Reader<'_>, from: &ServiceRef, to: &ServiceRef) -> bool {
-        if from.peer.is_empty() && from.partition == to.partition {
+        if from.peer.is_local() && from.partition == to.partition {
             return true;
         }
         let exports = self.exports.entry(to.partition.clone()).or_insert_with(|| {
@@ -210,7 +212,7 @@ impl<'l> Calls<'l> {
         });
         exports.get(&to.key()).is_some_and(|consumers| match &*from.peer {
             "" => consumers.partitions.contains(&from.partition),
-            peer => consumers.peers.iter().any(|other| other.eq_ignore_ascii_case(peer)),
+            peer => consumers.peers.iter().any(|other| other.matches(peer)),
         })
     }
 }

@@ -3,9 +3,9 @@
 use std::{collections::BTreeMap, rc::Rc};
 
 use model::{
-    CheckServiceNode, Scope, Str, Tenancy,
+    CheckServiceNode, PeerName, Scope, ServiceKind, ServiceName, Str, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
-    catalog::{TERMINATING_GATEWAY, selectors::InstanceFilter},
+    catalog::selectors::InstanceFilter,
     config_entry::{Entries, Subset},
     mesh::discovery_chain::ChainTarget,
 };
@@ -27,21 +27,21 @@ pub(super) const WILDCARD: &str = "*";
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ServiceRef {
     /// Lowercase; empty for a local service.
-    pub peer: Str,
+    pub peer: PeerName,
     /// Empty for the local datacenter and for peers.
     pub datacenter: Str,
     /// For a peer's service, the partition of the peering.
     pub partition: Str,
     pub namespace: Str,
     /// A service, a prepared query or `*`; empty for the services that ACLs hide.
-    pub name: Str,
+    pub name: ServiceName,
     pub is_query: bool,
 }
 
 impl ServiceRef {
-    pub(super) fn new(peer: &str, partition: &Str, namespace: &Str, name: &Str) -> Self {
+    pub(super) fn new(peer: &str, partition: &Str, namespace: &Str, name: &ServiceName) -> Self {
         Self {
-            peer: peer.to_ascii_lowercase().into(),
+            peer: PeerName::of(peer).folded(),
             datacenter: "".into(),
             partition: partition.clone(),
             namespace: namespace.clone(),
@@ -50,7 +50,7 @@ impl ServiceRef {
         }
     }
 
-    pub(super) fn at(location: &PageLocation, name: &Str) -> Self {
+    pub(super) fn at(location: &PageLocation, name: &ServiceName) -> Self {
         Self::new(&location.peer, &location.tenancy.partition, &location.tenancy.namespace, name)
     }
 
@@ -60,7 +60,7 @@ impl ServiceRef {
     }
 
     pub(super) fn in_datacenter(self, datacenter: &Str, local_datacenter: &str) -> Self {
-        if **datacenter == *local_datacenter || !self.peer.is_empty() {
+        if **datacenter == *local_datacenter || !self.peer.is_local() {
             return self;
         }
         Self { datacenter: datacenter.clone(), ..self }
@@ -68,11 +68,11 @@ impl ServiceRef {
 
     /// Returns a copy for comparisons, because service names match in any case.
     pub(crate) fn key(&self) -> Self {
-        Self { name: self.name.to_lowercase().into(), ..self.clone() }
+        Self { name: self.name.folded(), ..self.clone() }
     }
 
     pub(crate) fn is_wildcard(&self) -> bool {
-        &*self.name == WILDCARD
+        self.name.is_wildcard()
     }
 
     pub(crate) fn is_hidden(&self) -> bool {
@@ -80,7 +80,7 @@ impl ServiceRef {
     }
 
     pub(crate) fn is_remote(&self) -> bool {
-        !self.peer.is_empty() || !self.datacenter.is_empty()
+        !self.peer.is_local() || !self.datacenter.is_empty()
     }
 
     /// Returns `true` if this cluster's catalog can hold the instances.
@@ -102,11 +102,16 @@ impl ServiceRef {
     /// Returns `true` if the token may read the service. Imported services have no rules of their
     /// own.
     pub(super) fn is_readable(&self, reader: &Reader<'_>) -> bool {
-        if !self.peer.is_empty() {
+        if !self.peer.is_local() {
             return self.permits(reader, Resource::Service, Access::Read, Names::Every)
                 || self.permits(reader, Resource::Service, Access::Write, Names::Any);
         }
-        let read = Permission::named(Resource::Service, Access::Read, &self.tenancy(), &self.name);
+        let read = Permission::named(
+            Resource::Service,
+            Access::Read,
+            &self.tenancy(),
+            self.name.as_shared(),
+        );
         reader.missing_permission(&read).is_none()
     }
 
@@ -139,7 +144,7 @@ impl ServiceRef {
         access: Access,
         names: Names,
     ) -> bool {
-        let tenancy = if self.peer.is_empty() {
+        let tenancy = if self.peer.is_local() {
             self.tenancy()
         } else {
             Tenancy::all_namespaces(&self.partition)
@@ -156,7 +161,7 @@ fn subset_statuses(endpoints: &[CheckServiceNode], filter: &str) -> Option<Vec<H
     for endpoint in endpoints {
         // A terminating gateway applies the filter to the instances behind it.
         let is_member = match &filter {
-            Some(filter) if &*endpoint.service.kind != TERMINATING_GATEWAY => {
+            Some(filter) if endpoint.service.kind != ServiceKind::TerminatingGateway => {
                 filter.matches(endpoint)?
             }
             _ => true,
@@ -212,7 +217,7 @@ impl Presence {
 pub struct Party {
     pub service: ServiceRef,
     /// Service kind, such as `ingress-gateway`; empty for a typical service.
-    pub kind: Str,
+    pub kind: ServiceKind,
     pub presence: Presence,
     /// The worst fault of the service's local sidecars, or of the gateway that it is.
     pub proxy_fault: Option<ProxyFault>,
@@ -220,7 +225,7 @@ pub struct Party {
 
 impl Party {
     pub(super) fn new(service: ServiceRef, presence: Presence) -> Self {
-        Self { service, kind: "".into(), presence, proxy_fault: None }
+        Self { service, kind: ServiceKind::Typical, presence, proxy_fault: None }
     }
 }
 
@@ -276,7 +281,7 @@ fn read(
     let sidecars_only = Presence::of(endpoints.iter().filter(|endpoint| is_sidecar(endpoint)));
     let is_destination = || {
         let defaults = reader.service_defaults(&service.tenancy(), &service.name);
-        service.peer.is_empty() && defaults.is_some_and(|entry| entry.destination.is_some())
+        service.peer.is_local() && defaults.is_some_and(|entry| entry.destination.is_some())
     };
     party.presence = match (Presence::tally(&statuses, Health::Critical), sidecars_only) {
         // Sidecars need not be on their instance's node; an imported one may be a mesh gateway.
@@ -293,8 +298,8 @@ fn read(
     if let Some(instance) = instances.first() {
         party.kind = instance.service.kind.clone();
     }
-    if service.peer.is_empty() {
-        let proxies = endpoints.iter().chain(&instances).filter(|it| !it.service.kind.is_empty());
+    if service.peer.is_local() {
+        let proxies = endpoints.iter().chain(&instances).filter(|it| !it.service.kind.is_typical());
         let withdrawn = withdrawn.iter().filter(|row| {
             row.report.partition == service.partition
                 && row.serves(&service.namespace, &service.name)
@@ -302,7 +307,8 @@ fn read(
         let rows = proxies.map(|proxy| ProxyRow::new(proxy, leader));
         party.proxy_fault = ProxyFault::of(rows.chain(withdrawn.cloned()));
     }
-    let gateways = endpoints.iter().filter(|item| &*item.service.kind == TERMINATING_GATEWAY);
+    let gateways =
+        endpoints.iter().filter(|item| item.service.kind == ServiceKind::TerminatingGateway);
     let lacks_sidecars = endpoints.is_empty() && !instances.is_empty();
     Listing {
         missing_sidecars: lacks_sidecars.then(|| service.absence(reader)),

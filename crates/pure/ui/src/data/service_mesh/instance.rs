@@ -1,6 +1,8 @@
 //! Data for the page of one service instance.
 
-use model::{CheckServiceNode, Str, catalog::Upstream, mesh::central_config::merge_central_config};
+use model::{
+    CheckServiceNode, ServiceName, catalog::Upstream, mesh::central_config::merge_central_config,
+};
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
 
@@ -37,7 +39,7 @@ impl Instance {
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
         location: &PageLocation,
-        name: &Str,
+        name: &ServiceName,
         node: &str,
         id: &str,
     ) -> Option<Self> {
@@ -45,8 +47,7 @@ impl Instance {
         let endpoints = reader.query(&query);
         let instances = reader.query(&ServiceQuery { connect: false, ..query });
         let instance = instances.into_iter().find(|instance| {
-            instance.node.node.eq_ignore_ascii_case(node)
-                && instance.service.id.eq_ignore_ascii_case(id)
+            instance.node.node.matches_ascii(node) && instance.service.id.eq_ignore_ascii_case(id)
         })?;
         let sidecars: Vec<CheckServiceNode> = Sidecars::from_instances(&endpoints)
             .for_instance(&instance)
@@ -58,14 +59,15 @@ impl Instance {
         let (mut calls, mut upstreams) = (Calls::new(reader, leader, partition), Vec::new());
         let mut proxies = ProxyRow::withdrawn(reader, leader, &location.tenancy);
         proxies.retain(|row| {
-            let is_missing = location.peer.is_empty() && sidecars.is_empty();
+            let is_missing = location.peer.is_local() && sidecars.is_empty();
             is_missing
-                && row.report.node == instance.node.node
+                && instance.node.node == row.report.node
                 && row.serves(&location.tenancy.namespace, name)
         });
         // The peer has the status of an imported proxy, and its upstreams refer to that catalog.
-        let is_local_proxy =
-            |proxy: &&CheckServiceNode| location.peer.is_empty() && !proxy.service.kind.is_empty();
+        let is_local_proxy = |proxy: &&CheckServiceNode| {
+            location.peer.is_local() && !proxy.service.kind.is_typical()
+        };
         for proxy in sidecars.iter().chain([&instance]).filter(is_local_proxy) {
             proxies.push(ProxyRow::new(proxy, leader));
             let Some(proxy) = merge_central_config(reader, &proxy.service) else { continue };

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::{
-    NodeService, Scope, Str, Tenancy,
-    catalog::{CONNECT_PROXY, INGRESS_GATEWAY, ServiceName, Upstream},
+    MeshGatewayMode, NodeService, ProxyMode, Scope, ServiceKind, ServiceName, Str, Tenancy,
+    catalog::{CompoundServiceName, Upstream},
     config_entry::{Entries, Subset},
     intention::iter_intentions,
     mesh::central_config::merge_central_config,
@@ -25,9 +25,9 @@ pub(super) const ROUTING_KINDS: [&str; 3] =
 pub enum Origin {
     Upstream,
     /// The discovery chain of this upstream sends traffic to the destination.
-    Routed(Str),
+    Routed(ServiceName),
     /// The destination is a failover target in the discovery chain of this upstream.
-    Failover(Str),
+    Failover(ServiceName),
     /// The discovery chain of the upstream does not compile, for this reason.
     BrokenChain(Str),
     /// The source is a terminating gateway, and the destination one of its linked services.
@@ -45,14 +45,14 @@ pub(super) struct Link {
     pub(super) destination: ServiceRef,
     pub(super) origin: Origin,
     /// Mesh gateway mode: `local`, `remote`, `none` or empty.
-    pub(super) mode: Str,
+    pub(super) mode: MeshGatewayMode,
     /// The destination's subsets that get a part of the traffic, with their names.
     pub(super) subsets: Vec<(Str, Subset)>,
 }
 
 impl Link {
     pub(super) fn new(source: ServiceRef, destination: ServiceRef, origin: Origin) -> Self {
-        Self { source, destination, origin, mode: "".into(), subsets: Vec::new() }
+        Self { source, destination, origin, mode: MeshGatewayMode::Unset, subsets: Vec::new() }
     }
 }
 
@@ -77,12 +77,14 @@ impl Links {
         let (partition, key) = (&tenancy.partition, focus.map(ServiceRef::key));
         let is_wanted = |link: &Link| match &key {
             Some(key) => link.source.key() == *key || link.destination.key() == *key,
-            None => !link.source.peer.is_empty() || !link.destination.peer.is_empty(),
+            None => !link.source.peer.is_local() || !link.destination.peer.is_local(),
         };
         let (mut chains, mut all) = (Chains::new(datacenter), Vec::new());
         let mut sidecars: BTreeMap<ServiceRef, Vec<&NodeService>> = BTreeMap::new();
-        let query =
-            query::InstancesOfKind { scope: Scope::local(partition), kind: CONNECT_PROXY.into() };
+        let query = query::InstancesOfKind {
+            scope: Scope::local(partition),
+            kind: ServiceKind::ConnectProxy,
+        };
         let instances = reader.query(&query);
         for proxy in instances.iter().map(|instance| &*instance.service) {
             sidecars.entry(source_of(partition, proxy).key()).or_default().push(proxy);
@@ -101,9 +103,9 @@ impl Links {
         let is_transparent = |service: &ServiceRef| {
             let proxies = sidecars.get(&service.key()).into_iter().flatten();
             let mut merged = proxies.filter_map(|proxy| merge_central_config(reader, proxy));
-            merged.any(|proxy| &*proxy.proxy.mode == "transparent")
+            merged.any(|proxy| proxy.proxy.mode == ProxyMode::Transparent)
         };
-        let local = |name: &ServiceName| {
+        let local = |name: &CompoundServiceName| {
             let or_own = if name.partition.is_empty() { partition } else { &name.partition };
             ServiceRef::new("", or_own, &name.namespace, &name.name)
         };
@@ -112,7 +114,7 @@ impl Links {
             if destination.is_wildcard() || !source.is_readable(reader) {
                 continue;
             }
-            if &*link.gateway_kind == INGRESS_GATEWAY {
+            if link.gateway_kind == ServiceKind::IngressGateway {
                 let link = Link::new(source, destination, Origin::Upstream);
                 all.extend(chains.expand(reader, link));
             } else if focus.is_some_and(|focus| focus.key() == source.key()) {
@@ -123,7 +125,7 @@ impl Links {
         all.retain(is_wanted);
         // The other sources declare their calls as upstreams.
         let lacks_upstreams = |source: &ServiceRef| {
-            !source.peer.is_empty() || source.partition != *partition || is_transparent(source)
+            !source.peer.is_local() || source.partition != *partition || is_transparent(source)
         };
         let intentions = intention_links(reader, partition, focus).into_iter().filter(is_wanted);
         all.extend(intentions.filter(|link| lacks_upstreams(&link.source)));
@@ -140,7 +142,7 @@ impl Links {
 fn hide_unreadable(reader: &Reader<'_>, tenancy: &Tenancy, link: &mut Link) {
     let hides = |end: &ServiceRef| !end.is_wildcard() && !end.is_query && !end.is_readable(reader);
     let hidden = || ServiceRef::new("", &tenancy.partition, &tenancy.namespace, &"".into());
-    if link.source.peer.is_empty() && hides(&link.source) {
+    if link.source.peer.is_local() && hides(&link.source) {
         link.source = hidden();
     }
     if hides(&link.destination) {
@@ -155,7 +157,7 @@ fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
     for link in links {
         let pair = (link.source.key(), link.destination.key());
         let first = pairs.entry(pair).or_insert_with(|| link.clone());
-        if &*link.mode == "local" {
+        if link.mode == MeshGatewayMode::Local {
             first.mode = link.mode;
         }
         for subset in link.subsets {
@@ -174,14 +176,14 @@ fn intention_links(reader: &Reader<'_>, partition: &Str, focus: Option<&ServiceR
     for intention in iter_intentions(entries.iter().map(|entry| &**entry)) {
         let (caller, to) = (intention.caller(), intention.destination());
         let from = &caller.service;
-        let is_local = caller.peer.is_empty();
+        let is_local = caller.peer.is_local();
         let source_partition = if is_local { &from.tenancy.partition } else { partition };
         let source =
             ServiceRef::new(&caller.peer, source_partition, &from.tenancy.namespace, &from.name);
         let mut destination = ServiceRef::new("", partition, &to.tenancy.namespace, &to.name);
         if let Some(focus) = focus
             && destination.is_wildcard()
-            && focus.peer.is_empty()
+            && focus.peer.is_local()
             && focus.key() != source.key()
             && (&*destination.namespace == WILDCARD || destination.namespace == focus.namespace)
         {
@@ -234,7 +236,7 @@ impl Chains {
     ) -> Vec<Link> {
         let or = |name: &Str, other: &Str| if name.is_empty() { other } else { name }.clone();
         let peer = &upstream.destination_peer;
-        let own_namespace = if peer.is_empty() { proxy.namespace.clone() } else { default_name() };
+        let own_namespace = if peer.is_local() { proxy.namespace.clone() } else { default_name() };
         let mut destination = ServiceRef::new(
             peer,
             &or(&upstream.destination_partition, partition),
@@ -243,7 +245,10 @@ impl Chains {
         )
         .in_datacenter(&upstream.datacenter, &self.datacenter);
         destination.is_query = &*upstream.destination_type == "prepared_query";
-        let mode = or(&upstream.mesh_gateway.mode, &proxy.proxy.mesh_gateway.mode);
+        let mode = match &upstream.mesh_gateway.mode {
+            MeshGatewayMode::Unset => proxy.proxy.mesh_gateway.mode.clone(),
+            mode => mode.clone(),
+        };
         let source = source_of(partition, proxy);
         self.expand(reader, Link { mode, ..Link::new(source, destination, Origin::Upstream) })
     }
@@ -252,7 +257,7 @@ impl Chains {
     /// apply to those.
     fn expand(&mut self, reader: &Reader<'_>, link: Link) -> Vec<Link> {
         let upstream = &link.destination;
-        if !upstream.peer.is_empty() || !upstream.is_in_catalog() {
+        if !upstream.peer.is_local() || !upstream.is_in_catalog() {
             return vec![link];
         }
         let datacenter = &self.datacenter;

@@ -1,10 +1,8 @@
 //! Sidecars and gateways, with the status that their agents report.
 
 use model::{
-    CheckServiceNode, Scope, Str, Tenancy,
-    catalog::{CONNECT_PROXY, GATEWAY_KINDS},
-    mesh::proxy_status::ConfigState,
-    tenancy::namespace_matches,
+    CheckServiceNode, Scope, ServiceKind, ServiceName, Str, Tenancy,
+    mesh::proxy_status::ConfigState, tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
 use state::{
@@ -41,9 +39,9 @@ impl ProxyRow {
             namespace_matches(&tenancy.namespace, &instance.service.namespace)
         };
         let mut rows = Vec::new();
-        for kind in GATEWAY_KINDS.into_iter().chain([CONNECT_PROXY]) {
+        for kind in ServiceKind::GATEWAYS.into_iter().chain([ServiceKind::ConnectProxy]) {
             let scope = Scope::local(&tenancy.partition);
-            let instances = reader.query(&query::InstancesOfKind { scope, kind: kind.into() });
+            let instances = reader.query(&query::InstancesOfKind { scope, kind });
             rows.extend(instances.iter().filter(is_here).map(|proxy| Self::new(proxy, leader)));
         }
         rows.extend(Self::withdrawn(reader, leader, tenancy));
@@ -68,7 +66,9 @@ impl ProxyRow {
     pub(super) fn serves(&self, namespace: &str, name: &str) -> bool {
         let report = &self.report;
         *report.namespace == *namespace
-            && [&report.service, &report.name].iter().any(|it| it.eq_ignore_ascii_case(name))
+            && [&report.service, &report.name]
+                .iter()
+                .any(|it| ServiceName::of(it).matches_ascii(name))
     }
 
     pub(super) fn new(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {

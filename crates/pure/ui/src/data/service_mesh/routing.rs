@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    Str,
+    MeshGatewayMode, Protocol, ServiceName, Str,
     config_entry::{Entries, HttpRouteMatch, RouteDestination, ServiceRoute},
     mesh::discovery_chain::{Chain, ChainNode, ChainTarget},
 };
@@ -26,7 +26,7 @@ const ALL_TRAFFIC: u32 = 10_000;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Routing {
     pub party: Party,
-    pub protocol: Str,
+    pub protocol: Protocol,
     /// Kinds of the service's own config entries that shape the chain.
     pub entries: Vec<Str>,
     /// Routes in evaluation order.
@@ -64,7 +64,7 @@ pub struct Target {
     pub only_passing: bool,
     /// `true` if the filter cannot be evaluated, in which case proxies get no endpoints.
     pub has_invalid_filter: bool,
-    pub gateway_mode: Str,
+    pub gateway_mode: MeshGatewayMode,
 }
 
 impl Routing {
@@ -72,10 +72,10 @@ impl Routing {
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
         location: &PageLocation,
-        name: &Str,
+        name: &ServiceName,
     ) -> Option<Self> {
         let service = ServiceRef::at(location, name);
-        if !service.peer.is_empty() || !service.is_readable(reader) {
+        if !service.peer.is_local() || !service.is_readable(reader) {
             return None;
         }
         let has_entry =
@@ -86,7 +86,7 @@ impl Routing {
                 .get(reader, &service)
                 .party
                 .clone(),
-            protocol: "".into(),
+            protocol: Protocol::Unset,
             entries: kinds.filter(has_entry).map(Str::from).collect(),
             routes: Vec::new(),
             is_truncated: false,

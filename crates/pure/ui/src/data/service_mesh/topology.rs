@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    Str,
+    PeerName, ServiceName,
     tenancy::{default_name, namespace_matches},
 };
 use serde::{Deserialize, Serialize};
@@ -34,7 +34,7 @@ impl ServiceTopology {
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
         location: &PageLocation,
-        name: &Str,
+        name: &ServiceName,
     ) -> Option<Self> {
         let (partition, service) = (&location.tenancy.partition, ServiceRef::at(location, name));
         if !service.is_readable(reader) {
@@ -46,7 +46,7 @@ impl ServiceTopology {
             links.all.into_iter().partition(|link| link.destination.key() == key);
         let mut calls = Calls::new(reader, leader, partition);
         let party = calls.party(reader, &service);
-        if service.peer.is_empty() {
+        if service.peer.is_local() {
             let mut exports = export_consumers(reader, &location.tenancy);
             for peer in exports.remove(name).unwrap_or_default() {
                 let source = ServiceRef::new(&peer, partition, &default_name(), &WILDCARD.into());
@@ -76,7 +76,7 @@ impl ServiceTopology {
 pub struct PeerTopology {
     pub calls: Vec<Call>,
     /// Number of the namespace's services that are exported to each peer.
-    pub exports: Vec<(Str, usize)>,
+    pub exports: Vec<(PeerName, usize)>,
     pub mesh_gateways: Gateway,
 }
 
@@ -92,13 +92,13 @@ impl PeerTopology {
                 || &*service.namespace == WILDCARD
         };
         let crosses = |link: &Link| {
-            is_here(if link.source.peer.is_empty() { &link.source } else { &link.destination })
+            is_here(if link.source.peer.is_local() { &link.source } else { &link.destination })
         };
         let links = Links::read(reader, tenancy, &location.datacenter, None).all;
         let mut resolver = Calls::new(reader, leader, &tenancy.partition);
         let calls =
             links.into_iter().filter(crosses).map(|link| resolver.resolve(reader, link)).collect();
-        let mut exports: BTreeMap<Str, usize> = BTreeMap::new();
+        let mut exports: BTreeMap<PeerName, usize> = BTreeMap::new();
         for peer in export_consumers(reader, tenancy).into_values().flatten() {
             *exports.entry(peer).or_default() += 1;
         }

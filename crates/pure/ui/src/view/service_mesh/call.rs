@@ -47,9 +47,9 @@ impl CallRow {
         let (decision, reasons) = judge(context, call, &source, &destination);
         let allowed = if call.origin == Origin::Linked { "Linked" } else { "Allowed" };
         let is_named = from.is_in_catalog() && to.is_in_catalog();
-        let is_measured = is_named && from.peer.is_empty();
+        let is_measured = is_named && from.peer.is_local();
         let is_failover = matches!(call.origin, Origin::Failover(_));
-        let is_checkable = is_named && call.source.kind.is_empty();
+        let is_checkable = is_named && call.source.kind.is_typical();
         Self {
             id: element_id("call", &[names(from), names(to)].concat()),
             state: reasons.first().map_or(AVAILABLE, |reason| reason.state),
@@ -123,7 +123,7 @@ fn path(call: &Call) -> String {
         Origin::Export => Some("from the export".to_owned()),
         Origin::Linked => Some("linked service".to_owned()),
         Origin::Upstream | Origin::BrokenChain(_) => {
-            (!call.source.kind.is_empty()).then(|| call.source.kind.replace('-', " "))
+            (!call.source.kind.is_typical()).then(|| call.source.kind.as_str().replace('-', " "))
         }
     };
     let gateways = call.gateways.iter().map(|it| format!("via {}", gateway_name(it.role)));
@@ -143,7 +143,7 @@ pub(super) fn rate_selector(
     }
     let cluster = to.map_or_else(
         || "local_app".to_owned(),
-        |to| format!("{}/{}/{}", to.peer, to.namespace, to.name).to_lowercase(),
+        |to| format!("{}/{}/{}", to.peer.unicode_key(), to.namespace.to_lowercase(), to.name.key()),
     );
     serde_json::json!([&*from.name, &*from.namespace, cluster]).to_string()
 }
@@ -152,14 +152,14 @@ fn check_url(context: &RenderContext<'_>, from: &ServiceRef, to: &ServiceRef) ->
     let unless =
         |name: &Str, implied: &str| if **name == *implied { "".into() } else { name.clone() };
     // The page is in the tenancy of the local end, and of the source if both are local.
-    let local = if from.peer.is_empty() { from } else { to };
-    let implied = |end: &ServiceRef| if end.peer.is_empty() { &*local.namespace } else { "" };
+    let local = if from.peer.is_local() { from } else { to };
+    let implied = |end: &ServiceRef| if end.peer.is_local() { &*local.namespace } else { "" };
     let draft = CallDraft {
-        source: from.name.clone(),
-        source_peer: from.peer.clone(),
+        source: from.name.clone().into(),
+        source_peer: from.peer.clone().into(),
         source_namespace: unless(&from.namespace, implied(from)),
-        destination: to.name.clone(),
-        peer: to.peer.clone(),
+        destination: to.name.clone().into(),
+        peer: to.peer.clone().into(),
         namespace: unless(&to.namespace, implied(to)),
         partition: unless(&to.partition, &local.partition),
     };

@@ -51,7 +51,7 @@ impl<'a> View<'a> {
             .map(|upstream| (upstream.listener.as_str(), CallRow::new(context, &upstream.call)))
             .collect();
         let mut api_path = format!("/v1/health/service/{}", encode_segment(&service.service));
-        if !peer_name.is_empty() {
+        if !peer_name.is_local() {
             api_path += &format!("?peer={}", encode_segment(peer_name));
         }
         Self {
@@ -79,7 +79,7 @@ fn facts(data: &Instance) -> Vec<(&'static str, String)> {
     let (weights, proxy) = (&service.weights, &service.proxy);
     let mut facts = vec![
         ("Address", address(&data.instance.node, service)),
-        ("Kind", service.kind.replace('-', " ")),
+        ("Kind", service.kind.as_str().replace('-', " ")),
         ("Sidecar of", proxy.destination_service_name.to_string()),
         ("Mesh", if service.connect.native { "Native" } else { "" }.to_owned()),
         ("Weights", format!("{} passing, {} warning", weights.passing, weights.warning)),

@@ -74,7 +74,7 @@ pub(super) fn judge(
     }
     // A destination's proxy that stops fails its checks, so its status alone breaks no call.
     reasons.extend(call.destination.proxy_fault.iter().map(|it| proxy_reason(it, DEGRADED)));
-    if call.source.service.peer.is_empty() {
+    if call.source.service.peer.is_local() {
         reasons.extend(source_reason(call, source));
         reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
     }
@@ -109,7 +109,7 @@ const fn denial(call: &Call) -> Badge {
 fn authorization(context: &RenderContext<'_>, call: &Call) -> (Badge, Option<Reason>) {
     let (from, to) = (&call.source.service, &call.destination.service);
     let policy = context.shell.intention_policy;
-    let allows = if from.peer.is_empty() { policy.allows_local } else { policy.allows_peers };
+    let allows = if from.peer.is_local() { policy.allows_local } else { policy.allows_peers };
     let deny =
         |label, text: &str| (effect_badge(Effect::Deny), Some(reason(denial(call), label, text)));
     let neutral = |word| Badge::small(Tone::None, "unknown", word);
@@ -132,7 +132,7 @@ fn authorization(context: &RenderContext<'_>, call: &Call) -> (Badge, Option<Rea
             deny("Denied", "No intention matches, and the default policy denies the call.")
         }
         Verdict::NotExported => {
-            let consumer = if from.peer.is_empty() { &from.partition } else { &from.peer };
+            let consumer = if from.peer.is_local() { &*from.partition } else { &*from.peer };
             deny("Not exported", &format!("{} is not exported to {consumer}.", to.name))
         }
         Verdict::NotInMesh => {

@@ -1,6 +1,7 @@
 //! The name, link and health of a service in a topology or a discovery chain.
 
 use askama::{Template, filters::HtmlSafe};
+use model::ServiceName;
 use troubleshoot::report::Status;
 
 use crate::{
@@ -46,7 +47,7 @@ impl PartyLabel {
         let has_page = matches!(party.presence, Presence::Known { .. });
         Self {
             name: name(context, service),
-            kind: party.kind.replace('-', " "),
+            kind: party.kind.as_str().replace('-', " "),
             cluster: format!("{}{}", service.peer, service.datacenter),
             href: if has_page { url(context, service) } else { String::new() },
             presence,
@@ -64,7 +65,7 @@ impl PartyLabel {
 
     /// Returns the name under which a service is unique in its cluster.
     pub(super) fn key(&self) -> String {
-        self.name.to_lowercase()
+        ServiceName::of(&self.name).key().into_owned()
     }
 
     pub(super) fn is(&self, other: &Self) -> bool {
@@ -109,7 +110,7 @@ fn name(context: &RenderContext<'_>, service: &ServiceRef) -> String {
 }
 
 fn url(context: &RenderContext<'_>, service: &ServiceRef) -> String {
-    let page = MeshPage::ServiceTopology { name: service.name.clone() };
+    let page = MeshPage::ServiceTopology { name: service.name.clone().into() };
     prefix(context, service, &service.peer) + &page.path()
 }
 

@@ -100,13 +100,13 @@ fn tiles<'a>(context: &RenderContext<'a>, data: &PeerTopology, rows: &[CallRow])
     }
     let mut tiles = Vec::new();
     for peer in &context.data.peers {
-        let name = peer.name.to_ascii_lowercase();
-        let exports = data.exports.iter().find(|(other, _)| other.eq_ignore_ascii_case(&name));
+        let name = peer.name.folded();
+        let exports = data.exports.iter().find(|(other, _)| other.matches(&name));
         let counts = [(exports.map(|(_, count)| *count), "exported"), (peer.imported, "imported")];
         let counts =
             counts.into_iter().filter_map(|(count, word)| Some(format!("{} {word}", count?)));
-        let is_current = context.data.page.list.peer.eq_ignore_ascii_case(&name);
-        let selected = if is_current { "".into() } else { peer.name.clone() };
+        let is_current = name.matches(&context.data.page.list.peer);
+        let selected = if is_current { "".into() } else { peer.name.clone().into() };
         tiles.push(Tile {
             id: element_id("peer", &[&name]),
             name: &peer.name,

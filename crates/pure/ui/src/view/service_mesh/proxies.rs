@@ -118,7 +118,7 @@ fn row<'a>(context: &RenderContext<'_>, proxy: &'a ProxyRow) -> Row<'a> {
         role: if report.is_sidecar() {
             format!("sidecar of {}", report.service)
         } else {
-            report.kind.replace('-', " ")
+            report.kind.as_str().replace('-', " ")
         },
         node: &report.node,
         node_url: context.node_url("", &report.node),

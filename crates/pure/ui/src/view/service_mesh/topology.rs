@@ -44,7 +44,7 @@ impl<'a> View<'a> {
         let needs_bar = is_crowded || !list.text.is_empty() || !list.status.is_empty();
         let path = MeshPage::ServiceTopology { name: service.name.clone() }.path();
         // The bar's links lead to local pages.
-        let bar = (needs_bar && service.peer.is_empty()).then(|| filter(context, &path, &mut rows));
+        let bar = (needs_bar && service.peer.is_local()).then(|| filter(context, &path, &mut rows));
         let (inbound, outbound): (Vec<&CallRow>, Vec<&CallRow>) =
             rows.iter().partition(|row| row.destination.is(&label));
         let subject = format!("Downstreams and upstreams of {}", service.name);
@@ -56,7 +56,7 @@ impl<'a> View<'a> {
             [("Downstreams", &inbound), ("Upstreams", &outbound)],
         );
         let graph = Safe(graph.to_string());
-        let has_application = service.peer.is_empty() && data.party.kind.is_empty();
+        let has_application = service.peer.is_local() && data.party.kind.is_typical();
         Self {
             context,
             icons: ICONS,
@@ -82,7 +82,7 @@ fn commands(context: &RenderContext<'_>, data: &ServiceTopology) -> Commands {
     let service = &data.party.service;
     let mut path =
         format!("/v1/internal/ui/service-topology/{}?kind=", encode_segment(&service.name));
-    if !service.peer.is_empty() {
+    if !service.peer.is_local() {
         path += &format!("&peer={}", encode_segment(&service.peer));
     }
     Commands::default().add_curl_get(context, &context.api_path(&path))
