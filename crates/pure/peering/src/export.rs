@@ -10,11 +10,9 @@ mod flatten;
 mod row;
 
 pub use flatten::flatten_namespace;
-use model::catalog::{CONNECT_PROXY, SIDECAR_SUFFIX};
-use model::mesh::discovery_chain::{TCP, is_http_like};
-
+use model::catalog::SIDECAR_SUFFIX;
 use model::tenancy::DEFAULT;
-use model::{CheckServiceNode, CheckStatus, Str};
+use model::{CheckServiceNode, CheckStatus, NodeName, Protocol, ServiceKind, Str};
 use wire::common::EnterpriseMeta;
 use wire::peerstream::ExportedService;
 use wire::service::{
@@ -22,7 +20,7 @@ use wire::service::{
     ServiceConnect,
 };
 
-use crate::identity::{ClusterIdentity, ServiceName, bare_name, proxy_name, wire_tenancy_name};
+use crate::identity::{ClusterIdentity, WireName, bare_name, proxy_name, wire_tenancy_name};
 use crate::source::ChainTarget;
 
 /// Builds the payload of a service: its instances in a deterministic order, each with at most one
@@ -82,37 +80,37 @@ pub(crate) fn is_same_export(old: &[CheckServiceNode], new: &[CheckServiceNode])
 }
 
 impl ProxyPlan<'_> {
-    fn service_name(&self) -> ServiceName {
-        ServiceName::parse(self.service, &self.identity.partition)
+    fn service_name(&self) -> WireName {
+        WireName::parse(self.service, &self.identity.partition)
     }
 
     /// Returns the service name as it appears in the certificate that `endpoint` presents. It can
     /// differ in case from the exported name, because sidecars match their service
     /// case-insensitively.
-    fn certificate_name(&self, endpoint: &CheckServiceNode) -> ServiceName {
+    fn certificate_name(&self, endpoint: &CheckServiceNode) -> WireName {
         let service = &endpoint.service;
-        let name = match &*service.kind {
-            "" => &service.service,
-            CONNECT_PROXY => &service.proxy.destination_service_name,
+        let name = match service.kind {
+            ServiceKind::Typical => &service.service,
+            ServiceKind::ConnectProxy => &service.proxy.destination_service_name,
             _ => return self.service_name(),
         };
-        ServiceName { name: name.clone(), ..self.service_name() }
+        WireName { name: name.clone(), ..self.service_name() }
     }
 
     fn peer_meta(&self, endpoint: &CheckServiceNode) -> PeeringServiceMeta {
-        let protocol = if self.protocol.is_empty() { TCP } else { self.protocol };
+        let protocol = if self.protocol.is_empty() { Protocol::Tcp } else { self.protocol.into() };
         let name = self.service_name();
         let certificate_name = self.certificate_name(endpoint);
         let main = self.identity.service_spiffe_id(&certificate_name, &self.identity.datacenter);
         let mut ids = vec![main, self.identity.gateway_spiffe_id()];
         // A mesh gateway terminates HTTP-like traffic, so the importer sees only its identity.
-        if !is_http_like(protocol) {
+        if !protocol.is_http_like() {
             ids.extend(self.other_spiffe_ids(&name));
         }
         PeeringServiceMeta {
             sni: vec![self.identity.sni(&name, self.peer_name)],
             spiffe_id: ids,
-            protocol: protocol.to_owned(),
+            protocol: protocol.to_string(),
         }
     }
 
@@ -120,7 +118,7 @@ impl ProxyPlan<'_> {
     /// the importer's sidecars would reject failover targets (`peering/T-26` in
     /// `docs/internals/peering-tests.md`). Targets in other peers are skipped, because they have no
     /// identity in this cluster.
-    fn other_spiffe_ids(&self, main: &ServiceName) -> Vec<String> {
+    fn other_spiffe_ids(&self, main: &WireName) -> Vec<String> {
         let mut targets: Vec<&ChainTarget> = self
             .other_targets
             .iter()
@@ -149,7 +147,7 @@ impl ProxyPlan<'_> {
         };
         let name = self.service_name();
         let service = NodeService {
-            kind: CONNECT_PROXY.to_owned(),
+            kind: ServiceKind::ConnectProxy.to_string(),
             id: numbered(&proxy),
             service: proxy.clone(),
             proxy: Some(ConnectProxyConfig {
@@ -173,7 +171,7 @@ impl ProxyPlan<'_> {
 }
 
 fn is_typical(instance: &CheckServiceNode) -> bool {
-    instance.service.kind.is_empty() && !instance.service.service.ends_with(SIDECAR_SUFFIX)
+    instance.service.kind.is_typical() && !instance.service.service.ends_with(SIDECAR_SUFFIX)
 }
 
 /// Returns the exportable local rows, sorted by partition, node, namespace and ID.
@@ -187,7 +185,7 @@ fn sorted_exportable(instances: &[CheckServiceNode]) -> Vec<&CheckServiceNode> {
     rows
 }
 
-fn sort_key(row: &CheckServiceNode) -> (&str, &Str, &str, &Str) {
+fn sort_key(row: &CheckServiceNode) -> (&str, &NodeName, &str, &Str) {
     let is_default = |name: &'_ Str| name.is_empty() || &**name == DEFAULT;
     let partition = if is_default(&row.node.partition) { "" } else { &row.node.partition };
     let namespace = if is_default(&row.service.namespace) { "" } else { &row.service.namespace };

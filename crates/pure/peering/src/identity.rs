@@ -6,7 +6,7 @@ use std::fmt;
 use model::catalog::SIDECAR_SUFFIX;
 use model::connect::peered_sni;
 use model::tenancy::{DEFAULT, default_name};
-use model::{QualifiedName, Str, Tenancy};
+use model::{QualifiedName, ServiceName, Str, Tenancy};
 
 /// Returns the resource name of the synthetic proxy of `service`.
 pub fn proxy_name(service: &str) -> String {
@@ -18,17 +18,17 @@ pub(crate) fn qualified_proxy_name(service: &QualifiedName) -> QualifiedName {
     QualifiedName { namespace: service.namespace.clone(), name: proxy_name(&service.name).into() }
 }
 
-/// A service name qualified by partition and namespace.
+/// A service name as the stream spells it, qualified by partition and namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ServiceName {
+pub struct WireName {
     /// Partition in the exporting cluster.
     pub partition: Str,
     /// Namespace in the exporting cluster.
     pub namespace: Str,
-    pub name: Str,
+    pub name: ServiceName,
 }
 
-impl ServiceName {
+impl WireName {
     /// Parses a name from a resource ID or service list: `web`, or `<partition>/<namespace>/<name>`
     /// from builds with tenancy. An unqualified name is placed in `partition` and the default
     /// namespace.
@@ -45,7 +45,7 @@ impl ServiceName {
     }
 }
 
-impl fmt::Display for ServiceName {
+impl fmt::Display for WireName {
     /// Formats the name as used in resource IDs and service lists. For a service in the default
     /// namespace, the partition and namespace are omitted.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -89,15 +89,15 @@ impl ClusterIdentity {
     /// Returns the SNI on which the local mesh gateway routes to the service:
     /// `<svc>.<ns>.<ap>.<peer>.external.<trust domain>`. `peer` is the *local* name of the
     /// importer.
-    pub fn sni(&self, service: &ServiceName, peer: &str) -> String {
-        let ServiceName { partition, namespace, name } = service;
+    pub fn sni(&self, service: &WireName, peer: &str) -> String {
+        let WireName { partition, namespace, name } = service;
         let tenancy = Tenancy { partition: partition.clone(), namespace: namespace.clone() };
         peered_sni(name, &tenancy, peer, &self.trust_domain)
     }
 
     /// Returns the SPIFFE ID of a service's instances in `datacenter`.
-    pub fn service_spiffe_id(&self, service: &ServiceName, datacenter: &str) -> String {
-        let ServiceName { partition, namespace, name } = service;
+    pub fn service_spiffe_id(&self, service: &WireName, datacenter: &str) -> String {
+        let WireName { partition, namespace, name } = service;
         let domain = &self.trust_domain;
         let partition = partition_segment(partition);
         format!("spiffe://{domain}{partition}/ns/{namespace}/dc/{datacenter}/svc/{name}")
@@ -149,7 +149,7 @@ mod tests {
 
     #[test]
     fn sni_and_spiffe_ids_in_default_partition() {
-        let web = ServiceName::parse("web", "");
+        let web = WireName::parse("web", "");
         let cluster = cluster_identity("default");
         assert_eq!(
             cluster.sni(&web, "cluster-02"),
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn sni_and_spiffe_ids_in_other_partition() {
-        let web = ServiceName::parse("web", "team");
+        let web = WireName::parse("web", "team");
         let cluster = cluster_identity("team");
         assert_eq!(
             cluster.sni(&web, "cluster-02"),

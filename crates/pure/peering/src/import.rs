@@ -11,14 +11,14 @@ mod list;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::peering::TrustBundle;
 use model::{CheckServiceNode, Node, QualifiedName, Str};
+use model::{NodeName, Str, peering::TrustBundle};
 use state::{ImportedService, MAX_IMPORT_BYTES};
 use wire::fields::fields;
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
 use wire::{Any, Message};
 
-use crate::identity::ServiceName;
+use crate::identity::WireName;
 use crate::truncate::truncate_untrusted;
 use crate::{PeerList, Resource, resource::ENTRIES_FIELD};
 
@@ -143,15 +143,15 @@ pub fn decode_service(
     if name.name.is_empty() {
         return Err(ImportError::NoResourceId);
     }
-    let mut nodes: BTreeMap<String, Arc<Node>> = BTreeMap::new();
-    let mut rows: BTreeMap<(String, String), CheckServiceNode> = BTreeMap::new();
+    let mut nodes: BTreeMap<NodeName, Arc<Node>> = BTreeMap::new();
+    let mut rows: BTreeMap<(NodeName, String), CheckServiceNode> = BTreeMap::new();
     let mut budget = MAX_ROWS_BYTES;
     for (entry, instance) in repeated_entries(payload).enumerate() {
         let mut row =
             instance::InstanceReader { entry, name: &name, local }.read(instance?, budget)?;
         budget = budget.saturating_sub(instance_cost(&row));
         // Node names and IDs are case-insensitive in the store.
-        let node = row.node.node.to_lowercase();
+        let node = row.node.node.folded();
         row.node = nodes.entry(node.clone()).or_insert(row.node).clone();
         let key = (node, row.service.id.to_lowercase());
         rows.entry(key).or_insert(row);
@@ -174,7 +174,7 @@ fn repeated_entries(payload: &[u8]) -> impl Iterator<Item = Result<&[u8], Import
 /// because imported services belong to the peering's partition. The namespace is lowercased,
 /// because read requests also lowercase it.
 pub(crate) fn imported_name(text: &str) -> QualifiedName {
-    let ServiceName { namespace, name, .. } = ServiceName::parse(text, "");
+    let WireName { namespace, name, .. } = WireName::parse(text, "");
     QualifiedName { namespace: namespace.to_lowercase().into(), name }
 }
 
@@ -210,7 +210,7 @@ pub fn convert_trust_bundle(
     };
     Ok(TrustBundle {
         trust_domain: payload.trust_domain.into(),
-        peer_name: local.peer_name.clone(),
+        peer_name: local.peer_name.clone().into(),
         partition: local.partition.clone(),
         root_pems: payload.root_pe_ms.into_iter().map(newline_terminated).collect(),
         exported_partition: payload.exported_partition.into(),

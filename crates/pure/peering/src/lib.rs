@@ -12,7 +12,6 @@
 //!   plans the Raft commands for them. A resource is acknowledged only after it is committed.
 //! - Lifecycle: [`Backoff`] schedules redials, [`Termination`] tells a peer about a deletion, and
 //!   [`reported_state()`] derives the state shown by the API.
-//! - [`diagnose`] diagnoses a peering for `consul peering doctor`.
 //!
 //! The stream is compatible with Consul. Between two Proconsul clusters, heartbeats also carry
 //! proofs: digests with which the importer verifies that its copy is complete.
@@ -49,15 +48,11 @@ pub mod backoff;
 pub mod reported_state;
 pub mod takeover;
 
-pub mod diagnosis;
+mod rejection;
 
 pub use backoff::Backoff;
 pub use code::Code;
-pub use diagnosis::{
-    ConnectionProbe, DiagnosisInput, NO_GATEWAY_WARNING, Observations, diagnose,
-    diagnose_unknown_peer, peering_command,
-};
-pub use identity::{ClusterIdentity, ServiceName};
+pub use identity::{ClusterIdentity, WireName};
 pub use import::{ImportError, ImportRequest};
 pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};
 pub use link::{
@@ -65,11 +60,12 @@ pub use link::{
     MAX_OPEN_INQUIRIES, NackRecord, Role, Ticket, VerifiedProof,
 };
 pub use peer_list::PeerList;
+pub use rejection::classify_rejection;
 pub use reported_state::{ConnectEvent, StreamRecord, reported_state};
 pub use resource::Resource;
 pub use resume::StoredServices;
 pub use source::{ChainTarget, ExportSource, MeshRoute};
 pub use store_exports::StoreExports;
-pub use store_route::used_resolvers;
+pub use store_route::{Export, best_status, target_name, used_resolvers};
 pub use termination::Termination;
 pub use write_attempt::{WriteAttempt, WriteError};

@@ -2,7 +2,7 @@
 //! the cost of comparing two versions is proportional to their differences.
 
 use imbl::{OrdMap, ordmap::DiffItem};
-use model::{QualifiedName, Str, catalog::SIDECAR_SUFFIX, tenancy::DEFAULT};
+use model::{QualifiedName, ServiceName, Str, catalog::SIDECAR_SUFFIX, tenancy::DEFAULT};
 
 /// One version of a peer's service list. The catalog is case-insensitive, so lookups take names
 /// that are already lowercased with [`QualifiedName::case_folded`].
@@ -18,7 +18,7 @@ pub struct PeerList {
 struct Entry {
     folded: QualifiedName,
     /// The name as the peer spelled it, if that differs from the lowercase form.
-    spelling: Option<Str>,
+    spelling: Option<ServiceName>,
 }
 
 impl From<QualifiedName> for Entry {
@@ -32,7 +32,7 @@ impl PeerList {
     /// Returns the names in the peer's spelling (`web` or `team/web`), sorted by namespace and
     /// name.
     pub fn display_names(&self) -> Vec<Str> {
-        let mut names: Vec<(&Str, &Str)> = self
+        let mut names: Vec<(&Str, &ServiceName)> = self
             .entries
             .keys()
             .map(|Entry { folded, spelling }| {
@@ -40,8 +40,8 @@ impl PeerList {
             })
             .collect();
         names.sort();
-        let display_name = |(namespace, name): (&Str, &Str)| match &**namespace {
-            DEFAULT => name.clone(),
+        let display_name = |(namespace, name): (&Str, &ServiceName)| match &**namespace {
+            DEFAULT => name.clone().into(),
             _ => format!("{namespace}/{name}").into(),
         };
         names.into_iter().map(display_name).collect()

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use model::{CheckServiceNode, CheckStatus, Str};
+use model::{CheckServiceNode, CheckStatus, Protocol, Str};
 
-use crate::identity::{ClusterIdentity, ServiceName};
+use crate::identity::{ClusterIdentity, WireName};
 
 /// A snapshot of the data exported to one peer.
 ///
@@ -52,7 +52,7 @@ pub trait ExportSource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MeshRoute {
     /// Protocol of the discovery chain; empty means `tcp`.
-    pub protocol: String,
+    pub protocol: Protocol,
     /// Services whose certificates the caller may be shown. May include the exported name.
     pub other_targets: Vec<ChainTarget>,
     /// The endpoints of the synthetic proxy if there are no mesh gateways.
@@ -64,7 +64,7 @@ pub struct MeshRoute {
 impl Default for MeshRoute {
     fn default() -> Self {
         Self {
-            protocol: String::new(),
+            protocol: Protocol::Unset,
             other_targets: Vec::new(),
             direct_endpoints: Vec::new(),
             target_health: CheckStatus::Passing,
@@ -77,7 +77,7 @@ impl Default for MeshRoute {
 pub struct ChainTarget {
     /// Resolver subset; empty if none.
     pub subset: Str,
-    pub service: ServiceName,
+    pub service: WireName,
     /// Datacenter of the target. It is empty for a target in another peer, and the exporter skips
     /// such targets.
     pub datacenter: Str,
@@ -87,7 +87,7 @@ impl ChainTarget {
     /// Returns the target ID, `[<subset>.]<svc>.<ns>.<ap>.<dc>`. The SPIFFE IDs of a synthetic
     /// proxy are sorted by this ID.
     pub fn id(&self) -> String {
-        let ServiceName { partition, namespace, name } = &self.service;
+        let WireName { partition, namespace, name } = &self.service;
         let target = format!("{name}.{namespace}.{partition}.{}", self.datacenter);
         if self.subset.is_empty() { target } else { format!("{}.{target}", self.subset) }
     }

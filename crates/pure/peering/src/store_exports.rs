@@ -2,14 +2,14 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use model::{CheckServiceNode, QualifiedName, Str, tenancy::DEFAULT};
+use model::{CheckServiceNode, QualifiedName, ServiceName, Str, tenancy::DEFAULT};
 use state::{
     Reader, Store,
     exports::{Affected, is_mesh_service},
 };
 
 use crate::{
-    ClusterIdentity, ExportSource, ExportsChanged, MeshRoute, ServiceName, store_route::Export,
+    ClusterIdentity, ExportSource, ExportsChanged, MeshRoute, WireName, store_route::Export,
 };
 
 /// A view of the state store that provides the data exported to one peer. A [`crate::Link`] reads
@@ -36,7 +36,7 @@ pub struct StoreExports<'s> {
 impl StoreExports<'_> {
     /// Converts a wire name to a store name.
     fn store_name(&self, name: &str) -> QualifiedName {
-        let ServiceName { namespace, name, .. } = ServiceName::parse(name, self.partition);
+        let WireName { namespace, name, .. } = WireName::parse(name, self.partition);
         QualifiedName { namespace, name }
     }
 
@@ -58,15 +58,16 @@ impl StoreExports<'_> {
 
 impl ExportSource for StoreExports<'_> {
     fn services(&self) -> Vec<Str> {
-        self.wire_names(Reader::new(&self.store).exports_to(self.partition, self.peer_name))
+        self.wire_names(Reader::new(&self.store).exports(self.partition).to_peer(self.peer_name))
     }
 
     fn services_among(&self, requested: &BTreeSet<Str>) -> Vec<Str> {
         let stored = requested.iter().map(|name| self.store_name(name)).collect();
-        let found = Reader::new(&self.store).exports_among(self.partition, self.peer_name, &stored);
+        let found =
+            Reader::new(&self.store).exports(self.partition).to_peer_among(self.peer_name, &stored);
         let mut names = self.wire_names(found);
         // A requested name with slashes may have resolved to a different service.
-        names.retain(|name| requested.contains(name.to_lowercase().as_str()));
+        names.retain(|name| requested.contains(&*ServiceName::of(name).key()));
         names
     }
 
@@ -131,7 +132,7 @@ impl ExportsChanged {
     /// Builds a notification that marks all exports as changed. Used to resynchronize a stream that
     /// has missed change notifications.
     pub fn everything(store: &Store, partition: &str, peer_name: &str) -> Self {
-        let names = Reader::new(store).exports_to(partition, peer_name);
+        let names = Reader::new(store).exports(partition).to_peer(peer_name);
         let folded = names.iter().map(QualifiedName::case_folded).collect();
         Self::from_affected(partition, store.index(), Affected::everything(folded))
     }
@@ -140,9 +141,9 @@ impl ExportsChanged {
 /// Converts a store name to its wire form.
 fn wire_name(partition: &str, QualifiedName { namespace, name }: QualifiedName) -> Str {
     if &*namespace == DEFAULT {
-        return name;
+        return name.into();
     }
-    ServiceName { partition: partition.into(), namespace, name }.to_string().into()
+    WireName { partition: partition.into(), namespace, name }.to_string().into()
 }
 
 #[cfg(test)]

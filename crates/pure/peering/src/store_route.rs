@@ -7,8 +7,8 @@
 use std::collections::BTreeSet;
 
 use model::{
-    CheckServiceNode, CheckStatus, QualifiedName, Str, Tenancy,
-    catalog::{CONNECT_PROXY, selectors::InstanceFilter},
+    CheckServiceNode, CheckStatus, Protocol, QualifiedName, ServiceKind, ServiceName, Str, Tenancy,
+    catalog::selectors::InstanceFilter,
     config_entry::{Entries, Subset, Weight},
     mesh::discovery_chain::{self, Chain, ChainNode, ChainResolver},
 };
@@ -18,17 +18,17 @@ use state::{
 };
 
 use crate::{
-    identity::ServiceName,
+    identity::WireName,
     source::{ChainTarget, MeshRoute},
 };
 
 /// An exported name, with the cluster that it belongs to.
-#[derive(Clone, Copy)]
-pub(crate) struct Export<'a> {
-    pub(crate) reader: &'a Reader<'a>,
-    pub(crate) datacenter: &'a Str,
-    pub(crate) partition: &'a str,
-    pub(crate) service: &'a QualifiedName,
+#[derive(Clone, Copy, Debug)]
+pub struct Export<'a> {
+    pub reader: &'a Reader<'a>,
+    pub datacenter: &'a Str,
+    pub partition: &'a str,
+    pub service: &'a QualifiedName,
 }
 
 /// The instances that accept mesh connections for one chain target.
@@ -40,7 +40,7 @@ struct TargetInstances {
 }
 
 impl Export<'_> {
-    pub(crate) fn route(self, has_gateways: bool) -> MeshRoute {
+    pub fn route(self, has_gateways: bool) -> MeshRoute {
         let route = MeshRoute { protocol: self.protocol(), ..MeshRoute::default() };
         if has_gateways {
             return self.through_gateways(route);
@@ -52,14 +52,14 @@ impl Export<'_> {
     }
 
     /// Returns the local services that the chain leads to, or `None` if it is invalid.
-    pub(crate) fn target_names(self) -> Option<Vec<QualifiedName>> {
+    pub fn target_names(self) -> Option<Vec<QualifiedName>> {
         let chain = self.chain()?;
         Some(self.local_targets(&chain).map(target_name).collect())
     }
 
     /// Returns a target of the chain that gets calls, but has neither a healthy instance nor a
     /// working failover. A router's own service need not exist.
-    pub(crate) fn dead_end(self) -> Option<String> {
+    pub fn dead_end(self) -> Option<String> {
         let chain = self.chain()?;
         let is_virtual = matches!(chain.nodes.get(&chain.start_node)?, ChainNode::Router { .. })
             && self.reader.exported_instances(self.partition, self.service).is_empty();
@@ -83,7 +83,7 @@ impl Export<'_> {
 
     /// Returns `true` if the chain sends some calls elsewhere than to all of the service's own
     /// instances, even while those are healthy.
-    pub(crate) fn is_rerouted(self) -> bool {
+    pub fn is_rerouted(self) -> bool {
         let Some(chain) = self.chain() else { return false };
         primary_target(&chain).is_none_or(|target| {
             !self.is_local(target)
@@ -97,7 +97,7 @@ impl Export<'_> {
     }
 
     /// All services of a valid chain have this protocol.
-    fn protocol(self) -> String {
+    fn protocol(self) -> Protocol {
         let QualifiedName { namespace, name } = self.service;
         let tenancy = Tenancy { partition: self.partition.into(), namespace: namespace.clone() };
         let defaults = self.reader.service_defaults(&tenancy, name);
@@ -111,7 +111,8 @@ impl Export<'_> {
             let instances = self.instances(&target_name(target), &target.subset);
             route.target_health = route.target_health.min(instances.health(&target.subset));
             // Names are case-insensitive in the catalog, but not in a certificate's URI.
-            let mut names: Vec<&Str> = instances.sidecars.iter().map(certificate_name).collect();
+            let mut names: Vec<&ServiceName> =
+                instances.sidecars.iter().map(certificate_name).collect();
             names.push(&target.service);
             names.sort();
             names.dedup();
@@ -135,7 +136,7 @@ impl Export<'_> {
     }
 
     fn is_local(self, target: &discovery_chain::ChainTarget) -> bool {
-        target.peer.is_empty()
+        target.peer.is_local()
             && target.datacenter == *self.datacenter
             && *target.partition == *self.partition
     }
@@ -192,7 +193,7 @@ pub fn used_resolvers(chain: &Chain) -> Vec<&ChainResolver> {
 
 /// Returns the best status among `instances`, counting those that get no traffic as critical.
 /// Maintenance is critical too, because Consul's proxies would take it for healthy.
-pub(crate) fn best_status(instances: &[CheckServiceNode], subset: &Subset) -> CheckStatus {
+pub fn best_status(instances: &[CheckServiceNode], subset: &Subset) -> CheckStatus {
     let usable_status = |instance: &CheckServiceNode| match instance.status() {
         CheckStatus::Passing => CheckStatus::Passing,
         CheckStatus::Warning if !subset.only_passing && instance.service.weights.warning > 0 => {
@@ -220,22 +221,22 @@ fn primary_target(chain: &Chain) -> Option<&discovery_chain::ChainTarget> {
     }
 }
 
-pub(crate) fn target_name(target: &discovery_chain::ChainTarget) -> QualifiedName {
+pub fn target_name(target: &discovery_chain::ChainTarget) -> QualifiedName {
     QualifiedName { namespace: target.namespace.clone(), name: target.service.clone() }
 }
 
-fn certificate_name(instance: &CheckServiceNode) -> &Str {
-    match &*instance.service.kind {
-        CONNECT_PROXY => &instance.service.proxy.destination_service_name,
+fn certificate_name(instance: &CheckServiceNode) -> &ServiceName {
+    match instance.service.kind {
+        ServiceKind::ConnectProxy => &instance.service.proxy.destination_service_name,
         _ => &instance.service.service,
     }
 }
 
-fn identity(target: &discovery_chain::ChainTarget, name: &Str) -> ChainTarget {
+fn identity(target: &discovery_chain::ChainTarget, name: &ServiceName) -> ChainTarget {
     let (partition, namespace) = (target.partition.clone(), target.namespace.clone());
     ChainTarget {
         subset: target.service_subset.clone(),
-        service: ServiceName { partition, namespace, name: name.clone() },
+        service: WireName { partition, namespace, name: name.clone() },
         datacenter: target.datacenter.clone(),
     }
 }

@@ -8,5 +8,6 @@ pub mod call;
 pub mod cluster;
 pub mod destination;
 mod maintenance;
+pub mod peerings;
 pub mod proxies;
 pub mod report;

@@ -12,10 +12,11 @@ pub mod upstreams;
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, CheckStatus, Elapsed, Scope, Str, Tenancy, Timestamp,
+    CheckServiceNode, CheckStatus, Elapsed, NodeName, Scope, ServiceKind, ServiceName, Str,
+    Tenancy, Timestamp,
     acl::{Access::Read, Permission, Required, Resource},
     agent::ScopedId,
-    catalog::{CONNECT_PROXY, GATEWAY_KINDS, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
+    catalog::{SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
     mesh::proxy_status::ProxyStatus,
     tenancy::namespace_matches,
 };
@@ -35,23 +36,23 @@ pub struct ProxyStatusQuery {
     /// The namespace may be the wildcard, unless `service` is set.
     pub tenancy: Tenancy,
     /// Selects the sidecars of this service, and the proxies that have this name themselves.
-    pub service: Option<Str>,
+    pub service: Option<ServiceName>,
 }
 
 /// One sidecar or gateway, with the last report of its agent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProxyReport {
-    pub node: Str,
+    pub node: NodeName,
     pub partition: Str,
     pub namespace: Str,
     #[serde(rename = "ID")]
     pub id: Str,
     /// The proxy's own service name.
-    pub name: Str,
-    pub kind: Str,
+    pub name: ServiceName,
+    pub kind: ServiceKind,
     /// The service that a sidecar represents, or a gateway's own name.
-    pub service: Str,
+    pub service: ServiceName,
     /// `true` if checks probe the proxy itself, and none of them is critical.
     pub passes_checks: bool,
     /// The last report. It describes the present only if `silence` is `None`.
@@ -79,7 +80,7 @@ impl ProxyReport {
         let reported = leader.proxy_status(instance);
         let checks = || {
             instance.checks.iter().map(|check| {
-                let status = CheckStatus::parse(&check.status).unwrap_or(CheckStatus::Critical);
+                let status = check.status.or_critical();
                 (check, status == CheckStatus::Critical)
             })
         };
@@ -96,7 +97,7 @@ impl ProxyReport {
             Some(reported) => reported.is_expired.then_some(Silence::Expired),
             None => Some(Silence::NotReported),
         };
-        let service = if &*row.kind == CONNECT_PROXY {
+        let service = if row.kind == ServiceKind::ConnectProxy {
             &row.proxy.destination_service_name
         } else {
             &row.service
@@ -128,7 +129,7 @@ impl ProxyReport {
     }
 
     pub fn is_sidecar(&self) -> bool {
-        &*self.kind == CONNECT_PROXY
+        self.kind == ServiceKind::ConnectProxy
     }
 
     /// Returns the age of the last report.
@@ -237,23 +238,27 @@ impl Query for ProxyStatusQuery {
         let namespace = &self.tenancy.namespace;
         let of_kind =
             |kind: &str| reader.query(&InstancesOfKind { scope: scope.clone(), kind: kind.into() });
-        let named = |name: &Str, connect| {
+        let named = |name: &ServiceName, connect| {
             let scope = scope.clone();
             let namespace = namespace.clone();
             let name = name.clone();
             reader.query(&ServiceQuery { scope, namespace, name, connect, tags: Vec::new() })
         };
         let instances: Vec<CheckServiceNode> = match &self.service {
-            None => [CONNECT_PROXY].into_iter().chain(GATEWAY_KINDS).flat_map(of_kind).collect(),
+            None => [ServiceKind::ConnectProxy]
+                .into_iter()
+                .chain(ServiceKind::GATEWAYS)
+                .flat_map(of_kind)
+                .collect(),
             Some(name) => {
                 let sidecars = named(name, true).into_iter();
-                let sidecars = sidecars.filter(|one| &*one.service.kind == CONNECT_PROXY);
+                let sidecars = sidecars.filter(|one| one.service.kind == ServiceKind::ConnectProxy);
                 sidecars.chain(named(name, false)).collect()
             }
         };
         let mut proxies: Vec<ProxyReport> = instances
             .iter()
-            .filter(|one| !one.service.kind.is_empty())
+            .filter(|one| !one.service.kind.is_typical())
             .filter(|one| namespace_matches(namespace, &one.service.namespace))
             .map(|one| ProxyReport::of(one, leader))
             .chain(self.withdrawn(reader, leader))

@@ -38,7 +38,7 @@ pub(super) fn overall_status(instance: &CheckServiceNode) -> Option<&str> {
     if in_maintenance {
         return Some(CheckStatus::Maintenance.as_str());
     }
-    let statuses = instance.checks.iter().map(|check| &*check.status);
+    let statuses = instance.checks.iter().map(|check| check.status.as_str());
     statuses.max_by_key(|status| severity(status))
 }
 

@@ -2,7 +2,7 @@
 
 use wire::peerstream::ExportedService;
 
-use crate::identity::{ServiceName, is_unqualified};
+use crate::identity::{WireName, is_unqualified};
 
 /// Prefixes service names and IDs with their partition and namespace.
 ///
@@ -14,7 +14,7 @@ pub fn flatten_namespace(payload: &mut ExportedService, name: &str) {
     if is_unqualified(name) {
         return;
     }
-    let ServiceName { partition, namespace, name: bare } = ServiceName::parse(name, "");
+    let WireName { partition, namespace, name: bare } = WireName::parse(name, "");
     let prefix = format!("{partition}/{namespace}/");
     for instance in &mut payload.nodes {
         if let Some(service) = &mut instance.service {

@@ -29,7 +29,7 @@ pub(super) fn node(node: &model::Node) -> Node {
 /// Converts an instance of kind "typical" (not a proxy or gateway). Proxy and Connect settings are
 /// not exported.
 pub(super) fn service(service: &model::NodeService) -> NodeService {
-    let id = if service.id.is_empty() { &service.service } else { &service.id };
+    let id = service.effective_id();
     NodeService {
         kind: service.kind.to_string(),
         id: id.to_string(),

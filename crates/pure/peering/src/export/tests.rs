@@ -263,7 +263,7 @@ fn peer_meta(payload: &ExportedService) -> PeeringServiceMeta {
 fn target(name: &str, subset: &str, datacenter: &str) -> ChainTarget {
     ChainTarget {
         subset: subset.into(),
-        service: ServiceName::parse(name, "default"),
+        service: WireName::parse(name, "default"),
         datacenter: datacenter.into(),
     }
 }

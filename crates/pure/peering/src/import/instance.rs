@@ -4,11 +4,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::catalog::{
-    CheckStatus, Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights,
-    validate_ports,
-};
 use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Str};
+use model::{
+    Str,
+    catalog::{
+        CheckStatus, Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort,
+        Weights, validate_ports,
+    },
+};
 use state::MAX_IMPORT_BYTES;
 use wire::Message;
 use wire::fields::fields;
@@ -87,11 +90,11 @@ impl InstanceReader<'_> {
     fn convert_node(&self, node: pb::Node) -> Result<Node, ImportError> {
         Ok(Node {
             id: node.id.into(),
-            node: self.require_name(node.node, "Node.Node")?,
+            node: self.require_name(node.node, "Node.Node")?.into(),
             address: node.address.into(),
             datacenter: node.datacenter.into(),
             partition: self.local.partition.clone(),
-            peer_name: self.local.peer_name.clone(),
+            peer_name: self.local.peer_name.clone().into(),
             tagged_addresses: into_str_map(node.tagged_addresses).into(),
             meta: into_str_map(node.meta).into(),
             // Consul does not store a locality for imported nodes.
@@ -103,7 +106,7 @@ impl InstanceReader<'_> {
 
     fn convert_service(&self, service: pb::NodeService) -> Result<NodeService, ImportError> {
         let id = self.require_name(service.id, "Service.ID")?;
-        if service.service.to_lowercase() != self.name.name.to_lowercase() {
+        if !self.name.name.matches(&service.service) {
             let actual = truncate_untrusted(&service.service).to_owned();
             let expected = truncate_untrusted(&self.name.name).to_owned();
             return Err(ImportError::ServiceMismatch { entry: self.entry, expected, actual });
@@ -139,7 +142,7 @@ impl InstanceReader<'_> {
         row.proxy = service.proxy.map(proxy).unwrap_or_default();
         row.connect = service.connect.map(connect).unwrap_or_default();
         row.partition = self.local.partition.clone();
-        row.peer_name = self.local.peer_name.clone();
+        row.peer_name = self.local.peer_name.clone().into();
         Ok(row)
     }
 
@@ -174,7 +177,7 @@ impl InstanceReader<'_> {
             row.namespace = service.namespace.clone();
         }
         row.partition = self.local.partition.clone();
-        row.peer_name = self.local.peer_name.clone();
+        row.peer_name = self.local.peer_name.clone().into();
         Ok(row)
     }
 

@@ -62,7 +62,7 @@ fn split_into_parts(service: ImportedService) -> impl Iterator<Item = ImportedSe
 }
 
 fn instance_key(instance: &CheckServiceNode) -> (Str, Str) {
-    (instance.node.node.to_lowercase().into(), instance.service.id.to_lowercase().into())
+    (instance.node.node.folded().into(), instance.service.id.to_lowercase().into())
 }
 
 fn approximate_size(service: &ImportedService) -> usize {

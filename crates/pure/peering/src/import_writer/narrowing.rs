@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, HealthCheck, Indexed, NodeService, QualifiedName, Scope, Str,
+    CheckServiceNode, HealthCheck, Indexed, NodeName, NodeService, QualifiedName, Scope, Str,
     catalog::VIRTUAL_IP_TAG,
 };
 use state::{Command, ImportedService, ServiceQuery, Store};
@@ -130,12 +130,12 @@ fn changed_nodes(
     stored: &[CheckServiceNode],
     full_write: &mut FullWrite,
 ) -> Option<Vec<ImportedService>> {
-    let mut nodes: BTreeMap<String, NodeRows<'_>> = BTreeMap::new();
+    let mut nodes: BTreeMap<NodeName, NodeRows<'_>> = BTreeMap::new();
     for row in &service.instances {
-        nodes.entry(row.node.node.to_lowercase()).or_default().received.push(row);
+        nodes.entry(row.node.node.folded()).or_default().received.push(row);
     }
     for row in stored {
-        nodes.entry(row.node.node.to_lowercase()).or_default().stored.push(row);
+        nodes.entry(row.node.node.folded()).or_default().stored.push(row);
     }
     nodes.retain(|_, rows| !rows.is_unchanged());
     let replaced: usize =

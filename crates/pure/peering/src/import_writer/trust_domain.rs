@@ -43,7 +43,7 @@ pub(super) fn find_conflict(
         let other = Reader::new(store).query(&query)?;
         let is_conflict = is_claimed(&other.trust_domain) && !has_common_root(bundle, &other);
         let (peer, trust_domain) = (peering.name.clone(), trust_domain.clone());
-        is_conflict.then_some(TrustDomainConflict::Peer { peer, trust_domain })
+        is_conflict.then_some(TrustDomainConflict::Peer { peer: peer.into(), trust_domain })
     })
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use imbl::OrdSet;
-use model::{Str, catalog::SIDECAR_SUFFIX};
+use model::{ServiceName, Str, catalog::SIDECAR_SUFFIX};
 use wire::fields::put_field;
 
 use crate::{ExportSource, resource::ENTRIES_FIELD};
@@ -101,7 +101,7 @@ impl ExportList {
 fn by_lowercase(names: Vec<Str>) -> BTreeMap<Str, Str> {
     let mut by_lowercase = BTreeMap::new();
     for name in names {
-        let folded = name.to_lowercase();
+        let folded = ServiceName::of(&name).key();
         if !folded.ends_with(SIDECAR_SUFFIX) {
             let folded = if *folded == *name { name.clone() } else { folded.into() };
             by_lowercase.entry(folded).or_insert(name);

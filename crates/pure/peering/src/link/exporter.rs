@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{CheckServiceNode, Str, catalog::SIDECAR_SUFFIX};
+use model::{CheckServiceNode, ServiceName, Str, catalog::SIDECAR_SUFFIX};
 use wire::Message;
 use wire::peering::PeeringServerAddresses;
 use wire::peerstream::ExportedService;
@@ -336,7 +336,7 @@ impl Exporter {
             // removes the proxy under the new spelling, which must then be resent. The withdrawal
             // is still needed, because Consul loses an instance whose ID changes only in case.
             if let ResourceKey::Proxy(name) = &key
-                && let Some(listed) = self.list.listed_spelling(&name.to_lowercase())
+                && let Some(listed) = self.list.listed_spelling(&ServiceName::of(name).key())
                 && listed != name
             {
                 let proxy = ResourceKey::Proxy(listed.clone());
@@ -493,7 +493,7 @@ impl Exporter {
                     service: name,
                     identity: &source.identity(),
                     peer_name,
-                    protocol: &route.protocol,
+                    protocol: route.protocol.as_str(),
                     other_targets: &route.other_targets,
                     target_health: route.target_health,
                 };

@@ -1,5 +1,6 @@
 //! Encoded resources, and their IDs on the wire.
 
+use model::ServiceName;
 use wire::peering::PeeringTrustBundle;
 use wire::peerstream::replication_message::{Response, Unchanged};
 use wire::peerstream::{ExportedService, Operation};
@@ -46,7 +47,7 @@ impl ResourcePayload {
 pub(super) fn match_listed_case(message: &mut ExportedService, exported: &str) {
     let listed_spelling = |name: &str| {
         let suffix = exported.get(exported.len().checked_sub(name.len())?..)?;
-        (suffix != name && suffix.eq_ignore_ascii_case(name)).then(|| suffix.to_owned())
+        (suffix != name && ServiceName::of(suffix).matches_ascii(name)).then(|| suffix.to_owned())
     };
     for instance in &mut message.nodes {
         if let Some(service) = &mut instance.service

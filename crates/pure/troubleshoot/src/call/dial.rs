@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use mesh::HostPort;
-use peering::diagnosis::{is_link_local, is_loopback};
 use syntax::shell::quoted;
 
 use super::{
@@ -11,7 +10,10 @@ use super::{
     trail::{CLOSED, UNTRUSTED, Verdict},
     vantage::Vantage,
 };
-use crate::report::{Finding, Status};
+use crate::{
+    peerings::{is_link_local, is_loopback},
+    report::{Finding, Status},
+};
 
 /// Maximum number of one cluster's endpoints that are dialed, all at once.
 const MAX_DIALS: usize = 32;

@@ -2,14 +2,16 @@
 
 use mesh::HostPort;
 use model::{CheckServiceNode, CheckStatus};
-use peering::diagnosis::{DNS_TOKEN_FLAGS, agent_token_command};
 
 use super::{
     endpoints::with_failing_checks,
     target::{Nearby, Target},
     trail::Verdict,
 };
-use crate::report::{Finding, Status};
+use crate::{
+    peerings::{DNS_TOKEN_FLAGS, agent_token_command},
+    report::{Finding, Status},
+};
 
 /// The access of an agent's DNS token to the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

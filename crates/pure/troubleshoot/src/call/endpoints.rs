@@ -233,8 +233,7 @@ fn maintenance_command(instance: &CheckServiceNode) -> Option<String> {
 
 /// Describes the checks whose status is `failing` or worse.
 fn failing_checks(instances: &[CheckServiceNode], failing: CheckStatus) -> Vec<String> {
-    let is_failing =
-        |check: &HealthCheck| CheckStatus::parse(&check.status).is_none_or(|it| it >= failing);
+    let is_failing = |check: &HealthCheck| check.status.known().is_none_or(|it| it >= failing);
     let checks = instances.iter().flat_map(|it| it.checks.iter().map(move |check| (it, check)));
     let checks = checks.filter(|(_, check)| is_failing(check)).take(MAX_CHECKS);
     checks

@@ -8,11 +8,13 @@ use model::{
     CheckServiceNode,
     mesh::proxy_status::{ConfigState, ProxyStatus},
 };
-use peering::diagnosis::{is_link_local, is_loopback};
 use syntax::shell::quoted;
 
 use super::{dial::TIMEOUT, target::Target, vantage::Vantage};
-use crate::report::{Finding, Status};
+use crate::{
+    peerings::{is_link_local, is_loopback},
+    report::{Finding, Status},
+};
 
 /// The response of a sidecar's public listener to a ClientHello.
 #[derive(Clone, Debug, PartialEq, Eq)]

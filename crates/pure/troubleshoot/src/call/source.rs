@@ -1,6 +1,6 @@
 //! The first hop: the registration of the source and of its sidecars.
 
-use model::{CheckServiceNode, Str, catalog::CONNECT_PROXY};
+use model::{CheckServiceNode, NodeName, ServiceKind, Str};
 use syntax::{shell::quoted, spelling::closest};
 
 use super::{target::Target, trail::CallRequest, vantage::Vantage};
@@ -44,9 +44,11 @@ pub fn check(
     mut facts: SourceFacts,
 ) -> (Vec<Finding>, Next) {
     let is_selected =
-        |node: &str| request.node.is_empty() || node.eq_ignore_ascii_case(&request.node);
+        |node: &str| request.node.is_empty() || NodeName::of(node).matches_ascii(&request.node);
     facts.instances.retain(|instance| is_selected(&instance.node.node));
-    facts.proxies.retain(|it| is_selected(&it.node.node) && &*it.service.kind == CONNECT_PROXY);
+    facts
+        .proxies
+        .retain(|it| is_selected(&it.node.node) && it.service.kind == ServiceKind::ConnectProxy);
     facts.has_unregistered_proxy &= is_selected(vantage.node);
     if facts.proxies.is_empty() {
         let (finding, next) = without_sidecar(request, vantage, &facts);
@@ -110,10 +112,10 @@ fn without_sidecar(
         return (finding, Next::Destination { follows_chain: false });
     }
     if let Some(CheckServiceNode { service, .. }) =
-        facts.instances.iter().find(|instance| !instance.service.kind.is_empty())
+        facts.instances.iter().find(|instance| !instance.service.kind.is_typical())
     {
         let finding = untraced(&format!("is of kind {}", service.kind));
-        if &*service.kind != CONNECT_PROXY {
+        if service.kind != ServiceKind::ConnectProxy {
             let advice = "Check that its config entry lists the destination.";
             return (finding.detail(advice), through_chain);
         }
@@ -129,7 +131,7 @@ fn without_sidecar(
         return (hidden(&source, "a"), through_chain);
     }
     // Only its own agent knows of a proxy that is configured by flags.
-    let is_here = |node: &str| node.eq_ignore_ascii_case(vantage.node);
+    let is_here = |node: &str| NodeName::of(node).matches_ascii(vantage.node);
     let instance = facts.instances.iter().min_by_key(|instance| !is_here(&instance.node.node));
     let is_certain = is_here(instance.map_or(&request.node, |instance| &instance.node.node));
     let status = if is_certain { Status::Broken } else { Status::Unknown };

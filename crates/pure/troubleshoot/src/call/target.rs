@@ -4,8 +4,8 @@ use std::fmt;
 
 use mesh::plan::EndpointsQuery;
 use model::{
-    Scope, Str, Tenancy, catalog::SIDECAR_SUFFIX, intention::Service,
-    mesh::discovery_chain::ChainTarget, service_list::is_same_service, tenancy::DEFAULT,
+    PeerName, Scope, ServiceName, Str, Tenancy, catalog::SIDECAR_SUFFIX, intention::Service,
+    mesh::discovery_chain::ChainTarget, tenancy::DEFAULT,
 };
 use syntax::{shell::quoted, spelling::closest};
 
@@ -14,19 +14,19 @@ use crate::report::Finding;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Target {
     /// Empty for the local cluster.
-    pub peer: Str,
+    pub peer: PeerName,
     /// For an imported service, the partition is the local one that holds the peering.
     pub service: Service,
 }
 
 impl Target {
-    pub fn new(peer: &str, tenancy: Tenancy, name: &Str) -> Self {
+    pub fn new(peer: &str, tenancy: Tenancy, name: &ServiceName) -> Self {
         let service = Service { name: name.clone(), tenancy };
-        Self { peer: peer.to_ascii_lowercase().into(), service }
+        Self { peer: PeerName::of(peer).folded(), service }
     }
 
     pub fn local(service: &Service) -> Self {
-        Self { peer: Str::default(), service: service.clone() }
+        Self { peer: PeerName::local(), service: service.clone() }
     }
 
     pub fn of_chain(target: &ChainTarget) -> Self {
@@ -49,7 +49,7 @@ impl Target {
     }
 
     pub fn is_local(&self) -> bool {
-        self.peer.is_empty()
+        self.peer.is_local()
     }
 
     pub fn scope(&self) -> Scope {
@@ -69,9 +69,9 @@ impl Target {
 
     /// Compares the names as the catalog does, without regard to case.
     pub fn is_same(&self, other: &Self) -> bool {
-        self.peer.eq_ignore_ascii_case(&other.peer)
+        self.peer.matches(&other.peer)
             && self.service.tenancy == other.service.tenancy
-            && is_same_service(&self.service.name, &other.service.name)
+            && self.service.name.matches(&other.service.name)
     }
 
     /// Returns the name as an argument of `consul troubleshoot call`, unquoted. A namespace that is
@@ -118,9 +118,9 @@ impl fmt::Display for Target {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Nearby {
     /// The peers from which a service of the target's name is imported.
-    pub exporters: Vec<Str>,
+    pub exporters: Vec<PeerName>,
     /// The names of the local services that the token may read.
-    pub local_names: Vec<Str>,
+    pub local_names: Vec<ServiceName>,
     /// Set if ACLs cannot have hidden a local service of the target's name.
     pub is_complete: bool,
 }
@@ -128,8 +128,10 @@ pub struct Nearby {
 impl Nearby {
     /// Returns `true` if it is certain that no local service has this name.
     pub(super) fn lacks(&self, name: &str) -> bool {
-        let stem = |other: &'_ Str| other.strip_suffix(SIDECAR_SUFFIX).unwrap_or(other).to_owned();
-        self.is_complete && !self.local_names.iter().any(|it| is_same_service(&stem(it), name))
+        let stem =
+            |other: &ServiceName| other.strip_suffix(SIDECAR_SUFFIX).unwrap_or(other).to_owned();
+        self.is_complete
+            && !self.local_names.iter().any(|it| ServiceName::of(&stem(it)).matches(name))
     }
 
     pub(super) fn unregistered(&self, code: &str, target: &Target) -> Finding {

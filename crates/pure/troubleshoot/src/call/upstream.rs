@@ -7,11 +7,10 @@ use mesh::{
     plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Plan, Protocol},
 };
 use model::{
-    CheckServiceNode, Str, Tenancy,
+    CheckServiceNode, Protocol, Str, Tenancy,
     catalog::Upstream,
     intention::Service,
     mesh::proxy_status::{ConfigState, ProxyStatus},
-    service_list::is_same_service,
 };
 use serde_json::json;
 use syntax::{shell::quoted, spelling::closest};
@@ -198,7 +197,7 @@ impl<'f> UpstreamFacts<'f> {
                  needs none.",
             ));
         }
-        let mut namesakes = listed.iter().filter(|it| is_same_service(&it.service.name, name));
+        let mut namesakes = listed.iter().filter(|it| it.service.name.matches(name));
         let namesake = namesakes.find(|it| !it.is_same(destination));
         Verdict::Final(match namesake {
             Some(other) if other.is_local() && other.service == destination.service => {
@@ -298,7 +297,7 @@ impl<'f> UpstreamFacts<'f> {
 /// Reports an upstream that names a local service, although `imported` is meant.
 pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
     let (peer, Service { name, .. }) = (&imported.peer, &imported.service);
-    let is_imported = nearby.exporters.iter().any(|other| other.eq_ignore_ascii_case(peer));
+    let is_imported = nearby.exporters.iter().any(|other| other.matches(peer));
     let summary = if is_imported {
         format!("{name} is imported from {peer}: set destination_peer")
     } else {

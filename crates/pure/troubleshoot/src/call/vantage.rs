@@ -1,11 +1,10 @@
 //! The agent that makes a trace's connections, and the nodes for which they cannot speak.
 
 use model::Node;
-use peering::diagnosis::is_loopback;
 use syntax::shell::quoted;
 
 use super::trail::CallRequest;
-use crate::report::Finding;
+use crate::{peerings::is_loopback, report::Finding};
 
 /// Maximum number of nodes that a finding lists.
 const MAX_LISTED: usize = 5;
@@ -18,7 +17,7 @@ pub struct Vantage<'v> {
 
 impl Vantage<'_> {
     pub fn shares_machine(self, node: &Node) -> bool {
-        node.node.eq_ignore_ascii_case(self.node)
+        node.node.matches_ascii(self.node)
             || *node.address == *self.address
             || (self.is_loopback() && is_loopback(&node.address))
     }

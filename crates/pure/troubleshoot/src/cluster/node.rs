@@ -3,11 +3,13 @@
 //! The findings also feed the `doctor.findings` gauge, so that alerts and `consul doctor` agree.
 
 use model::Timestamp;
-use peering::diagnosis::{DNS_TOKEN_FLAGS, agent_token_command};
 use syntax::shell::quoted;
 
 use super::{format_span, list_names, partition_flag, seconds_between, tokens};
-use crate::report::{Finding, Status};
+use crate::{
+    peerings::{DNS_TOKEN_FLAGS, agent_token_command},
+    report::{Finding, Status},
+};
 
 const CANNOT_WRITE: &str = "server.cannot-write";
 const DISK_LOW: &str = "disk.low";

@@ -86,14 +86,14 @@ fn near_misses(reader: &Reader<'_>, source: &Caller, destination: &Service) -> V
 fn difference(rule: &Rule, source: &Caller) -> Option<String> {
     let Caller { peer, service } = Caller::from_source(&rule.source, &rule.tenancy);
     let is_same_name = matches_name(&service.name, &source.service.name);
-    let is_same_peer = peer.eq_ignore_ascii_case(&source.peer);
+    let is_same_peer = peer.matches(&source.peer);
     match (is_same_name, is_same_peer, service.tenancy_matches(&source.service)) {
         (true, true, true) => Some("has a lower precedence".to_owned()),
         (true, true, false) => Some("names another namespace or partition".to_owned()),
-        (true, false, _) if peer.is_empty() => {
+        (true, false, _) if peer.is_local() => {
             Some("lacks Peer, so it matches only local services".to_owned())
         }
-        (true, false, _) if source.peer.is_empty() => {
+        (true, false, _) if source.peer.is_local() => {
             Some(format!("names peer {peer}, but the source is local"))
         }
         (true, false, _) => Some(format!("names peer {peer}, not {}", source.peer)),

@@ -6,7 +6,7 @@
 
 use mesh::DefaultPolicy;
 use model::{
-    QualifiedName, Str, Tenancy,
+    PeerName, QualifiedName, Str, Tenancy,
     intention::{Caller, Service},
     tenancy::default_name,
 };
@@ -41,8 +41,9 @@ impl Inquiry {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let inquiry: Self = serde_json::from_slice(bytes).ok()?;
         let Self { source, destination } = &inquiry;
-        let names = [&source.namespace, &source.name, &destination.namespace, &destination.name];
-        let is_single = |name: &Str| (1..=MAX_NAME_BYTES).contains(&name.len()) && &**name != "*";
+        let names: [&str; 4] =
+            [&source.namespace, &source.name, &destination.namespace, &destination.name];
+        let is_single = |name: &str| (1..=MAX_NAME_BYTES).contains(&name.len()) && name != "*";
         let is_valid = names.into_iter().all(is_single);
         is_valid.then_some(inquiry)
     }
@@ -52,7 +53,7 @@ impl Inquiry {
         self,
         store: &Store,
         leader: &dyn LeaderView,
-        (partition, peer): (Str, Str),
+        (partition, peer): (Str, PeerName),
         datacenter: Str,
         default: DefaultPolicy,
     ) -> Facts {
@@ -118,7 +119,7 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
                 PathKind::MeshGateway => true,
                 PathKind::TerminatingGateway => false,
             };
-        let name = |name: &Str| if is_replicated { plain_name(name) } else { Str::default() };
+        let name = |name: &str| if is_replicated { plain_name(name) } else { Str::default() };
         Path {
             kind: path.kind,
             node: name(&path.node),
@@ -137,9 +138,9 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
 }
 
 /// Returns an empty name unless `name` is harmless in a terminal, a sentence and a command.
-pub(super) fn plain_name(name: &Str) -> Str {
+pub(super) fn plain_name(name: &str) -> Str {
     let is_plain = name.len() <= MAX_NAME_BYTES
         && !name.starts_with('-')
         && name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.:".contains(c));
-    if is_plain { name.clone() } else { Str::default() }
+    if is_plain { name.into() } else { Str::default() }
 }

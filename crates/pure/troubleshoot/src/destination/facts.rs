@@ -5,7 +5,7 @@ use std::{
     net::{IpAddr, SocketAddr},
 };
 
-use model::{QualifiedName, Str};
+use model::{NodeName, PeerName, QualifiedName, Str};
 use serde::{Deserialize, Serialize};
 
 /// Maximum number of discovery chain targets that are diagnosed.
@@ -20,7 +20,7 @@ const MAX_DIALS: usize = 8;
 #[serde(rename_all = "PascalCase")]
 pub struct Facts {
     /// The destination cluster's name for the source's peer. Empty for a local source.
-    pub(super) consumer: Str,
+    pub(super) consumer: PeerName,
     pub(super) partition: Str,
     /// `false` if the source is in a peer to which the destination is not exported.
     pub(super) is_exported: bool,
@@ -75,7 +75,7 @@ pub(super) struct Paths {
 pub(super) struct Path {
     pub(super) kind: PathKind,
     /// Node on which the fault is. Empty if withheld.
-    pub(super) node: Str,
+    pub(super) node: NodeName,
     /// ID of the application's instance. Empty if withheld or unknown.
     pub(super) instance: Str,
     /// `true` if callers send calls here.
@@ -171,7 +171,7 @@ pub(super) enum Verdict {
 /// The agent that dials applications.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Host {
-    pub node: Str,
+    pub node: NodeName,
     pub address: IpAddr,
 }
 
@@ -201,7 +201,7 @@ impl Path {
     /// Returns the application's address if it is worth dialing and `host` shares its machine.
     fn application_on(&self, host: &Host) -> Option<SocketAddr> {
         let application = self.internal.as_ref()?.application.as_ref()?;
-        let is_same_machine = self.node.eq_ignore_ascii_case(&host.node)
+        let is_same_machine = self.node.matches_ascii(&host.node)
             || application.node_address.parse::<IpAddr>().is_ok_and(|node| {
                 node == host.address || (node.is_loopback() && host.address.is_loopback())
             });
@@ -217,7 +217,7 @@ impl Facts {
     pub fn applications_on(&self, host: &Host) -> Vec<SocketAddr> {
         let is_admitted = |target: &&Target| {
             let verdict = target.access.as_ref().map(|access| access.verdict);
-            self.consumer.is_empty()
+            self.consumer.is_local()
                 || (!target.requires_jwt && verdict.is_some_and(Verdict::admits))
         };
         let paths = self.targets.iter().filter(is_admitted).flat_map(|it| &it.paths.listed);

@@ -19,7 +19,7 @@ impl Facts {
         }
         for finding in findings.iter_mut().filter(|finding| finding.status != Status::Ok) {
             finding.actor = subject.peer.to_string();
-            if !subject.peer.is_empty() {
+            if !subject.peer.is_local() {
                 finding.details.extend(view.pointer_to_details());
             }
         }
@@ -68,7 +68,7 @@ impl View<'_> {
     }
 
     fn crosses_peering(self) -> bool {
-        !self.subject.peer.is_empty() || !self.subject.source.peer.is_empty()
+        !self.subject.peer.is_local() || !self.subject.source.peer.is_local()
     }
 
     /// Returns the source as the destination's cluster writes it, if that is known.
@@ -90,7 +90,7 @@ impl View<'_> {
         let QualifiedName { namespace, name } = destination.clone();
         let partition = self.facts.partition.clone();
         let source = &self.subject.source.service;
-        if ![&partition, &name, &source.name].iter().all(|name| is_one_name(name)) {
+        if ![&*partition, &*name, &*source.name].iter().all(|name| is_one_name(name)) {
             return None;
         }
         let destination = in_full(&Service { name, tenancy: Tenancy { partition, namespace } });
@@ -124,7 +124,7 @@ impl View<'_> {
         let mut finding = Finding::broken("export.missing", summary);
         finding.details.extend(facts.hints.iter().cloned());
         finding.details.push("Check the name too: `*` exports only registered services.".into());
-        let names = [&facts.consumer, &facts.partition, &subject.destination.name];
+        let names: [&str; 3] = [&facts.consumer, &facts.partition, &subject.destination.name];
         if !names.iter().all(|name| is_one_name(name)) {
             return finding;
         }

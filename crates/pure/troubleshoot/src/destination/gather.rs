@@ -8,14 +8,14 @@ use mesh::{
     planner::{PlanQuery, ProxyRef, plan},
 };
 use model::{
-    CheckServiceNode, QualifiedName, Scope, Str, Tenancy,
+    CheckServiceNode, PeerName, QualifiedName, Scope, Str, Tenancy,
     acl::{Access::Read, Permission, Required, Resource},
     catalog::{SIDECAR_SUFFIX, selectors::InstanceFilter},
     config_entry::{Entries, Subset},
     intention::{Caller, Service},
     mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget, is_http_like, protocol},
 };
-use peering::{diagnosis::ServerMachines, used_resolvers};
+use peering::used_resolvers;
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
@@ -29,7 +29,10 @@ use super::{
     facts::{Facts, Fault, MAX_TARGETS, Path, PathKind, Paths, Target},
     paths::Rows,
 };
-use crate::proxies::{ProxyReport, ProxyStatusQuery};
+use crate::{
+    peerings::ServerMachines,
+    proxies::{ProxyReport, ProxyStatusQuery},
+};
 
 /// Query for the [`Facts`] about a service of this cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -62,7 +65,7 @@ impl Query for DestinationQuery {
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
         let Service { name, tenancy } = &self.destination;
         let mut required = vec![Permission::named(Resource::Service, Read, tenancy, name)];
-        if !self.source.peer.is_empty() {
+        if !self.source.peer.is_local() {
             let partition = Tenancy::of_partition(&tenancy.partition);
             required.push(Permission::unnamed(Resource::Mesh, Read, &partition));
         }
@@ -94,8 +97,8 @@ impl DestinationQuery {
         let peer = &self.source.peer;
         let name = self.name();
         let candidates = BTreeSet::from([name.case_folded()]);
-        let is_exported =
-            peer.is_empty() || !reader.exports_among(partition, peer, &candidates).is_empty();
+        let is_exported = peer.is_local()
+            || !reader.exports(partition).to_peer_among(peer, &candidates).is_empty();
         let mut facts = Facts {
             consumer: peer.clone(),
             partition: partition.clone(),
@@ -110,12 +113,12 @@ impl DestinationQuery {
         if !is_exported {
             return facts;
         }
-        let gateways = if !peer.is_empty() && is_mesh_service(reader, partition, &name) {
+        let gateways = if !peer.is_local() && is_mesh_service(reader, partition, &name) {
             reader.mesh_gateways(partition)
         } else {
             Vec::new()
         };
-        let servers = (!peer.is_empty()).then(|| ServerMachines::read(reader.store()));
+        let servers = (!peer.is_local()).then(|| ServerMachines::read(reader.store()));
         let servers = servers.as_ref();
         if gateways.is_empty() {
             facts.targets = vec![self.target(reader, leader, &name, &Subset::default(), servers)];
@@ -192,7 +195,7 @@ impl DestinationQuery {
         resolver: &ChainResolver,
     ) -> Option<Target> {
         let is_local = |target: &&ChainTarget| {
-            target.peer.is_empty()
+            target.peer.is_local()
                 && target.datacenter == self.datacenter
                 && target.partition == *self.partition()
         };
@@ -253,7 +256,7 @@ impl DestinationQuery {
             return target;
         }
         let defaults = reader.service_defaults(&service.tenancy, &service.name);
-        let is_http = is_http_like(&protocol(defaults, reader.proxy_defaults(self.partition())));
+        let is_http = protocol(defaults, reader.proxy_defaults(self.partition())).is_http_like();
         let only_passing = subset.only_passing;
         let is_selected = selector(subset);
         let rows = |kind, proxy, application| Rows {
@@ -270,7 +273,7 @@ impl DestinationQuery {
         let sidecars = sidecars.iter().filter(|row| is_selected(row) && row.service.port != 0);
         let mut paths: Vec<Path> = sidecars
             .map(|proxy| {
-                if proxy.service.kind.is_empty() {
+                if proxy.service.kind.is_typical() {
                     rows(PathKind::Native, proxy, Some(proxy)).diagnose()
                 } else {
                     rows(PathKind::Sidecar, proxy, applications.behind(proxy)).diagnose()
@@ -331,7 +334,7 @@ impl DestinationQuery {
             let exported = QualifiedName { namespace: export.namespace, name: export.service };
             let peers = export.consumers.peers;
             if exported.case_folded() == name && !peers.is_empty() {
-                let peers: Vec<Str> = peers.into_iter().collect();
+                let peers: Vec<PeerName> = peers.into_iter().collect();
                 hints.push(format!("It is exported only to: {}.", peers.join(", ")));
             } else if peers.contains(peer) && closest(&name.name, [&*exported.name]).is_some() {
                 hints.push(format!("Near miss: {exported} is exported to {peer}."));

@@ -7,13 +7,13 @@ use model::{
     catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
     mesh::proxy_status::ConfigState,
 };
-use peering::diagnosis::{
-    ALIAS_CHECK, PROXY_CHECK_PREFIX, ServerMachines, is_loopback, reported_config_state,
-    shares_node_address,
-};
 use state::query::LeaderView;
 
 use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
+use crate::peerings::{
+    ALIAS_CHECK, PROXY_CHECK_PREFIX, ServerMachines, is_loopback, reported_config_state,
+    shares_node_address,
+};
 
 /// Maximum length of check output or of a maintenance reason, in characters.
 const MAX_OUTPUT_CHARS: usize = 300;
@@ -95,7 +95,7 @@ impl<'r> Rows<'r> {
         is_wanted: impl Fn(&HealthCheck) -> bool,
     ) -> Option<Found<'r>> {
         let fails = |check: &HealthCheck| {
-            CheckStatus::parse(&check.status).is_none_or(|it| it >= self.failing_status(row))
+            check.status.known().is_none_or(|it| it >= self.failing_status(row))
         };
         let check = row.checks.iter().find(|check| fails(check) && is_wanted(check))?;
         Some((fault, row, describe_check(check)))
@@ -133,7 +133,7 @@ impl<'r> Rows<'r> {
         let application = self.application?;
         let is_excluded = !self.gets_calls(self.proxy) || self.kind != PathKind::Sidecar;
         self.failing(application, Fault::ApplicationDown, |check| {
-            !is_maintenance(check) && (is_excluded || &*check.status != "warning")
+            !is_maintenance(check) && (is_excluded || check.status != CheckStatus::Warning)
         })
     }
 
@@ -170,7 +170,7 @@ impl<'r> Rows<'r> {
     fn config_warning(self) -> Option<Found<'r>> {
         let mut checks = self.proxy.checks.iter();
         let check = checks.find(|it| it.check_id.starts_with(PROXY_CHECK_PREFIX))?;
-        (&*check.status != "passing")
+        (check.status != CheckStatus::Passing)
             .then(|| (Fault::ConfigWarning, self.proxy, describe_check(check)))
     }
 

@@ -1,7 +1,7 @@
 //! Words the fault of one path, with its remedy.
 
 use model::{
-    Str,
+    PeerName,
     intention::{Caller, Service},
     tenancy::DEFAULT,
 };
@@ -16,7 +16,7 @@ pub struct Subject {
     pub source: Caller,
     pub destination: Service,
     /// Local name of the destination's peer. Empty if the destination is in this cluster.
-    pub peer: Str,
+    pub peer: PeerName,
 }
 
 /// The service whose paths are described.

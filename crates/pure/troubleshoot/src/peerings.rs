@@ -8,7 +8,6 @@
 mod addresses;
 mod mesh;
 mod proxies;
-mod rejection;
 mod report;
 mod services;
 mod shared_credentials;
@@ -26,7 +25,6 @@ pub use addresses::{
     shares_node_address,
 };
 pub use proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};
-pub use rejection::classify_rejection;
 pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
 
 use report::Report;
@@ -195,7 +193,7 @@ pub fn diagnose_unknown_peer(
     name: &Str,
     peerings: &[Str],
 ) -> Diagnosis {
-    let exported = Reader::new(store).exports_to(partition, name);
+    let exported = Reader::new(store).exports(partition).to_peer(name);
     let exported = exported.iter().map(|service| service.to_string().into()).collect();
     let suggestion = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
     let firm = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];

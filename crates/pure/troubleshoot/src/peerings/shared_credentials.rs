@@ -18,10 +18,10 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         // The caller may not be allowed to know the peers of other partitions.
         let visible = ca.peers.iter().filter(|(bundle, _)| bundle.partition == peering.partition);
         let (this, others): (Vec<_>, Vec<_>) =
-            visible.partition(|(bundle, _)| bundle.peer_name.eq_ignore_ascii_case(&peering.name));
+            visible.partition(|(bundle, _)| bundle.peer_name.matches(&peering.name));
         let Some((bundle, datacenter)) = this.first() else { continue };
         if ca.spans_clusters() {
-            let peers = others.iter().map(|(other, _)| other.peer_name.clone()).collect();
+            let peers = others.iter().map(|(other, _)| other.peer_name.clone().into()).collect();
             found.doubts.push(Finding::SharedCa { peers, is_local: ca.is_local });
             let is_ours = ca.is_local && datacenter.eq_ignore_ascii_case(input.local_name);
             found
@@ -31,7 +31,7 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         let alike = others.iter().filter(|(other, its_datacenter)| {
             its_datacenter == datacenter && partition(other).eq_ignore_ascii_case(partition(bundle))
         });
-        let peers: Vec<_> = alike.map(|(other, _)| other.peer_name.clone()).collect();
+        let peers: Vec<_> = alike.map(|(other, _)| other.peer_name.clone().into()).collect();
         if !peers.is_empty() {
             found.doubts.push(Finding::IndistinguishablePeers { peers });
         }

@@ -7,10 +7,10 @@ use model::{
     CheckServiceNode, CheckStatus, QualifiedName, Str, config_entry::Subset, peering::Finding,
     tenancy::ALL_NAMESPACES,
 };
+use peering::{Export, best_status};
 use state::{Reader, exports::is_mesh_service, query};
 
 use super::{DiagnosisInput, services::display_name};
-use crate::store_route::{Export, best_status};
 
 pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let peering = &input.row.peering;
@@ -18,7 +18,7 @@ pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> 
     let gateways = reader.mesh_gateways(partition);
     let mut uncallable: BTreeMap<String, Vec<Str>> = BTreeMap::new();
     let mut bypassed = Vec::new();
-    for service in &reader.exports_to(partition, &peering.name) {
+    for service in &reader.exports(partition).to_peer(&peering.name) {
         let export = Export { reader, datacenter, partition, service };
         if !is_mesh_service(reader, partition, service) {
             continue;
@@ -85,7 +85,7 @@ fn find_uncallable_imports(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> O
     let mut by_service: BTreeMap<QualifiedName, (Vec<_>, Vec<_>)> = BTreeMap::new();
     for row in reader.query(&query)? {
         let service = &row.service;
-        let is_proxy = !service.kind.is_empty();
+        let is_proxy = !service.kind.is_typical();
         let name =
             if is_proxy { &service.proxy.destination_service_name } else { &service.service };
         let name = QualifiedName { namespace: service.namespace.clone(), name: name.clone() };

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, HealthCheck, QualifiedName, Str, Tenancy,
+    CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Str, Tenancy,
     intention::{PeerIntentions, Service},
     mesh::proxy_status::ConfigState,
     peering::{FailingCheck, Finding, StoredPeering, UnhealthyInstance, UnhealthyService},
 };
+use peering::Export;
 use state::{
     Reader,
     exports::{is_mesh_service, terminating_gateways},
@@ -18,7 +19,6 @@ use super::{
     DiagnosisInput, Findings,
     services::{MAX_INSTANCES, display_name, instance_address, is_critical, summarize_check},
 };
-use crate::store_route::Export;
 
 /// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
 pub const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
@@ -49,11 +49,11 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     let gateways = reader.mesh_gateways(partition);
     let withdrawn = input.leader.withdrawn_proxies(partition);
     let (mut unhealthy, mut outside, mut uses_gateways) = (Unhealthy::default(), Vec::new(), false);
-    for service in &reader.exports_to(partition, &row.peering.name) {
+    for service in &reader.exports(partition).to_peer(&row.peering.name) {
         let mut has_withdrawn = false;
         for (node, id, report) in &withdrawn {
             let names = report.status.withdrawn.as_deref();
-            let names = names.filter(|names| names.service.eq_ignore_ascii_case(&service.name));
+            let names = names.filter(|names| service.name.matches_ascii(&names.service));
             if let Some(names) = names.filter(|_| id.namespace == service.namespace) {
                 let (namespace, name) = (id.namespace.clone(), names.name.as_str().into());
                 unhealthy.add_withdrawn(&QualifiedName { namespace, name }, node, &id.id);
@@ -107,7 +107,7 @@ impl Unhealthy {
             has_silent_fault |= fault.is_some();
             checks.extend(fault.map(status_check));
             let service = &proxy.service;
-            if !checks.is_empty() && !service.kind.is_empty() {
+            if !checks.is_empty() && !service.kind.is_typical() {
                 let (node, address) = (proxy.node.node.clone(), instance_address(proxy));
                 let (namespace, name) = (service.namespace.clone(), service.service.clone());
                 let instance = UnhealthyInstance { node, address, checks };
@@ -132,9 +132,9 @@ impl Unhealthy {
 /// A failing application or node is no fault of the proxy. A configuration check warns if the proxy
 /// serves only a part of its configuration.
 fn is_own_failure(check: &HealthCheck) -> bool {
-    let is_failing = match &*check.status {
-        "passing" => false,
-        "warning" => check.check_id.starts_with(PROXY_CHECK_PREFIX),
+    let is_failing = match check.status.known() {
+        Some(CheckStatus::Passing) => false,
+        Some(CheckStatus::Warning) => check.check_id.starts_with(PROXY_CHECK_PREFIX),
         _ => true,
     };
     is_failing && !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK

@@ -13,11 +13,11 @@ use model::{
     },
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
+use peering::Export;
 use state::{Reader, exports::is_mesh_service, query};
 use syntax::spelling::closest;
 
 use super::DiagnosisInput;
-use crate::store_route::Export;
 
 /// Maximum number of critical instances reported per service.
 pub(super) const MAX_INSTANCES: usize = 5;
@@ -98,7 +98,7 @@ fn imported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instan
     };
     let Some(instances) = reader.query(&query) else { return InstancesByService::new() };
     let mut by_service = InstancesByService::new();
-    for instance in instances.into_iter().filter(|one| one.service.kind.is_empty()) {
+    for instance in instances.into_iter().filter(|one| one.service.kind.is_typical()) {
         let service = &instance.service;
         let (namespace, name) = (service.namespace.clone(), service.service.clone());
         by_service.entry(QualifiedName { namespace, name }).or_default().push(instance);
@@ -108,7 +108,7 @@ fn imported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instan
 
 fn exported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> InstancesByService {
     let peering = &input.row.peering;
-    let names = reader.exports_to(&peering.partition, &peering.name).into_iter();
+    let names = reader.exports(&peering.partition).to_peer(&peering.name).into_iter();
     let with_instances = |name: QualifiedName| {
         let instances = reader.exported_instances(&peering.partition, &name);
         (name, instances)
@@ -144,7 +144,7 @@ fn summarize_unhealthy_service(
 ) -> UnhealthyService {
     let instance = |instance: &CheckServiceNode| {
         let critical = |check: &&std::sync::Arc<HealthCheck>| {
-            CheckStatus::parse(&check.status).is_none_or(|status| status >= CheckStatus::Critical)
+            check.status.known().is_none_or(|status| status >= CheckStatus::Critical)
         };
         let failing = instance.checks.iter().filter(critical);
         UnhealthyInstance {

@@ -3,15 +3,14 @@
 use std::collections::BTreeSet;
 
 use model::{
-    QualifiedName, Scope, Str, Tenancy,
-    catalog::CONNECT_PROXY,
+    QualifiedName, Scope, ServiceKind, Str, Tenancy,
     config_entry::{EntryKind, ServiceResolver},
     peering::{Finding, Peering},
 };
+use peering::{target_name, used_resolvers};
 use state::{Reader, ServiceQuery, exports::export_chain, query};
 
 use super::{DiagnosisInput, Findings, services::display_name};
-use crate::store_route::{target_name, used_resolvers};
 
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
@@ -43,7 +42,7 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
 /// Returns the services at the peer to which the explicit upstreams of local sidecars lead.
 fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<QualifiedName> {
     let Peering { partition, name: peer, .. } = &input.row.peering;
-    let (scope, kind) = (Scope::local(partition), CONNECT_PROXY.into());
+    let (scope, kind) = (Scope::local(partition), ServiceKind::ConnectProxy);
     let (mut at_peer, mut local) = (BTreeSet::new(), BTreeSet::new());
     for sidecar in reader.query(&query::InstancesOfKind { scope, kind }) {
         // A peering belongs to one partition, and a prepared query selects its own targets.
@@ -59,9 +58,9 @@ fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<Qua
                 upstream.destination_namespace.clone()
             };
             let service = QualifiedName { namespace, name: upstream.destination_name.clone() };
-            if upstream.destination_peer.is_empty() {
+            if upstream.destination_peer.is_local() {
                 local.insert(service);
-            } else if upstream.destination_peer.eq_ignore_ascii_case(peer) {
+            } else if upstream.destination_peer.matches(peer) {
                 at_peer.insert(service);
             }
         }
@@ -77,7 +76,7 @@ fn has_redirect(reader: &Reader<'_>, partition: &Str, peer: &str) -> bool {
     let (tenancy, kind) = (Tenancy::all_namespaces(partition), ServiceResolver::KIND.into());
     let entries = reader.query(&query::ConfigEntryList { tenancy, kind });
     let mut redirects = entries.iter().filter_map(|it| ServiceResolver::of(it)?.redirect.as_ref());
-    redirects.any(|redirect| redirect.peer.eq_ignore_ascii_case(peer))
+    redirects.any(|redirect| redirect.peer.matches(peer))
 }
 
 /// Returns the services at the peer that get calls to a local service, and have no failover.
@@ -92,5 +91,5 @@ fn redirect_targets(
     };
     let resolvers = used_resolvers(&chain).into_iter().filter(|it| it.failover.is_none());
     let targets = resolvers.filter_map(|resolver| chain.targets.get(&resolver.target));
-    targets.filter(|target| target.peer.eq_ignore_ascii_case(peer)).map(target_name).collect()
+    targets.filter(|target| target.peer.matches(peer)).map(target_name).collect()
 }

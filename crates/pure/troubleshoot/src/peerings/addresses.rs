@@ -6,18 +6,18 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use model::{
-    CheckServiceNode, QualifiedName, Scope, Str,
-    catalog::{CONNECT_PROXY, CONSUL_SERVICE_NAME},
+    CheckServiceNode, QualifiedName, Scope, ServiceKind, ServiceName, Str,
+    catalog::CONSUL_SERVICE_NAME,
     peering::{Finding, StoredPeering},
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
+use peering::Export;
 use state::{Reader, ServiceQuery, Store, exports::is_mesh_service, query};
 
 use super::{
     DiagnosisInput, Findings,
     services::{display_name, is_critical},
 };
-use crate::store_route::Export;
 
 /// Maximum number of addresses that one finding names.
 const MAX_ADDRESSES: usize = 5;
@@ -137,7 +137,7 @@ pub fn imported_endpoints(
 ) -> Vec<ImportedEndpoint> {
     let (reader, peering) = (Reader::new(store), &row.peering);
     let scope = Scope::local(&peering.partition);
-    let sidecars = store.query(&query::InstancesOfKind { scope, kind: CONNECT_PROXY.into() });
+    let sidecars = store.query(&query::InstancesOfKind { scope, kind: ServiceKind::ConnectProxy });
     let gateways = reader.mesh_gateways(&peering.partition);
     if sidecars.is_empty() && gateways.is_empty() {
         return Vec::new();
@@ -148,15 +148,15 @@ pub fn imported_endpoints(
     let has_gateway_on_leader = gateways.iter().any(|gateway| is_on_leader(&gateway));
     // If there is a mesh gateway, a firewall may keep the sidecars from dialing a peer themselves.
     let direct = sidecars.iter().filter(|_| gateways.is_empty()).filter(is_on_leader);
-    let called: Vec<&Str> = (direct.flat_map(|sidecar| &sidecar.service.proxy.upstreams))
-        .filter(|upstream| upstream.destination_peer.eq_ignore_ascii_case(&peering.name))
+    let called: Vec<&ServiceName> = (direct.flat_map(|sidecar| &sidecar.service.proxy.upstreams))
+        .filter(|upstream| upstream.destination_peer.matches(&peering.name))
         .map(|upstream| &upstream.destination_name)
         .collect();
 
     let machines = ServerMachines::read(store);
     let mut by_address = BTreeMap::<_, BTreeMap<Str, ImportedEndpoint>>::new();
     for proxy in imported_rows(&reader, row) {
-        let is_healthy_proxy = !proxy.service.kind.is_empty() && !is_critical(&proxy);
+        let is_healthy_proxy = !proxy.service.kind.is_typical() && !is_critical(&proxy);
         if !is_healthy_proxy || machines.is_misdirected(&proxy, row) {
             continue;
         }
@@ -196,7 +196,7 @@ fn add_loopback_exports(
     let partition = &*row.peering.partition;
     let gateways = reader.mesh_gateways(partition);
     let (mut services, mut is_problem) = (Vec::new(), false);
-    for service in &reader.exports_to(partition, &row.peering.name) {
+    for service in &reader.exports(partition).to_peer(&row.peering.name) {
         let export = Export { reader, datacenter, partition, service };
         let dialed = match is_mesh_service(reader, partition, service) {
             false => reader.exported_instances(partition, service),
@@ -224,8 +224,11 @@ fn find_loopback_imports(
     let mut by_service: BTreeMap<QualifiedName, (bool, Option<bool>)> = BTreeMap::new();
     for instance in imported_rows(reader, row) {
         let (instances, proxies) = by_service.entry(imported_name(&instance)).or_default();
-        let flag =
-            if instance.service.kind.is_empty() { instances } else { proxies.get_or_insert(false) };
+        let flag = if instance.service.kind.is_typical() {
+            instances
+        } else {
+            proxies.get_or_insert(false)
+        };
         *flag |= machines.is_misdirected(&instance, row);
     }
     by_service.retain(|_, (instances, proxies)| proxies.unwrap_or(*instances));
@@ -288,7 +291,7 @@ fn imported_rows(reader: &Reader<'_>, row: &StoredPeering) -> Vec<CheckServiceNo
 }
 
 fn imported_name(CheckServiceNode { service, .. }: &CheckServiceNode) -> QualifiedName {
-    let is_proxy = !service.kind.is_empty();
+    let is_proxy = !service.kind.is_typical();
     let name = if is_proxy { &service.proxy.destination_service_name } else { &service.service };
     QualifiedName { namespace: service.namespace.clone(), name: name.clone() }
 }

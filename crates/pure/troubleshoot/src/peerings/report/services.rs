@@ -189,7 +189,7 @@ fn render_unregistered_exports(
 /// cannot be used instead, because they are ambiguous: `team/web` may be a namespace and a service,
 /// or just a service name.
 fn exported_names(context: &ReportContext<'_>) -> Vec<QualifiedName> {
-    Reader::new(context.store).exports_to(context.partition, context.peer)
+    Reader::new(context.store).exports(context.partition).to_peer(context.peer)
 }
 
 /// Appends steps that export `services` and remove the misspelled export. The removal requires
