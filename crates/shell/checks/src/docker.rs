@@ -1,12 +1,16 @@
 //! Docker checks, which run a command inside a container. Exit codes are interpreted as for script
 //! checks.
 
-use std::{env, io, path::PathBuf, time::Duration};
+use std::{env, io, path::PathBuf, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use http::{Method, Request, StatusCode, Uri, header};
+use connector::{
+    HttpStream,
+    client::{self, Parsing},
+};
+use futures_util::FutureExt;
+use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
-use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use model::Str;
 use percent_encoding::utf8_percent_encode;
 use serde_json::{Value, json};
@@ -19,7 +23,6 @@ use crate::{
     Outcome,
     dial::{describe_io_error, dial},
     output::TailBuffer,
-    route::HttpStream,
     url::COMPONENT_ENCODE_SET,
 };
 
@@ -182,10 +185,7 @@ async fn send_request(
     body_sink: &mut impl BodySink,
 ) -> Result<StatusCode, String> {
     let engine = engine.clone();
-    let connector = tower::service_fn(move |_: Uri| Box::pin(engine.clone().open()));
-    let client = Client::builder(TokioExecutor::new())
-        .pool_max_idle_per_host(0)
-        .build::<_, Full<Bytes>>(connector);
+    let open = Arc::new(move || engine.clone().open().boxed());
     let body = body.map(|body| body.to_string()).unwrap_or_default();
     let request = Request::builder()
         .method(method)
@@ -193,8 +193,9 @@ async fn send_request(
         .header(header::CONTENT_TYPE, "application/json")
         .body(Full::new(Bytes::from(body)))
         .map_err(|error| error.to_string())?;
-    let response =
-        client.request(request).await.map_err(|error| super::http::describe_root_cause(&error))?;
+    let response = client::stream(open, request, Parsing::Strict)
+        .await
+        .map_err(|error| super::http::describe_root_cause(&error))?;
     let status = response.status();
     let mut body = response.into_body();
     // Ignore read errors, because the Docker engine may reset the connection once the command has

@@ -1,21 +1,21 @@
 //! HTTP checks: 2xx is passing, 429 is warning, everything else and every error is critical.
 
-use std::{collections::BTreeMap, error::Error, time::Duration};
+use std::{collections::BTreeMap, error::Error, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use config::watch::HttpHandler;
-use connector::proxy;
-use futures_util::future::BoxFuture;
+use connector::{
+    client::{self, Parsing},
+    proxy, redirect,
+};
+use futures_util::{FutureExt, future::BoxFuture};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode, Uri, header,
     uri::Authority,
 };
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper_util::{
-    client::{legacy::Client, proxy::matcher::Matcher},
-    rt::TokioExecutor,
-};
+use hyper_util::client::proxy::matcher::Matcher;
 use model::{Secret, Str};
 use tokio::time::{Instant, timeout_at};
 
@@ -23,7 +23,6 @@ use crate::{
     Outcome,
     dial::describe_io_error,
     output::TailBuffer,
-    redirect,
     route::Route,
     tls::TlsOptions,
     url::{self, basic_credentials, redact_password, redact_to_host},
@@ -31,9 +30,6 @@ use crate::{
 
 /// Maximum number of response body bytes to read.
 const MAX_BODY_BYTES: u64 = 1024 * 1024;
-/// Maximum number of response headers. The limit is high because Consul's Go HTTP client limits
-/// only the total size of the headers, not their number.
-const MAX_HEADERS: usize = 1_000;
 const USER_AGENT: &str = "Consul Health Check";
 const ACCEPT: &str = "text/plain, text/*, */*";
 
@@ -183,17 +179,10 @@ impl ProbeRequest {
         if let Some(credentials) = route.proxy_credentials() {
             request.headers_mut().insert(header::PROXY_AUTHORIZATION, credentials.clone());
         }
-        let connector = tower::service_fn(move |_: Uri| Box::pin(route.clone().open()));
-        // Be as lenient as Go's HTTP client, so that any server that passes Consul's checks also
-        // passes Proconsul's.
-        let client = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(0)
-            .http1_allow_obsolete_multiline_headers_in_responses(true)
-            .http1_allow_spaces_after_header_name_in_responses(true)
-            .http1_ignore_invalid_headers_in_responses(true)
-            .http1_max_headers(MAX_HEADERS)
-            .build::<_, Full<Bytes>>(connector);
-        client.request(request).await.map_err(|error| describe_root_cause(&error))
+        let open = Arc::new(move || route.clone().open().boxed());
+        client::stream(open, request, Parsing::Lenient)
+            .await
+            .map_err(|error| describe_root_cause(&error))
     }
 }
 

@@ -17,7 +17,6 @@ mod tls;
 
 mod launcher;
 mod program;
-mod redirect;
 mod route;
 mod url;
 
@@ -48,7 +47,6 @@ pub use plan::{MIN_INTERVAL, Plan, Probe};
 pub use program::{ProcessGroup, Program};
 pub use reap::is_overdue;
 pub use reap::{MIN_DEREGISTRATION_DELAY, deregistration_delay};
-pub use redirect::resolve as redirect_target;
 pub use runners::{Generation, Runners, Sink};
 pub use single_request::OutboundRequest;
 pub use thresholds::{Streak, Thresholds};

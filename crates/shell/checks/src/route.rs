@@ -1,25 +1,11 @@
 //! Connections to HTTP servers: direct or proxied, with or without TLS.
 
-use std::{
-    io,
-    pin::Pin,
-    task::{Context, Poll},
-};
+use std::io;
 
-use connector::proxy;
+use connector::{HttpStream, proxy};
 use http::{HeaderValue, Uri};
-use hyper::rt::{Read, ReadBufCursor, Write};
-use hyper_util::{
-    client::{
-        legacy::connect::{Connected, Connection},
-        proxy::matcher::{Intercept, Matcher},
-    },
-    rt::TokioIo,
-};
-use tokio::{
-    io::{AsyncRead, AsyncWrite},
-    net::TcpStream,
-};
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use tokio::net::TcpStream;
 
 use crate::{
     dial::{dial, tls_handshake},
@@ -70,12 +56,16 @@ impl Route {
     pub(crate) async fn open(self) -> io::Result<HttpStream> {
         let stream = self.connect().await.map_err(io::Error::other)?;
         let Some(tls) = &self.tls else {
-            return Ok(HttpStream { is_proxied: self.proxy.is_some(), ..HttpStream::new(stream) });
+            let mut stream = HttpStream::new(stream);
+            stream.is_proxied = self.proxy.is_some();
+            return Ok(stream);
         };
         let handshake = tls_handshake(stream, &self.address, tls, ALPN).await;
         let stream = handshake.map_err(io::Error::other)?;
         let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
-        Ok(HttpStream { is_http2, ..HttpStream::new(stream) })
+        let mut stream = HttpStream::new(stream);
+        stream.is_http2 = is_http2;
+        Ok(stream)
     }
 
     async fn connect(&self) -> Result<TcpStream, String> {
@@ -94,57 +84,4 @@ impl Route {
 fn host_and_port(uri: &Uri, default_port: u16) -> Option<String> {
     let host = uri.host().filter(|host| !host.is_empty())?;
     Some(format!("{host}:{}", uri.port_u16().unwrap_or(default_port)))
-}
-
-/// Object-safe combination of the async I/O traits.
-pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
-
-/// An open connection to an HTTP server or proxy.
-pub(crate) struct HttpStream {
-    stream: TokioIo<Box<dyn Stream>>,
-    /// `true` if requests go to a proxy, which requires absolute-form URLs.
-    is_proxied: bool,
-    is_http2: bool,
-}
-
-impl HttpStream {
-    pub(crate) fn new(stream: impl Stream + 'static) -> Self {
-        Self { stream: TokioIo::new(Box::new(stream)), is_proxied: false, is_http2: false }
-    }
-}
-
-impl Connection for HttpStream {
-    fn connected(&self) -> Connected {
-        let connected = Connected::new().proxy(self.is_proxied);
-        if self.is_http2 { connected.negotiated_h2() } else { connected }
-    }
-}
-
-impl Read for HttpStream {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: ReadBufCursor<'_>,
-    ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
-    }
-}
-
-impl Write for HttpStream {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.stream).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_flush(cx)
-    }
-
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_shutdown(cx)
-    }
 }

@@ -1,29 +1,13 @@
 //! Lenient URL parsing, escaping and redaction.
 
-use std::borrow::Cow;
-
 use base64::{Engine, engine::general_purpose::STANDARD};
+use connector::redirect::escape_url;
 use http::{HeaderValue, Uri};
-use percent_encoding::{
-    AsciiSet, CONTROLS, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode,
-};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str};
 
 /// Characters to escape in a URL component: all but the unreserved ones (RFC 3986, 2.3).
 pub const COMPONENT_ENCODE_SET: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
-/// Characters that are invalid in a request target. Excludes `%`, so existing escapes are
-/// preserved.
-const TARGET_ENCODE_SET: &AsciiSet = &CONTROLS
-    .add(b' ')
-    .add(b'"')
-    .add(b'<')
-    .add(b'>')
-    .add(b'\\')
-    .add(b'^')
-    .add(b'`')
-    .add(b'{')
-    .add(b'|')
-    .add(b'}');
 
 /// Parses a check's URL.
 ///
@@ -37,19 +21,6 @@ pub(crate) fn parse(text: &str) -> Result<Uri, String> {
     match uri.scheme_str() {
         Some("http" | "https") => Ok(uri),
         other => Err(format!("unsupported protocol scheme \"{}\"", other.unwrap_or_default())),
-    }
-}
-
-/// Percent-encodes characters that are invalid in a request target, as browsers do. The host is
-/// unchanged.
-pub(crate) fn escape_url(url: &str) -> Cow<'_, str> {
-    let start = url.find("://").map_or(0, |scheme| scheme + 3);
-    let rest = url.get(start..).unwrap_or_default();
-    let path = start + rest.find(['/', '?', '#']).unwrap_or(rest.len());
-    let (host, path) = url.split_at(path);
-    match utf8_percent_encode(path, TARGET_ENCODE_SET).into() {
-        Cow::Borrowed(same) if same == path => Cow::Borrowed(url),
-        path => Cow::Owned(format!("{host}{path}")),
     }
 }
 

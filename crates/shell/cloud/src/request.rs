@@ -1,20 +1,22 @@
 //! One HTTP request, with a new connection for each attempt. Redirects are not followed, so
 //! credentials reach only the configured endpoint.
 
-use std::hash::{BuildHasher, RandomState};
-use std::sync::Arc;
-use std::time::Duration;
+use std::{
+    hash::{BuildHasher, RandomState},
+    sync::Arc,
+    time::Duration,
+};
 
 use bytes::Bytes;
-use connector::proxy;
-use http::{HeaderValue, Method, Uri, header::HOST, header::RETRY_AFTER};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
+use connector::{
+    client::{FetchError, FetchPolicy, fetch},
+    proxy,
+};
+use http::{HeaderValue, Method, Uri, header::RETRY_AFTER};
+use http_body_util::Full;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
-use rustls::{ClientConfig, pki_types::ServerName};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_rustls::TlsConnector;
+use rustls::ClientConfig;
+use throttle::Backoff;
 
 use crate::environment::Environment;
 
@@ -25,8 +27,7 @@ const MAX_RESPONSE_BYTES: usize = 16 << 20;
 pub(crate) const MAX_PAGES: usize = 100;
 /// Attempts for a request that is throttled or meets a server error, as in the AWS SDKs.
 const MAX_ATTEMPTS: u32 = 3;
-const FIRST_BACKOFF: Duration = Duration::from_millis(500);
-const MAX_BACKOFF: Duration = Duration::from_secs(20);
+const BACKOFF: Backoff = Backoff::from_millis(500, 20_000);
 /// Parts of the error codes with which AWS reports throttling under status 400 or 403.
 const THROTTLING_CODES: [&str; 4] =
     ["Throttl", "RequestLimitExceeded", "TooManyRequests", "SlowDown"];
@@ -128,45 +129,39 @@ impl Request<'_> {
     async fn send_once(&self) -> Result<Response, String> {
         let uri: Uri = self.url.parse().map_err(|_| "the endpoint is not a valid URL")?;
         let host = uri.host().unwrap_or_default();
-        let outcome = tokio::time::timeout(self.timeout, Box::pin(self.exchange(&uri))).await;
+        let outcome = tokio::time::timeout(self.timeout, self.exchange(&uri)).await;
         let timed_out = |_| Err(format!("timed out after {}s", self.timeout.as_secs()));
         outcome.unwrap_or_else(timed_out).map_err(|cause| format!("request to {host}: {cause}"))
     }
 
     async fn exchange(&self, uri: &Uri) -> Result<Response, String> {
-        let is_tls = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
-            _ => return Err("the URL must start with http:// or https://".to_owned()),
-        };
-        let request = self.build(uri)?;
-        let proxies = self.proxy.filter(|_| is_tls);
+        let proxies = self.proxy.filter(|_| uri.scheme_str() == Some("https"));
         let proxies = proxies.map(|it| proxy::matcher(|name| it.variable(name).map(str::to_owned)));
-        let stream = match proxies.and_then(|proxies| proxy::for_target(uri, &proxies)) {
-            None => connect(uri, if is_tls { 443 } else { 80 }).await?,
-            Some(proxy) => {
-                let tunnel = proxy::tunnel(connect(proxy.uri(), 80).await?, &proxy, uri).await;
-                tunnel.map_err(|error| format!("proxy: {error}"))?
-            }
+        let tls = || match &self.tls {
+            Some(config) => Ok(Arc::clone(config)),
+            None => pki::https_client_config("", system_roots).map_err(|error| error.to_string()),
         };
-        if !is_tls {
-            return round_trip(stream, request).await;
-        }
-        let config = match &self.tls {
-            Some(config) => Arc::clone(config),
-            None => pki::https_client_config("", system_roots).map_err(|e| e.to_string())?,
+        let policy = FetchPolicy {
+            proxy: proxies.and_then(|proxies| proxy::for_target(uri, &proxies)),
+            tls: &tls,
+            server_name: self.server_name,
+            max_body_bytes: MAX_RESPONSE_BYTES,
         };
-        let name = self.server_name.unwrap_or_else(|| bare_host(uri));
-        let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string())?;
-        let stream = TlsConnector::from(config).connect(name, stream).await;
-        round_trip(stream.map_err(|error| error.to_string())?, request).await
+        let response = fetch(self.build(uri)?, policy).await.map_err(|error| match error {
+            FetchError::ProxyUnreachable { cause, .. } => cause.to_string(),
+            FetchError::Body(cause) => format!("failed to read the response: {cause}"),
+            FetchError::Other(text) => text,
+        })?;
+        let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
+        Ok(Response {
+            status: response.status().as_u16(),
+            body: String::from_utf8_lossy(response.body()).into_owned(),
+            retry_after: seconds.and_then(|text| text.parse().ok()).map(Duration::from_secs),
+        })
     }
 
     fn build(&self, uri: &Uri) -> Result<http::Request<Full<Bytes>>, String> {
-        let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        let host = uri.authority().and_then(|it| it.as_str().rsplit('@').next()).unwrap_or("");
-        let mut request =
-            http::Request::builder().method(&self.method).uri(path).header(HOST, host);
+        let mut request = http::Request::builder().method(&self.method).uri(uri);
         for (name, value) in self.headers.iter().filter(|(name, _)| name != "host") {
             let value = HeaderValue::from_str(value);
             request = request.header(name, value.map_err(|_| format!("invalid {name} header"))?);
@@ -177,38 +172,9 @@ impl Request<'_> {
 
 /// Returns the delay before a retry. The jitter separates agents that were started together.
 fn backoff(retry: u32, retry_after: Option<Duration>, random: u64) -> Duration {
-    let base = FIRST_BACKOFF * (1 << retry);
+    let base = BACKOFF.delay(retry);
     let jitter = base * (random % 100) as u32 / 100;
-    retry_after.unwrap_or(base).clamp(base, MAX_BACKOFF) + jitter
-}
-
-fn bare_host(uri: &Uri) -> &str {
-    uri.host().unwrap_or_default().trim_matches(['[', ']'])
-}
-
-async fn connect(uri: &Uri, default_port: u16) -> Result<tokio::net::TcpStream, String> {
-    let address = (bare_host(uri), uri.port_u16().unwrap_or(default_port));
-    connector::connect(address).await.map_err(|error| error.to_string())
-}
-
-async fn round_trip<S>(stream: S, request: http::Request<Full<Bytes>>) -> Result<Response, String>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send,
-{
-    let handshake = http1::handshake(TokioIo::new(stream)).await;
-    let (mut sender, connection) = handshake.map_err(|error| error.to_string())?;
-    // Moving the sender into the future drops it on completion, which closes the connection.
-    let exchange = async move {
-        let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
-        let status = response.status().as_u16();
-        let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok());
-        let retry_after = seconds.and_then(|text| text.parse().ok()).map(Duration::from_secs);
-        let body = Limited::new(response.into_body(), MAX_RESPONSE_BYTES).collect().await;
-        let body = body.map_err(|error| format!("failed to read the response: {error}"))?;
-        let body = String::from_utf8_lossy(&body.to_bytes()).into_owned();
-        Ok(Response { status, body, retry_after })
-    };
-    tokio::join!(exchange, connection).0
+    retry_after.unwrap_or(base).clamp(base, BACKOFF.max) + jitter
 }
 
 #[cfg(test)]

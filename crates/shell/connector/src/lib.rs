@@ -3,17 +3,19 @@
 //! [`connect`] opens a TCP connection with Happy Eyeballs. [`proxy`] selects the forward proxy for
 //! a URL and opens `CONNECT` tunnels through it.
 //!
-//! TLS and HTTP are left to the callers, because their requirements conflict. Health checks
-//! negotiate HTTP/2, tolerate malformed headers and disable session resumption. Auth methods trust
-//! a custom CA and reject redirects away from HTTPS. The CLI reuses one connection and also
-//! supports Unix sockets. Each caller also formats its own errors, because they are part of its
-//! output.
+//! [`client`] sends HTTP requests, and [`redirect`] resolves their redirects. Trust, retries and
+//! the wording of errors are left to the callers, because their requirements conflict. [`tls_probe`]
+//! tests whether an endpoint answers TLS.
 
+mod http_stream;
 mod once;
 mod tcp;
 
+pub mod client;
 pub mod proxy;
+pub mod redirect;
 pub mod tls_probe;
 
+pub use http_stream::HttpStream;
 pub use once::once;
 pub use tcp::{connect, connect_routable};

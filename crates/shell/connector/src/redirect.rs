@@ -1,21 +1,49 @@
-//! Redirect handling for HTTP checks (RFC 9110 section 15.4, RFC 3986 section 5.2).
+//! Redirect handling (RFC 9110 section 15.4, RFC 3986 section 5.2).
 //!
 //! References are resolved here because the `url` crate follows the WHATWG rules. Those normalize
 //! hosts, default ports and `%2e` segments, which would change the request that a check sends.
 
-use http::{HeaderMap, Method, StatusCode, Uri, header};
+use std::borrow::Cow;
 
-use crate::url::escape_url;
+use http::{HeaderMap, Method, StatusCode, Uri, header};
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Maximum number of redirects to follow.
-pub(crate) const MAX_REDIRECTS: usize = 10;
+pub const MAX_REDIRECTS: usize = 10;
 
-pub(crate) fn is_redirect(status: StatusCode) -> bool {
+/// Characters that are invalid in a request target. Excludes `%`, so existing escapes are
+/// preserved.
+const TARGET_ENCODE_SET: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'<')
+    .add(b'>')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
+
+/// Percent-encodes characters that are invalid in a request target, as browsers do. The host is
+/// unchanged.
+pub fn escape_url(url: &str) -> Cow<'_, str> {
+    let start = url.find("://").map_or(0, |scheme| scheme + 3);
+    let rest = url.get(start..).unwrap_or_default();
+    let path = start + rest.find(['/', '?', '#']).unwrap_or(rest.len());
+    let (host, path) = url.split_at(path);
+    match utf8_percent_encode(path, TARGET_ENCODE_SET).into() {
+        Cow::Borrowed(same) if same == path => Cow::Borrowed(url),
+        path => Cow::Owned(format!("{host}{path}")),
+    }
+}
+
+pub fn is_redirect(status: StatusCode) -> bool {
     matches!(status.as_u16(), 301 | 302 | 303 | 307 | 308)
 }
 
 /// Returns the method to use after a redirect, and whether to resend the body.
-pub(crate) fn next_method(status: StatusCode, method: &Method) -> (Method, bool) {
+pub fn next_method(status: StatusCode, method: &Method) -> (Method, bool) {
     match status.as_u16() {
         307 | 308 => (method.clone(), true),
         _ if method == Method::HEAD => (Method::HEAD, false),
@@ -25,7 +53,7 @@ pub(crate) fn next_method(status: StatusCode, method: &Method) -> (Method, bool)
 
 /// Removes credential headers unless the redirect targets the same host (any port or scheme) or a
 /// subdomain, as Consul does.
-pub(crate) fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
+pub fn drop_credentials(headers: &mut HeaderMap, from: &Uri, to: &Uri) {
     if from.authority() != to.authority() || from.scheme() != to.scheme() {
         headers.remove(header::HOST);
     }
@@ -68,7 +96,8 @@ pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
     Uri::from_parts(parts).ok()
 }
 
-fn remove_dot_segments(path: &str) -> String {
+/// Interprets `.` and `..` in an absolute path.
+pub fn remove_dot_segments(path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/').skip(1) {
         match segment {
