@@ -70,8 +70,10 @@ async fn server_repeats_the_validation_of_the_http_api() {
         Command::PeeringDelete { partition: "default".into(), name: "east".into() },
     ];
     for command in commands {
-        let (name, result) = (command.name(), agent.command(ANONYMOUS, command).await);
+        let name = command.name();
+        let result = agent.command(ANONYMOUS, command.clone()).await;
         assert!(matches!(result, Err(RpcError::InvalidRequest(_))), "{name}: {result:?}");
+        assert_eq!(cluster.client(0).command(ANONYMOUS, command).await, result, "{name}");
     }
     for verb in [KvVerb::GetTree, KvVerb::Set] {
         let operations = vec![TxnOperation::Kv(verb, entry("key", 0)); MAX_OPERATIONS + 1];
@@ -122,7 +124,8 @@ async fn service_read_reveals_only_the_intentions_of_a_named_source() {
     let web = intention::Caller { peer: "".into(), service: Service::in_default_tenancy("web") };
     for (source, access, rules) in [(Some(web), Access::Read, 1), (None, Access::Write, 2)] {
         let query = mesh::CallersQuery { service: Service::in_default_tenancy("db"), source };
-        let required = Permission::named(Resource::Service, access, &tenancy, &query.service.name);
+        let required =
+            Permission::named(Resource::Service, access, &tenancy, query.service.name.as_shared());
         assert_eq!(query.required_permissions(KeyListPolicy::Disabled), required);
         let read = client.query(ANONYMOUS, &query, ReadOptions::default()).await.unwrap();
         assert_eq!(read.result.value().rules.len(), rules);

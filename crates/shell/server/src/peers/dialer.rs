@@ -8,7 +8,7 @@ use model::{
     peering::{Finding, PeeringTombstone, StoredPeering},
 };
 use peering::{
-    Backoff, Event, Link, LinkOptions, Role, diagnosis::classify_rejection, link::DRAIN_TIMEOUT_MS,
+    Backoff, Event, Link, LinkOptions, Role, classify_rejection, link::DRAIN_TIMEOUT_MS,
 };
 use raft::rt::{self, channel::mpsc};
 use state::{Command, Store};

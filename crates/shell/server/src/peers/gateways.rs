@@ -2,8 +2,8 @@
 //! (docs/internals/peering-protocol.md, "Peering through mesh gateways").
 
 use model::{CheckServiceNode, CheckStatus, Str, peering::Finding, tenancy::DEFAULT};
-use peering::NO_GATEWAY_WARNING;
 use state::{Reader, Store};
+use troubleshoot::peerings::NO_GATEWAY_WARNING;
 
 /// The gateway addresses that one stream has advertised.
 ///

@@ -150,7 +150,7 @@ async fn build_reply(
     let reading =
         rt::run_blocking(move || inquiry.read(&store, &*leader, peering, datacenter, default));
     let mut facts = reading.await.ok()?;
-    let host = Host { node: options.node_name.clone(), address: options.advertise };
+    let host = Host { node: options.node_name.clone().into(), address: options.advertise };
     dial_applications(&mut facts, &host, &options.links.peer_dial).await;
     if replica.write_failure().is_some() {
         facts.record_write_failure();

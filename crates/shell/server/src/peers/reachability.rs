@@ -5,9 +5,9 @@ use std::{io::ErrorKind, time::Duration};
 use connector::tls_probe::{Reaction, probe};
 use futures_util::{FutureExt, StreamExt, stream};
 use model::peering::StoredPeering;
-use peering::diagnosis::{DialOutcome, ImportedEndpoint, imported_endpoints};
 use raft::rt;
 use tokio_rustls::rustls::pki_types::ServerName;
+use troubleshoot::peerings::{DialOutcome, ImportedEndpoint, imported_endpoints};
 
 use crate::{links::PeerDial, replica::Replica};
 

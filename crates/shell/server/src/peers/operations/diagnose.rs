@@ -9,9 +9,11 @@ use model::{
     acl::{Access::Read, Permission, Required, Resource},
     peering::{Diagnosis, Finding, StoredPeering},
 };
-use peering::{ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer};
 use serde::{Deserialize, Serialize};
 use state::{Store, query};
+use troubleshoot::peerings::{
+    ConnectionProbe, DiagnosisInput, Observations, diagnose, diagnose_unknown_peer,
+};
 
 use crate::{
     RpcError,

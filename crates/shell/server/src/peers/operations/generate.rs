@@ -9,9 +9,10 @@ use model::{
         is_server_address,
     },
 };
-use peering::{NO_GATEWAY_WARNING, identity::wire_tenancy_name};
+use peering::identity::wire_tenancy_name;
 use serde::{Deserialize, Serialize};
 use state::{Command, RequestId, query};
+use troubleshoot::peerings::NO_GATEWAY_WARNING;
 use uuid::Uuid;
 
 use super::establish::clean_up_terminated;
