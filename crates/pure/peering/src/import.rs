@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use model::{CheckServiceNode, Node, QualifiedName, Str};
-use model::{NodeName, Str, peering::TrustBundle};
+use model::{NodeName, peering::TrustBundle};
 use state::{ImportedService, MAX_IMPORT_BYTES};
 use wire::fields::fields;
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};

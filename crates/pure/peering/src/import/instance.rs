@@ -4,14 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Str};
-use model::{
-    Str,
-    catalog::{
-        CheckStatus, Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort,
-        Weights, validate_ports,
-    },
+use model::catalog::{
+    CheckStatus, Connect, ConnectProxy, Locality, PeerMeta, ServiceAddress, ServicePort, Weights,
+    validate_ports,
 };
+use model::{CheckServiceNode, HealthCheck, Node, NodeService, QualifiedName, Str};
 use state::MAX_IMPORT_BYTES;
 use wire::Message;
 use wire::fields::fields;

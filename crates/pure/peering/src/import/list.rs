@@ -3,7 +3,7 @@
 //! The protocol resends the whole list whenever a name is added or removed, so each payload is
 //! compared with the previous one and only the differing entries are parsed.
 
-use model::{QualifiedName, Str};
+use model::QualifiedName;
 
 use super::{ImportError, MAX_LIST_NAMES, MAX_NAME_LEN, imported_name, repeated_entries};
 use crate::PeerList;

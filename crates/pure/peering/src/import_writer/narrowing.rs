@@ -147,7 +147,7 @@ fn changed_nodes(
         return None;
     }
     full_write.replaced_bytes = total_replaced;
-    let part = |(node, rows): (String, NodeRows<'_>)| ImportedService {
+    let part = |(node, rows): (NodeName, NodeRows<'_>)| ImportedService {
         namespace: service.namespace.clone(),
         name: service.name.clone(),
         instances: rows.received.into_iter().cloned().collect(),
