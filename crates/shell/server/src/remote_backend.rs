@@ -9,7 +9,7 @@ mod servers;
 mod tokens;
 mod upstream;
 mod view;
-mod writes;
+pub(crate) mod writes;
 
 use std::{sync::Arc, time::Duration};
 

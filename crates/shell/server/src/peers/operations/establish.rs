@@ -141,7 +141,7 @@ fn require_name_available(
     match rejection {
         ApplyError::IsAcceptor(_) if is_unused => Err(RpcError::InvalidRequest(format!(
             "{rejection}: {name} has an unused token here; use that token in the other cluster, or delete it with {}",
-            peering::peering_command(&store, "delete", partition, name)
+            troubleshoot::peerings::peering_command(&store, "delete", partition, name)
         ))),
         rejection => Err(rejection.into()),
     }

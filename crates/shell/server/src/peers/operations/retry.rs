@@ -44,7 +44,7 @@ pub(crate) async fn retry_peering(
     };
     let (id, name) = (&row.peering.id, &row.peering.name);
     if !row.peering.state.is_live() {
-        let doctor = peering::peering_command(
+        let doctor = troubleshoot::peerings::peering_command(
             &peerings.replica.store(),
             "doctor",
             &row.peering.partition,
