@@ -97,7 +97,7 @@ pub fn resolve(base: &Uri, location: &str) -> Option<Uri> {
 }
 
 /// Interprets `.` and `..` in an absolute path.
-pub fn remove_dot_segments(path: &str) -> String {
+fn remove_dot_segments(path: &str) -> String {
     let mut segments: Vec<&str> = Vec::new();
     for segment in path.split('/').skip(1) {
         match segment {
