@@ -68,9 +68,8 @@ impl Subcommand for Rtt {
         }
         let mut coordinates =
             if self.wan { wan_coordinates(&client).await } else { lan_coordinates(&client).await }?;
-        let has_coordinate = |name: &str| {
-            coordinates.iter().any(|coordinate| coordinate.node.eq_ignore_ascii_case(name))
-        };
+        let has_coordinate =
+            |name: &str| coordinates.iter().any(|coordinate| coordinate.node.matches_ascii(name));
         if !(self.wan || has_coordinate(&first) && has_coordinate(&second)) {
             coordinates.extend(agent_coordinate(&client, &coordinates).await);
         }
@@ -112,7 +111,7 @@ async fn agent_coordinate(
     let row: NodeCoordinate = serde_json::from_value(row).ok()?;
     coordinates
         .iter()
-        .all(|coordinate| !coordinate.node.eq_ignore_ascii_case(&row.node))
+        .all(|coordinate| !coordinate.node.matches_ascii(&row.node))
         .then(|| Arc::new(row))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use model::{
-    ConfigEntry, Str,
+    ConfigEntry, PeerName,
     config_entry::{EntryKind, ExportedServices, ServiceIntentions},
     tenancy::DEFAULT,
 };
@@ -19,8 +19,8 @@ use crate::client::Client;
 pub(super) async fn export_warnings(client: &Client, written: &Value) -> Vec<String> {
     let Ok(entry) = ConfigEntry::decode(written) else { return Vec::new() };
     let Some(written) = ServiceIntentions::of(&entry) else { return Vec::new() };
-    let peers: BTreeSet<&Str> =
-        written.sources.iter().map(|source| &source.peer).filter(|peer| !peer.is_empty()).collect();
+    let peers: BTreeSet<&PeerName> =
+        written.sources.iter().map(|source| &source.peer).filter(|peer| !peer.is_local()).collect();
     if peers.is_empty() || &*written.name == "*" {
         return Vec::new();
     }
@@ -62,7 +62,7 @@ fn is_exported_to(
         let service_namespace =
             if service.namespace.is_empty() { DEFAULT } else { &service.namespace };
         (service_namespace == "*" || service_namespace == &**namespace)
-            && (&*service.name == "*" || service.name.eq_ignore_ascii_case(&intentions.name))
+            && (service.name.is_wildcard() || service.name.matches_ascii(&intentions.name))
             // The members of a sameness group are not known here, so it may include the peer.
             && service.consumers.iter().any(|consumer| &*consumer.peer == peer || !consumer.sameness_group.is_empty())
     })

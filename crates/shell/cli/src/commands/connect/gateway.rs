@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use config::Interface;
 use serde_json::{Value, json};
 
+use super::lookup::local_services;
 use crate::client::Client;
 use crate::goflag::FlagSet;
 use crate::report::{Failure, ResultExt};
@@ -297,14 +298,12 @@ impl Gateway {
             return Ok(self.id.clone());
         }
         let kind = self.kind.service_kind();
-        let services = client.get("/v1/agent/services").fetch::<BTreeMap<String, Value>>().await;
+        let services = local_services(client, &kind.into()).await;
         let mut services = services.context(&format!("Failed looking up {kind} instances"))?;
-        services.retain(|_, service| service["Kind"] == kind);
-        if services.values().any(|service| service["Service"] == *self.service) {
-            services.retain(|_, service| service["Service"] == *self.service);
+        if services.iter().any(|service| service.service == *self.service) {
+            services.retain(|service| service.service == *self.service);
         }
-        let ids: Vec<&str> =
-            services.values().filter_map(|service| service["ID"].as_str()).collect();
+        let ids: Vec<&str> = services.iter().map(|service| &*service.id).collect();
         match ids.as_slice() {
             [id] => Ok((*id).to_owned()),
             [] => Err(Failure::new(format!(

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use model::catalog::TransparentProxy;
+use model::catalog::{Expose, TransparentProxy};
+use model::{ProxyMode, ServiceKind, ServiceName};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use syntax::strconv::quote;
 
 use crate::client::flags::ClientFlags;
-use crate::client::{self, Client, flag_or_env};
+use crate::client::{self, Client, ClientError, flag_or_env};
 use crate::report::{Failure, ResultExt};
 use crate::subcommand::Invocation;
 
@@ -28,9 +29,36 @@ pub(super) struct RegisteredProxy {
 pub(super) struct ProxySettings {
     pub(super) destination_service_name: String,
     pub(super) config: Option<Map<String, Value>>,
-    pub(super) mode: String,
+    pub(super) mode: ProxyMode,
     pub(super) transparent_proxy: Option<TransparentProxy>,
-    pub(super) expose: Value,
+    pub(super) expose: Option<Expose>,
+}
+
+/// An element of `/v1/agent/services`, without the fields that a lookup does not need, so that an
+/// unrelated registration cannot make it fail.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(super) struct LocalService {
+    #[serde(rename = "ID")]
+    pub(super) id: String,
+    pub(super) service: ServiceName,
+    kind: ServiceKind,
+    proxy: Option<ProxyDestination>,
+}
+
+#[derive(Deserialize)]
+struct ProxyDestination {
+    #[serde(rename = "DestinationServiceID", default)]
+    destination_service_id: String,
+}
+
+/// Returns the agent's services of one kind.
+pub(super) async fn local_services(
+    client: &Client,
+    kind: &ServiceKind,
+) -> Result<Vec<LocalService>, ClientError> {
+    let services: BTreeMap<String, LocalService> = client.get("/v1/agent/services").fetch().await?;
+    Ok(services.into_values().filter(|service| service.kind == *kind).collect())
 }
 
 /// Without a token, ACLs make a registered proxy look absent. Schedulers also pass an empty file
@@ -51,14 +79,14 @@ pub(super) fn warn_of_empty_token_file(flags: &ClientFlags, call: &mut Invocatio
 /// sidecar is registered.
 pub(crate) async fn find_sidecar(client: &Client, instance: &str) -> Result<String, Failure> {
     let context = format!("Failed looking up sidecar proxy info for {instance}");
-    let services: BTreeMap<String, Value> =
-        client.get("/v1/agent/services").fetch().await.context(&context)?;
-    let is_sidecar = |service: &&Value| {
-        let destination = service["Proxy"]["DestinationServiceID"].as_str().unwrap_or_default();
-        service["Kind"] == "connect-proxy" && destination.eq_ignore_ascii_case(instance)
-    };
-    let ids: Vec<&str> =
-        services.values().filter(is_sidecar).filter_map(|service| service["ID"].as_str()).collect();
+    let mut proxies = local_services(client, &ServiceKind::ConnectProxy).await.context(&context)?;
+    proxies.retain(|service| {
+        service
+            .proxy
+            .as_ref()
+            .is_some_and(|proxy| proxy.destination_service_id.eq_ignore_ascii_case(instance))
+    });
+    let ids: Vec<&str> = proxies.iter().map(|service| &*service.id).collect();
     match ids.as_slice() {
         [id] => Ok((*id).to_owned()),
         [] => Err(Failure::new(format!("{context}: No sidecar proxy registered for {instance}"))),

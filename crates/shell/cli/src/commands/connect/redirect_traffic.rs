@@ -6,6 +6,7 @@ mod rules;
 
 use std::collections::BTreeMap;
 
+use model::ProxyMode;
 use serde_json::Value;
 use xds::bootstrap::ProxyConfig;
 
@@ -133,7 +134,7 @@ impl Subcommand for RedirectTraffic {
             let client = call.client(&self.http)?;
             lookup::warn_of_empty_token_file(&self.http, call);
             let registered = lookup::fetch_proxy(&client, &self.proxy_id, &self.node_name).await?;
-            warning = (registered.proxy.mode != "transparent").then_some(NOT_TRANSPARENT);
+            warning = (registered.proxy.mode != ProxyMode::Transparent).then_some(NOT_TRANSPARENT);
             self.add_registered_ports(&mut redirection, registered, &client).await?;
         }
         redirection.validate().map_err(Failure::new)?;
@@ -202,9 +203,9 @@ impl RedirectTraffic {
             let address = config.bind_address(key).context(context)?;
             ports.extend(address.map(|address| u64::from(address.port())));
         }
-        let paths = proxy.expose["Paths"].as_array().into_iter().flatten();
-        ports.extend(paths.filter_map(|path| path["ListenerPort"].as_u64()));
-        if proxy.expose["Checks"] == true && self.node_name.is_empty() {
+        let expose = proxy.expose.unwrap_or_default();
+        ports.extend(expose.paths.iter().map(|path| u64::from(path.listener_port)));
+        if expose.checks && self.node_name.is_empty() {
             let checks = client.get("/v1/agent/checks").fetch::<BTreeMap<String, Value>>().await;
             let checks = checks.context("Error reading the exposed checks")?;
             let is_own = |check: &&Value| check["ServiceName"] == *proxy.destination_service_name;
