@@ -26,6 +26,7 @@ const LOGGER_NAMES: &[(&str, &str)] = &[
     ("server::peers", "agent.server.peering"),
     ("server", "agent.server"),
     ("proxy", "proxy"),
+    ("proxy_session", "proxy"),
     ("cli", "proxy"),
 ];
 

@@ -62,8 +62,6 @@ pub(crate) enum ClientError {
 /// An error kind that the HTTP API reports only in the text of the response body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ApiErrorKind<'a> {
-    /// The token is valid, but lacks a permission.
-    MissingPermission,
     /// The legacy intentions API was used for a destination whose intentions are defined in a
     /// config entry.
     IntentionInConfigEntry,
@@ -77,9 +75,6 @@ impl ClientError {
     /// message strings.
     pub(crate) fn api_error_kind(&self) -> Option<ApiErrorKind<'_>> {
         let Self::Status { body, .. } = self else { return None };
-        if body.contains("lacks permission") {
-            return Some(ApiErrorKind::MissingPermission);
-        }
         if body.contains("cannot use legacy intention API") {
             return Some(ApiErrorKind::IntentionInConfigEntry);
         }

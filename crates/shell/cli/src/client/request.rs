@@ -37,7 +37,7 @@ pub(crate) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    pub(super) fn new(client: &'a Client, method: Method, path: &str) -> Self {
+    pub(crate) fn new(client: &'a Client, method: Method, path: &str) -> Self {
         let mut request = Self {
             client,
             method,

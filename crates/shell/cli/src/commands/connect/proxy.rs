@@ -1,34 +1,23 @@
 //! `consul connect proxy`: the built-in proxy, as a sidecar or a gateway.
 //!
-//! The proxy follows the agent's stream of its plan, endpoints and leaf certificates. It asks the
-//! agent to authorize each inbound TCP connection. If the agent is unreachable, connections are
-//! authorized against the cached plan. If the agent rejects the proxy's token, the proxy is
-//! suspended until the token is accepted again.
+//! This module parses the flags and serves metrics and profiles. [`Session`] runs the proxy.
 
-mod access;
-mod acknowledge;
-mod agent_client;
-mod authorizer;
-mod errors;
 mod from_flags;
 mod log;
 mod metrics;
 mod pprof;
-mod registration;
-mod session;
-mod watch;
+mod transport;
 mod web_server;
 
 use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 
 use mesh::builtin::INGRESS_GATEWAY;
+use proxy_session::{
+    AgentClient, ProxySource, Registration, Session, SessionError, TokenStatus, Transport,
+};
 
-use self::access::TokenStatus;
-use self::agent_client::AgentClient;
 use self::from_flags::{FlagConfig, parse_upstream};
-use self::registration::Registration;
-use self::session::{ProxySource, Session};
 
 use super::gateway::{GatewayFlags, GatewayKind, GatewayName};
 use super::lookup;
@@ -216,14 +205,18 @@ impl Subcommand for Proxy {
         };
         log::init(&self.log_level, self.log_json)?;
         let mut interrupt = Interrupt::listen().context("Error installing signal handlers")?;
-        let client = || call.client(&self.http);
+        let client = || match call.try_client(&self.http) {
+            Ok(client) => Ok(Box::new(client) as Box<dyn Transport>),
+            Err(error) => Err(SessionError::Client(error.to_string())),
+        };
         let token_status = TokenStatus::default();
         let session = Session::new(&token_status);
         let counters = session.counters();
         let metrics = metrics::serve(prometheus.as_ref(), &source, &client, session.counters());
         let session = Box::pin(async {
+            let running = session.run(&client, &source, threads, async || interrupt.wait().await);
             tokio::select! {
-                result = session.run(&client, &source, threads, &mut interrupt) => result,
+                result = running => result.map_err(Failure::from),
                 result = metrics => result,
                 result = pprof::serve(pprof.as_ref()) => result,
             }
@@ -238,7 +231,7 @@ impl Subcommand for Proxy {
                 }
                 // Deregister over a new connection, because the registration's connection may still
                 // have a request in flight.
-                registration.deregister(&client()?).await;
+                registration.deregister(&*client()?).await;
             }
         }
         Ok(Report::silent())

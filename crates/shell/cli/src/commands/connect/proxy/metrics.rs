@@ -4,19 +4,17 @@ use std::future::{pending, ready};
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::StatusCode;
+use http::{Method, StatusCode};
 use mesh::HostPort;
 use mesh::builtin::Unsupported;
 use proxy::{Counters, Status};
+use proxy_session::{AgentClient, ApiError, ApiRequest, ClientFactory, ProxySource};
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use super::agent_client::{AgentClient, ClientFactory, is_auth_error};
 use super::from_flags::parse_optional_address;
-use super::session::ProxySource;
 use super::web_server::{self, Page};
-use crate::client::ClientError;
 use crate::report::{Failure, ResultExt};
 
 const CONFIG_KEY: &str = "envoy_prometheus_bind_addr";
@@ -76,9 +74,9 @@ async fn read_config(mut client: AgentClient<'_>, id: &str, counters: &Counters)
     let path = format!("/v1/agent/service/{id}");
     let mut service = loop {
         counters.wait_until_configured().await;
-        match client.send(|client| client.get(&path)).await.and_then(|response| response.value()) {
+        match client.fetch::<Value>(&ApiRequest::new(Method::GET, &path)).await {
             Ok(service) => break service,
-            Err(error) if is_auth_error(&error) || matches!(error, ClientError::Decode(_)) => {
+            Err(error) if error.is_auth_error() || matches!(error, ApiError::Decode(_)) => {
                 tracing::info!("cannot read {CONFIG_KEY} from the proxy's registration: {error}");
                 return Value::Null;
             }

@@ -1,19 +1,54 @@
-//! Deduplicates the errors of a repeated agent request, logging each once with a suggested fix.
+//! Errors of a session. Each error of a repeated request is logged once, with a suggested fix.
 
-use super::agent_client::is_auth_error;
-use crate::client::{ApiErrorKind, ClientError};
+use std::io;
+
+use tokio::task::JoinError;
+
+/// An error that ends a session.
+#[derive(Debug, thiserror::Error)]
+pub enum SessionError {
+    /// The settings of the agent client are invalid.
+    #[error("Error connecting to Consul agent: {0}")]
+    Client(String),
+    #[error("Error starting the worker threads: {0}")]
+    Workers(io::Error),
+    #[error("The proxy failed: {0}")]
+    Proxy(JoinError),
+}
+
+/// A failed request to the agent. No message contains a token.
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    /// The connection failed or was interrupted.
+    #[error("{method} \"{url}\": {reason}")]
+    Transport { method: String, url: String, reason: String },
+    #[error("Unexpected response code: {code} ({body})")]
+    Status { code: u16, body: String },
+    #[error("unexpected response from the agent: {0}")]
+    Decode(String),
+    /// The request cannot be sent.
+    #[error("{0}")]
+    InvalidRequest(String),
+}
+
+impl ApiError {
+    /// Returns `true` if the agent rejected the proxy's credentials.
+    pub const fn is_auth_error(&self) -> bool {
+        matches!(self, Self::Status { code: 401 | 403, .. })
+    }
+}
 
 /// The most recent error of a repeated request, used to suppress duplicate log lines.
 #[derive(Debug, Default)]
-pub(super) struct LastError(Option<String>);
+pub(crate) struct LastError(Option<String>);
 
 impl LastError {
     /// Records an error and returns the line to log, or `None` if it is the same as the previous
     /// one.
-    pub(super) fn record(&mut self, error: &ClientError) -> Option<String> {
+    pub(crate) fn record(&mut self, error: &ApiError) -> Option<String> {
         // Compare transport errors without the URL, which differs between requests.
         let cause = match error {
-            ClientError::Transport { reason, .. } => reason.clone(),
+            ApiError::Transport { reason, .. } => reason.clone(),
             other => other.to_string(),
         };
         let is_new = self.0.as_ref() != Some(&cause);
@@ -22,25 +57,26 @@ impl LastError {
     }
 
     /// Clears the last error after a successful request. Returns `true` if there was one.
-    pub(super) fn clear(&mut self) -> bool {
+    pub(crate) fn clear(&mut self) -> bool {
         self.0.take().is_some()
     }
 }
 
-fn suggested_fix(error: &ClientError) -> &'static str {
+fn suggested_fix(error: &ApiError) -> &'static str {
     match error {
-        _ if error.api_error_kind() == Some(ApiErrorKind::MissingPermission) => {
+        // Only the text distinguishes a missing permission from an unknown token.
+        ApiError::Status { body, .. } if body.contains("lacks permission") => {
             "grant that permission, or use a token from `consul acl token create \
              -service-identity SERVICE` with -token-file"
         }
-        _ if is_auth_error(error) => {
+        _ if error.is_auth_error() => {
             "the token is missing, deleted or expired: create one with `consul acl token create \
              -service-identity SERVICE` and put it in the -token-file, or restart the proxy with it"
         }
-        ClientError::Status { code: 404, .. } => {
+        ApiError::Status { code: 404, .. } => {
             "check that the proxy is registered with this agent, and that both run the same release"
         }
-        ClientError::Status { .. } => "see the agent's log",
+        ApiError::Status { .. } => "see the agent's log",
         _ => "check that the agent is running at -http-addr",
     }
 }
@@ -51,8 +87,8 @@ mod tests {
 
     #[test]
     fn logs_each_distinct_error_once_with_remedy() {
-        let status = |code, body: &str| ClientError::Status { code, body: body.to_owned() };
-        let transport_error = |url: &str| ClientError::Transport {
+        let status = |code, body: &str| ApiError::Status { code, body: body.to_owned() };
+        let transport_error = |url: &str| ApiError::Transport {
             method: "Get".to_owned(),
             url: url.to_owned(),
             reason: "connection refused".to_owned(),

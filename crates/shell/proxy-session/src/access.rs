@@ -5,21 +5,22 @@
 
 use tokio::sync::{Notify, watch};
 
+/// The agent's latest verdict on the proxy's token.
 #[derive(Debug, Default)]
-pub(super) struct TokenStatus {
+pub struct TokenStatus {
     suspended: watch::Sender<bool>,
     /// Signals that the proxy's configuration should be fetched immediately, without waiting for
     /// the next update.
-    pub(super) recheck: Notify,
+    pub(crate) recheck: Notify,
 }
 
 impl TokenStatus {
     /// Returns a receiver that holds `true` while the proxy is suspended.
-    pub(super) fn subscribe(&self) -> watch::Receiver<bool> {
+    pub fn subscribe(&self) -> watch::Receiver<bool> {
         self.suspended.subscribe()
     }
 
-    pub(super) fn suspend(&self) {
+    pub(crate) fn suspend(&self) {
         if self.set_suspended(true) {
             tracing::error!(
                 "the agent rejects the proxy's token; refusing new connections, and closing \
@@ -29,7 +30,7 @@ impl TokenStatus {
         }
     }
 
-    pub(super) fn resume(&self) {
+    pub(crate) fn resume(&self) {
         if self.set_suspended(false) {
             tracing::info!("the agent accepted the proxy's token; accepting connections again");
         }

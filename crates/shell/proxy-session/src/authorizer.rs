@@ -1,22 +1,23 @@
 //! Authorizes inbound connections through the agent's API.
 
+use http::Method;
 use mesh::Decision;
 use model::intention::Service;
 use proxy::{Authority, PendingDecision};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use tokio::sync::{Mutex, mpsc, oneshot};
 
-use super::access::TokenStatus;
-use super::agent_client::{AgentClient, is_auth_error};
-use crate::client::ClientError;
+use crate::access::TokenStatus;
+use crate::agent_client::AgentClient;
+use crate::transport::ApiRequest;
 
 /// Capacity of the queue of pending authorization requests.
 const QUEUE_CAPACITY: usize = 64;
 
 /// A request to authorize an inbound connection by the downstream's SPIFFE ID.
 #[derive(Debug)]
-pub(super) struct AuthorizeRequest {
+pub(crate) struct AuthorizeRequest {
     destination: Service,
     uri: String,
     reply: oneshot::Sender<Option<Decision>>,
@@ -24,7 +25,7 @@ pub(super) struct AuthorizeRequest {
 
 /// An [`Authority`] that forwards requests to the authorization workers.
 #[derive(Debug)]
-pub(super) struct AgentAuthority(mpsc::Sender<AuthorizeRequest>);
+pub(crate) struct AgentAuthority(mpsc::Sender<AuthorizeRequest>);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -35,7 +36,7 @@ struct AuthorizeResponse {
 
 impl AgentAuthority {
     /// Returns the authority and the request queue to pass to [`serve_requests`].
-    pub(super) fn new() -> (Self, Mutex<mpsc::Receiver<AuthorizeRequest>>) {
+    pub(crate) fn new() -> (Self, Mutex<mpsc::Receiver<AuthorizeRequest>>) {
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         (Self(sender), Mutex::new(receiver))
     }
@@ -54,7 +55,7 @@ impl Authority for AgentAuthority {
 
 /// Serves authorization requests one at a time until the queue closes. Several workers share the
 /// queue, and each worker has its own connection to the agent.
-pub(super) async fn serve_requests(
+pub(crate) async fn serve_requests(
     mut client: AgentClient<'_>,
     requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
     token_status: &TokenStatus,
@@ -65,11 +66,12 @@ pub(super) async fn serve_requests(
             "Namespace": destination.tenancy.namespace,
             "Partition": destination.tenancy.partition,
         });
-        let decision = match request_authorization(&mut client, &body).await {
+        let request = ApiRequest::new(Method::POST, "/v1/agent/connect/authorize").json(&body);
+        let decision = match client.fetch(&request).await {
             Ok(AuthorizeResponse { authorized, reason }) => {
                 Some(Decision { allowed: authorized, reason, rule: None })
             }
-            Err(error) if is_auth_error(&error) => {
+            Err(error) if error.is_auth_error() => {
                 token_status.suspend();
                 token_status.recheck.notify_one();
                 let reason = format!("the agent rejects the proxy's token: {error}");
@@ -92,11 +94,4 @@ async fn next_request(
     requests: &Mutex<mpsc::Receiver<AuthorizeRequest>>,
 ) -> Option<AuthorizeRequest> {
     requests.lock().await.recv().await
-}
-
-async fn request_authorization(
-    client: &mut AgentClient<'_>,
-    body: &Value,
-) -> Result<AuthorizeResponse, ClientError> {
-    client.send(|client| client.post("/v1/agent/connect/authorize").json(body)).await?.json()
 }

@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use http::Method;
 use mesh::plan::{Acknowledgement, Message};
 use proxy::Counters;
 use tokio::sync::watch::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::agent_client::ClientFactory;
-use crate::client::ClientError;
+use crate::agent_client::ClientFactory;
+use crate::errors::ApiError;
+use crate::transport::ApiRequest;
 
 /// Time that new listeners get to bind before their errors are read.
 const BIND_DELAY: Duration = Duration::from_millis(100);
@@ -21,16 +23,16 @@ const REPEAT_INTERVAL: Duration = Message::HEARTBEAT_INTERVAL.saturating_mul(2);
 
 /// The last update that was passed to the proxy.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Position {
-    pub(super) stream: u64,
+pub(crate) struct Position {
+    pub(crate) stream: u64,
     /// The update's number in its stream, from 1.
-    pub(super) in_stream: u64,
+    pub(crate) in_stream: u64,
     /// The update's number among all that the proxy was passed.
-    pub(super) total: u64,
+    pub(crate) total: u64,
 }
 
 /// Acknowledges the updates of the registered proxy `id`, until `position` closes.
-pub(super) async fn acknowledge_updates(
+pub(crate) async fn acknowledge_updates(
     connect: ClientFactory<'_>,
     id: &str,
     mut position: Receiver<Position>,
@@ -56,17 +58,17 @@ pub(super) async fn acknowledge_updates(
         let Ok(body) = serde_json::to_value(&ack) else { return };
         // A new client reads the token and certificate files, so one is made only after a failure.
         let Ok(client) = cached_client.take().map_or_else(connect, Ok) else { continue };
-        let sending = Box::pin(client.put(&path).json(&body).send_ok());
+        let sending = client.send(&ApiRequest::new(Method::PUT, &path).json(&body));
         let result = timeout(RECHECK_INTERVAL, sending).await;
         // An idle connection would count against the agent's limit per client address.
-        client.disconnect();
+        client.close_idle_connection();
         match result {
             Ok(Ok(_)) => {
                 (delivered, cached_client) = (Some(ack), Some(client));
                 repeat_at = Instant::now() + REPEAT_INTERVAL;
             }
             // The stream has ended.
-            Ok(Err(ClientError::Status { code: 404 | 409, .. })) => ignored_stream = Some(stream),
+            Ok(Err(ApiError::Status { code: 404 | 409, .. })) => ignored_stream = Some(stream),
             // The configuration stream reports the same errors.
             Ok(Err(_)) | Err(_) => {}
         }

@@ -11,13 +11,12 @@ use tokio::runtime::Runtime;
 use tokio::sync::{Mutex, mpsc, watch::Sender};
 use tokio_util::sync::CancellationToken;
 
-use super::access::TokenStatus;
-use super::acknowledge::{Position, acknowledge_updates};
-use super::agent_client::{AgentClient, ClientFactory};
-use super::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
-use super::watch::{ConfigWatch, Event};
-use crate::report::{Failure, ResultExt};
-use crate::system::interrupt::Interrupt;
+use crate::access::TokenStatus;
+use crate::acknowledge::{Position, acknowledge_updates};
+use crate::agent_client::{AgentClient, ClientFactory};
+use crate::authorizer::{AgentAuthority, AuthorizeRequest, serve_requests};
+use crate::errors::SessionError;
+use crate::watch::{ConfigWatch, Event};
 
 const CONFIG_PATH: &str = "/v1/agent/connect/proxy-config";
 /// Minimum time for which a deregistered proxy goes on admitting HTTP requests, so that callers
@@ -26,14 +25,16 @@ const DEREGISTRATION_GRACE: Duration = Duration::from_secs(2);
 
 /// Source of the proxy's configuration.
 #[derive(Debug)]
-pub(super) enum ProxySource {
+pub enum ProxySource {
     /// An existing service registration, identified by ID.
     Registered(String),
     /// Configuration given by command-line flags.
     Flags(Sidecar),
 }
 
-pub(super) struct Session<'s> {
+/// A proxy with the channels through which the agent configures it.
+#[derive(Debug)]
+pub struct Session<'s> {
     proxy: Proxy,
     updates: mpsc::Sender<Update>,
     requests: Mutex<mpsc::Receiver<AuthorizeRequest>>,
@@ -52,7 +53,7 @@ impl Drop for Workers {
 }
 
 impl<'s> Session<'s> {
-    pub(super) fn new(token_status: &'s TokenStatus) -> Self {
+    pub fn new(token_status: &'s TokenStatus) -> Self {
         let (updates, receiver) = mpsc::channel(1);
         let (agent, requests) = AgentAuthority::new();
         let proxy = Proxy::new(receiver, agent).with_suspension(token_status.subscribe());
@@ -60,19 +61,19 @@ impl<'s> Session<'s> {
         Self { proxy, updates, requests, token_status }
     }
 
-    pub(super) fn counters(&self) -> Arc<Counters> {
+    pub fn counters(&self) -> Arc<Counters> {
         self.proxy.counters()
     }
 
-    /// Runs until interrupted, then drains open connections. `connect` creates agent clients. With
-    /// one thread, the connections share the caller's.
-    pub(super) async fn run(
+    /// Runs until `interrupted` returns, then drains open connections. `connect` creates agent
+    /// clients. With one thread, the connections share the caller's.
+    pub async fn run(
         self,
         connect: ClientFactory<'_>,
         source: &ProxySource,
         threads: NonZeroUsize,
-        interrupt: &mut Interrupt,
-    ) -> Result<(), Failure> {
+        mut interrupted: impl AsyncFnMut(),
+    ) -> Result<(), SessionError> {
         let Self { proxy, updates, requests, token_status } = self;
         let client = || AgentClient::new(connect);
         let (path, body) = match source {
@@ -93,12 +94,12 @@ impl<'s> Session<'s> {
             let mut builder = tokio::runtime::Builder::new_multi_thread();
             builder.worker_threads(threads.get()).enable_all().build()
         });
-        let workers = Workers(workers.transpose().context("Error starting the worker threads")?);
+        let workers = Workers(workers.transpose().map_err(SessionError::Workers)?);
         let stop = CancellationToken::new();
         let mut running = Box::pin(async {
             let running = proxy.run(stop.clone());
             match &workers.0 {
-                Some(runtime) => runtime.spawn(running).await.context("The proxy failed"),
+                Some(runtime) => runtime.spawn(running).await.map_err(SessionError::Proxy),
                 None => {
                     running.await;
                     Ok(())
@@ -119,7 +120,7 @@ impl<'s> Session<'s> {
         tokio::select! {
             result = &mut running => return result,
             () = &mut following => return Ok(()),
-            () = interrupt.wait() => {}
+            () = interrupted() => {}
         }
         tracing::info!("stopped accepting connections; draining the open ones");
         stop.cancel();
@@ -127,7 +128,7 @@ impl<'s> Session<'s> {
             result = running => result,
             () = following => Ok(()),
             // A second interrupt exits without draining connections.
-            () = interrupt.wait() => Ok(()),
+            () = interrupted() => Ok(()),
         }
     }
 }

@@ -1,16 +1,17 @@
-//! `-register`: keeps the proxy registered with the agent while it runs.
+//! Keeps the proxy registered with the agent while it runs.
 
 use std::time::Duration;
 
+use http::Method;
 use mesh::HostPort;
 use proxy::Counters;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::agent_client::AgentClient;
-use super::errors::LastError;
-use crate::client::{Client, ClientError};
+use crate::agent_client::AgentClient;
+use crate::errors::{ApiError, LastError};
+use crate::transport::{ApiRequest, Transport};
 
 /// Interval between TTL check updates. The TTL is three intervals.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
@@ -19,13 +20,13 @@ const MAX_NOTE_CHARS: usize = 1_024;
 
 /// The proxy's service registration.
 #[derive(Debug)]
-pub(super) struct Registration {
+pub struct Registration {
     id: String,
     body: Value,
 }
 
 impl Registration {
-    pub(super) fn new(service: &str, id: &str, listen: &HostPort) -> Self {
+    pub fn new(service: &str, id: &str, listen: &HostPort) -> Self {
         let name = format!("{service}-proxy");
         let id = if id.is_empty() { name.clone() } else { id.to_owned() };
         let body = json!({
@@ -43,7 +44,7 @@ impl Registration {
     /// Keeps the proxy registered with the agent and updates its TTL check. The check is critical
     /// while `suspended` is `true` or the public listener is closed, and its output lists the
     /// proxy's warnings. After any failure, the proxy is registered again. Never returns.
-    pub(super) async fn maintain(
+    pub async fn maintain(
         &self,
         mut client: AgentClient<'_>,
         mut suspended: watch::Receiver<bool>,
@@ -79,9 +80,9 @@ impl Registration {
     }
 
     /// Deregisters the proxy.
-    pub(super) async fn deregister(&self, client: &Client) {
+    pub async fn deregister(&self, client: &dyn Transport) {
         let path = format!("/v1/agent/service/deregister/{}", self.id);
-        if let Err(error) = client.put(&path).send_ok().await {
+        if let Err(error) = client.send(&ApiRequest::new(Method::PUT, &path)).await {
             tracing::warn!("failed to deregister the proxy {:?}: {error}", self.id);
         }
     }
@@ -90,10 +91,11 @@ impl Registration {
         &self,
         client: &mut AgentClient<'_>,
         is_critical: bool,
-    ) -> Result<(), ClientError> {
+    ) -> Result<(), ApiError> {
         let mut body = self.body.clone();
         body["Check"]["Status"] = json!(if is_critical { "critical" } else { "passing" });
-        client.send(|client| client.put("/v1/agent/service/register").json(&body)).await.map(drop)
+        let request = ApiRequest::new(Method::PUT, "/v1/agent/service/register").json(&body);
+        client.send(&request).await.map(drop)
     }
 
     async fn heartbeat(
@@ -101,10 +103,10 @@ impl Registration {
         client: &mut AgentClient<'_>,
         is_critical: bool,
         note: &str,
-    ) -> Result<(), ClientError> {
+    ) -> Result<(), ApiError> {
         let action = if is_critical { "fail" } else { "pass" };
         let path = format!("/v1/agent/check/{action}/{}", check_id(&self.id));
-        client.send(|client| client.put(&path).query_if_set("note", note)).await.map(drop)
+        client.send(&ApiRequest::new(Method::PUT, &path).query("note", note)).await.map(drop)
     }
 }
 
