@@ -39,8 +39,10 @@ pub(crate) async fn acknowledge_updates(
     counters: &Counters,
 ) {
     let path = format!("/v1/agent/connect/proxy-ack/{id}");
-    let (mut delivered, mut ignored_stream) = (None, None);
-    let (mut repeat_at, mut cached_client) = (Instant::now(), None);
+    let mut delivered = None;
+    let mut ignored_stream = None;
+    let mut repeat_at = Instant::now();
+    let mut cached_client = None;
     loop {
         if let Ok(Err(_)) = timeout(RECHECK_INTERVAL, position.changed()).await {
             return;

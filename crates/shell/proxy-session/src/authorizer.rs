@@ -45,7 +45,8 @@ impl AgentAuthority {
 impl Authority for AgentAuthority {
     fn authorize(&self, destination: &Service, uri: &str) -> PendingDecision<'_> {
         let (reply, decision) = oneshot::channel();
-        let (destination, uri) = (destination.clone(), uri.to_owned());
+        let destination = destination.clone();
+        let uri = uri.to_owned();
         Box::pin(async move {
             self.0.send(AuthorizeRequest { destination, uri, reply }).await.ok()?;
             decision.await.ok()?

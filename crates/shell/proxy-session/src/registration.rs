@@ -50,7 +50,8 @@ impl Registration {
         mut suspended: watch::Receiver<bool>,
         counters: &Counters,
     ) {
-        let (mut is_registered, mut last_error) = (false, LastError::default());
+        let mut is_registered = false;
+        let mut last_error = LastError::default();
         loop {
             let status = counters.status();
             let (is_critical, note): (bool, String) = if *suspended.borrow_and_update() {

@@ -83,7 +83,8 @@ impl<'s> Session<'s> {
         let watch = ConfigWatch::new(client()?, path, body, proxy.counters());
         let [a, b, c, d] = [client()?, client()?, client()?, client()?]
             .map(|client| serve_requests(client, &requests, token_status));
-        let (position, counters) = (Sender::new(Position::default()), proxy.counters());
+        let position = Sender::new(Position::default());
+        let counters = proxy.counters();
         let forwarded = position.subscribe();
         let acknowledging = async {
             if let ProxySource::Registered(id) = source {

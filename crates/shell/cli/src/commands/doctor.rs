@@ -91,7 +91,8 @@ fn format_report(report: &ClusterReport) -> String {
         (_, count) => format!("{count} findings"),
     };
     let tolerance = report.failure_tolerance.map(|count| format!(" Failure tolerance: {count}."));
-    let (status, agent) = (report.status, terminal::escape_line(&report.agent));
+    let status = report.status;
+    let agent = terminal::escape_line(&report.agent);
     let tolerance = tolerance.unwrap_or_default();
     blocks.push(format!("{status}: {outcome}, as seen from {agent}.{tolerance}"));
     blocks.join("\n\n")

@@ -202,7 +202,8 @@ impl Lock {
             .await;
         let session = session.ok_or_else(|| Failure::new(ACQUISITION_ABORTED_MESSAGE))?;
         let session = session.context("Lock acquisition failed: failed to create session")?;
-        let (renewer, session_lost) = (self.new_client(call)?, Notify::new());
+        let renewer = self.new_client(call)?;
+        let session_lost = Notify::new();
         let renew = async {
             session.renew_until_lost(&renewer).await;
             session_lost.notify_one();

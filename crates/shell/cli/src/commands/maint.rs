@@ -122,7 +122,8 @@ async fn list_maintenance(client: &Client) -> Result<Report, Failure> {
         } else {
             return None;
         };
-        let (name, reason) = (terminal::escape_cell(name), terminal::escape_cell(&check.notes));
+        let name = terminal::escape_cell(name);
+        let reason = terminal::escape_cell(&check.notes);
         Some(format!("{kind}:\n  {label}  {name}\n  Reason: {reason}\n"))
     });
     Ok(Report::blocks(blocks))

@@ -43,7 +43,8 @@ impl Subcommand for Join {
         }
         let client = call.client(&self.http)?;
         let wan = if self.wan { "1" } else { "" };
-        let (mut joined, mut warnings) = (0, BTreeSet::new());
+        let mut joined = 0;
+        let mut warnings = BTreeSet::new();
         for address in call.args.clone() {
             let request = client.put(&format!("/v1/agent/join/{address}")).query_if_set("wan", wan);
             match request.send_ok().await {

@@ -157,7 +157,8 @@ mod tests {
             "TemplatedPolicies": templated, "ExpandedRoles": [{"TemplatedPolicies": templated}],
             "ExpandedPolicies": [{"Name": "p"}],
         });
-        let (token, both) = (to_client_json(&token, TOKEN), json!({"name": "web", "Name": "web"}));
+        let token = to_client_json(&token, TOKEN);
+        let both = json!({"name": "web", "Name": "web"});
         for holder in [&token, &token["ExpandedRoles"][0]] {
             assert_eq!(holder["TemplatedPolicies"][0]["TemplateVariables"], both);
         }

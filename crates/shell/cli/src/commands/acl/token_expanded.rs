@@ -64,7 +64,8 @@ impl ExpandedWriter<'_> {
             writer.write_synthetic_policy(&inner, "builtin/service", name);
         });
         self.write_section(token_or_role, "NodeIdentities", indent, |writer, identity| {
-            let (name, datacenter) = (text(identity, "NodeName"), text(identity, "Datacenter"));
+            let name = text(identity, "NodeName");
+            let datacenter = text(identity, "Datacenter");
             writer.write_line(&inner, &format!("Name: {name} (Datacenter: {datacenter})"));
             writer.write_synthetic_policy(&inner, "builtin/node", name);
         });
@@ -72,7 +73,8 @@ impl ExpandedWriter<'_> {
             return;
         }
         self.write_section(token_or_role, "TemplatedPolicies", indent, |writer, policy| {
-            let (template, name) = (text(policy, "TemplateName"), template_name_variable(policy));
+            let template = text(policy, "TemplateName");
+            let name = template_name_variable(policy);
             writer.write_line(&inner, template);
             if !name.is_empty() {
                 writer.write_line(&inner, &format!("\tName: {name}"));
@@ -134,8 +136,8 @@ impl ExpandedWriter<'_> {
     }
 
     fn write_agent_defaults(&mut self) {
-        let (default, down) =
-            (text(self.token, "AgentACLDefaultPolicy"), text(self.token, "AgentACLDownPolicy"));
+        let default = text(self.token, "AgentACLDefaultPolicy");
+        let down = text(self.token, "AgentACLDownPolicy");
         let agent = text(self.token, "ResolvedByAgent");
         for line in [
             "=== End of Authorizer Layer 0: Token ===".to_owned(),

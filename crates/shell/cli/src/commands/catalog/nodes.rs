@@ -116,7 +116,8 @@ fn format_node_table(nodes: &[Node], detailed: bool) -> String {
     let heading = ["Node", "ID", "Address", "DC", "TaggedAddresses", "Meta"];
     let rows = nodes.iter().map(|node| {
         let id = if detailed { &node.id } else { node.id.split('-').next().unwrap_or_default() };
-        let (addresses, meta) = (format_pairs(&node.tagged_addresses), format_pairs(&node.meta));
+        let addresses = format_pairs(&node.tagged_addresses);
+        let meta = format_pairs(&node.meta);
         [node.node.to_string(), id.to_owned(), node.address.to_string()]
             .into_iter()
             .chain([node.datacenter.to_string(), addresses, meta])

@@ -73,7 +73,8 @@ fn export_warning(
     intentions: &ServiceIntentions,
     peer: &str,
 ) -> String {
-    let (name, partition) = (&intentions.name, intentions.tenancy.partition());
+    let name = &intentions.name;
+    let partition = intentions.tenancy.partition();
     let reason = match exports {
         None => format!("config entry exported-services/{partition} does not exist"),
         Some(entry) => {

@@ -155,7 +155,8 @@ impl Envoy {
         &self,
         call: &mut Invocation<'_>,
     ) -> Result<(Bootstrap, Option<EnvoyBinary>), Failure> {
-        let (service, proxy_id) = (&*self.service, &*self.proxy_id);
+        let service = &*self.service;
+        let proxy_id = &*self.proxy_id;
         let name = GatewayName { service, proxy_id, register: self.register };
         let gateway = self.gateway.resolve(name, call)?;
         self.check_flags(gateway.is_some(), call)?;
@@ -227,7 +228,8 @@ impl Envoy {
     }
 
     fn check_flags(&self, is_gateway: bool, call: &Invocation<'_>) -> Result<(), Failure> {
-        let (has_id, is_sidecar) = (!self.proxy_id.is_empty(), !self.sidecar_for.is_empty());
+        let has_id = !self.proxy_id.is_empty();
+        let is_sidecar = !self.sidecar_for.is_empty();
         let has_node = !self.node_name.is_empty();
         let problems = [
             (has_node && !has_id, "-node-name requires -proxy-id"),

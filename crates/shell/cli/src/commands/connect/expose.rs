@@ -57,7 +57,8 @@ impl<'a> QualifiedName<'a> {
     /// Fills in a missing partition and namespace, as the services of a config entry inherit them.
     fn or_tenancy(self, partition: &'a str, namespace: &'a str) -> Self {
         let or = |own: &'a str, other| if own.is_empty() { other } else { own };
-        let (partition, namespace) = (or(self.partition, partition), or(self.namespace, namespace));
+        let partition = or(self.partition, partition);
+        let namespace = or(self.namespace, namespace);
         Self { partition, namespace, ..self }
     }
 
@@ -245,7 +246,8 @@ fn find_or_add<'a>(
         *list = json!([]);
     }
     let list = list.as_array_mut().ok_or_else(unexpected)?;
-    let (found, end) = (list.iter().position(matches), list.len());
+    let found = list.iter().position(matches);
+    let end = list.len();
     list.extend(found.is_none().then_some(new));
     let object = list.get_mut(found.unwrap_or(end)).and_then(Value::as_object_mut);
     Ok((object.ok_or_else(unexpected)?, found.is_some()))

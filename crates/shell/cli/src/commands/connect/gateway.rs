@@ -222,7 +222,8 @@ impl GatewayFlags {
         let id = if name.proxy_id.is_empty() && name.register { service } else { name.proxy_id };
         let address =
             GatewayAddress::parse(&self.address, interfaces).context("Invalid -address")?;
-        let (service, id) = (service.to_owned(), id.to_owned());
+        let service = service.to_owned();
+        let id = id.to_owned();
         let mut gateway = Gateway { kind, address, service, id, registration: None };
         if name.register {
             gateway.registration = Some(self.registration(&gateway, interfaces)?);
@@ -231,7 +232,8 @@ impl GatewayFlags {
     }
 
     fn registration(&self, gateway: &Gateway, interfaces: &[Interface]) -> Result<Value, Failure> {
-        let (kind, lan) = (gateway.kind.service_kind(), &gateway.address);
+        let kind = gateway.kind.service_kind();
+        let lan = &gateway.address;
         let wan = GatewayAddress::parse(&self.wan_address, interfaces);
         let wan = wan.context("Invalid -wan-address")?;
         let tagged = [("lan", lan), ("wan", &wan)].into_iter();

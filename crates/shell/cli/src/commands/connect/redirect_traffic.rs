@@ -155,10 +155,8 @@ impl RedirectTraffic {
             0 => DEFAULT_OUTBOUND_PORT,
             port => port,
         };
-        let (has_id, has_ports) = (
-            !self.proxy_id.is_empty(),
-            inbound_port != 0 || outbound_port != DEFAULT_OUTBOUND_PORT,
-        );
+        let has_id = !self.proxy_id.is_empty();
+        let has_ports = inbound_port != 0 || outbound_port != DEFAULT_OUTBOUND_PORT;
         let problems = [
             (self.proxy_uid.is_empty(), "-proxy-uid is required"),
             (!has_id && inbound_port == 0, "One of -proxy-id and -proxy-inbound-port is required"),

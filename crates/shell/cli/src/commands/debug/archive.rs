@@ -24,7 +24,9 @@ fn write_dir(dir: &Path, prefix: &Path, archive: &mut Builder<impl Write>) -> io
     let mut files: Vec<_> = fs::read_dir(dir)?.collect::<Result<_, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);
     for file in files {
-        let (path, metadata, name) = (file.path(), file.metadata()?, prefix.join(file.file_name()));
+        let path = file.path();
+        let metadata = file.metadata()?;
+        let name = prefix.join(file.file_name());
         if metadata.is_dir() {
             write_dir(&path, &name, archive)?;
             continue;

@@ -49,7 +49,8 @@ pub(super) async fn wait_until_lost(
     retries: u64,
 ) {
     let watched_keys = lock.watched_keys();
-    let (mut index, mut failures) = (0, 0);
+    let mut index = 0;
+    let mut failures = 0;
     loop {
         match read(client, &watched_keys, ReadOptions { index, max_wait: None, consistent: true })
             .await

@@ -136,7 +136,8 @@ impl AwsFlags {
         sts: &str,
     ) -> Result<Credentials, String> {
         if !self.key_id.is_empty() {
-            let (key_id, secret) = (self.key_id.clone(), self.secret.clone());
+            let key_id = self.key_id.clone();
+            let secret = self.secret.clone();
             return Ok(Credentials { key_id, secret, session_token: self.session_token.clone() });
         }
         let variables = ["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"];
@@ -147,7 +148,8 @@ impl AwsFlags {
 }
 
 fn cloud_environment(environment: &Environment) -> cloud::Environment {
-    let (variables, directory) = (environment.variables.clone(), environment.directory.clone());
+    let variables = environment.variables.clone();
+    let directory = environment.directory.clone();
     cloud::Environment { variables, directory, ..cloud::Environment::default() }
 }
 

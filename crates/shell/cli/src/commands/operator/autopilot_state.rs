@@ -125,8 +125,9 @@ impl State {
 
 impl Server {
     fn append_details(&self, text: &mut String) {
-        let (healthy, term, index) =
-            (self.healthy.to_string(), self.last_term.to_string(), self.last_index.to_string());
+        let healthy = self.healthy.to_string();
+        let term = self.last_term.to_string();
+        let index = self.last_index.to_string();
         let _ = writeln!(text, "   {}", self.id);
         for (name, value) in [
             ("Name", &self.name),

@@ -143,7 +143,8 @@ mod tests {
     #[test]
     fn selects_servers_by_name_or_id() {
         let stored = [("a", true), ("b", false)].map(|(name, is_voter)| {
-            let (node_id, address) = (format!("id-{name}").into(), format!("{name}:8300"));
+            let node_id = format!("id-{name}").into();
+            let address = format!("{name}:8300");
             (ServerInfo { raft_id: 0, node_id, name: name.into(), address }, is_voter)
         });
         let peers = select_peers(&stored, &["a".into(), "ID-B=c:1".into()]).unwrap();

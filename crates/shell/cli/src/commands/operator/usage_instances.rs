@@ -100,7 +100,8 @@ fn row<const N: usize>(cells: [&dyn std::fmt::Display; N]) -> Vec<String> {
 
 fn billable_table(usage: &BTreeMap<String, Usage>, show_datacenters: bool) -> String {
     let mut rows = vec![row([&"Datacenter", &"Services", &"Service instances"])];
-    let (mut services, mut instances) = (0, 0);
+    let mut services = 0;
+    let mut instances = 0;
     for (datacenter, counts) in usage {
         rows.push(row([datacenter, &counts.services, &counts.billable_service_instances]));
         services += counts.services;

@@ -81,7 +81,8 @@ fn format_table(rows: Vec<ImportedService>) -> String {
     }];
     cells.extend(rows.into_iter().map(|row| {
         if show_tenancy {
-            let (partition, namespace) = (or_default(row.partition), or_default(row.namespace));
+            let partition = or_default(row.partition);
+            let namespace = or_default(row.namespace);
             [row.service, partition, namespace, row.source_peer, or_default(row.source_partition)]
                 .to_vec()
         } else {

@@ -38,7 +38,8 @@ impl Subcommand for Decode {
         // Stop the progress line: the records may go to the same terminal.
         call.environment.console.terminal.close();
         let mut lines = vec![line("SnapshotHeader", json!(archive.meta()))];
-        let (mut size, mut is_stdout_open) = (0, true);
+        let mut size = 0;
+        let mut is_stdout_open = true;
         let decoded = archive.each_record(|record| {
             if !is_stdout_open {
                 return;

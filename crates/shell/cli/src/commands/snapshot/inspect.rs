@@ -89,7 +89,8 @@ impl Inspect {
         &self,
         archive: &Archive,
     ) -> Result<(NamedStats, NamedStats), state::ArchiveError> {
-        let (mut kinds, mut keys) = (BTreeMap::new(), BTreeMap::new());
+        let mut kinds = BTreeMap::new();
+        let mut keys = BTreeMap::new();
         archive.each_record(|record| {
             add_record(&mut kinds, record.kind, record.size);
             if let Some(prefix) = self.kv_prefix(&record) {

@@ -37,7 +37,8 @@ pub(super) fn open_archive(environment: &Environment, path: &str) -> Result<Arch
     let opened = match Path::new(path).file_name() {
         Some(name) if name.eq_ignore_ascii_case("state.bin") => {
             let meta_path = Path::new(path).with_file_name("meta.json");
-            let (file, mut meta) = (open(environment, &meta_path.to_string_lossy())?.0, Vec::new());
+            let file = open(environment, &meta_path.to_string_lossy())?.0;
+            let mut meta = Vec::new();
             file.take(MAX_META_BYTES).read_to_end(&mut meta).context("Error reading meta.json")?;
             Archive::from_parts(&meta, source)
         }

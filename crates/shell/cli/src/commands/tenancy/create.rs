@@ -26,7 +26,8 @@ impl<N: TenancyLevel> Subcommand for Create<N> {
     }
 
     async fn run(self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let (name, style) = (self.details.name()?, self.details.output_format()?);
+        let name = self.details.name()?;
+        let style = self.details.output_format()?;
         let client = call.client(&self.http)?;
         let response = client.put(N::ITEM_PATH).json(&self.details.request_body()).send_ok().await;
         let context = format!("Error creating {} \"{name}\"", N::LABEL);

@@ -36,7 +36,8 @@ impl<N: TenancyLevel> Subcommand for Update<N> {
     }
 
     async fn run(mut self, call: &mut Invocation<'_>) -> Result<Report, Failure> {
-        let (name, style) = (self.details.name()?, self.details.output_format()?);
+        let name = self.details.name()?;
+        let style = self.details.output_format()?;
         let client = call.client(&self.http)?;
         let path = format!("{}/{name}", N::ITEM_PATH);
         let context = format!("Error updating {} \"{name}\"", N::LABEL);

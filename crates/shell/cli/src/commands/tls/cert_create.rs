@@ -124,7 +124,8 @@ impl Subcommand for CertCreate {
         let Some(names) = available else {
             return Err(Failure::new("Could not find a filename that doesn't already exist"));
         };
-        let (ca, key) = (self.expand_domain(&self.ca), self.expand_domain(&self.key));
+        let ca = self.expand_domain(&self.ca);
+        let key = self.expand_domain(&self.key);
         let authority = read_pem_file(call.environment, "CA", &ca)?;
         let authority_key = Secret::new(read_pem_file(call.environment, "CA key", &key)?);
         let pair =
@@ -173,7 +174,8 @@ impl CertCreate {
         // As in Consul, CLI certificates get no additional subject alternative names, because the
         // CLI never acts as a server.
         let for_agents = kind != "cli";
-        let (mut dns_names, mut addresses) = (Vec::new(), Vec::new());
+        let mut dns_names = Vec::new();
+        let mut addresses = Vec::new();
         if for_agents {
             dns_names = non_empty(&self.dns_names);
             for text in non_empty(&self.addresses) {

@@ -127,7 +127,8 @@ mod tests {
     #[test]
     fn claims_success_only_if_every_hop_was_checked() {
         let text = |finding: Finding| {
-            let (source, destination) = ("web".to_owned(), "db".to_owned());
+            let source = "web".to_owned();
+            let destination = "db".to_owned();
             let status = finding.status;
             format_trace(&CallReport { source, destination, status, findings: vec![finding] })
         };
