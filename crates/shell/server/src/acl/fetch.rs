@@ -2,27 +2,24 @@
 //! forward proxy configured in the environment, follows redirects for GET requests, and optionally
 //! retries.
 
-mod proxy;
 mod redirect;
 mod retry;
 
 use std::time::Duration;
 
 use bytes::Bytes;
+use connector::{
+    client::{FetchError, FetchPolicy, fetch},
+    proxy,
+    redirect::MAX_REDIRECTS,
+};
 use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, Uri,
-    header::{CONTENT_TYPE, HOST, PROXY_AUTHORIZATION, USER_AGENT},
+    header::{CONTENT_TYPE, HOST, USER_AGENT},
 };
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::{
-    client::conn::http1,
-    rt::{Read, Write},
-};
-use hyper_util::{client::proxy::matcher::Intercept, rt::TokioIo};
+use http_body_util::Full;
+use hyper_util::client::proxy::matcher::Intercept;
 use raft::rt;
-use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
-
-use self::proxy::ProxySelector;
 
 pub(crate) use self::retry::RetryPolicy;
 
@@ -30,8 +27,6 @@ pub(crate) use self::retry::RetryPolicy;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Maximum size of a response body, in bytes.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
-/// Maximum number of redirects that one request follows.
-const MAX_REDIRECTS: usize = 10;
 
 const USER_AGENT_VALUE: &str = concat!("proconsul/", env!("CARGO_PKG_VERSION"));
 
@@ -47,6 +42,9 @@ const CONNECTION_HEADERS: [&str; 9] = [
     "te",
     "upgrade",
 ];
+
+/// A function that selects the proxy for a URL, or returns `None` to connect directly.
+type ProxySelector<'p> = &'p (dyn Fn(&Uri) -> Option<Intercept> + Sync);
 
 /// An outgoing HTTP request. It does not implement `Debug`, because its headers and body contain
 /// credentials.
@@ -97,7 +95,7 @@ impl<'f> FetchRequest<'f> {
     pub(crate) async fn send(&self, retry: RetryPolicy) -> Result<FetchResponse, String> {
         let (start, mut retries) = (rt::now(), 0);
         loop {
-            let attempt = Box::pin(self.send_with_redirects(&proxy::from_environment));
+            let attempt = Box::pin(self.send_with_redirects(&proxy_from_environment));
             let outcome = rt::timeout_at(rt::now() + REQUEST_TIMEOUT, attempt).await;
             let timed_out = |_| Err(format!("timed out after {} s", REQUEST_TIMEOUT.as_secs()));
             let outcome = outcome.unwrap_or_else(timed_out);
@@ -136,54 +134,40 @@ impl<'f> FetchRequest<'f> {
         proxy_for: ProxySelector<'_>,
     ) -> Result<FetchResponse, String> {
         let uri: Uri = url.parse().map_err(|_| "invalid URL".to_owned())?;
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
-        let is_tls = match uri.scheme_str() {
-            Some("https") => true,
-            Some("http") => false,
-            _ => return Err("the URL must start with http:// or https://".to_owned()),
-        };
-        let port = uri.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
         let proxy = proxy_for(&uri);
-        let request = self.build_request(&uri, headers, proxy.as_ref().filter(|_| !is_tls))?;
-        let stream = match &proxy {
-            None => connector::connect((host, port)).await.map_err(|error| error.to_string())?,
-            Some(proxy) if is_tls => proxy::tunnel(proxy, &uri).await?,
-            Some(proxy) => proxy::connect(proxy).await?,
-        };
-        if !is_tls {
-            return round_trip(TokioIo::new(stream), request).await;
+        if proxy.as_ref().is_some_and(|proxy| proxy.uri().scheme_str() != Some("http")) {
+            return Err("HTTP_PROXY and HTTPS_PROXY must name an http:// proxy".to_owned());
         }
         let system_roots = || rustls_native_certs::load_native_certs().certs;
-        let config =
-            pki::https_client_config(self.ca, system_roots).map_err(|error| error.to_string())?;
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
-        let stream = TlsConnector::from(config).connect(name, stream).await;
-        round_trip(TokioIo::new(stream.map_err(|error| error.to_string())?), request).await
+        let tls =
+            || pki::https_client_config(self.ca, system_roots).map_err(|error| error.to_string());
+        let policy =
+            FetchPolicy { proxy, tls: &tls, server_name: None, max_body_bytes: MAX_RESPONSE_BYTES };
+        let response = fetch(self.build_request(uri, headers)?, policy).await;
+        let response = response.map_err(|error| match error {
+            FetchError::ProxyUnreachable { address, cause } => format!("proxy {address}: {cause}"),
+            FetchError::Body(cause) => format!("failed to read the response body: {cause}"),
+            FetchError::Other(text) => text,
+        })?;
+        let (head, body) = response.into_parts();
+        Ok(FetchResponse { status: head.status, headers: head.headers, body })
     }
 
-    /// Builds the HTTP request. `proxy` is set if the request is sent to a forward proxy rather
-    /// than through a tunnel.
     fn build_request(
         &self,
-        uri: &Uri,
+        uri: Uri,
         headers: &[(String, String)],
-        proxy: Option<&Intercept>,
     ) -> Result<Request<Full<Bytes>>, String> {
-        let path = uri.path_and_query().map_or("/", |path| path.as_str());
-        let host = uri.authority().map_or("", |authority| authority.as_str());
-        let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
-        let target = if proxy.is_some() { format!("http://{host}{path}") } else { path.to_owned() };
+        let mut request = Request::builder().method(&self.method).uri(uri);
         let find_header = |header_name: &str| {
             headers.iter().find(|(name, _)| name.eq_ignore_ascii_case(header_name))
         };
         // Prefer an explicit `Host` header, because a signed request's signature covers it.
-        let host = find_header("host").map_or(host, |(_, host)| host);
-        let mut request = Request::builder().method(&self.method).uri(target).header(HOST, host);
+        if let Some((_, host)) = find_header("host") {
+            request = request.header(HOST, host);
+        }
         if find_header("user-agent").is_none() {
             request = request.header(USER_AGENT, USER_AGENT_VALUE);
-        }
-        if let Some(credentials) = proxy.and_then(Intercept::basic_auth) {
-            request = request.header(PROXY_AUTHORIZATION, credentials);
         }
         for (name, value) in headers {
             if !CONNECTION_HEADERS.iter().any(|reserved| name.eq_ignore_ascii_case(reserved)) {
@@ -196,20 +180,8 @@ impl<'f> FetchRequest<'f> {
     }
 }
 
-async fn round_trip<S>(stream: S, request: Request<Full<Bytes>>) -> Result<FetchResponse, String>
-where
-    S: Read + Write + Unpin + Send,
-{
-    let describe_error = |error: hyper::Error| error.to_string();
-    let (mut sender, connection) = http1::handshake(stream).await.map_err(describe_error)?;
-    // Moving the sender into the future drops it on completion, which closes the connection.
-    let exchange = async move {
-        let (head, body) = sender.send_request(request).await.map_err(describe_error)?.into_parts();
-        let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await;
-        let body = body.map_err(|error| format!("failed to read the response body: {error}"))?;
-        Ok(FetchResponse { status: head.status, headers: head.headers, body: body.to_bytes() })
-    };
-    tokio::join!(exchange, connection).0
+fn proxy_from_environment(uri: &Uri) -> Option<Intercept> {
+    proxy::for_target(uri, proxy::from_env())
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Resolution and validation of HTTP redirects.
 
+use connector::redirect::is_redirect;
 use http::header::LOCATION;
 use url::Url;
 
@@ -16,8 +17,7 @@ pub(super) struct Redirect {
 
 /// Returns the `Location` header if the response is a redirect.
 pub(super) fn location(response: &FetchResponse) -> Option<&str> {
-    let is_redirect = matches!(response.status.as_u16(), 301 | 302 | 303 | 307 | 308);
-    response.headers.get(LOCATION).filter(|_| is_redirect)?.to_str().ok()
+    response.headers.get(LOCATION).filter(|_| is_redirect(response.status))?.to_str().ok()
 }
 
 /// Resolves `location` against the URL that was requested.

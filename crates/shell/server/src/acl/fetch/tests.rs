@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, Mutex};
 
-use connector::proxy;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
