@@ -151,7 +151,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     };
     let Report { summary, details, steps } = report::render(verdict, &found, &context);
     Diagnosis {
-        name: peering.name.clone(),
+        name: peering.name.clone().into(),
         partition: peering.partition.clone(),
         verdict,
         summary,

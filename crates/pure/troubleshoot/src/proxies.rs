@@ -164,7 +164,7 @@ impl ProxyReport {
 
     /// Returns the arguments with which `consul connect envoy` runs this proxy.
     fn start_arguments(&self) -> String {
-        let gateway = self.kind.strip_suffix("-gateway");
+        let gateway = self.kind.as_str().strip_suffix("-gateway");
         let gateway = gateway.map(|kind| format!("-gateway {} ", quoted(kind)));
         let namespace = (&*self.namespace != model::tenancy::DEFAULT)
             .then(|| format!("-namespace {} ", quoted(&self.namespace)));
@@ -207,16 +207,19 @@ impl ProxyStatusQuery {
                 reader.mark_filtered(true);
                 return None;
             }
-            let (node, rows) =
-                reader.query(&NodeServices { scope: Scope::local(partition), namespace, node })?;
+            let (node, rows) = reader.query(&NodeServices {
+                scope: Scope::local(partition),
+                namespace,
+                node: node.into(),
+            })?;
             rows.iter().all(|row| *row.effective_id() != id).then(|| ProxyReport {
                 node: node.node.clone(),
                 partition: tenancy.partition,
                 namespace: tenancy.namespace,
                 id,
-                name,
-                kind,
-                service,
+                name: name.into(),
+                kind: kind.into(),
+                service: service.into(),
                 passes_checks: false,
                 last_report: Some(reported.status),
                 reported_at: Some(reported.reported_at),
@@ -236,8 +239,7 @@ impl Query for ProxyStatusQuery {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
         let scope = Scope::local(&self.tenancy.partition);
         let namespace = &self.tenancy.namespace;
-        let of_kind =
-            |kind: &str| reader.query(&InstancesOfKind { scope: scope.clone(), kind: kind.into() });
+        let of_kind = |kind: &str| reader.query(&InstancesOfKind { scope: scope.clone(), kind });
         let named = |name: &ServiceName, connect| {
             let scope = scope.clone();
             let namespace = namespace.clone();

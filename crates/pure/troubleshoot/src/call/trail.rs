@@ -33,7 +33,7 @@ impl CallRequest {
     }
 
     pub fn source_target(&self) -> Target {
-        Target { peer: self.source_peer.clone(), service: self.source.clone() }
+        Target { peer: self.source_peer.clone().into(), service: self.source.clone() }
     }
 
     /// Returns the command that traces this call with `flag`, which may be empty.

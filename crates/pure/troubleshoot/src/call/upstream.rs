@@ -7,7 +7,7 @@ use mesh::{
     plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Plan, Protocol},
 };
 use model::{
-    CheckServiceNode, Protocol, Str, Tenancy,
+    CheckServiceNode, Str, Tenancy,
     catalog::Upstream,
     intention::Service,
     mesh::proxy_status::{ConfigState, ProxyStatus},
@@ -270,9 +270,9 @@ impl<'f> UpstreamFacts<'f> {
         let tenancy = &service.tenancy;
         let fields = [
             ("name", &service.name, true),
-            ("peer", peer, !peer.is_empty()),
-            ("namespace", &tenancy.namespace, tenancy.namespace != own.namespace),
-            ("partition", &tenancy.partition, tenancy.partition != own.partition),
+            ("peer", &**peer, !peer.is_local()),
+            ("namespace", &*tenancy.namespace, tenancy.namespace != own.namespace),
+            ("partition", &*tenancy.partition, tenancy.partition != own.partition),
         ];
         let fields = fields.iter().filter(|(_, _, is_needed)| *is_needed);
         let fields: Vec<String> =

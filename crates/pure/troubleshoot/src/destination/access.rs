@@ -24,7 +24,7 @@ pub(super) fn read(
 ) -> Access {
     let mut access = evaluate(reader, source, destination, default);
     let Service { name, tenancy } = destination;
-    let required = Permission::named(Resource::Intention, Read, tenancy, name);
+    let required = Permission::named(Resource::Intention, Read, tenancy, name.as_shared());
     if reader.missing_permission(&required).is_some() {
         access.evidence =
             vec![format!("The intentions are unknown: needs intention:read on {name}.")];

@@ -96,7 +96,7 @@ impl Facts {
             hints: Vec::new(),
         };
         Self {
-            consumer: plain_name(&self.consumer),
+            consumer: plain_name(&self.consumer).into(),
             partition: plain_name(&self.partition),
             is_exported: self.is_exported,
             cannot_write: self.cannot_write,
@@ -122,7 +122,7 @@ fn restricted_paths(paths: &Paths, is_exported: bool) -> Paths {
         let name = |name: &str| if is_replicated { plain_name(name) } else { Str::default() };
         Path {
             kind: path.kind,
-            node: name(&path.node),
+            node: name(&path.node).into(),
             instance: name(&path.instance),
             is_in_service: path.is_in_service,
             fault: path.fault,

@@ -13,7 +13,7 @@ use model::{
     catalog::{SIDECAR_SUFFIX, selectors::InstanceFilter},
     config_entry::{Entries, Subset},
     intention::{Caller, Service},
-    mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget, is_http_like, protocol},
+    mesh::discovery_chain::{Chain, ChainNode, ChainResolver, ChainTarget, protocol},
 };
 use peering::used_resolvers;
 use serde::{Deserialize, Serialize};
@@ -64,7 +64,8 @@ impl Query for DestinationQuery {
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
         let Service { name, tenancy } = &self.destination;
-        let mut required = vec![Permission::named(Resource::Service, Read, tenancy, name)];
+        let mut required =
+            vec![Permission::named(Resource::Service, Read, tenancy, name.as_shared())];
         if !self.source.peer.is_local() {
             let partition = Tenancy::of_partition(&tenancy.partition);
             required.push(Permission::unnamed(Resource::Mesh, Read, &partition));
@@ -180,8 +181,12 @@ impl DestinationQuery {
 
     fn may_read_all(&self, reader: &Reader<'_>, rows: &[CheckServiceNode]) -> bool {
         rows.iter().all(|CheckServiceNode { node, service, .. }| {
-            self.may_read(reader, Resource::Service, &service.namespace, &service.service)
-                && self.may_read(reader, Resource::Node, &service.namespace, &node.node)
+            self.may_read(
+                reader,
+                Resource::Service,
+                &service.namespace,
+                service.service.as_shared(),
+            ) && self.may_read(reader, Resource::Node, &service.namespace, node.node.as_shared())
         })
     }
 
@@ -241,7 +246,7 @@ impl DestinationQuery {
             access: None,
             hints: Vec::new(),
         };
-        if !self.may_read(reader, Resource::Service, &name.namespace, &name.name) {
+        if !self.may_read(reader, Resource::Service, &name.namespace, name.name.as_shared()) {
             return target;
         }
         let service = Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };

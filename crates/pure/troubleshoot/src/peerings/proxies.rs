@@ -110,7 +110,7 @@ impl Unhealthy {
             if !checks.is_empty() && !service.kind.is_typical() {
                 let (node, address) = (proxy.node.node.clone(), instance_address(proxy));
                 let (namespace, name) = (service.namespace.clone(), service.service.clone());
-                let instance = UnhealthyInstance { node, address, checks };
+                let instance = UnhealthyInstance { node: node.into(), address, checks };
                 self.insert(&QualifiedName { namespace, name }, &service.id, instance);
             }
         }

@@ -127,7 +127,7 @@ fn service_health(name: &QualifiedName, instances: &[CheckServiceNode], dns: Str
 
 pub(super) fn display_name(name: &QualifiedName) -> Str {
     match &*name.namespace {
-        DEFAULT => name.name.clone(),
+        DEFAULT => name.name.clone().into(),
         namespace => format!("{namespace}/{}", name.name).into(),
     }
 }
@@ -148,7 +148,7 @@ fn summarize_unhealthy_service(
         };
         let failing = instance.checks.iter().filter(critical);
         UnhealthyInstance {
-            node: instance.node.node.clone(),
+            node: instance.node.node.clone().into(),
             address: instance_address(instance),
             checks: failing.map(|check| summarize_check(check)).collect(),
         }

@@ -176,7 +176,7 @@ fn render_unregistered_exports(
         let name = service.suggestion.clone()?;
         let misspelled =
             exported_names.iter().find(|export| export.to_string() == *service.name)?;
-        Some(QualifiedName { namespace: misspelled.namespace.clone(), name })
+        Some(QualifiedName { namespace: misspelled.namespace.clone(), name: name.into() })
     };
     let corrected_names = services
         .iter()
