@@ -156,9 +156,8 @@ impl Catalog for ClusterCatalog {
         match result {
             Ok(_) => Ok(Ok(())),
             Err(RpcError::Rejected(rejection)) => Ok(Err(WriteError::Rejected(rejection))),
-            // Report this as a rejection rather than a retryable error, because a retry would be
-            // just as large.
-            Err(RpcError::TooLarge(text)) => {
+            // A retry would fail alike, and one such row must not fail every sync.
+            Err(RpcError::TooLarge(text) | RpcError::InvalidRequest(text)) => {
                 Ok(Err(WriteError::Rejected(ApplyError::Registration(text))))
             }
             Err(error) if error.is_denial() => Ok(Err(WriteError::Denied(error.to_string()))),
