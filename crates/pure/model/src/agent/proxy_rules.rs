@@ -29,7 +29,8 @@ fn upstream_problems(service: &ServiceDefinition) -> Vec<String> {
     let mut targets = BTreeSet::new();
     let mut addresses = BTreeSet::new();
     let mut problems = Vec::new();
-    for upstream in &service.proxy.upstreams {
+    // Merging central config adds upstreams that only carry settings, and have no listener.
+    for upstream in service.proxy.upstreams.iter().filter(|it| !it.centrally_configured) {
         let target = describe_target(upstream);
         let address = bind_address(upstream);
         let problem = upstream_problem(upstream, &partition).or_else(|| {
@@ -68,7 +69,7 @@ fn upstream_problem(upstream: &Upstream, partition: &str) -> Option<String> {
         return Some(format!("unknown upstream destination type: {destination_type:?}"));
     } else if destination_name.is_empty() {
         "upstream destination name cannot be empty"
-    } else if &**destination_name == "*" {
+    } else if destination_name.is_wildcard() {
         "upstream destination name cannot be a wildcard"
     } else if peered && !datacenter.is_empty() {
         "upstream cannot specify both destination peer and datacenter"

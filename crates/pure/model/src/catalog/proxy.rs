@@ -167,7 +167,7 @@ pub struct Upstream {
     /// Mesh gateway mode for this upstream.
     #[serde(default)]
     pub mesh_gateway: MeshGatewayConfig,
-    /// `true` if the upstream is defined only by config entries. Never stored.
+    /// `true` if the upstream is defined only by config entries. Ignored in user input.
     #[serde(default, skip_serializing_if = "shape::is_zero")]
     pub centrally_configured: bool,
 }

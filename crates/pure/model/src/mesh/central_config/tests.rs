@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::{CachedEntries, merge_central_config};
-use crate::{ConfigEntry, NodeService};
+use crate::{ConfigEntry, NodeService, agent::validate_instance};
 
 /// Registers a sidecar for `web` with the proxy configuration `settings`, merges `entries` into it,
 /// and returns the resulting `Proxy` as JSON.
@@ -21,6 +21,18 @@ fn merged_proxy_json(settings: Value, entries: &[Value]) -> Value {
     };
     let entries: CachedEntries = entries.iter().map(read).collect();
     serde_json::to_value(merge_central_config(&entries, &service).unwrap().proxy).unwrap()
+}
+
+#[test]
+fn merged_transparent_proxy_is_a_valid_instance() {
+    let defaults = json!({"Kind": "service-defaults", "Name": "web", "Mode": "transparent",
+        "UpstreamConfig": {"Defaults": {"ConnectTimeoutMs": 7}}});
+    let proxy = merged_proxy_json(json!({}), &[defaults]);
+    let row = json!({"Kind": "connect-proxy", "Service": "p", "Port": 21_000, "Proxy": proxy});
+    let mut row: NodeService = serde_json::from_value(row).unwrap();
+    validate_instance(&row).unwrap();
+    row.proxy.upstreams[0].centrally_configured = false;
+    assert!(validate_instance(&row).unwrap_err().to_string().contains("cannot be a wildcard"));
 }
 
 #[test]
