@@ -1,6 +1,6 @@
-//! Fuzzes redirect locations returned to HTTP health checks (`agent::checks`).
+//! Fuzzes redirect locations returned to HTTP health checks (`connector::redirect`).
 
-use agent::checks::redirect_target;
+use connector::redirect;
 use http::Uri;
 
 use crate::invariant;
@@ -29,7 +29,7 @@ pub const DICTIONARY: &[&str] = &[
 pub fn run(data: &[u8]) {
     let Some(text) = invariant::as_utf8(data) else { return };
     let base = Uri::from_static("http://a.example:81/one/two?q=1");
-    let Some(target) = redirect_target(&base, text) else { return };
+    let Some(target) = redirect::resolve(&base, text) else { return };
     assert!(target.scheme().is_some() && target.host().is_some(), "{target}");
     invariant::assert_bounded("a target", target.to_string().len(), data);
 }
