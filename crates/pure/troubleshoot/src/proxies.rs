@@ -239,7 +239,7 @@ impl Query for ProxyStatusQuery {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
         let scope = Scope::local(&self.tenancy.partition);
         let namespace = &self.tenancy.namespace;
-        let of_kind = |kind: &str| reader.query(&InstancesOfKind { scope: scope.clone(), kind });
+        let of_kind = |kind| reader.query(&InstancesOfKind { scope: scope.clone(), kind });
         let named = |name: &ServiceName, connect| {
             let scope = scope.clone();
             let namespace = namespace.clone();

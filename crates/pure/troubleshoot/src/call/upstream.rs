@@ -269,7 +269,7 @@ impl<'f> UpstreamFacts<'f> {
         let own = &self.plan.tenancy;
         let tenancy = &service.tenancy;
         let fields = [
-            ("name", &service.name, true),
+            ("name", &*service.name, true),
             ("peer", &**peer, !peer.is_local()),
             ("namespace", &*tenancy.namespace, tenancy.namespace != own.namespace),
             ("partition", &*tenancy.partition, tenancy.partition != own.partition),
