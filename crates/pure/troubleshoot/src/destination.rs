@@ -10,6 +10,7 @@
 //! the commands itself, from a closed set of faults and from names that it has validated.
 
 mod access;
+mod delivery;
 mod disclosure;
 mod facts;
 mod findings;
@@ -18,6 +19,7 @@ mod no_reply;
 mod paths;
 mod wording;
 
+pub use delivery::delivery_fault;
 pub use disclosure::Inquiry;
 pub use facts::{Facts, Host};
 pub use gather::DestinationQuery;

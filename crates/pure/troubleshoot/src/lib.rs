@@ -1,4 +1,4 @@
-//! Diagnosis of calls, proxies and clusters: facts in, findings out.
+//! Diagnosis of calls, peerings, proxies and clusters: facts in, findings out.
 //!
 //! The agent and the servers gather the facts, because that takes queries, sockets and a clock.
 //! This crate judges them, and words the cause and the remedy as a [`report::Finding`]. A check

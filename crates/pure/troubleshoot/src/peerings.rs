@@ -11,6 +11,7 @@ mod proxies;
 mod report;
 mod services;
 mod shared_credentials;
+mod status;
 mod upstreams;
 
 use model::{
@@ -26,8 +27,10 @@ pub use addresses::{
 };
 pub use proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};
 pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
+pub use status::{label, status};
 
 use report::Report;
+use status::is_informational;
 
 /// Stored state, probe result and local settings from which a peering is diagnosed.
 #[derive(Clone)]
@@ -128,7 +131,12 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         addresses::add_findings(&reader, input, &mut found);
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.firm.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
-        if found.firm.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
+        if !found.firm.iter().all(is_informational) {
+            return Verdict::Impaired;
+        }
+        // A peering must not look healthy if a trace to one of its exports would fail.
+        found.doubts.extend(mesh::delivery_finding(&reader, input));
+        Verdict::Ok
     });
     let live = input.row.live.as_ref();
     let broken_since = live.and_then(|live| live.outage_started_at);
@@ -263,17 +271,6 @@ fn connection_verdict(findings: &[Finding]) -> Option<Verdict> {
         Finding::TokenUnused => Verdict::Waiting,
         _ => Verdict::Broken,
     })
-}
-
-/// Returns `true` if the finding describes a setup that may be intentional. Such a finding does not
-/// affect the verdict.
-const fn is_informational(finding: &Finding) -> bool {
-    matches!(
-        finding,
-        Finding::NoAllowingIntention { .. }
-            | Finding::ChainsBypassed { .. }
-            | Finding::NoMeshGateway
-    )
 }
 
 #[cfg(test)]

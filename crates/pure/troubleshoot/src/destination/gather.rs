@@ -94,26 +94,48 @@ impl DestinationQuery {
         reader: &Reader<'_>,
         leader: &dyn LeaderView,
     ) -> Facts {
-        let partition = self.partition();
         let peer = &self.source.peer;
-        let name = self.name();
-        let candidates = BTreeSet::from([name.case_folded()]);
-        let is_exported = peer.is_local()
-            || !reader.exports(partition).to_peer_among(peer, &candidates).is_empty();
-        let mut facts = Facts {
-            consumer: peer.clone(),
-            partition: partition.clone(),
-            is_exported,
+        let candidates = BTreeSet::from([self.name().case_folded()]);
+        if !peer.is_local()
+            && reader.exports(self.partition()).to_peer_among(peer, &candidates).is_empty()
+        {
+            return self.unexported();
+        }
+        let mut facts = self.read_paths(reader, leader);
+        for target in &mut facts.targets {
+            // A target has no name if the token may not read it.
+            let Some(name) = &target.name else { continue };
+            let service =
+                Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };
+            target.access = Some(access::read(reader, &self.source, &service, self.default));
+            if !target.is_registered && !target.paths.is_hidden {
+                target.hints.splice(0..0, self.registration_hint(reader, name));
+            }
+        }
+        facts
+    }
+
+    fn unexported(&self) -> Facts {
+        Facts {
+            consumer: self.source.peer.clone(),
+            partition: self.partition().clone(),
+            is_exported: false,
             cannot_write: false,
             gateways: Paths::default(),
             targets: Vec::new(),
             is_routed: false,
             has_more_targets: false,
             hints: Vec::new(),
-        };
-        if !is_exported {
-            return facts;
         }
+    }
+
+    /// Reads the gateways, proxies and applications. Assumes that the destination is exported, and
+    /// evaluates no intention.
+    pub(super) fn read_paths(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Facts {
+        let partition = self.partition();
+        let peer = &self.source.peer;
+        let name = self.name();
+        let mut facts = Facts { is_exported: true, ..self.unexported() };
         let gateways = if !peer.is_local() && is_mesh_service(reader, partition, &name) {
             reader.mesh_gateways(partition)
         } else {
@@ -252,7 +274,6 @@ impl DestinationQuery {
         let service = Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };
         target.name = Some(name.clone());
         target.requires_jwt = InboundPolicy::read(reader, &service).requires_jwt;
-        target.access = Some(access::read(reader, &self.source, &service, self.default));
 
         let instances = reader.exported_instances(self.partition(), name);
         let sidecars = reader.sidecars(self.partition(), name);
@@ -298,9 +319,6 @@ impl DestinationQuery {
         target.paths = Paths::sample(paths);
         for path in &mut target.paths.listed {
             self.explain_closed_listener(reader, &service.tenancy, path);
-        }
-        if !target.is_registered {
-            target.hints = self.registration_hint(reader, name).into_iter().collect();
         }
         target
     }

@@ -4,13 +4,17 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, CheckStatus, QualifiedName, Str, config_entry::Subset, peering::Finding,
-    tenancy::ALL_NAMESPACES,
+    CheckServiceNode, CheckStatus, QualifiedName, Str, Tenancy, config_entry::Subset,
+    intention::Service, peering::Finding, tenancy::ALL_NAMESPACES,
 };
 use peering::{Export, best_status};
 use state::{Reader, exports::is_mesh_service, query};
 
 use super::{DiagnosisInput, services::display_name};
+use crate::destination::delivery_fault;
+
+/// Maximum number of causes that one finding lists.
+const MAX_CAUSES: usize = 5;
 
 pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let peering = &input.row.peering;
@@ -45,6 +49,26 @@ pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> 
         .map(|(reason, services)| Finding::ExportsUncallable { services, reason });
     let bypassed = (!bypassed.is_empty()).then_some(Finding::ChainsBypassed { services: bypassed });
     uncallable.chain(bypassed).chain(find_uncallable_imports(reader, input)).collect()
+}
+
+/// Applies the rules of the trace to each export in the mesh.
+pub(super) fn delivery_finding(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Option<Finding> {
+    let peering = &input.row.peering;
+    let datacenter = Str::from(input.local_name);
+    let with_cause = |export: QualifiedName| {
+        let name = display_name(&export);
+        let tenancy = Tenancy { partition: peering.partition.clone(), namespace: export.namespace };
+        let service = Service { name: export.name, tenancy };
+        let fault = delivery_fault(reader, input.leader, &peering.name, service, &datacenter)?;
+        Some((name, fault.summary))
+    };
+    let exports = reader.exports(&peering.partition).to_peer(&peering.name).into_iter();
+    let in_mesh = exports.filter(|export| is_mesh_service(reader, &peering.partition, export));
+    let (services, mut causes): (Vec<_>, Vec<_>) = in_mesh.filter_map(with_cause).unzip();
+    causes.dedup();
+    causes.truncate(MAX_CAUSES);
+    (!services.is_empty())
+        .then(|| Finding::ExportsUncallable { services, reason: causes.join("; ") })
 }
 
 /// Returns the reason why no call to an export can succeed. An export whose own instances are all

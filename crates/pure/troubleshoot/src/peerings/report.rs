@@ -11,7 +11,7 @@ use model::{
     peering::{Finding, Freshness, Step, Verdict},
 };
 
-use super::{Findings, ReportContext, is_informational};
+use super::{Findings, ReportContext, status::is_informational};
 
 pub use commands::{DNS_TOKEN_FLAGS, agent_token_command, peering_command};
 pub use connection::NO_GATEWAY_WARNING;

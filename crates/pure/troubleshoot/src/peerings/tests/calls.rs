@@ -162,6 +162,9 @@ fn failed_dial_impairs_only_if_a_caller_shares_the_leaders_machine() {
     let (summary, details) = fixture.expect("cluster-a", Verdict::Ok);
     assert!(summary.ends_with("; reachability of 1 imported endpoint unknown"), "{summary}");
     assert!(details.contains("10.8.0.1:21000 (timed out)"), "{details}");
+    let unchecked =
+        fixture.diagnose("cluster-a", PeeringState::Active, ConnectionProbe::Responsive);
+    assert_eq!(label(&unchecked), "UNKNOWN");
 
     let gateway = json!({"Kind": "mesh-gateway", "ID": "gw", "Service": "gw", "Port": 8443});
     fixture.register_on(&json!({"Node": "edge", "Address": "10.9.0.3"}), &gateway, &[]);
