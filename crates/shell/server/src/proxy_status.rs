@@ -131,7 +131,7 @@ impl ProxyStatuses {
         }
         let (reported_at, valid_for) = (self.replica.now(), valid_for.min(MAX_VALIDITY));
         let rows = proxies.into_iter().filter_map(|(namespace, id, status)| {
-            let names = [&partition, &node, &namespace, &id];
+            let names = [&partition, node.as_shared(), &namespace, &id];
             // Such a proxy stays unknown, without affecting the others of its agent.
             names.iter().all(|name| name.len() <= MAX_NAME_BYTES).then(|| Row {
                 key: ProxyKey::new(&partition, &node, &namespace, &id),

@@ -258,7 +258,9 @@ impl Autopilot {
             Some(_) => {}
             None => {
                 let (partition, node) = (model::tenancy::default_name(), server.name.clone());
-                self.replica.command(Command::NodeForceLeave { partition, node }).await?;
+                self.replica
+                    .command(Command::NodeForceLeave { partition, node: node.into() })
+                    .await?;
             }
         }
         Ok(())

@@ -26,7 +26,8 @@ impl ChangeIntention {
     pub(super) fn required_permissions(&self, store: &Store) -> Required {
         match resolve_destination(&self.0, store) {
             Ok(Service { name, tenancy }) => {
-                Permission::named(Resource::Intention, Write, &tenancy, &name).concealed()
+                Permission::named(Resource::Intention, Write, &tenancy, name.as_shared())
+                    .concealed()
             }
             Err(_) => Required::Nothing,
         }
@@ -57,7 +58,12 @@ pub(super) async fn change_intention(
         let cas = Some(old.map_or(0, |old| old.modify_index));
         let Service { name, tenancy } = destination;
         let command = if new.sources.is_empty() {
-            Command::ConfigDelete { tenancy, kind: ServiceIntentions::KIND.into(), name, cas }
+            Command::ConfigDelete {
+                tenancy,
+                kind: ServiceIntentions::KIND.into(),
+                name: name.into(),
+                cas,
+            }
         } else {
             let entry = ConfigEntry::ServiceIntentions(new);
             Command::ConfigPut { tenancy, entry, cas }
@@ -87,5 +93,9 @@ fn resolve_destination(change: &IntentionChange, store: &Store) -> Result<Servic
 
 fn intentions_entry(store: &Store, destination: &Service) -> Option<Arc<ConfigEntry>> {
     let Service { name, tenancy } = destination.clone();
-    store.query(&query::ConfigEntryGet { tenancy, kind: ServiceIntentions::KIND.into(), name })
+    store.query(&query::ConfigEntryGet {
+        tenancy,
+        kind: ServiceIntentions::KIND.into(),
+        name: name.into(),
+    })
 }

@@ -414,7 +414,7 @@ impl PeerStreamHandler {
         let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
         let options = LinkOptions {
             role: Role::Acceptor,
-            peer_name: peer_name.clone(),
+            peer_name: peer_name.clone().into(),
             partition: partition.clone(),
         };
         let pump = Pump {

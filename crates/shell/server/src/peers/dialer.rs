@@ -348,7 +348,7 @@ async fn open_stream_on_client(
                 secret: dial.secret.clone(),
                 datacenter: peerings.replica.options().datacenter.clone(),
             },
-            peer_name: dial.peer_name.clone(),
+            peer_name: dial.peer_name.clone().into(),
             partition: dial.partition.clone(),
         },
         &stored,

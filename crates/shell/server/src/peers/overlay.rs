@@ -7,7 +7,7 @@ use model::{
     PeeringState, QualifiedName, Str, Timestamp,
     peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus},
 };
-use peering::{LinkStatus, ServiceName, StreamRecord, VerifiedProof, reported_state};
+use peering::{LinkStatus, StreamRecord, VerifiedProof, WireName, reported_state};
 use state::query::LeaderView;
 
 use super::{
@@ -123,7 +123,7 @@ impl StreamOverlay {
         let Peering { partition, name, remote, .. } = &row.peering;
         let names = self.replica.store().imported_services(partition, name).into_iter();
         let named = |QualifiedName { namespace, name }| {
-            ServiceName { partition: remote.partition.clone(), namespace, name }.to_string().into()
+            WireName { partition: remote.partition.clone(), namespace, name }.to_string().into()
         };
         names.map(named).collect()
     }

@@ -187,7 +187,7 @@ impl Pump {
             id: self.id.clone(),
             epoch: self.epoch,
             partition: self.partition.clone(),
-            peer_name: self.peer_name.clone(),
+            peer_name: self.peer_name.clone().into(),
             check_roots: |pems| {
                 pki::canonical_roots(pems).map(drop).map_err(|error| error.to_string())
             },

@@ -91,10 +91,11 @@ pub(crate) async fn diagnose_peerings(
         );
     }
     let store = peerings.replica.store();
+    let names: Vec<Str> = names.into_iter().map(Str::from).collect();
     diagnoses.extend(
         unknown_peers
             .iter()
-            .map(|name| diagnose_unknown_peer(&store, &params.partition, name, &names)),
+            .map(|name| diagnose_unknown_peer(&store, &params.partition, name.as_shared(), &names)),
     );
     Ok(diagnoses)
 }
