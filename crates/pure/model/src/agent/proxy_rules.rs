@@ -148,7 +148,7 @@ pub(super) fn gateway_problems(service: &ServiceDefinition) -> Vec<String> {
         ("LocalServiceAddress", !proxy.local_service_address.is_empty()),
         ("LocalServicePort", proxy.local_service_port != 0),
         ("LocalServiceSocketPath", !proxy.local_service_socket_path.is_empty()),
-        ("Upstreams", !proxy.upstreams.is_empty()),
+        ("Upstreams", proxy.upstreams.iter().any(|upstream| !upstream.centrally_configured)),
     ];
     for (name, _) in forbidden.iter().filter(|(_, explicit)| *explicit) {
         problems.push(format!("The Proxy.{name} configuration is invalid for a {kind}"));

@@ -36,6 +36,19 @@ fn merged_transparent_proxy_is_a_valid_instance() {
 }
 
 #[test]
+fn gateway_merged_with_transparent_defaults_is_a_valid_instance() {
+    let defaults = json!({"Kind": "proxy-defaults", "Name": "global", "Mode": "transparent",
+        "MeshGateway": {"Mode": "local"}});
+    let mut defaults = ConfigEntry::decode(&defaults).unwrap();
+    defaults.normalize().unwrap();
+    let entries: CachedEntries = [Arc::new(defaults)].into_iter().collect();
+    let row = json!({"Kind": "mesh-gateway", "Service": "gateway", "Port": 8_443});
+    let merged = merge_central_config(&entries, &serde_json::from_value(row).unwrap()).unwrap();
+    assert_eq!(merged.proxy.upstreams.len(), 1);
+    validate_instance(&merged).unwrap();
+}
+
+#[test]
 fn merges_only_proxies_and_gateways() {
     let typical = NodeService::new("web".into(), "web".into());
     assert_eq!(merge_central_config(&CachedEntries::default(), &typical), None);
