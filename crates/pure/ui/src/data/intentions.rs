@@ -48,6 +48,7 @@ pub(super) fn service_names(
     reader
         .query(&query::ServiceList { scope, namespace })
         .into_keys()
-        .filter(|name| !name.ends_with(SIDECAR_SUFFIX) && &**name != "consul")
+        .filter(|name| !name.ends_with(SIDECAR_SUFFIX) && name != "consul")
+        .map(Str::from)
         .collect()
 }

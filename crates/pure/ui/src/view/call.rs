@@ -59,12 +59,13 @@ impl<'a> View<'a> {
 }
 
 fn peer_choices<'a>(context: &'a RenderContext<'a>, chosen: &'a Str) -> Vec<PeerChoice<'a>> {
-    let mut names: Vec<&Str> = context.data.peers.iter().map(|peer| &peer.name).collect();
+    let mut names: Vec<&Str> =
+        context.data.peers.iter().map(|peer| peer.name.as_shared()).collect();
     // The form must show the call that was checked, also if its peer is unknown or hidden.
     if !chosen.is_empty() && context.data.peer(chosen).is_none() {
         names.push(chosen);
     }
-    let choice = |name: &'a PeerName| PeerChoice { name, is_chosen: name.matches(chosen) };
+    let choice = |name: &'a Str| PeerChoice { name, is_chosen: PeerName::of(name).matches(chosen) };
     names.into_iter().map(choice).collect()
 }
 

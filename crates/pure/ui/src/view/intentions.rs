@@ -91,7 +91,8 @@ impl<'a> View<'a> {
         let namespace = &context.data.page.location.tenancy.namespace;
         let edited = data.rules.iter().find(|rule| {
             rule.is_editable_in(namespace)
-                && (&rule.peer, &rule.source) == (&draft.peer, &draft.source)
+                && rule.peer == draft.peer
+                && rule.source == draft.source
                 && rule.destination.matches(&draft.destination)
         });
         let action = match edited.map(|rule| rule.effect) {
@@ -154,7 +155,11 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
     let is_editable = rule.is_editable_in(namespace);
     if is_editable {
         let (peer, source) = (rule.peer.clone(), rule.source.clone());
-        let draft = IntentionDraft { peer, source, destination: rule.destination.clone() };
+        let draft = IntentionDraft {
+            peer: peer.into(),
+            source: source.into(),
+            destination: rule.destination.clone().into(),
+        };
         menu = menu.with_edit_link("Edit", context.href("intentions") + &draft.query("?"));
     }
     if rule.namespace == *namespace {

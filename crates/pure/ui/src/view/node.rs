@@ -80,7 +80,8 @@ impl<'a> View<'a> {
             let proxies = proxies.into_iter().flatten().copied().filter(is_own);
             let worst = proxies.chain([service]).map(own_health).max();
             let (name, id) = (service.service.clone(), service.id.clone());
-            let page = MeshPage::Instance { name, node: node.node.node.clone(), id };
+            let page =
+                MeshPage::Instance { name: name.into(), node: node.node.node.clone().into(), id };
             let href = context.href_in_peer(&location.peer, &page.path());
             (service, Badge::health(worst.filter(|_| !is_stale)), href)
         };

@@ -179,7 +179,10 @@ fn filter(
         Tab::Imported if imported.len() > MAX_PREVIEW_ROWS => {
             let mark = |row: &ServiceRow| Badge::health((!peer.is_stale()).then_some(row.status));
             imported.retain(|row| {
-                list.matches(&peer.name, row.tags.iter().chain([&row.name]).map(|text| &**text))
+                list.matches(
+                    &peer.name,
+                    row.tags.iter().chain([row.name.as_shared()]).map(|text| &**text),
+                )
             });
             let marks = imported.iter().map(|row| mark(row));
             let statuses: Vec<_> = marks.map(|mark| (mark.word, mark.tone)).collect();

@@ -127,9 +127,12 @@ pub(super) fn menu(context: &RenderContext<'_>, peer: &PeerRow, label_id: String
     let menu = if peer.is_dialer {
         menu
     } else {
-        menu.with_dialog("Regenerate token", dialog_url(Dialog::Generate { name: name.clone() }))
+        menu.with_dialog(
+            "Regenerate token",
+            dialog_url(Dialog::Generate { name: name.clone().into() }),
+        )
     };
-    menu.with_delete(dialog_url(Dialog::Delete(name.clone())))
+    menu.with_delete(dialog_url(Dialog::Delete(name.clone().into())))
 }
 
 /// Describes a peer's problem and links to the next step.
@@ -152,8 +155,10 @@ fn note(context: &RenderContext<'_>, peer: &PeerRow) -> Note {
         PeeringState::Terminated
             if context.missing_permission(UiAction::ManagePeerings).is_none() =>
         {
-            Note::new("The peer deleted this peering.")
-                .with_dialog(dialog_url(Dialog::Delete(peer.name.clone())), "Delete local peering")
+            Note::new("The peer deleted this peering.").with_dialog(
+                dialog_url(Dialog::Delete(peer.name.clone().into())),
+                "Delete local peering",
+            )
         }
         PeeringState::Terminated => Note::new("The peer deleted this peering."),
         PeeringState::Deleting | PeeringState::Active => Note::default(),

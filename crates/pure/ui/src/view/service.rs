@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use askama::Template;
-use model::{CheckServiceNode, Node, NodeService};
+use model::{CheckServiceNode, Node, NodeService, ServiceKind};
 use syntax::shell::quoted;
 
 use super::{
@@ -85,10 +85,16 @@ impl<'a> View<'a> {
         let tags: BTreeSet<_> =
             service.instances.iter().flat_map(|instance| &instance.service.tags).cloned().collect();
         let sources: BTreeSet<_> = service.instances.iter().filter_map(external_source).collect();
-        let draft =
-            IntentionDraft { destination: service.name.clone(), ..IntentionDraft::default() };
+        let draft = IntentionDraft {
+            destination: service.name.clone().into(),
+            ..IntentionDraft::default()
+        };
         let (destination, call_peer) = (service.name.clone(), location.peer.clone());
-        let call = CallDraft { destination, peer: call_peer, ..CallDraft::default() };
+        let call = CallDraft {
+            destination: destination.into(),
+            peer: call_peer.into(),
+            ..CallDraft::default()
+        };
         let escaped = url::encode_segment(&service.name);
         let (peer_query, dns) = match &*location.peer {
             "" => (String::new(), format!("{}.service.consul", service.name)),
@@ -113,7 +119,10 @@ impl<'a> View<'a> {
             header: ServiceHeader::new(
                 context,
                 &service.name,
-                service.instances.first().map_or("", |instance| &instance.service.kind),
+                service
+                    .instances
+                    .first()
+                    .map_or(&ServiceKind::Typical, |instance| &instance.service.kind),
                 Badge::health(worst.filter(|_| !is_stale)),
             ),
             proxies_url: proxies_url(context, service),
@@ -184,7 +193,7 @@ fn proxies_url(context: &RenderContext<'_>, service: &Service) -> String {
     if !has_proxies || !context.data.page.location.peer.is_local() {
         return String::new();
     }
-    let list = ListOptions { text: service.name.clone(), ..ListOptions::default() };
+    let list = ListOptions { text: service.name.clone().into(), ..ListOptions::default() };
     context.list_url("proxies", &list)
 }
 
@@ -215,7 +224,7 @@ fn row<'a>(
     let checks: Vec<_> = instance.checks.iter().chain(sidecar_checks).collect();
     let passing = checks.iter().filter(|check| health(check) == Health::Passing).count();
     let (name, id) = (service.service.clone(), service.id.clone());
-    let page = MeshPage::Instance { name, node: node.node.clone(), id };
+    let page = MeshPage::Instance { name: name.into(), node: node.node.clone().into(), id };
     Row {
         href: context.href_in_peer(&service.peer_name, &page.path()),
         id: url::element_id("i", &[&node.node, &service.namespace, &service.id]),

@@ -1,7 +1,7 @@
 //! The title and tabs that all pages of a service share.
 
 use askama::{Template, filters::HtmlSafe};
-use model::Str;
+use model::{ServiceKind, ServiceName};
 
 use super::service_labels::gateway_kind;
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
 #[derive(Clone, Debug, Template)]
 #[template(path = "service_header.html")]
 pub(super) struct ServiceHeader {
-    name: Str,
+    name: ServiceName,
     /// The kind of gateway; empty for any other service.
     kind: &'static str,
     mark: Badge,
@@ -32,7 +32,12 @@ struct TabLink {
 }
 
 impl ServiceHeader {
-    pub(super) fn new(context: &RenderContext<'_>, name: &Str, kind: &str, mark: Badge) -> Self {
+    pub(super) fn new(
+        context: &RenderContext<'_>,
+        name: &ServiceName,
+        kind: &ServiceKind,
+        mark: Badge,
+    ) -> Self {
         let (peer, topic) = (&context.data.page.location.peer, &context.data.page.topic);
         let tab = |word, page: MeshPage, is_current| TabLink {
             word,
@@ -47,14 +52,14 @@ impl ServiceHeader {
             },
             tab(
                 "Topology",
-                MeshPage::ServiceTopology { name: name.clone() },
+                MeshPage::ServiceTopology { name: name.clone().into() },
                 matches!(topic, PageKind::Mesh(MeshPage::ServiceTopology { .. })),
             ),
         ];
         // The exporting cluster routes the calls to an imported service.
-        if peer.is_empty() {
+        if peer.is_local() {
             let is_current = matches!(topic, PageKind::Mesh(MeshPage::Routing { .. }));
-            tabs.push(tab("Routing", MeshPage::Routing { name: name.clone() }, is_current));
+            tabs.push(tab("Routing", MeshPage::Routing { name: name.clone().into() }, is_current));
         }
         let (list_url, dashboard_url) = (context.href("services"), dashboard_url(context, name));
         Self { name: name.clone(), kind: gateway_kind(kind), mark, list_url, dashboard_url, tabs }

@@ -1,14 +1,14 @@
 //! Display names for the kind and the origin of a service.
 
-use model::Str;
+use model::{ServiceKind, Str};
 
 /// Returns the name of a gateway's kind; empty for any other kind of service.
-pub(super) fn gateway_kind(kind: &str) -> &'static str {
+pub(super) fn gateway_kind(kind: &ServiceKind) -> &'static str {
     match kind {
-        "mesh-gateway" => "Mesh gateway",
-        "ingress-gateway" => "Ingress gateway",
-        "terminating-gateway" => "Terminating gateway",
-        "api-gateway" => "API gateway",
+        ServiceKind::MeshGateway => "Mesh gateway",
+        ServiceKind::IngressGateway => "Ingress gateway",
+        ServiceKind::TerminatingGateway => "Terminating gateway",
+        ServiceKind::ApiGateway => "API gateway",
         _ => "",
     }
 }

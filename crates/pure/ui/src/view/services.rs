@@ -1,6 +1,7 @@
 //! The list of local and imported services.
 
 use askama::Template;
+use model::PeerName;
 
 use super::{
     ICONS,
@@ -51,7 +52,7 @@ impl<'a> View<'a> {
                 .iter()
                 .chain(&service.external_sources)
                 .chain(&service.matched_instance);
-            let texts = others.map(|text| &**text).chain([&*service.name, &*service.kind]);
+            let texts = others.map(|text| &**text).chain([&*service.name, service.kind.as_str()]);
             list.matches(&service.peer, texts)
         };
         let mut rows: Vec<Row<'a>> =
@@ -88,7 +89,7 @@ fn row<'a>(context: &RenderContext<'_>, service: &'a ServiceRow) -> Row<'a> {
     };
     let (mark, note) = health_with_note(context, &service.peer, service.status, note);
     let exported_to = match service.exported_to.len() {
-        0..=3 => joined(&service.exported_to),
+        0..=3 => joined(service.exported_to.iter().map(PeerName::as_shared)),
         count => format!("{count} peers"),
     };
     let (cluster, tags) = (ClusterLabel::new(context, &service.peer), joined(&service.tags));

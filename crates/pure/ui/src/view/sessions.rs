@@ -67,7 +67,10 @@ impl<'a> View<'a> {
         let list = &context.data.page.list;
         let matches_search = |row: &&SessionRow| {
             let Session { id, name, node, .. } = &*row.session;
-            list.matches("", [id, name, node].into_iter().chain(&row.locks).map(|text| &**text))
+            list.matches(
+                "",
+                [id, name, node.as_shared()].into_iter().chain(&row.locks).map(|text| &**text),
+            )
         };
         let status = |row: &SessionRow| match (row.lock_count, row.may_hide_locks) {
             (0, false) => "No locks",

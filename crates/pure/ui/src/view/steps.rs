@@ -77,10 +77,10 @@ pub(super) fn steps(context: &RenderContext<'_>, row: &PeerRow, peer: &Peer) -> 
         .or_else(|| find_export(|callers| *callers == AllowedCallers::OutsideMesh))
         .or_else(|| find_export(|callers| *callers == AllowedCallers::Unknown));
     let draft = IntentionDraft {
-        peer: row.name.clone(),
+        peer: row.name.clone().into(),
         destination: first_problem
             .as_ref()
-            .map_or_else(|| "".into(), |(export, _)| export.name.clone()),
+            .map_or_else(|| "".into(), |(export, _)| export.name.clone().into()),
         ..IntentionDraft::default()
     };
     let authorize_url = context.href("intentions") + &draft.query("?");

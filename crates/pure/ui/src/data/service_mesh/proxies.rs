@@ -1,8 +1,8 @@
 //! Sidecars and gateways, with the status that their agents report.
 
 use model::{
-    CheckServiceNode, Scope, ServiceKind, ServiceName, Str, Tenancy,
-    mesh::proxy_status::ConfigState, tenancy::namespace_matches,
+    CheckServiceNode, Scope, ServiceKind, Str, Tenancy, mesh::proxy_status::ConfigState,
+    tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
 use state::{
@@ -66,9 +66,7 @@ impl ProxyRow {
     pub(super) fn serves(&self, namespace: &str, name: &str) -> bool {
         let report = &self.report;
         *report.namespace == *namespace
-            && [&report.service, &report.name]
-                .iter()
-                .any(|it| ServiceName::of(it).matches_ascii(name))
+            && [&report.service, &report.name].iter().any(|it| it.matches_ascii(name))
     }
 
     pub(super) fn new(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {

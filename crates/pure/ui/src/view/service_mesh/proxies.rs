@@ -34,8 +34,8 @@ impl<'a> View<'a> {
         rows.retain(|proxy| {
             let report = &proxy.report;
             let software = report.current().map_or("", |status| status.software.as_str());
-            let texts = [&report.id, &report.service, &report.node, &report.kind];
-            list.matches("", texts.into_iter().map(|text| &**text).chain([software]))
+            let texts = [&*report.id, &report.service, &report.node, report.kind.as_str()];
+            list.matches("", texts.into_iter().chain([software]))
         });
         let statuses: Vec<_> =
             rows.iter().map(|proxy| state(proxy)).map(|mark| (mark.word, mark.tone)).collect();
@@ -112,9 +112,9 @@ fn row<'a>(context: &RenderContext<'_>, proxy: &'a ProxyRow) -> Row<'a> {
     Row {
         id: element_id("x", &[&report.node, &report.namespace, &report.id]),
         name: &report.id,
-        href: status
-            .is_none_or(|status| status.withdrawn.is_none())
-            .then(|| context.href(&MeshPage::Instance { name, node, id }.path())),
+        href: status.is_none_or(|status| status.withdrawn.is_none()).then(|| {
+            context.href(&MeshPage::Instance { name: name.into(), node: node.into(), id }.path())
+        }),
         role: if report.is_sidecar() {
             format!("sidecar of {}", report.service)
         } else {

@@ -42,7 +42,7 @@ impl<'a> View<'a> {
         let list = &context.data.page.list;
         let is_crowded = data.downstreams.len().max(data.upstreams.len()) > MAX_EDGES;
         let needs_bar = is_crowded || !list.text.is_empty() || !list.status.is_empty();
-        let path = MeshPage::ServiceTopology { name: service.name.clone() }.path();
+        let path = MeshPage::ServiceTopology { name: service.name.clone().into() }.path();
         // The bar's links lead to local pages.
         let bar = (needs_bar && service.peer.is_local()).then(|| filter(context, &path, &mut rows));
         let (inbound, outbound): (Vec<&CallRow>, Vec<&CallRow>) =
