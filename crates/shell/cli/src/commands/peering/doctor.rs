@@ -82,15 +82,16 @@ impl Subcommand for Doctor {
 }
 
 /// Formats one summary line per peering. Details and remediation steps follow if the peering is
-/// unhealthy or `verbose` is set.
+/// not `OK` or `verbose` is set.
 fn format_diagnoses(diagnoses: &[Diagnosis], verbose: bool) -> String {
     let mut text = String::new();
     for diagnosis in diagnoses {
         let Diagnosis { name, verdict, summary, .. } = diagnosis;
+        let label = troubleshoot::peerings::label(diagnosis);
         let gap = if *verdict == Verdict::Impaired { " " } else { "  " };
-        text += &terminal::escape_cell(&format!("{name}  {verdict}{gap}{summary}"));
+        text += &terminal::escape_cell(&format!("{name}  {label}{gap}{summary}"));
         text.push('\n');
-        if verdict.is_healthy() && !verbose {
+        if label == "OK" && !verbose {
             continue;
         }
         let paragraphs = [diagnosis.details.clone(), format_steps(&diagnosis.steps)];
