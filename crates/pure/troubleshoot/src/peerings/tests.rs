@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use model::peering::LiveStatus;
+use peering::classify_rejection;
 use serde_json::{Value, json};
 use state::{Command, Envelope, FORMAT, Reply, RequestId, query};
 
