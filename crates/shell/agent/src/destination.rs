@@ -28,7 +28,7 @@ pub fn diagnose<'a>(
     Box::pin(async move {
         let peer = peer.unwrap_or_default().into();
         let subject = Subject { source: source.clone(), destination: destination.clone(), peer };
-        let findings = if subject.peer.is_empty() {
+        let findings = if subject.peer.is_local() {
             Box::pin(diagnose_locally(agent, caller, &subject)).await
         } else {
             Box::pin(ask_peer(agent, caller, &subject)).await
@@ -86,7 +86,7 @@ fn describe_failure(error: &RpcError, subject: &Subject) -> Finding {
     if !matches!(error, RpcError::PermissionDenied(_)) {
         return Finding::unknown("destination.unchecked", format!("{state} is unknown: {error}"));
     }
-    let permission = match (peer.is_empty(), source.peer.is_empty()) {
+    let permission = match (peer.is_local(), source.peer.is_local()) {
         (true, true) => format!("service:read on {}", destination.name),
         (true, false) => format!("mesh:read, and service:read on {}", destination.name),
         (false, _) => "peering:read, and read access to all services and nodes".to_owned(),

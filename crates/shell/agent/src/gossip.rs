@@ -288,7 +288,7 @@ impl server::Gossip for LanPool {
         self.0.serf.members()
     }
 
-    fn search(&self) -> futures_util::future::BoxFuture<'_, server::JoinOutcome> {
+    fn search(&self) -> BoxFuture<'_, server::JoinOutcome> {
         Box::pin(search::run(&self.0.serf, &self.0.join, &self.0.own, &self.0.role))
     }
 

@@ -192,6 +192,7 @@ async fn check_source(tracer: &mut Tracer<'_>) -> Result<Next, Stopped> {
             && !(tracer.may_read(&sidecar) && tracer.may_read_nodes(&source)));
     let local_names =
         if instances.is_empty() { tracer.nearby(&source).await?.local_names } else { Vec::new() };
+    let local_names = local_names.into_iter().map(Into::into).collect();
     let has_unregistered_proxy =
         tracer.agent.proxy_configs().has_unregistered_proxy(&request.source);
     let facts =

@@ -165,7 +165,7 @@ impl<'t> Tracer<'t> {
             let list = query::PeeringList { partition: target.service.tenancy.partition.clone() };
             if let Ok(peerings) = self.try_read(&list).await {
                 facts.is_visible = true;
-                facts.names = peerings.iter().map(|row| row.peering.name.clone()).collect();
+                facts.names = peerings.iter().map(|row| row.peering.name.clone().into()).collect();
             }
         }
         Ok(peering::check(target, &facts))
@@ -188,7 +188,7 @@ impl<'t> Tracer<'t> {
             return hops.clone();
         }
         let CallRequest { source, source_peer, .. } = self.request;
-        let source = intention::Caller { peer: source_peer.clone(), service: source.clone() };
+        let source = intention::Caller { peer: source_peer.into(), service: source.clone() };
         let peer = (!target.is_local()).then_some(&*target.peer);
         let hops = destination::diagnose(self.agent, self.caller, &source, &target.service, peer);
         let hops = hops.await;

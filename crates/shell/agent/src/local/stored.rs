@@ -118,7 +118,7 @@ impl StoredService {
         let mut row = file.service;
         row.fill_default_port();
         if row.id.is_empty() {
-            row.id = row.service.clone();
+            row.id = row.service.clone().into();
         }
         if row.id.is_empty() {
             return Err(DecodeError::MissingId);

@@ -14,7 +14,7 @@ use super::{
     Author, Catalog, Local, Registrant, WriteError,
     blocked::{Blocked, Fallback},
     central::desired_state,
-    diff::{self, node_command},
+    diff::{diff, node_command},
     registry::Registry,
     tag_override::TagOverrides,
     written::Written,

@@ -20,7 +20,7 @@ pub(crate) fn resolve(data_dir: &Path, server: &Server) -> Result<String, StartE
         return Ok(recorded.trim().to_owned());
     }
     let options = server.options();
-    let node = options.node_name.clone();
+    let node = options.node_name.clone().into();
     let query = NodeServices { scope: Scope::default(), namespace: default_name(), node };
     let stored = server.store().query(&query).map(|(node, _)| node.datacenter.clone());
     let name = stored.filter(|name| !name.is_empty()).unwrap_or_else(|| options.datacenter.clone());

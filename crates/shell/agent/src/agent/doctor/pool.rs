@@ -43,7 +43,7 @@ pub(super) async fn facts(
         let read_all =
             Permission { resource: Resource::Node, access: Access::Read, names, tenancy };
         facts.is_filtered |= !identity.allows(&read_all);
-        if !identity.can_read_node(&Scope::local(member.partition()), &member.name) {
+        if !identity.can_read_node(&Scope::local(member.partition()), &(&member.name).into()) {
             continue;
         }
         let name = || member.name.to_string();
