@@ -19,10 +19,15 @@ pub fn status(diagnosis: &Diagnosis) -> Status {
 }
 
 /// Returns the word that follows the peer's name in `consul peering doctor`. It is the verdict,
-/// unless that would say `OK` about calls that fail or were not checked.
+/// unless that would say `OK` about an uncallable export, an unchecked endpoint or a finding of a
+/// later release. Other inconclusive findings, such as an upstream that awaits its export, keep
+/// `OK` and appear in the summary.
 pub fn label(diagnosis: &Diagnosis) -> String {
     let contradicts_ok = |finding: &Finding| {
-        matches!(finding, Finding::EndpointsUnchecked { .. } | Finding::ExportsUncallable { .. })
+        matches!(
+            finding,
+            Finding::EndpointsUnchecked { .. } | Finding::ExportsUncallable { .. } | Finding::Other
+        )
     };
     if diagnosis.verdict.is_healthy() && diagnosis.findings.iter().any(contradicts_ok) {
         status(diagnosis).to_string()
@@ -34,7 +39,7 @@ pub fn label(diagnosis: &Diagnosis) -> String {
 /// Returns the status of a finding that left the verdict `Ok`.
 const fn status_if_healthy(finding: &Finding) -> Status {
     match finding {
-        Finding::ExportsUncallable { .. } => Status::Warning,
+        Finding::ExportsUncallable { .. } | Finding::ProxiesCritical { .. } => Status::Warning,
         _ if is_informational(finding) => Status::Ok,
         _ => Status::Unknown,
     }
