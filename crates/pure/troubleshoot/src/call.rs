@@ -4,12 +4,12 @@
 //! source ─► sidecar ─► upstream ─► route ─► peering ─► endpoints ─► dial ─► the destination's hops
 //! ```
 //!
-//! Each module judges one hop. The agent gathers the facts and adds the findings to a [`Trail`],
+//! Each module evaluates one hop. The agent gathers the facts and adds the findings to a [`Trail`],
 //! which ends at the first broken hop. The path comes from the plan of the source's sidecar, so it
 //! includes every redirect, split and failover that the proxy follows.
 //!
 //! The caller sees some faults only by their effect, such as an upstream without healthy instances.
-//! Those are a [`Verdict::Symptom`], which the destination's hops get to explain.
+//! Such a fault is a [`Verdict::Symptom`], whose cause is sought in the destination's hops.
 
 mod dead_end;
 mod target;

@@ -1,6 +1,6 @@
 //! Diagnosis of the cluster itself, for `consul doctor`.
 //!
-//! Each agent judges what only it can see, such as its disk and its settings ([`node`]), and
+//! Each agent evaluates what only it can see, such as its disk and its settings ([`node`]), and
 //! describes itself in an [`agents::AgentReport`]. The agent that was asked collects the reports of
 //! all servers directly, so that no leader is needed, and [`diagnose`] compares them. Only problems
 //! are findings: a healthy cluster has none.
@@ -73,7 +73,7 @@ pub struct ServerSummary {
     pub applied_index: Option<u64>,
 }
 
-/// Judges the cluster.
+/// Evaluates the cluster.
 pub fn diagnose(facts: &ClusterFacts) -> ClusterReport {
     let quorum::Quorum { leader, failure_tolerance, servers, mut findings } =
         quorum::assess(&facts.agent, &facts.probes);

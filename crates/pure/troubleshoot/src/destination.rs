@@ -6,8 +6,8 @@
 //!                                       findings ◄── Facts::from_reply ◄──────────┘
 //! ```
 //!
-//! A peer sends facts, never text or commands. The cluster that asked words the findings and builds
-//! the commands itself, from a closed set of faults and from names that it has validated.
+//! A peer sends facts, never text or commands. The cluster that asked writes the findings and
+//! builds the commands itself, from a closed set of faults and from names that it has validated.
 
 mod access;
 mod delivery;

@@ -1,8 +1,8 @@
 //! Diagnosis of calls, peerings, proxies and clusters: facts in, findings out.
 //!
 //! The agent and the servers gather the facts, because that takes queries, sockets and a clock.
-//! This crate judges them, and words the cause and the remedy as a [`report::Finding`]. A check
-//! that could not be made is [`report::Status::Unknown`], never OK.
+//! This crate evaluates them, and describes the cause and the remedy as a [`report::Finding`]. A
+//! check that could not be made is [`report::Status::Unknown`], never OK.
 
 pub mod call;
 pub mod cluster;

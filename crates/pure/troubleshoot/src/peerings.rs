@@ -83,16 +83,16 @@ pub struct Observations {
 /// The findings about one peering.
 #[derive(Default)]
 struct Findings {
-    /// These decide the verdict, unless they are informational.
-    firm: Vec<Finding>,
+    /// Findings that decide the verdict, unless they are informational.
+    conclusive: Vec<Finding>,
     /// These also occur in systems that work as intended. Scripts depend on the verdict, so they
     /// never change it, but the summary of a healthy peering mentions them.
-    doubts: Vec<Finding>,
+    inconclusive: Vec<Finding>,
 }
 
 impl Findings {
-    fn add(&mut self, finding: Finding, is_firm: bool) {
-        if is_firm { self.firm.push(finding) } else { self.doubts.push(finding) }
+    fn add(&mut self, finding: Finding, is_conclusive: bool) {
+        if is_conclusive { self.conclusive.push(finding) } else { self.inconclusive.push(finding) }
     }
 }
 
@@ -114,28 +114,31 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let reader = Reader::new(input.store);
     let imported = services::imported_service_health(&reader, input);
     let exported = services::exported_service_health(&reader, input);
-    let mut found = Findings { firm: connection_findings(input), doubts: Vec::new() };
-    let (verdict, observed) = (connection_verdict(&found.firm), &input.observed);
-    found.firm.extend(observed.write_failure.clone().map(|reason| Finding::CannotWrite { reason }));
-    found.firm.extend(observed.competing_dialers.clone());
+    let mut found = Findings { conclusive: connection_findings(input), inconclusive: Vec::new() };
+    let verdict = connection_verdict(&found.conclusive);
+    let observed = &input.observed;
+    found
+        .conclusive
+        .extend(observed.write_failure.clone().map(|reason| Finding::CannotWrite { reason }));
+    found.conclusive.extend(observed.competing_dialers.clone());
     let is_connected = verdict.is_none();
     let is_dns_denied = observed.is_dns_denied && !imported.is_empty();
     let verdict = verdict.unwrap_or_else(|| {
-        found.firm.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
-        found.firm.extend(input.gateway_problem.clone());
-        found.firm.extend(services::service_findings(&reader, input));
-        found.firm.extend(mesh::mesh_findings(&reader, input));
+        found.conclusive.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
+        found.conclusive.extend(input.gateway_problem.clone());
+        found.conclusive.extend(services::service_findings(&reader, input));
+        found.conclusive.extend(mesh::mesh_findings(&reader, input));
         shared_credentials::add_findings(&reader, input, &mut found);
         proxies::add_findings(&reader, input, &mut found);
         upstreams::add_findings(&reader, input, &mut found);
         addresses::add_findings(&reader, input, &mut found);
         let breaks_dns = is_dns_denied && observed.is_dns_required;
-        found.firm.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
-        if !found.firm.iter().all(is_informational) {
+        found.conclusive.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
+        if !found.conclusive.iter().all(is_informational) {
             return Verdict::Impaired;
         }
         // A peering must not look healthy if a trace to one of its exports would fail.
-        found.doubts.extend(mesh::delivery_finding(&reader, input));
+        found.inconclusive.extend(mesh::delivery_finding(&reader, input));
         Verdict::Ok
     });
     let live = input.row.live.as_ref();
@@ -165,7 +168,7 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
         summary,
         details,
         steps,
-        findings: [found.firm, found.doubts].concat(),
+        findings: [found.conclusive, found.inconclusive].concat(),
         state: Some(peering.state),
         addresses: input.row.dial_addresses().to_vec(),
         broken_for_ms: context.broken_for_ms,
@@ -204,8 +207,8 @@ pub fn diagnose_unknown_peer(
     let exported = Reader::new(store).exports(partition).to_peer(name);
     let exported = exported.iter().map(|service| service.to_string().into()).collect();
     let suggestion = closest(name, peerings.iter().map(|peering| &**peering)).map(Str::from);
-    let firm = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];
-    let found = Findings { firm, doubts: Vec::new() };
+    let conclusive = vec![Finding::ExportedToUnknownPeer { exported, suggestion }];
+    let found = Findings { conclusive, inconclusive: Vec::new() };
     let context = ReportContext {
         store,
         peer: name,
@@ -229,7 +232,7 @@ pub fn diagnose_unknown_peer(
         summary,
         details,
         steps,
-        findings: found.firm,
+        findings: found.conclusive,
         state: None,
         addresses: Vec::new(),
         broken_for_ms: None,

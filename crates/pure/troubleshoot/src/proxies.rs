@@ -61,7 +61,7 @@ pub struct ProxyReport {
     pub silence: Option<Silence>,
 }
 
-/// A [`ProxyReport`] with its judgement at one moment.
+/// A [`ProxyReport`] with its findings at one moment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct ProxyDiagnosis {
@@ -137,8 +137,8 @@ impl ProxyReport {
         self.reported_at.map(|at| findings::between(at, now))
     }
 
-    /// Judges the proxy. The most severe finding comes first, and a proxy without a fault has one
-    /// that is OK.
+    /// Evaluates the proxy. The most severe finding comes first, and a proxy without a fault has
+    /// one that is OK.
     pub fn findings(&self, now: Timestamp) -> Vec<Finding> {
         let subject = format!("{} {} on node {}", self.role(), self.id, self.node);
         let facts = findings::Facts {
@@ -149,7 +149,7 @@ impl ProxyReport {
             passes_checks: self.passes_checks,
             start_arguments: self.start_arguments(),
         };
-        findings::judge(&facts, now)
+        findings::evaluate(&facts, now)
     }
 
     pub fn diagnose(self, now: Timestamp) -> ProxyDiagnosis {
@@ -173,7 +173,7 @@ impl ProxyReport {
     }
 }
 
-/// Judges the status that the agent of the proxy `id` has at `now`.
+/// Evaluates the status that the agent of the proxy `id` has at `now`.
 pub fn local_findings(id: &str, status: &ProxyStatus, now: Timestamp) -> Vec<Finding> {
     let facts = findings::Facts {
         subject: &format!("proxy {id}"),
@@ -183,7 +183,7 @@ pub fn local_findings(id: &str, status: &ProxyStatus, now: Timestamp) -> Vec<Fin
         passes_checks: false,
         start_arguments: format!("-proxy-id {}", quoted(id)),
     };
-    findings::judge(&facts, now)
+    findings::evaluate(&facts, now)
 }
 
 impl ProxyStatusQuery {

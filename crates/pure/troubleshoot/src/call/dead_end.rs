@@ -55,7 +55,8 @@ impl DeadEnd<'_> {
         finding.detail(format!("The command {effect}.")).command(command)
     }
 
-    /// Returns the entry without the target and the effect in words, if the entry names it.
+    /// Returns the entry without the target and a description of the change, or `None` if the entry
+    /// does not name the target.
     fn edit(self, mut entry: Value, subsets: &[&str]) -> Option<(Value, String)> {
         let own = self.destination;
         let names = |it: &Value| self.is_named_by(it, subsets);

@@ -1,4 +1,4 @@
-//! The hops of reachability and certificates, judged from an agent's own connections.
+//! The hops of reachability and certificates, evaluated from an agent's own connections.
 
 use std::time::Duration;
 
@@ -215,7 +215,8 @@ impl Dials<'_> {
         }
     }
 
-    /// The application may treat the probe's request differently, so this is no proof of a fault.
+    /// Reports a request that the gateway did not relay. That is inconclusive, because the
+    /// application may treat the probe's request differently from real ones.
     fn not_relayed(&self, result: &str) -> Finding {
         let summary =
             format!("`OPTIONS /` through the mesh gateway of {} got {result}", self.target);

@@ -24,8 +24,8 @@ pub enum DnsAccess {
     UnknownToken,
 }
 
-/// Judges the DNS token of the agent on `node`. A transparent proxy may also be called by another
-/// address, so without `is_required` a fault is only a warning.
+/// Evaluates the DNS token of the agent on `node`. A transparent proxy may also be called by
+/// another address, so without `is_required` a fault is only a warning.
 pub fn token(target: &Target, node: &str, access: DnsAccess, is_required: bool) -> Finding {
     let subject = format!("the DNS token of node {node}");
     let summary = match access {
@@ -66,8 +66,8 @@ fn is_healthy(instance: &CheckServiceNode) -> bool {
     matches!(instance.status(), CheckStatus::Passing | CheckStatus::Warning)
 }
 
-/// Judges the instances of the destination. `nearby.is_complete` must be set only if ACLs hide none
-/// of them.
+/// Evaluates the instances of the destination. `nearby.is_complete` must be set only if ACLs hide
+/// none of them.
 pub fn instances(target: &Target, instances: &[CheckServiceNode], nearby: &Nearby) -> Verdict {
     let healthy = instances.iter().filter(|it| is_healthy(it)).count();
     let total = instances.len();

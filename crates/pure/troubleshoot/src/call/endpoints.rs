@@ -28,7 +28,7 @@ const MAX_OUTPUT_CHARS: usize = 200;
 /// An upstream's limit below this number is a warning, because a few slow calls exhaust it.
 const LOW_LIMIT: i64 = 10;
 
-/// The circumstances of a cluster without a healthy endpoint.
+/// Facts that may explain why a cluster has no healthy endpoint.
 #[derive(Clone, Debug, Default)]
 pub struct Circumstances {
     pub nearby: Nearby,
@@ -106,7 +106,7 @@ pub fn hidden_from_proxy(source: &Target, member: &Member) -> Finding {
     with_new_token(Finding::broken("token.upstream-hidden", summary).detail(needs), source)
 }
 
-/// Judges a cluster that has no healthy endpoint.
+/// Evaluates a cluster that has no healthy endpoint.
 pub fn unusable(
     destination: &Target,
     member: &Member,

@@ -14,7 +14,7 @@ const FULL_WEIGHT: u32 = 10_000;
 /// The clusters that serve one share of the calls.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Branch {
-    /// The share in words, such as `10% of requests`. Empty for all calls.
+    /// Description of the share, such as `10% of requests`. Empty for all calls.
     pub share: String,
     /// In failover order. Never empty.
     pub members: Vec<Member>,
@@ -153,7 +153,7 @@ pub fn only_target<'t>(
     ))
 }
 
-/// Reports a member that failover passes over, or could not use if it had to.
+/// Reports an unusable failover member: one that proxies skip now, or a standby.
 pub fn failover_warning(member: &Member, active: &Member, is_standby: bool, why: &str) -> Finding {
     let member = &member.cluster.description;
     let active = &active.cluster.description;

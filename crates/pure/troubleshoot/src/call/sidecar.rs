@@ -1,4 +1,4 @@
-//! The hop of one of the source's sidecars: its status, and a sign of life.
+//! Checks the status and the liveness of one of the source's sidecars.
 //!
 //! A status changes only with the configuration, so it stays current while the proxy is frozen. The
 //! agent therefore also sends a TLS ClientHello to the sidecar's public listener.
@@ -23,7 +23,7 @@ pub enum Liveness {
     Responds,
     /// The kernel accepted the connection, and the process did not answer.
     Silent,
-    /// Nothing is known, for this reason.
+    /// The probe was skipped or inconclusive, for this reason.
     Unproven(String),
 }
 
@@ -48,7 +48,7 @@ pub struct SidecarFacts<'f> {
 
 impl SidecarFacts<'_> {
     /// Adapts the findings of the sidecar's status to its outbound calls.
-    pub fn judge(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
+    pub fn evaluate(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
         let CheckServiceNode { node, service, .. } = self.sidecar;
         let subject = format!("sidecar {} on node {}", service.id, node.node);
         // In these states, another program may have the port.
@@ -63,7 +63,7 @@ impl SidecarFacts<'_> {
             ))];
         }
         findings.iter_mut().for_each(|finding| self.adapt(finding));
-        // For another machine, the trace ends with a finding that covers this.
+        // A sidecar on another machine is reported by `Vantage::untested` instead.
         if let Liveness::Unproven(reason) = self.liveness
             && self.vantage.shares_machine(node)
             && Status::of(&findings).exit_code() == 0
@@ -77,7 +77,8 @@ impl SidecarFacts<'_> {
 
     fn adapt(&self, finding: &mut Finding) {
         match finding.code.as_str() {
-            // A closed public listener stops no call, and a closed upstream has its own hop.
+            // Outbound calls do not use the public listener, and a closed upstream listener is
+            // reported by the upstream's hop.
             "proxy.closed" if self.status.is_some_and(|status| status.leaf.is_some()) => {
                 finding.status = Status::Warning;
             }
@@ -90,15 +91,15 @@ impl SidecarFacts<'_> {
                     .to_owned(),
             ),
             "proxy.token-rejected" => {
-                self.doubt_if_running(finding);
+                self.downgrade_if_running(finding);
                 *finding = with_new_token(std::mem::take(finding), self.source);
             }
-            "proxy.disconnected" => self.doubt_if_running(finding),
+            "proxy.disconnected" => self.downgrade_if_running(finding),
             _ => {}
         }
     }
 
-    fn doubt_if_running(&self, finding: &mut Finding) {
+    fn downgrade_if_running(&self, finding: &mut Finding) {
         if *self.liveness == Liveness::Responds {
             finding.status = Status::Unknown;
             let effect = "It still runs its last configuration, so its calls may work until the \

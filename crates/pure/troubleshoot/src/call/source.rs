@@ -23,18 +23,18 @@ pub struct SourceFacts {
     pub local_names: Vec<Str>,
 }
 
-/// The way in which a trace continues after the source.
+/// The step of a trace that follows the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Through these sidecars. Those on the agent's machine come first, because the agent's own
+    /// Follow these sidecars. Those on the agent's machine come first, because the agent's own
     /// connections take the same route as theirs.
     Sidecars(Vec<CheckServiceNode>),
-    /// At the destination, because the source's configuration is not known.
+    /// Skip to the destination, because the source's configuration is not known.
     Destination {
         /// `false` for a Connect-native source, which looks up the instances itself.
         follows_chain: bool,
     },
-    /// Nowhere, because the source's name is probably misspelled.
+    /// End the trace, because the source's name is probably misspelled.
     Stop,
 }
 

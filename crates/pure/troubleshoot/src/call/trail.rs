@@ -55,7 +55,7 @@ pub struct CallReport {
     pub findings: Vec<Finding>,
 }
 
-/// The judgement of one hop.
+/// The result of checking one hop.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
     Final(Finding),
@@ -89,8 +89,8 @@ impl Verdict {
     }
 }
 
-/// Returns the findings that stand for a symptom: the destination's hops up to its cause, or, if
-/// they show none, those that are in doubt followed by the symptom itself.
+/// Replaces a symptom with the destination's hops up to its cause. If they show no cause, returns
+/// the inconclusive hops followed by the symptom itself.
 pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>) -> Vec<Finding> {
     // The application and intentions come after the handshake, so they cannot prevent it.
     let is_before_handshake = symptom.code.starts_with("reach") || symptom.code == UNTRUSTED;
@@ -114,7 +114,8 @@ pub fn explain(mut symptom: Finding, may_be_denial: bool, mut hops: Vec<Finding>
     hops
 }
 
-/// Withdraws the alarm about a closed connection, for which the destination shows no cause.
+/// Downgrades the finding about a closed connection: the destination shows no fault, so the
+/// application may have closed it.
 fn closed_by_application(mut finding: Finding) -> Finding {
     finding.status = Status::Unknown;
     finding.details = vec![

@@ -78,7 +78,7 @@ impl Found {
 }
 
 /// A filter chain through which the application makes calls.
-struct Entrance<'p> {
+struct OutboundChain<'p> {
     /// `None` for the transparent listener.
     upstream: Option<UpstreamSpec>,
     chain: &'p FilterChain,
@@ -87,14 +87,16 @@ struct Entrance<'p> {
 impl<'f> UpstreamFacts<'f> {
     /// Finds the upstream for the destination, or else one whose discovery chain leads to it.
     pub fn find(&self) -> Option<Found> {
-        let entrances = self.entrances();
-        let branches_of = |it: &Entrance<'_>| branches(self.plan, &it.chain.forwarding, self.known);
-        let named: Vec<&Entrance<'_>> = entrances.iter().filter(|it| self.is_named(it)).collect();
+        let outbound_chains = self.outbound_chains();
+        let branches_of =
+            |it: &OutboundChain<'_>| branches(self.plan, &it.chain.forwarding, self.known);
+        let named: Vec<&OutboundChain<'_>> =
+            outbound_chains.iter().filter(|it| self.is_named(it)).collect();
         if let Some(first) = named.first() {
             return Some(self.found(first, named.iter().flat_map(|it| branches_of(it)).collect()));
         }
-        entrances.iter().find_map(|entrance| {
-            let mut branches = branches_of(entrance);
+        outbound_chains.iter().find_map(|outbound_chain| {
+            let mut branches = branches_of(outbound_chain);
             for branch in &mut branches {
                 // Calls for the destination also take its failover.
                 if !branch.members.first().is_some_and(|first| first.is_for(self.destination)) {
@@ -104,7 +106,7 @@ impl<'f> UpstreamFacts<'f> {
             }
             branches.retain(|branch| !branch.members.is_empty());
             branches.dedup();
-            (!branches.is_empty()).then(|| self.found(entrance, branches))
+            (!branches.is_empty()).then(|| self.found(outbound_chain, branches))
         })
     }
 
@@ -112,21 +114,22 @@ impl<'f> UpstreamFacts<'f> {
         Target::new("", self.plan.tenancy.clone(), &self.plan.service)
     }
 
-    fn entrances(&self) -> Vec<Entrance<'f>> {
+    fn outbound_chains(&self) -> Vec<OutboundChain<'f>> {
         let sidecar = Sidecar::from_registration(&self.sidecar.node, &self.sidecar.service);
         let upstreams = sidecar.map(|sidecar| sidecar.upstreams).unwrap_or_default();
-        let mut entrances = Vec::new();
+        let mut outbound_chains = Vec::new();
         for listener in self.plan.listeners.iter().filter(|it| it.direction == Direction::Outbound)
         {
             let upstream = upstreams.iter().find(|upstream| upstream.listen == listener.address);
             let chains = listener.filter_chains.iter();
-            entrances.extend(chains.map(|chain| Entrance { upstream: upstream.cloned(), chain }));
+            outbound_chains
+                .extend(chains.map(|chain| OutboundChain { upstream: upstream.cloned(), chain }));
         }
-        entrances
+        outbound_chains
     }
 
-    fn is_named(&self, entrance: &Entrance<'_>) -> bool {
-        match (&entrance.upstream, &entrance.chain.matching) {
+    fn is_named(&self, outbound_chain: &OutboundChain<'_>) -> bool {
+        match (&outbound_chain.upstream, &outbound_chain.chain.matching) {
             (Some(upstream), _) => target_of(upstream).is_same(self.destination),
             (None, ChainMatch::Destination { addresses, .. }) => {
                 self.virtual_ip.is_some_and(|address| addresses.contains(&address))
@@ -135,22 +138,22 @@ impl<'f> UpstreamFacts<'f> {
         }
     }
 
-    fn found(&self, entrance: &Entrance<'_>, branches: Vec<Branch>) -> Found {
+    fn found(&self, outbound_chain: &OutboundChain<'_>, branches: Vec<Branch>) -> Found {
         let source = self.source();
         let destination = self.destination;
-        let way = match &entrance.upstream {
+        let way = match &outbound_chain.upstream {
             Some(query) if query.is_query => {
                 format!("through prepared query {query} on {}", query.listen)
             }
             Some(upstream) => format!("through upstream {upstream} on {}", upstream.listen),
             None => "through its transparent proxy".to_owned(),
         };
-        let mut finding = match &entrance.chain.forwarding {
+        let mut finding = match &outbound_chain.chain.forwarding {
             Forwarding::Closed { reason } => Finding::broken(
                 "upstream.closed",
                 format!("the sidecar of {source} refuses calls to {destination}: {reason}"),
             ),
-            _ if entrance.upstream.is_none() => Finding::unknown(
+            _ if outbound_chain.upstream.is_none() => Finding::unknown(
                 "upstream.transparent",
                 format!(
                     "{source} has a route to {destination} {way}, if its traffic is redirected"
@@ -159,8 +162,8 @@ impl<'f> UpstreamFacts<'f> {
             .detail("The rules of `consul connect redirect-traffic` cannot be checked from here."),
             _ => Finding::ok("upstream", format!("{source} calls {destination} {way}")),
         };
-        let listener = entrance.upstream.as_ref().map(|upstream| upstream.listen.to_string());
-        let Forwarding::Http(http) = &entrance.chain.forwarding else {
+        let listener = outbound_chain.upstream.as_ref().map(|upstream| upstream.listen.to_string());
+        let Forwarding::Http(http) = &outbound_chain.chain.forwarding else {
             return Found { finding, branches, listener, protocol: Protocol::Tcp };
         };
         let routes = http.virtual_hosts.iter().flat_map(|host| &host.routes);
@@ -186,7 +189,7 @@ impl<'f> UpstreamFacts<'f> {
         let sidecar = format!("{} on node {}", service.id, node.node);
         let upstreams = service.proxy.upstreams.iter().filter(|it| !it.centrally_configured);
         let listed: Vec<Target> = upstreams.map(|it| self.registered_target(it)).collect();
-        let is_transparent = self.entrances().iter().any(|it| it.upstream.is_none());
+        let is_transparent = self.outbound_chains().iter().any(|it| it.upstream.is_none());
         if is_transparent && !(destination.is_local() && nearby.lacks(name)) {
             return self.no_route(&sidecar, nearby);
         }
@@ -203,7 +206,8 @@ impl<'f> UpstreamFacts<'f> {
             Some(other) if other.is_local() && other.service == destination.service => {
                 peer_omitted(nearby, destination)
             }
-            // Nothing has the name that was typed, so it probably stands for the upstream.
+            // No local service has the requested name, so the operator probably means this
+            // upstream.
             Some(other) if destination.is_local() && nearby.lacks(name) => {
                 let summary = format!("{destination} is not registered; the upstream is {other}");
                 let request = CallRequest::new(self.source().service, other.clone());
@@ -296,7 +300,8 @@ impl<'f> UpstreamFacts<'f> {
 
 /// Reports an upstream that names a local service, although `imported` is meant.
 pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
-    let (peer, Service { name, .. }) = (&imported.peer, &imported.service);
+    let peer = &imported.peer;
+    let Service { name, .. } = &imported.service;
     let is_imported = nearby.exporters.iter().any(|other| other.matches(peer));
     let summary = if is_imported {
         format!("{name} is imported from {peer}: set destination_peer")
@@ -307,7 +312,8 @@ pub(super) fn peer_omitted(nearby: &Nearby, imported: &Target) -> Finding {
         "The upstream names the local service {name}. Add destination_peer = {peer:?} to it, and \
          register the source again."
     ));
-    // A redirect would take the callers of a local service of that name too.
+    // Suggest a redirect only if no local service has the name, because it would divert that
+    // service's callers too.
     if !is_imported || !nearby.lacks(name) {
         return finding;
     }

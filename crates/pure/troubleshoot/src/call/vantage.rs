@@ -1,4 +1,4 @@
-//! The agent that makes a trace's connections, and the nodes for which they cannot speak.
+//! The agent that makes a trace's connections, and the nodes whose network it cannot test.
 
 use model::Node;
 use syntax::shell::quoted;

@@ -1,6 +1,6 @@
 //! An agent's description of itself, and the result of asking for it.
 //!
-//! The description travels between releases, so every field has a default.
+//! Agents of different releases exchange the description, so every field has a default.
 
 use serde::{Deserialize, Serialize};
 

@@ -198,7 +198,8 @@ pub fn findings(facts: &NodeFacts) -> Vec<Finding> {
 
 fn disk_finding(name: &str, disk: Disk) -> Option<Finding> {
     let Disk { available_bytes, total_bytes, available_inodes, total_inodes } = disk;
-    // A share alone is too much of a large disk, and a size alone may be all of a small one.
+    // The threshold combines a percentage with a size: a percentage alone warns too early on a
+    // large disk, and a fixed size may exceed a small one.
     let min_bytes = (total_bytes / 10).min(2 * GIB).max((total_bytes / 50).min(20 * GIB));
     let has_no_inode = total_inodes > 0 && available_inodes == 0;
     let (is_exhausted, remainder) = if available_bytes < min_bytes && !has_no_inode {
@@ -403,7 +404,7 @@ mod tests {
         Timestamp::from_millis(number * DAY_SECONDS * 1_000)
     }
 
-    fn judge(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<Finding> {
+    fn evaluate(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<Finding> {
         let mut facts = NodeFacts { name: "s1".into(), now: day(400), ..NodeFacts::default() };
         let mut configuration = Configuration::default();
         change(&mut facts, &mut configuration);
@@ -416,7 +417,7 @@ mod tests {
     }
 
     fn codes(change: impl FnOnce(&mut NodeFacts, &mut Configuration)) -> Vec<String> {
-        judge(change).into_iter().map(|finding| finding.code).collect()
+        evaluate(change).into_iter().map(|finding| finding.code).collect()
     }
 
     #[test]
@@ -434,7 +435,7 @@ mod tests {
             (0, 0, Status::Ok),
         ] {
             let disk = Disk { available_bytes, total_bytes, ..Disk::default() };
-            let findings = judge(|facts, _| facts.disk = Some(Ok(disk)));
+            let findings = evaluate(|facts, _| facts.disk = Some(Ok(disk)));
             assert_eq!(Status::of(&findings), expected, "{disk:?}");
         }
     }
@@ -444,15 +445,15 @@ mod tests {
         for available_bytes in [GIB, 10 * MIB] {
             let disk =
                 Disk { available_bytes, total_bytes: GIB, available_inodes: 0, total_inodes: 900 };
-            let findings = judge(|facts, _| facts.disk = Some(Ok(disk)));
+            let findings = evaluate(|facts, _| facts.disk = Some(Ok(disk)));
             assert_eq!(findings[0].summary, "the disk of s1 is full: 0 of 900 inodes are free");
         }
     }
 
     #[test]
     fn checks_that_could_not_be_made_are_unknown() {
-        let disk = judge(|facts, _| facts.disk = Some(Err("timed out".into())));
-        let token = judge(|_, it| it.tokens = vec![("agent", TokenState::Unverified)]);
+        let disk = evaluate(|facts, _| facts.disk = Some(Err("timed out".into())));
+        let token = evaluate(|_, it| it.tokens = vec![("agent", TokenState::Unverified)]);
         let denied = findings(&NodeFacts::default());
         assert!(denied[0].summary.ends_with("needs agent:read"));
         for findings in [disk, token, denied] {
@@ -464,16 +465,16 @@ mod tests {
     fn reports_exhausted_limits_and_a_denied_agent_token() {
         for (used, expected) in [(89, Status::Ok), (90, Status::Warning), (100, Status::Broken)] {
             let files = Some(OpenFiles { used, limit: 100 });
-            assert_eq!(Status::of(&judge(|facts, _| facts.open_files = files)), expected);
+            assert_eq!(Status::of(&evaluate(|facts, _| facts.open_files = files)), expected);
         }
         assert_eq!(codes(|facts, _| facts.rate_limited_ago = Some(59)), [RATE_LIMITED]);
-        assert_eq!(judge(|facts, _| facts.rate_limited_ago = Some(60)), []);
+        assert_eq!(evaluate(|facts, _| facts.rate_limited_ago = Some(60)), []);
         assert_eq!(codes(|_, it| it.is_node_denied = true), [TOKEN_DENIED]);
     }
 
     #[test]
     fn server_that_cannot_write_is_broken() {
-        let findings = judge(|facts, _| facts.write_failure = Some("No space left".into()));
+        let findings = evaluate(|facts, _| facts.write_failure = Some("No space left".into()));
         assert_eq!(findings[0].summary, "server s1 cannot write: No space left");
         assert!(findings[0].is_broken());
     }
@@ -490,7 +491,7 @@ mod tests {
             (393, 403, true, Status::Warning),
         ] {
             let validity = Validity { not_before: day(first), not_after: day(last) };
-            let findings = judge(|_, it| {
+            let findings = evaluate(|_, it| {
                 it.certificates = vec![("c.pem".into(), validity)];
                 it.reloads_automatically = is_automatic;
             });
@@ -517,7 +518,7 @@ mod tests {
     #[test]
     fn only_unusable_tokens_with_standard_permissions_have_a_command() {
         let commands = |kind, state| {
-            let mut findings = judge(|facts, it| {
+            let mut findings = evaluate(|facts, it| {
                 (facts.name, facts.datacenter) = ("a b".into(), "dc1".into());
                 facts.partition = "finance".into();
                 it.tokens = vec![(kind, state)];
@@ -552,6 +553,6 @@ mod tests {
         assert_eq!(exposed(true, false, false), [API_EXPOSED, RPC_UNVERIFIED, REMOTE_SCRIPTS]);
         assert_eq!(exposed(true, true, true), [RPC_UNVERIFIED, GOSSIP_UNENCRYPTED]);
         let loopback = Exposure { has_acls: true, has_other_members: true, ..Exposure::default() };
-        assert_eq!(judge(|_, it| it.exposure = loopback), []);
+        assert_eq!(evaluate(|_, it| it.exposure = loopback), []);
     }
 }

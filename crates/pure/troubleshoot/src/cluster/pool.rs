@@ -1,4 +1,4 @@
-//! Judges the members of the LAN gossip pool and their keys. The facts hold no key material.
+//! Evaluates the members of the LAN gossip pool and their keys. The facts hold no key material.
 
 use syntax::shell::quote_arguments;
 
@@ -57,16 +57,16 @@ pub struct KeySpread {
     pub missing: Vec<String>,
 }
 
-/// Judges the pool. The unreachable ones of the `servers` have their own findings.
+/// Evaluates the pool. The unreachable ones of the `servers` have their own findings.
 pub(super) fn findings(pool: &PoolFacts, servers: &[&Probe]) -> Vec<Finding> {
     let unreachable = servers.iter().filter(|server| server.is_unreachable());
     let unreachable: Vec<&str> = unreachable.map(|server| server.name.as_str()).collect();
     let is_new = |member: &&FailedMember| !unreachable.contains(&member.name.as_str());
     let failed: Vec<&FailedMember> = pool.failed.iter().filter(is_new).collect();
-    let judge = |member: &&FailedMember| {
+    let evaluate = |member: &&FailedMember| {
         failed_member(member, servers.iter().any(|server| server.name == member.name))
     };
-    let mut findings: Vec<_> = failed.iter().take(MAX_LISTED).map(judge).collect();
+    let mut findings: Vec<_> = failed.iter().take(MAX_LISTED).map(evaluate).collect();
     if let more @ 1.. = failed.len().saturating_sub(MAX_LISTED) {
         findings.push(
             Finding::warning("member.failed", format!("{more} more agents have failed"))

@@ -1,4 +1,4 @@
-//! Judges leadership, each server's part in Raft, and the failure tolerance.
+//! Evaluates leadership, each server's part in Raft, and the failure tolerance.
 
 use model::autopilot::failure_tolerance;
 
@@ -24,7 +24,7 @@ pub(super) struct Quorum {
     pub(super) findings: Vec<Finding>,
 }
 
-/// The Raft configuration to believe.
+/// The reported Raft configuration against which all servers are compared.
 #[derive(Clone, Copy)]
 struct Reference<'a> {
     source: &'a Probe,
@@ -186,7 +186,7 @@ fn summarize(probe: &Probe, role: &str) -> ServerSummary {
     }
 }
 
-/// Judges a server of the configuration. `is_heard` is set if other servers vouch for it.
+/// Evaluates a server of the configuration. `is_heard` is set if other servers vouch for it.
 fn server_findings(
     agent: &str,
     server: &RaftServer,
@@ -277,7 +277,8 @@ fn fails_handshake(probe: &Probe) -> bool {
     matches!(&probe.outcome, Outcome::Unreachable(cause) if signs.iter().any(|it| cause.contains(it)))
 }
 
-/// Never suggests recovery, which would split a cluster that has a leader out of this agent's view.
+/// Reports that the agent sees no leader. Never suggests recovery, which would split a cluster
+/// whose leader this agent merely cannot reach.
 fn no_visible_leader(agent: &str) -> Finding {
     Finding::broken("quorum.no-leader", format!("{agent} reaches no leader, and has TLS errors"))
         .detail("The other servers may have a leader: run consul doctor on one of them.")

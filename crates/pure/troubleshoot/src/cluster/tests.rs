@@ -349,7 +349,7 @@ fn expiring_tokens_exclude_logins_and_reveal_no_secret() {
 
 proptest! {
     #[test]
-    fn any_reported_clock_is_judged_without_overflow(clock_ms: i64, seconds: u64) {
+    fn any_reported_clock_is_evaluated_without_overflow(clock_ms: i64, seconds: u64) {
         let mut facts = cluster(3);
         report(&mut facts, 1).clock_ms = clock_ms;
         set_unhealthy(&mut facts, 2, seconds);

@@ -36,7 +36,8 @@ pub(super) fn finding(probes: &[Probe]) -> Option<Finding> {
     Some(with_groups(finding, &limits).detail(remedy))
 }
 
-/// Each agent applies its own default policy, so one that allows bypasses the others.
+/// Reports agents whose ACL settings differ. Each applies its own default policy, so a client can
+/// bypass a `deny` through an agent that has `allow`.
 pub(super) fn acl_finding(probes: &[Probe]) -> Option<Finding> {
     let mut groups: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for probe in probes {

@@ -103,7 +103,7 @@ fn difference(rule: &Rule, source: &Caller) -> Option<String> {
     }
 }
 
-/// Omits the values of headers, which may be secrets.
+/// Describes an L7 permission without the values of its headers, which may be secrets.
 fn describe_permission(permission: &IntentionPermission) -> String {
     let mut conditions = Vec::new();
     if let Some(http) = &permission.http {

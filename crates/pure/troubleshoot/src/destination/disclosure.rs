@@ -82,7 +82,8 @@ impl Facts {
         serde_json::from_slice::<Self>(bytes).ok().as_ref().map(Self::restricted)
     }
 
-    /// Names every field, so that a new one is not disclosed by default.
+    /// Returns the facts that a peer may see. Every field is listed, so that a new one is not
+    /// disclosed by default.
     fn restricted(&self) -> Self {
         let target = |target: &Target| Target {
             name: None,

@@ -176,8 +176,8 @@ pub struct Host {
 }
 
 impl Fault {
-    /// Returns `true` if the path may well work.
-    pub(super) const fn is_doubt(self) -> bool {
+    /// Returns `true` if calls may succeed despite the fault.
+    pub(super) const fn is_inconclusive(self) -> bool {
         matches!(
             self,
             Self::Disconnected

@@ -50,7 +50,7 @@ impl View<'_> {
         }
         if facts.gateways != Paths::default() {
             let owner = Owner { label: "the mesh gateways", namespace: DEFAULT };
-            findings.extend(judge(&facts.gateways, owner));
+            findings.extend(evaluate(&facts.gateways, owner));
         }
         if facts.targets.is_empty() {
             let summary = format!("the discovery chain of {name} leads to no local service");
@@ -153,7 +153,7 @@ impl View<'_> {
                  from the entry.",
             )]
         } else if target.paths.is_hidden || target.paths.total > 0 {
-            judge(&target.paths, Owner { label: &label, namespace })
+            evaluate(&target.paths, Owner { label: &label, namespace })
         } else {
             let mut finding = self.absence(target, &label);
             finding.details.splice(0..0, target.hints.iter().cloned());
@@ -262,8 +262,8 @@ impl View<'_> {
     }
 }
 
-/// Judges the proxies of one service, or the mesh gateways.
-fn judge(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
+/// Evaluates the proxies of one service, or the mesh gateways.
+fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     let subject = format!("the health of {}", owner.label);
     if paths.is_hidden {
         let needed = "service:read on the instances and proxies, and node:read on their nodes";
@@ -278,7 +278,8 @@ fn judge(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
     let count = format!("{} of {} proxies get calls.", paths.in_service, paths.total);
     let with_count =
         |finding: Finding| if paths.total > 1 { finding.detail(&count) } else { finding };
-    if let Some(failing) = first(&|path, fault| path.is_in_service && !fault.is_doubt()) {
+    // One failing proxy that still gets calls breaks the hop, however many others are healthy.
+    if let Some(failing) = first(&|path, fault| path.is_in_service && !fault.is_inconclusive()) {
         return vec![with_count(failing)];
     }
     let idle = first(&|path, _| !path.is_in_service).map(with_count);
@@ -293,6 +294,7 @@ fn judge(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
         _ => format!("{ratio} {}s of {} are healthy", kind.label(), owner.label),
     };
     let mut findings = vec![Finding::ok(kind.hop(), healthy)];
+    // Callers avoid a proxy that is out of service, so its fault is only a warning.
     findings.extend(idle.map(|finding| Finding { status: Status::Warning, ..finding }));
     let running = (kind != PathKind::MeshGateway)
         .then(|| Finding::ok("application", format!("the application of {} is up", owner.label)));

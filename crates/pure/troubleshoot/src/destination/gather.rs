@@ -323,7 +323,8 @@ impl DestinationQuery {
         target
     }
 
-    /// The check that reports a broken configuration does not tell its causes apart.
+    /// Refines a configuration fault to `ListenerClosed` by planning the proxy, because its health
+    /// check does not distinguish the causes.
     fn explain_closed_listener(&self, reader: &Reader<'_>, tenancy: &Tenancy, path: &mut Path) {
         let is_suspect = path.kind == PathKind::Sidecar && path.fault == Some(Fault::ProxyConfig);
         let Some(internal) = path.internal.as_mut().filter(|_| is_suspect) else { return };
@@ -382,7 +383,8 @@ fn withdrawn_sidecars(reader: &Reader<'_>, leader: &dyn LeaderView, of: &Service
     query.withdrawn(reader, leader).into_iter().filter(ProxyReport::is_sidecar).map(path).collect()
 }
 
-/// An invalid filter selects nothing, as it does for proxies.
+/// Returns a predicate for the subset's instances. An invalid filter selects nothing, as it does
+/// for proxies.
 fn selector(subset: &Subset) -> impl Fn(&CheckServiceNode) -> bool + use<> {
     let filter = (!subset.filter.is_empty()).then(|| InstanceFilter::new(&subset.filter).ok());
     move |row| match &filter {
@@ -403,7 +405,8 @@ impl<'r> Applications<'r> {
         Self(by_node)
     }
 
-    /// A sidecar that names no instance is matched by the port to which it forwards.
+    /// Returns the instance behind `sidecar`. A sidecar that names no instance is matched by the
+    /// port to which it forwards.
     fn behind(&self, sidecar: &CheckServiceNode) -> Option<&'r CheckServiceNode> {
         let proxy = &sidecar.service.proxy;
         let mut on_node = self.0.get(&*sidecar.node.node)?.iter().copied();

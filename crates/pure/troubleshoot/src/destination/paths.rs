@@ -34,10 +34,13 @@ pub(super) struct Rows<'r> {
 type Found<'r> = (Fault, &'r CheckServiceNode, String);
 
 impl Paths {
-    /// Lists the paths that fail while they get calls first, then those that get calls, so that the
-    /// sample decides like the whole. Some places are reserved for paths that get none.
+    /// Selects at most [`MAX_PATHS`] paths. Failing paths that get calls come first, so the sample
+    /// has the same verdict as the full list. Up to half of it is reserved for paths that get no
+    /// calls.
     pub(super) fn sample(mut all: Vec<Path>) -> Self {
-        all.sort_by_key(|path| (path.fault.is_none_or(Fault::is_doubt), path.fault.is_none()));
+        all.sort_by_key(|path| {
+            (path.fault.is_none_or(Fault::is_inconclusive), path.fault.is_none())
+        });
         let total = all.len();
         let (mut listed, idle): (Vec<_>, Vec<_>) = all.into_iter().partition(|it| it.is_in_service);
         let in_service = listed.len();
@@ -58,8 +61,10 @@ impl<'r> Rows<'r> {
         } else {
             Some(self.exclusion())
         };
+        // These faults are inconclusive, so they come last and cannot hide a certain one.
         let found = found.or_else(|| self.bound_to_loopback());
-        let found = found.or_else(|| self.config_warning()).or_else(|| self.doubt());
+        let found =
+            found.or_else(|| self.config_warning()).or_else(|| self.unverified_application());
         let at_fault = found.as_ref().map_or(self.proxy, |(_, row, _)| *row);
         Path {
             kind: self.kind,
@@ -138,14 +143,16 @@ impl<'r> Rows<'r> {
     }
 
     fn loopback(self) -> Option<Found<'r>> {
-        let ((address, port), node) = (self.proxy.dial_address(true), &self.proxy.node.address);
+        let (address, port) = self.proxy.dial_address(true);
+        let node = &self.proxy.node.address;
         self.servers?.is_stray_loopback(self.proxy).then(|| {
             let evidence = format!("It is registered at {address}:{port}, on a node at {node}.");
             (Fault::Loopback, self.proxy, evidence)
         })
     }
 
-    /// A port mapping may lead to such a listener, so this is no proof of a fault.
+    /// Detects a proxy that listens on loopback but is registered with another address. That is
+    /// inconclusive, because a port mapping may lead to the listener.
     fn bound_to_loopback(self) -> Option<Found<'r>> {
         let bound = self.proxy.service.proxy.config.get("bind_address")?.as_str()?;
         let (address, port) = self.proxy.dial_address(false);
@@ -157,7 +164,8 @@ impl<'r> Rows<'r> {
         })
     }
 
-    /// A TCP check also passes if the proxy is frozen, or if another program has its port.
+    /// Returns the fault that the proxy's agent reports. Health checks can miss it: a TCP check
+    /// also passes if the proxy is frozen, or if another program has its port.
     fn status(self) -> Option<Found<'r>> {
         let fault = match reported_config_state(self.leader, self.proxy)? {
             ConfigState::Unresponsive => Fault::Unresponsive,
@@ -175,7 +183,7 @@ impl<'r> Rows<'r> {
     }
 
     /// Returns the reason why passing checks do not show that the application is listening.
-    fn doubt(self) -> Option<Found<'r>> {
+    fn unverified_application(self) -> Option<Found<'r>> {
         if !matches!(self.kind, PathKind::Sidecar | PathKind::TerminatingGateway) {
             return None;
         }

@@ -371,7 +371,7 @@ fn application_behind_a_mapped_port_is_not_dialed() {
 }
 
 #[test]
-fn sidecar_that_passes_its_checks_is_judged_by_its_status() {
+fn sidecar_that_passes_its_checks_is_evaluated_by_its_status() {
     let mut east = East::healthy();
     for (state, code, status) in [
         (ConfigState::Disconnected, "sidecar.disconnected", Status::Unknown),
@@ -386,7 +386,7 @@ fn sidecar_that_passes_its_checks_is_judged_by_its_status() {
 }
 
 #[test]
-fn sidecar_that_listens_only_on_loopback_is_in_doubt() {
+fn sidecar_that_listens_only_on_loopback_is_inconclusive() {
     for (bound, expected) in [("127.0.0.1", true), ("0.0.0.0", false), ("::", false)] {
         let mut east = East::healthy();
         let proxy = json!({
@@ -398,8 +398,8 @@ fn sidecar_that_listens_only_on_loopback_is_in_doubt() {
             "Proxy": proxy,
         });
         east.register(&sidecar, &[]);
-        let is_in_doubt = east.peer_view().iter().any(|it| it.code == "sidecar.bind-address");
-        assert_eq!(is_in_doubt, expected, "{bound}");
+        let is_inconclusive = east.peer_view().iter().any(|it| it.code == "sidecar.bind-address");
+        assert_eq!(is_inconclusive, expected, "{bound}");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Words the fault of one path, with its remedy.
+//! Describes the fault of one path, with its remedy.
 
 use model::{
     PeerName,
@@ -45,10 +45,10 @@ impl PathKind {
     }
 }
 
-/// Returns a finding with the status `Broken`, or `Unknown` for a doubt.
+/// Returns a finding with the status `Broken`, or `Unknown` if the fault is inconclusive.
 pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Finding {
-    let (code, summary, advice) = words(path, fault, owner.label);
-    let mut finding = if fault.is_doubt() {
+    let (code, summary, advice) = describe(path, fault, owner.label);
+    let mut finding = if fault.is_inconclusive() {
         Finding::unknown(code, summary)
     } else {
         Finding::broken(code, summary)
@@ -60,7 +60,7 @@ pub(super) fn describe_fault(path: &Path, fault: Fault, owner: Owner<'_>) -> Fin
 }
 
 /// Returns the code, the summary and the advice.
-fn words(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
+fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String) {
     let hop = path.kind.hop();
     let kind = path.kind.label();
     let (node, on_node) = match &*path.node {

@@ -115,7 +115,8 @@ impl ServerMachines {
         !is_loopback(host) && self.0.iter().all(|it| **it != *host.trim_matches(['[', ']']))
     }
 
-    /// A dialer also knows from the peer's server addresses that the peer is on another machine.
+    /// Returns `true` if `instance` has a loopback address although the clusters span several
+    /// machines. A dialer can also tell that from the peer's server addresses.
     fn is_misdirected(&self, instance: &CheckServiceNode, row: &StoredPeering) -> bool {
         let is_remote = |it: &Str| it.rsplit_once(':').is_some_and(|it| self.is_elsewhere(it.0));
         let servers = row.dial_addresses();
@@ -135,7 +136,8 @@ pub fn imported_endpoints(
     row: &StoredPeering,
     leader_address: IpAddr,
 ) -> Vec<ImportedEndpoint> {
-    let (reader, peering) = (Reader::new(store), &row.peering);
+    let reader = Reader::new(store);
+    let peering = &row.peering;
     let scope = Scope::local(&peering.partition);
     let sidecars = store.query(&query::InstancesOfKind { scope, kind: ServiceKind::ConnectProxy });
     let gateways = reader.mesh_gateways(&peering.partition);
@@ -160,7 +162,8 @@ pub fn imported_endpoints(
         if !is_healthy_proxy || machines.is_misdirected(&proxy, row) {
             continue;
         }
-        let ((host, port), name) = (proxy.dial_address(true), imported_name(&proxy));
+        let (host, port) = proxy.dial_address(true);
+        let name = imported_name(&proxy);
         let sni = proxy.service.connect.peer_meta.as_ref().and_then(|meta| meta.sni.first());
         let endpoint = ImportedEndpoint {
             host: host.clone(),
@@ -172,7 +175,8 @@ pub fn imported_endpoints(
         let services = by_address.entry((host.clone(), port)).or_default();
         services.insert(endpoint.service.clone(), endpoint);
     }
-    // Every address comes before any second service, in case not all are dialed.
+    // The number of dials is limited, so list each address once before repeating any for another
+    // service.
     let ranked = by_address.into_values().flat_map(|services| services.into_values().enumerate());
     let mut ranked: Vec<_> = ranked.collect();
     ranked.sort_by_key(|(rank, endpoint)| (!endpoint.has_caller_on_leader, *rank));
@@ -182,7 +186,7 @@ pub fn imported_endpoints(
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let machines = ServerMachines::read(input.store);
     add_loopback_exports(reader, input, &machines, found);
-    found.firm.extend(find_loopback_imports(reader, input.row, &machines));
+    found.conclusive.extend(find_loopback_imports(reader, input.row, &machines));
     add_dials(&input.observed.dials, found);
 }
 
@@ -192,10 +196,12 @@ fn add_loopback_exports(
     machines: &ServerMachines,
     found: &mut Findings,
 ) {
-    let (row, datacenter) = (input.row, &Str::from(input.local_name));
+    let row = input.row;
+    let datacenter = &Str::from(input.local_name);
     let partition = &*row.peering.partition;
     let gateways = reader.mesh_gateways(partition);
-    let (mut services, mut is_problem) = (Vec::new(), false);
+    let mut services = Vec::new();
+    let mut is_problem = false;
     for service in &reader.exports(partition).to_peer(&row.peering.name) {
         let export = Export { reader, datacenter, partition, service };
         let dialed = match is_mesh_service(reader, partition, service) {
@@ -215,7 +221,8 @@ fn add_loopback_exports(
     }
 }
 
-/// An application behind a sidecar may well listen on loopback, so only its proxies count.
+/// Finds the imports with an unusable loopback address. If a service has proxies, only they count,
+/// because the application behind a sidecar may listen on loopback.
 fn find_loopback_imports(
     reader: &Reader<'_>,
     row: &StoredPeering,
@@ -243,20 +250,22 @@ fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
         services.push(endpoint.service.clone());
         *has_caller |= endpoint.has_caller_on_leader;
     }
-    let (mut inconclusive, mut skipped) = (Vec::new(), 0);
+    let mut inconclusive = Vec::new();
+    let mut skipped = 0;
     for ((address, outcome), (services, has_caller_on_leader)) in results {
-        let (address, closed) = (Str::from(address), "it closes the connection".to_owned());
+        let address = Str::from(address);
+        let closed = "it closes the connection".to_owned();
         match (outcome.clone(), has_caller_on_leader) {
             (DialOutcome::Responded, _) => {}
             (DialOutcome::Skipped, _) => skipped += services.len(),
             (DialOutcome::Failed { reason }, true) => {
-                found.firm.push(Finding::EndpointUnreachable { address, services, reason });
+                found.conclusive.push(Finding::EndpointUnreachable { address, services, reason });
             }
             (DialOutcome::NoHandshake { reason }, _) => {
-                found.firm.push(Finding::EndpointUnresponsive { address, services, reason });
+                found.conclusive.push(Finding::EndpointUnresponsive { address, services, reason });
             }
             (DialOutcome::Closed, true) => {
-                found.firm.push(Finding::EndpointUnresponsive {
+                found.conclusive.push(Finding::EndpointUnresponsive {
                     address,
                     services,
                     reason: closed,
@@ -280,12 +289,13 @@ fn add_dials(dials: &[(ImportedEndpoint, DialOutcome)], found: &mut Findings) {
     }
     reasons.extend((skipped > 0).then(|| format!("{skipped} not dialed")));
     if count > 0 {
-        found.doubts.push(Finding::EndpointsUnchecked { count, reason: reasons.join("; ") });
+        found.inconclusive.push(Finding::EndpointsUnchecked { count, reason: reasons.join("; ") });
     }
 }
 
 fn imported_rows(reader: &Reader<'_>, row: &StoredPeering) -> Vec<CheckServiceNode> {
-    let (partition, peer) = (row.peering.partition.clone(), row.peering.name.clone());
+    let partition = row.peering.partition.clone();
+    let peer = row.peering.name.clone();
     let query = query::ImportedInstances { partition, namespace: ALL_NAMESPACES.into(), peer };
     reader.query(&query).unwrap_or_default()
 }

@@ -18,7 +18,8 @@ const MAX_CAUSES: usize = 5;
 
 pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let peering = &input.row.peering;
-    let (partition, datacenter) = (&*peering.partition, &Str::from(input.local_name));
+    let partition = &*peering.partition;
+    let datacenter = &Str::from(input.local_name);
     let gateways = reader.mesh_gateways(partition);
     let mut uncallable: BTreeMap<String, Vec<Str>> = BTreeMap::new();
     let mut bypassed = Vec::new();

@@ -44,18 +44,22 @@ struct Unhealthy {
 }
 
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
-    let (row, datacenter) = (input.row, &Str::from(input.local_name));
+    let row = input.row;
+    let datacenter = &Str::from(input.local_name);
     let partition = &*row.peering.partition;
     let gateways = reader.mesh_gateways(partition);
     let withdrawn = input.leader.withdrawn_proxies(partition);
-    let (mut unhealthy, mut outside, mut uses_gateways) = (Unhealthy::default(), Vec::new(), false);
+    let mut unhealthy = Unhealthy::default();
+    let mut outside = Vec::new();
+    let mut uses_gateways = false;
     for service in &reader.exports(partition).to_peer(&row.peering.name) {
         let mut has_withdrawn = false;
         for (node, id, report) in &withdrawn {
             let names = report.status.withdrawn.as_deref();
             let names = names.filter(|names| service.name.matches_ascii(&names.service));
             if let Some(names) = names.filter(|_| id.namespace == service.namespace) {
-                let (namespace, name) = (id.namespace.clone(), names.name.as_str().into());
+                let namespace = id.namespace.clone();
+                let name = names.name.as_str().into();
                 unhealthy.add_withdrawn(&QualifiedName { namespace, name }, node, &id.id);
                 has_withdrawn = true;
             }
@@ -87,13 +91,14 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     if !proxies.is_empty() {
         found.add(Finding::ProxiesCritical { proxies }, unhealthy.is_problem);
     }
-    found.doubts.extend(find_unenforced_intentions(reader, row, outside));
+    found.inconclusive.extend(find_unenforced_intentions(reader, row, outside));
 }
 
 impl Unhealthy {
     /// Adds those of one service's `proxies` that are at fault themselves.
     fn add(&mut self, proxies: &[CheckServiceNode], leader: &dyn LeaderView) {
-        let (mut has_working, mut has_silent_fault) = (false, false);
+        let mut has_working = false;
+        let mut has_silent_fault = false;
         for proxy in proxies {
             let own = proxy.checks.iter().filter(|check| is_own_failure(check));
             let mut checks: Vec<_> = own.map(|check| summarize_check(check)).collect();
@@ -108,8 +113,10 @@ impl Unhealthy {
             checks.extend(fault.map(status_check));
             let service = &proxy.service;
             if !checks.is_empty() && !service.kind.is_typical() {
-                let (node, address) = (proxy.node.node.clone(), instance_address(proxy));
-                let (namespace, name) = (service.namespace.clone(), service.service.clone());
+                let node = proxy.node.node.clone();
+                let address = instance_address(proxy);
+                let namespace = service.namespace.clone();
+                let name = service.service.clone();
                 let instance = UnhealthyInstance { node: node.into(), address, checks };
                 self.insert(&QualifiedName { namespace, name }, &service.id, instance);
             }
@@ -119,7 +126,8 @@ impl Unhealthy {
 
     fn add_withdrawn(&mut self, name: &QualifiedName, node: &Str, id: &Str) {
         let cause = "its token is rejected; register it again with a valid token";
-        let (node, checks) = (node.clone(), vec![status_check(cause)]);
+        let node = node.clone();
+        let checks = vec![status_check(cause)];
         self.insert(name, id, UnhealthyInstance { node, address: Str::default(), checks });
     }
 
@@ -129,8 +137,8 @@ impl Unhealthy {
     }
 }
 
-/// A failing application or node is no fault of the proxy. A configuration check warns if the proxy
-/// serves only a part of its configuration.
+/// Returns `true` if the check shows a fault of the proxy itself, not of its application or node. A
+/// configuration check warns if the proxy serves only a part of its configuration.
 fn is_own_failure(check: &HealthCheck) -> bool {
     let is_failing = match check.status.known() {
         Some(CheckStatus::Passing) => false,
@@ -144,8 +152,8 @@ fn status_check(output: &str) -> FailingCheck {
     FailingCheck { name: "proxy status".into(), output: output.to_owned() }
 }
 
-/// An export outside the mesh is fine for DNS. An intention of its own suggests that it was meant
-/// to be called through the mesh.
+/// Finds the exports that have an intention but no sidecar. They work through DNS, but the
+/// intention suggests that they were meant to be called through the mesh.
 fn find_unenforced_intentions(
     reader: &Reader<'_>,
     row: &StoredPeering,

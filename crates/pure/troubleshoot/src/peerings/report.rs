@@ -76,13 +76,14 @@ impl Report {
 
 /// Renders all findings into one report.
 pub(super) fn render(verdict: Verdict, found: &Findings, context: &ReportContext<'_>) -> Report {
-    let Findings { firm: findings, doubts } = found;
-    let reports = findings.iter().chain(doubts).map(|finding| render_finding(finding, context));
+    let Findings { conclusive: findings, inconclusive } = found;
+    let reports =
+        findings.iter().chain(inconclusive).map(|finding| render_finding(finding, context));
     let mut report = match verdict {
         Verdict::Ok => {
             let mut healthy = services::render_healthy(context);
-            for doubt in doubts {
-                healthy.summary += &format!("; {}", render_finding(doubt, context).summary);
+            for finding in inconclusive {
+                healthy.summary += &format!("; {}", render_finding(finding, context).summary);
             }
             reports.fold(healthy, Report::merge)
         }

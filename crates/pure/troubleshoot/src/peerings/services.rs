@@ -57,8 +57,8 @@ pub(super) fn exported_service_health(
 
 /// Returns the service-level findings for a peering whose connection is healthy.
 pub(super) fn service_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
-    let (imported, exported) =
-        (imported_instances(reader, input), exported_instances(reader, input));
+    let imported = imported_instances(reader, input);
+    let exported = exported_instances(reader, input);
     let trouble = input.row.live.as_ref().and_then(|live| live.trouble.clone());
     // A peer that cannot write has its own finding, and is the cause of the trouble.
     let trouble = trouble.filter(|_| !input.observed.peer_cannot_write);
@@ -100,7 +100,8 @@ fn imported_instances(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Instan
     let mut by_service = InstancesByService::new();
     for instance in instances.into_iter().filter(|one| one.service.kind.is_typical()) {
         let service = &instance.service;
-        let (namespace, name) = (service.namespace.clone(), service.service.clone());
+        let namespace = service.namespace.clone();
+        let name = service.service.clone();
         by_service.entry(QualifiedName { namespace, name }).or_default().push(instance);
     }
     by_service
@@ -187,13 +188,14 @@ fn find_unregistered_exports(
     input: &DiagnosisInput<'_>,
     exported: &InstancesByService,
 ) -> Option<Finding> {
-    let (partition, datacenter) = (&*input.row.peering.partition, &Str::from(input.local_name));
+    let partition = &*input.row.peering.partition;
+    let datacenter = &Str::from(input.local_name);
     let is_virtual = |service| Export { reader, datacenter, partition, service }.is_rerouted();
     let unregistered =
         exported.iter().filter(|(name, instances)| instances.is_empty() && !is_virtual(*name));
     let with_suggestion = |(name, _): (&QualifiedName, &Vec<CheckServiceNode>)| {
-        let (scope, namespace) =
-            (Scope::local(&input.row.peering.partition), name.namespace.clone());
+        let scope = Scope::local(&input.row.peering.partition);
+        let namespace = name.namespace.clone();
         let registered = reader.query(&query::ServiceList { scope, namespace });
         let candidates = registered.keys().map(|name| &**name);
         let candidates = candidates
@@ -216,7 +218,8 @@ fn find_denied_exports(
     exported: &InstancesByService,
 ) -> Option<Finding> {
     let peering = &input.row.peering;
-    let (partition, datacenter) = (&*peering.partition, &Str::from(input.local_name));
+    let partition = &*peering.partition;
+    let datacenter = &Str::from(input.local_name);
     let has_gateways = !reader.mesh_gateways(partition).is_empty();
     let is_callable = |service: &&QualifiedName| {
         if has_gateways {

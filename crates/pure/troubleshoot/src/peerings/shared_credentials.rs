@@ -12,7 +12,7 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     let peering = &input.row.peering;
     let secrets = input.store.peering_secrets(&peering.id);
     if secrets.is_some_and(|secrets| secrets.pending.is_some() && secrets.active.is_some()) {
-        found.doubts.push(Finding::PreviousSecretInUse);
+        found.inconclusive.push(Finding::PreviousSecretInUse);
     }
     for ca in SharedCa::read_all(reader) {
         // The caller may not be allowed to know the peers of other partitions.
@@ -22,10 +22,10 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         let Some((bundle, datacenter)) = this.first() else { continue };
         if ca.spans_clusters() {
             let peers = others.iter().map(|(other, _)| other.peer_name.clone().into()).collect();
-            found.doubts.push(Finding::SharedCa { peers, is_local: ca.is_local });
+            found.inconclusive.push(Finding::SharedCa { peers, is_local: ca.is_local });
             let is_ours = ca.is_local && datacenter.eq_ignore_ascii_case(input.local_name);
             found
-                .firm
+                .conclusive
                 .extend((is_ours || datacenter.is_empty()).then_some(Finding::UnidentifiablePeer));
         }
         let alike = others.iter().filter(|(other, its_datacenter)| {
@@ -33,7 +33,7 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         });
         let peers: Vec<_> = alike.map(|(other, _)| other.peer_name.clone().into()).collect();
         if !peers.is_empty() {
-            found.doubts.push(Finding::IndistinguishablePeers { peers });
+            found.inconclusive.push(Finding::IndistinguishablePeers { peers });
         }
     }
 }

@@ -198,7 +198,8 @@ fn distinguishes_connection_refused_from_timeout() {
 
 #[test]
 fn clock_skew_reports_both_times() {
-    let (begins, here) = (NOW_MS + 172_709_000, NOW_MS);
+    let begins = NOW_MS + 172_709_000;
+    let here = NOW_MS;
     let diagnosis = Fixture::new().diagnose_dial_failure(Finding::ClockSkew {
         address: ADDRESS.into(),
         not_before: Timestamp::from_millis(begins),
@@ -418,7 +419,8 @@ fn commands_name_default_partition_when_others_exist() {
 
 #[test]
 fn commands_quote_peer_supplied_address() {
-    let (address, reason) = ("a;$(b):8503".into(), "unknown".into());
+    let address = "a;$(b):8503".into();
+    let reason = "unknown".into();
     let diagnosis = Fixture::new().diagnose_dial_failure(Finding::NoSuchHost { address, reason });
     assert_eq!(suggested_commands(&diagnosis)[0], "getent hosts 'a;$(b)'");
 }

@@ -15,14 +15,16 @@ use super::{DiagnosisInput, Findings, services::display_name};
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
     let scope = Scope::peer(&peering.partition, &peering.name);
-    let (mut outside_mesh, mut not_imported) = (Vec::new(), Vec::new());
+    let mut outside_mesh = Vec::new();
+    let mut not_imported = Vec::new();
     for destination in destinations(reader, input) {
         let shown = display_name(&destination);
         let QualifiedName { namespace, name } = destination;
         if !reader.mesh_registrations(&scope, &namespace, &name).is_empty() {
             continue;
         }
-        let (scope, tags) = (scope.clone(), Vec::new());
+        let scope = scope.clone();
+        let tags = Vec::new();
         let query = ServiceQuery { scope, namespace, name, connect: false, tags };
         if reader.query(&query).is_empty() {
             not_imported.push(shown)
@@ -31,19 +33,21 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         }
     }
     if !outside_mesh.is_empty() {
-        found.firm.push(Finding::ImportsOutsideMesh { services: outside_mesh });
+        found.conclusive.push(Finding::ImportsOutsideMesh { services: outside_mesh });
     }
     // Scripts wait for a healthy peering before the first export, so this keeps the verdict.
     if !not_imported.is_empty() {
-        found.doubts.push(Finding::UpstreamsNotImported { services: not_imported });
+        found.inconclusive.push(Finding::UpstreamsNotImported { services: not_imported });
     }
 }
 
 /// Returns the services at the peer to which the explicit upstreams of local sidecars lead.
 fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<QualifiedName> {
     let Peering { partition, name: peer, .. } = &input.row.peering;
-    let (scope, kind) = (Scope::local(partition), ServiceKind::ConnectProxy);
-    let (mut at_peer, mut local) = (BTreeSet::new(), BTreeSet::new());
+    let scope = Scope::local(partition);
+    let kind = ServiceKind::ConnectProxy;
+    let mut at_peer = BTreeSet::new();
+    let mut local = BTreeSet::new();
     for sidecar in reader.query(&query::InstancesOfKind { scope, kind }) {
         // A peering belongs to one partition, and a prepared query selects its own targets.
         let upstreams = sidecar.service.proxy.upstreams.iter().filter(|upstream| {
@@ -65,7 +69,7 @@ fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<Qua
             }
         }
     }
-    // Most peers have no redirect, and need not compile a chain for every upstream.
+    // Fast path: skip compiling each upstream's chain unless a resolver redirects to the peer.
     if has_redirect(reader, partition, peer) {
         at_peer.extend(local.iter().flat_map(|service| redirect_targets(reader, input, service)));
     }
@@ -73,7 +77,8 @@ fn destinations(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> BTreeSet<Qua
 }
 
 fn has_redirect(reader: &Reader<'_>, partition: &Str, peer: &str) -> bool {
-    let (tenancy, kind) = (Tenancy::all_namespaces(partition), ServiceResolver::KIND.into());
+    let tenancy = Tenancy::all_namespaces(partition);
+    let kind = ServiceResolver::KIND.into();
     let entries = reader.query(&query::ConfigEntryList { tenancy, kind });
     let mut redirects = entries.iter().filter_map(|it| ServiceResolver::of(it)?.redirect.as_ref());
     redirects.any(|redirect| redirect.peer.matches(peer))

@@ -51,7 +51,7 @@ pub fn upstreams(dump: &Value, clusters: &Value) -> Vec<Upstream> {
 /// Checks the certificates in `/certs`. `now` is in RFC 3339 and UTC, like Envoy's times.
 pub fn certificates(certs: &Value, now: &str) -> Finding {
     const ADVICE: &str = "Run `consul troubleshoot proxies`, and see the agent's log";
-    // Up to the seconds, such times sort as text.
+    // RFC 3339 times in UTC sort as text. The first 19 bytes end with the seconds.
     let is_before = |a: &str, b: &str| a.bytes().take(19).lt(b.bytes().take(19));
     let all =
         |kind: &'static str| items(&certs["certificates"]).flat_map(move |one| items(&one[kind]));

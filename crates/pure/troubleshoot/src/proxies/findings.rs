@@ -1,4 +1,4 @@
-//! Words a proxy's status as findings.
+//! Converts a proxy's status to findings.
 
 use std::cmp::Reverse;
 
@@ -10,7 +10,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::report::{Finding, Status};
 
-/// A leaf certificate is renewed by 90% of its lifetime, so it is overdue with a twentieth left.
+/// A leaf certificate is renewed by 90% of its lifetime. Renewal is overdue once the remaining time
+/// is below the lifetime divided by this number.
 const OVERDUE_DIVISOR: i64 = 20;
 
 /// Reason that a proxy's present status is unknown.
@@ -40,7 +41,7 @@ pub(super) fn between(earlier: Timestamp, later: Timestamp) -> Elapsed {
     Elapsed(u64::try_from(later.0.saturating_sub(earlier.0) / 1_000_000).unwrap_or(0))
 }
 
-pub(super) fn judge(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
+pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
     let Some(status) = facts.last_report.filter(|_| facts.silence.is_none()) else {
         return vec![silence(facts)];
     };
@@ -221,7 +222,7 @@ mod tests {
     }
 
     fn worst(status: &ProxyStatus) -> (Status, String) {
-        let finding = judge(&facts(status), NOW).swap_remove(0);
+        let finding = evaluate(&facts(status), NOW).swap_remove(0);
         (finding.status, finding.code)
     }
 
@@ -250,7 +251,7 @@ mod tests {
         let problem = Some("closed".into());
         let warnings = vec!["closed".into(), "other".into()];
         let status = ProxyStatus { problem, warnings, ..in_state(ConfigState::Current) };
-        let findings = judge(&facts(&status), NOW).into_iter();
+        let findings = evaluate(&facts(&status), NOW).into_iter();
         assert_eq!(findings.flat_map(|one| one.details).collect::<Vec<_>>(), ["closed", "other"]);
     }
 
@@ -258,7 +259,7 @@ mod tests {
     fn last_report_of_a_silent_agent_is_not_trusted() {
         let status = in_state(ConfigState::Current);
         for silence in [Silence::AgentFailed, Silence::Expired] {
-            let findings = judge(&Facts { silence: Some(silence), ..facts(&status) }, NOW);
+            let findings = evaluate(&Facts { silence: Some(silence), ..facts(&status) }, NOW);
             assert_eq!(Status::of(&findings), Status::Unknown);
             assert_eq!(findings[0].details[0], "Last reported 1 min 30 s ago: current.");
         }
@@ -272,7 +273,7 @@ mod tests {
             ProxyStatus { last_rejection: Some(rejection), ..in_state(ConfigState::Current) };
         assert_eq!(worst(&status).0, Status::Ok);
         (status.state, status.software) = (ConfigState::Rejected, "built-in 1.0".into());
-        let findings = judge(&facts(&status), NOW);
+        let findings = evaluate(&facts(&status), NOW);
         assert!(findings[0].is_broken() && findings[0].details == ["in use"]);
     }
 

@@ -1,4 +1,4 @@
-//! A proxy's upstreams, from the configuration that it was sent or from Envoy's own account.
+//! A proxy's upstreams, from the configuration that it was sent or from Envoy's admin interface.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -58,30 +58,30 @@ fn closed_connection_is_no_alarm_if_the_destination_is_sound() {
 
 #[test]
 fn failing_peering_breaks_the_call_only_without_imports() {
-    let judge = |state, has_instances, is_visible| {
+    let evaluate = |state, has_instances, is_visible| {
         let facts = PeeringFacts { state, has_instances, is_visible, ..PeeringFacts::default() };
         peering::check(&target("east", "api"), &facts).status
     };
-    assert_eq!(judge(Some(PeeringState::Active), false, true), Status::Ok);
-    assert_eq!(judge(Some(PeeringState::Failing), true, true), Status::Warning);
-    assert_eq!(judge(Some(PeeringState::Failing), false, true), Status::Broken);
-    assert_eq!(judge(Some(PeeringState::Terminated), true, true), Status::Broken);
-    assert_eq!(judge(None, false, true), Status::Broken);
-    assert_eq!(judge(None, false, false), Status::Unknown);
+    assert_eq!(evaluate(Some(PeeringState::Active), false, true), Status::Ok);
+    assert_eq!(evaluate(Some(PeeringState::Failing), true, true), Status::Warning);
+    assert_eq!(evaluate(Some(PeeringState::Failing), false, true), Status::Broken);
+    assert_eq!(evaluate(Some(PeeringState::Terminated), true, true), Status::Broken);
+    assert_eq!(evaluate(None, false, true), Status::Broken);
+    assert_eq!(evaluate(None, false, false), Status::Unknown);
 }
 
 #[test]
 fn dns_token_is_broken_only_if_the_call_needs_dns() {
-    let judge = |access, is_required| dns::token(&target("", "api"), "n", access, is_required);
-    let denied = judge(DnsAccess::Unset, true);
+    let evaluate = |access, is_required| dns::token(&target("", "api"), "n", access, is_required);
+    let denied = evaluate(DnsAccess::Unset, true);
     assert!(denied.is_broken() && denied.summary.contains("NXDOMAIN"), "{denied:?}");
     assert!(denied.commands[0].ends_with("| consul acl set-agent-token dns -)"));
     // Without this condition, a failure to create the token would clear the agent's.
     assert!(denied.commands[0].contains("builtin/dns) && printf"), "{:?}", denied.commands);
-    let restricted = judge(DnsAccess::Denied, true);
+    let restricted = evaluate(DnsAccess::Denied, true);
     assert!(restricted.is_broken() && restricted.commands.is_empty(), "{restricted:?}");
-    assert_eq!(judge(DnsAccess::UnknownToken, false).status, Status::Warning);
-    assert_eq!(judge(DnsAccess::Allowed, true).status, Status::Ok);
+    assert_eq!(evaluate(DnsAccess::UnknownToken, false).status, Status::Warning);
+    assert_eq!(evaluate(DnsAccess::Allowed, true).status, Status::Ok);
 }
 
 #[test]

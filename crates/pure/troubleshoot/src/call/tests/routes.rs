@@ -25,7 +25,7 @@ fn missing(cluster: &Cluster, destination: Target, nearby: &Nearby) -> Finding {
     *cluster.upstream(&[destination], nearby).unwrap_err()
 }
 
-/// Judges the primary cluster of the local upstream `api`.
+/// Evaluates the primary cluster of the local upstream `api`.
 fn unusable(cluster: &Cluster, facts: &Circumstances) -> Verdict {
     let api = [target("", "api")];
     let found = found(cluster, &api);
@@ -136,7 +136,7 @@ fn follows_each_split_and_names_its_share() {
 }
 
 #[test]
-fn shows_the_request_timeout_and_doubts_an_overridden_protocol() {
+fn shows_the_request_timeout_and_reports_an_overridden_protocol() {
     let upstream =
         json!({"DestinationName": "api", "LocalBindPort": 9191, "Config": {"protocol": "grpc"}});
     let mut cluster = Cluster::with_upstreams(&json!([upstream]));

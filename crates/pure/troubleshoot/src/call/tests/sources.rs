@@ -23,7 +23,7 @@ fn without_sidecar(service: &Value) -> SourceFacts {
     SourceFacts { instances: cluster.instances("web", false), ..SourceFacts::default() }
 }
 
-fn judge_source(vantage: Vantage<'_>, facts: SourceFacts) -> (String, Status, Next) {
+fn evaluate_source(vantage: Vantage<'_>, facts: SourceFacts) -> (String, Status, Next) {
     let (mut findings, next) = source::check(&request(), vantage, facts);
     let finding = findings.remove(0);
     (finding.code, finding.status, next)
@@ -35,7 +35,7 @@ fn in_state(state: ConfigState) -> ProxyStatus {
     ProxyStatus { state, leaf, ..ProxyStatus::default() }
 }
 
-fn judge_sidecar(status: &ProxyStatus, liveness: &Liveness) -> Vec<Finding> {
+fn evaluate_sidecar(status: &ProxyStatus, liveness: &Liveness) -> Vec<Finding> {
     let facts = SidecarFacts {
         source: &target("", "web"),
         sidecar: &Cluster::with_upstreams(&json!([])).instances("web", true).remove(0),
@@ -44,32 +44,32 @@ fn judge_sidecar(status: &ProxyStatus, liveness: &Liveness) -> Vec<Finding> {
         vantage: HERE,
         acls_enabled: true,
     };
-    facts.judge(local_findings("web-sidecar-proxy", status, NOW))
+    facts.evaluate(local_findings("web-sidecar-proxy", status, NOW))
 }
 
 #[test]
 fn absent_sidecar_is_broken_only_if_nothing_can_stand_in_for_it() {
     let registered = without_sidecar(&json!({"ID": "web", "Service": "web", "Port": 80}));
-    let judge = |vantage, facts| {
-        let (code, status, _) = judge_source(vantage, facts);
+    let evaluate = |vantage, facts| {
+        let (code, status, _) = evaluate_source(vantage, facts);
         format!("{status} {code}")
     };
-    assert_eq!(judge(HERE, registered.clone()), "BROKEN source.no-sidecar");
-    assert_eq!(judge(ELSEWHERE, registered.clone()), "UNKNOWN source.no-sidecar");
-    assert_eq!(judge(HERE, SourceFacts::default()), "UNKNOWN source.missing");
+    assert_eq!(evaluate(HERE, registered.clone()), "BROKEN source.no-sidecar");
+    assert_eq!(evaluate(ELSEWHERE, registered.clone()), "UNKNOWN source.no-sidecar");
+    assert_eq!(evaluate(HERE, SourceFacts::default()), "UNKNOWN source.missing");
     let by_flags = SourceFacts { has_unregistered_proxy: true, ..registered.clone() };
-    assert_eq!(judge(HERE, by_flags), "UNKNOWN source.not-a-sidecar");
+    assert_eq!(evaluate(HERE, by_flags), "UNKNOWN source.not-a-sidecar");
     let filtered = SourceFacts { may_be_filtered: true, ..registered };
-    assert_eq!(judge(HERE, filtered), "UNKNOWN source.hidden");
+    assert_eq!(evaluate(HERE, filtered), "UNKNOWN source.hidden");
 }
 
 #[test]
 fn native_source_ignores_the_chain_and_a_misspelled_one_ends_the_trace() {
     let native = json!({"ID": "web", "Service": "web", "Port": 80, "Connect": {"Native": true}});
-    let next = judge_source(HERE, without_sidecar(&native)).2;
+    let next = evaluate_source(HERE, without_sidecar(&native)).2;
     assert_eq!(next, Next::Destination { follows_chain: false });
     let misspelled = SourceFacts { local_names: vec!["webb".into()], ..SourceFacts::default() };
-    assert_eq!(judge_source(HERE, misspelled).2, Next::Stop);
+    assert_eq!(evaluate_source(HERE, misspelled).2, Next::Stop);
 }
 
 #[test]
@@ -97,14 +97,15 @@ fn sidecar_is_ok_only_if_it_is_current_and_responds() {
         (ConfigState::Denied, &Liveness::Responds, "UNKNOWN proxy.token-rejected"),
         (ConfigState::Rejected, &Liveness::Silent, "UNKNOWN proxy.rejected"),
     ] {
-        let Finding { status, code, .. } = judge_sidecar(&in_state(state), liveness).pop().unwrap();
+        let Finding { status, code, .. } =
+            evaluate_sidecar(&in_state(state), liveness).pop().unwrap();
         assert_eq!(format!("{status} {code}"), expected, "{state} and {liveness:?}");
     }
 }
 
 #[test]
 fn closed_listener_stops_no_call_but_a_missing_or_expired_certificate_does() {
-    let status = |status: ProxyStatus| Status::of(&judge_sidecar(&status, &Liveness::Responds));
+    let status = |status: ProxyStatus| Status::of(&evaluate_sidecar(&status, &Liveness::Responds));
     let closed = ProxyStatus {
         problem: Some("listener closes connections".into()),
         problem_is_critical: true,

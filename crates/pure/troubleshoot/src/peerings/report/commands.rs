@@ -78,7 +78,8 @@ impl ReportContext<'_> {
             (all, DEFAULT) if all.len() == 1 => String::new(),
             (_, namespace) => format!(" -namespace {}", quoted(namespace)),
         };
-        let (name, peer) = (quoted(&service.name), quoted(peer));
+        let name = quoted(&service.name);
+        let peer = quoted(peer);
         format!("consul services export{partition}{namespace} -name {name} -consumer-peers {peer}")
     }
 }

@@ -13,7 +13,8 @@ use super::{
 
 /// Renders the report for a healthy peering, including the DNS names of the imported services.
 pub(super) fn render_healthy(context: &ReportContext<'_>) -> Report {
-    let (imported, exported) = (context.imported.len(), context.exported.len());
+    let imported = context.imported.len();
+    let exported = context.exported.len();
     let counts = match (imported, exported) {
         (0, 0) => "nothing is exported yet".to_owned(),
         (0, _) => format!("{} exported to it", pluralize(exported, "service")),
@@ -203,7 +204,8 @@ fn with_export_steps(
     let export =
         |report: Report, service| report.with_step("", context.export_command(&service, peer), "");
     let report = services.take(MAX_NAMES).fold(report, export);
-    let (partition, flag) = (context.partition, partition_flag(context.store, context.partition));
+    let partition = context.partition;
+    let flag = partition_flag(context.store, context.partition);
     let read = format!(
         "consul config read{flag} -kind exported-services -name {partition} > exports.json"
     );

@@ -200,7 +200,9 @@ fn link_local_endpoint_is_not_dialable() {
         ("fe80::9", false),
         ("10.0.0.9", true),
     ] {
-        let (host, service, server_name) = (host.into(), "web".into(), "".into());
+        let host = host.into();
+        let service = "web".into();
+        let server_name = "".into();
         let endpoint =
             ImportedEndpoint { host, port: 1, service, server_name, has_caller_on_leader: true };
         assert_eq!(endpoint.is_dialable(), expected, "{endpoint:?}");
@@ -235,7 +237,9 @@ fn names_stopped_sidecar_even_if_another_works() {
 #[test]
 fn names_sidecar_whose_checks_miss_its_fault() {
     let mut fixture = Fixture::exporting_web();
-    let (name, kind, service) = ("envoy".into(), "connect-proxy".into(), "web".into());
+    let name = "envoy".into();
+    let kind = "connect-proxy".into();
+    let service = "web".into();
     let withdrawn = Some(Box::new(WithdrawnProxy { name, kind, service }));
     fixture.leader.status = Some(ProxyStatus { withdrawn, ..ProxyStatus::default() });
     assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("its token is rejected"));
