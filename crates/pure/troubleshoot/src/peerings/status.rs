@@ -19,15 +19,12 @@ pub fn status(diagnosis: &Diagnosis) -> Status {
 }
 
 /// Returns the word that follows the peer's name in `consul peering doctor`. It is the verdict,
-/// unless that would say `OK` about an uncallable export, an unchecked endpoint or a finding of a
-/// later release. Other inconclusive findings, such as an upstream that awaits its export, keep
-/// `OK` and appear in the summary.
+/// unless that would say `OK` about an uncallable export or an unchecked endpoint. Other
+/// inconclusive findings, such as an upstream that awaits its export, keep `OK` and appear in the
+/// summary.
 pub fn label(diagnosis: &Diagnosis) -> String {
     let contradicts_ok = |finding: &Finding| {
-        matches!(
-            finding,
-            Finding::EndpointsUnchecked { .. } | Finding::ExportsUncallable { .. } | Finding::Other
-        )
+        matches!(finding, Finding::EndpointsUnchecked { .. } | Finding::ExportsUncallable { .. })
     };
     if diagnosis.verdict.is_healthy() && diagnosis.findings.iter().any(contradicts_ok) {
         status(diagnosis).to_string()
