@@ -163,7 +163,7 @@ fn missing_fields_get_catalog_defaults() {
     let imported = import_entries(vec![sent]).expect("sound");
     let row = &imported.instances[0];
     assert_eq!((row.service.weights.passing, row.service.weights.warning), (1, 1));
-    assert_eq!((&*row.checks[0].status, &*row.checks[0].node), ("critical", "n"));
+    assert_eq!((row.checks[0].status.as_str(), &*row.checks[0].node), ("critical", "n"));
     assert_eq!(import_entries(Vec::new()).expect("sound").instances, []);
 }
 

@@ -171,7 +171,7 @@ impl ExportSource for FakeCatalog {
 
     fn mesh_route(&self, service: &str, _: bool) -> peering::MeshRoute {
         let protocol = self.protocols.get(service).cloned().unwrap_or_default();
-        peering::MeshRoute { protocol, ..Default::default() }
+        peering::MeshRoute { protocol: protocol.into(), ..Default::default() }
     }
 
     fn identity(&self) -> ClusterIdentity {

@@ -173,7 +173,7 @@ impl Cluster {
 
     fn consumers(&self, name: &str) -> Vec<String> {
         let service = ServiceId { tenancy: Tenancy::default(), name: name.into() };
-        Reader::new(&self.store).consumer_peers(&service).iter().map(Str::to_string).collect()
+        Reader::new(&self.store).consumer_peers(&service).iter().map(ToString::to_string).collect()
     }
 
     /// Returns the IDs of the targets of a chain without routers and splitters, in order.
@@ -344,7 +344,7 @@ fn wildcard_exports_virtual_names_through_a_gateway_but_never_the_servers() {
     cluster.gateway("mesh", "passing", "");
     assert_eq!(cluster.endpoints("alias"), ["mesh passing tcp alias db"]);
     assert!(cluster.endpoints("servers").is_empty() && cluster.consumers("consul").is_empty());
-    let forwarded = Reader::new(&cluster.store).mesh_exports("default");
+    let forwarded = Reader::new(&cluster.store).exports("default").in_mesh();
     assert_eq!(forwarded.iter().map(|it| &*it.service.name).collect::<Vec<_>>(), ["alias"]);
     // An importer removes the proxy of a name that a later list omits.
     cluster.register("w1", "web", &json!({}), ("passing", ""));

@@ -59,7 +59,7 @@ fn initial_sync_replicates_all_resources() {
 fn proxy_points_at_mesh_gateway() {
     let sim = synced_simulation();
     let row = &sim.dialer.services["web-sidecar-proxy"][0];
-    assert_eq!(&*row.service.kind, "connect-proxy");
+    assert_eq!(row.service.kind.as_str(), "connect-proxy");
     assert_eq!(&*row.service.tagged_addresses["wan"].address, "203.0.113.7");
     let meta = row.service.connect.peer_meta.as_ref().expect("peer meta");
     // The SNI contains the name under which the exporter knows the importer.
@@ -214,7 +214,7 @@ fn a_new_protocol_resends_the_proxy_only() {
     sim.run_until(2_000);
     assert_eq!(sim.acceptor.sent_ids(before), ["web-sidecar-proxy"]);
     let row = &sim.dialer.services["web-sidecar-proxy"][0];
-    assert_eq!(&*row.service.connect.peer_meta.as_ref().expect("meta").protocol, "http");
+    assert_eq!(row.service.connect.peer_meta.as_ref().expect("meta").protocol.as_str(), "http");
 }
 
 #[test]

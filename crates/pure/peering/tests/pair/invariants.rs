@@ -112,7 +112,7 @@ impl Side {
     fn trusted_roots(&self) -> Option<Vec<String>> {
         let query = query::TrustBundleGet {
             partition: self.partition.clone(),
-            peer: self.peer_name.clone(),
+            peer: self.peer_name.clone().into(),
         };
         self.store.query(&query).map(|bundle| bundle.root_pems.clone())
     }
@@ -209,7 +209,7 @@ fn exported_rows(side: &Side) -> Rows {
         service.proxy.destination_service_name = name.clone();
         service.proxy.destination_service_id = format!("{name}-instance-{index}").into();
         let mut check = overall_check(&gateway, &service.id);
-        if &*gateway.service.kind == "mesh-gateway" {
+        if gateway.service.kind.as_str() == "mesh-gateway" {
             check = limited_by_sidecars(check, &sidecars, &service.id);
         }
         rows.insert(
@@ -300,7 +300,7 @@ fn format_service(service: &NodeService) -> String {
 fn overall_check(instance: &CheckServiceNode, id: &str) -> Option<(String, String)> {
     let by_severity = [CheckStatus::Passing, CheckStatus::Warning, CheckStatus::Critical];
     let has_status = |status: &CheckStatus| {
-        instance.checks.iter().any(|check| &*check.status == status.as_str())
+        instance.checks.iter().any(|check| check.status.as_str() == status.as_str())
     };
     let status = by_severity.iter().rev().find(|status| has_status(status))?.as_str();
     let in_maintenance = instance.checks.iter().any(|check| check.check_id.starts_with("_"));

@@ -100,7 +100,7 @@ impl Simulation {
     pub(crate) fn delete_peering(&mut self, side: usize) {
         self.log_trace(|_| format!("side {side}: operator deletes the peering"));
         let (now, (name, partition)) = (self.now, self.peer_name_and_partition(side));
-        self.sides[side].apply(Command::PeeringDelete { partition, name }, now);
+        self.sides[side].apply(Command::PeeringDelete { partition, name: name.into() }, now);
         self.last_activity = now;
     }
 

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{CheckServiceNode, QualifiedName, Str};
-use peering::{ClusterIdentity, ExportSource, ExportsChanged, ServiceName, StoreExports};
+use peering::{ClusterIdentity, ExportSource, ExportsChanged, StoreExports, WireName};
 use serde_json::json;
 use state::{
     Applied, Command, Envelope, FORMAT, Reply, RequestId, Store, TableId, exports::Affected,
@@ -134,7 +134,7 @@ impl Side {
     }
 
     pub(crate) fn exported_names(&self) -> Vec<QualifiedName> {
-        state::Reader::new(&self.store).exports_to(&self.partition, &self.peer_name)
+        state::Reader::new(&self.store).exports(&self.partition).to_peer(&self.peer_name)
     }
 }
 
@@ -147,8 +147,7 @@ struct StaleExports<'s> {
 impl ExportSource for StaleExports<'_> {
     fn services(&self) -> Vec<Str> {
         let QualifiedName { namespace, name } = self.stale_export.clone();
-        let stale_export =
-            ServiceName { partition: self.exports.partition.into(), namespace, name };
+        let stale_export = WireName { partition: self.exports.partition.into(), namespace, name };
         let mut names = self.exports.services();
         names.push(stale_export.to_string().into());
         names
