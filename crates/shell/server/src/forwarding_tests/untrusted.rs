@@ -107,6 +107,21 @@ async fn server_rejects_invalid_instances_and_oversized_values() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_the_leaders_own_anti_entropy_may_register_an_invalid_instance() {
+    let cluster = TestCluster::start(1).await;
+    let leader = cluster.leader().await;
+    let proxy = json!({"ID": "proxy", "Service": "proxy", "Kind": "connect-proxy"});
+    let command = register("n", from_json(proxy));
+    let from_client = cluster.client(leader).command(ANONYMOUS, command.clone()).await;
+    let over_rpc = client_agent(&cluster, leader).command(&Caller::Agent, command.clone()).await;
+    for result in [from_client, over_rpc] {
+        assert!(matches!(result, Err(RpcError::InvalidRequest(_))), "{result:?}");
+    }
+    cluster.client(leader).command(&Caller::Agent, command).await.unwrap();
+    cluster.shutdown().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn service_read_reveals_only_the_intentions_of_a_named_source() {
     use model::{
         acl::{Access, Permission, Resource},

@@ -25,7 +25,13 @@ impl LocalBackend {
         caller: &Caller,
         mut command: Command,
     ) -> Result<Accepted, RpcError> {
-        command.validate(Some(self.replica.options().kv_max_value_size))?;
+        // This agent validated its services when they were registered. Central config or an earlier
+        // release can leave a row that is invalid now, and rejecting it would freeze its health.
+        let is_anti_entropy = *caller == Caller::Agent
+            && matches!(&command, Command::Register(rows) if rows.scope.is_local());
+        if !is_anti_entropy {
+            command.validate(Some(self.replica.options().kv_max_value_size))?;
+        }
         let submission = self.new_submission();
         let mut failed = None;
         if self.leads().await? {

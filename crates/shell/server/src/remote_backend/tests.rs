@@ -4,6 +4,7 @@ mod acls;
 mod limits;
 
 use model::{KvEntry, Namespace, Partition, member::MemberStatus};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use state::query::{KvGet, KvList};
 
@@ -295,7 +296,7 @@ async fn an_unchanged_result_is_reused_and_a_change_is_announced() {
     let entry = client
         .remote_backend()
         .reads
-        .entry(client.remote_backend().target(ANONYMOUS, &list), decode_query::<KvList>)
+        .entry(client.remote_backend().target(ANONYMOUS, &list), list.decoder())
         .unwrap();
     let upstream = &client.remote_backend().upstream;
     let full = upstream.read(&entry.target, Consistency::Default, None).await.unwrap();
