@@ -1,8 +1,11 @@
 //! Lists of diagnostic findings, each with its cause, the cluster that must act, and commands.
 
 use askama::{Template, filters::HtmlSafe};
-use model::peering::{self, Diagnosis, Step, Verdict};
-use troubleshoot::report::{Finding, Status};
+use model::peering::{Diagnosis, Step};
+use troubleshoot::{
+    peerings,
+    report::{Finding, Status},
+};
 
 use crate::{
     context::{Badge, RenderContext, Tone},
@@ -107,7 +110,7 @@ impl FindingList {
 
     /// Lists the peerings that need attention, most severe first.
     pub(super) fn peerings(context: &RenderContext<'_>, diagnoses: &[Diagnosis]) -> Self {
-        let status = diagnosis_status;
+        let status = peerings::status;
         let mut open: Vec<&Diagnosis> =
             diagnoses.iter().filter(|diagnosis| status(diagnosis) != Status::Ok).collect();
         open.sort_by_key(|diagnosis| std::cmp::Reverse(status(diagnosis).severity()));
@@ -132,20 +135,6 @@ impl FindingList {
         self.unlisted += self.rows.len().saturating_sub(limit);
         self.rows.truncate(limit);
         self
-    }
-}
-
-fn diagnosis_status(diagnosis: &Diagnosis) -> Status {
-    use peering::Finding::{ChainsBypassed, NoAllowingIntention, NoMeshGateway};
-    let may_be_intended = |finding: &peering::Finding| {
-        matches!(finding, NoAllowingIntention { .. } | ChainsBypassed { .. } | NoMeshGateway)
-    };
-    match diagnosis.verdict {
-        Verdict::Ok if diagnosis.findings.iter().all(may_be_intended) => Status::Ok,
-        // An inconclusive finding does not change the verdict, but must not look healthy.
-        Verdict::Ok => Status::Unknown,
-        Verdict::Impaired | Verdict::Waiting => Status::Warning,
-        Verdict::Broken | Verdict::Ended | Verdict::Missing => Status::Broken,
     }
 }
 
@@ -179,7 +168,7 @@ fn diagnosis_row(context: &RenderContext<'_>, diagnosis: &Diagnosis) -> Row {
         Remedy { instruction: parts.join(" · "), command: step.command.clone() }
     };
     let mut row = Row {
-        mark: status_badge(diagnosis_status(diagnosis)),
+        mark: status_badge(peerings::status(diagnosis)),
         subject: String::new(),
         subject_url: String::new(),
         summary: diagnosis.summary.clone(),

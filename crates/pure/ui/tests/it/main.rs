@@ -1,6 +1,7 @@
 //! Integration tests that render complete pages from a store.
 
 mod access;
+mod agreement;
 mod catalog_details;
 mod decisions;
 mod editing;

@@ -26,7 +26,7 @@ const NOW_MS: u64 = 1_797_590_467_000;
 
 /// A store and the leader's peering stream state.
 pub(crate) struct SampleCluster {
-    store: Store,
+    pub(crate) store: Store,
     live: LivePeerings,
     /// The status that agents have reported, by proxy ID.
     pub(crate) proxies: BTreeMap<String, ProxyStatus>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    MeshGatewayMode, Scope, ServiceKind, Str, Tenancy,
+    MeshGatewayMode, PeerName, Scope, ServiceKind, Str, Tenancy,
     acl::{Access, Permission, Resource},
     intention::{Caller, Service},
 };
@@ -13,13 +13,14 @@ use state::{
     exports::Consumers,
     query::{self, LeaderView},
 };
+use troubleshoot::destination::delivery_fault;
 
 use super::{
     directory::{Directory, Party, Presence, ServiceRef},
     links::{Link, Origin},
     proxies::{ProxyFault, ProxyRow},
 };
-use crate::data::rule::Effect;
+use crate::{data::rule::Effect, location::PageLocation};
 
 /// A configured path from one service to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,6 +36,9 @@ pub struct Call {
     pub may_hide_sidecars: bool,
     /// `true` if the token lacks `peering:read`.
     pub may_hide_peering: bool,
+    /// The first broken hop that a trace finds at a local destination.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delivery_fault: Option<String>,
 }
 
 /// The authorization of a call.
@@ -73,7 +77,11 @@ pub enum GatewayRole {
 
 /// Turns the links of one page into calls.
 pub(super) struct Calls<'l> {
+    leader: &'l dyn LeaderView,
+    datacenter: Str,
     directory: Directory<'l>,
+    /// Delivery faults, by destination and by whether the source is local.
+    faults: BTreeMap<(ServiceRef, bool), Option<String>>,
     rules: BTreeMap<ServiceRef, Vec<mesh::Rule>>,
     /// The consumers of each exported service, by its partition. Not filtered by ACLs.
     exports: BTreeMap<Str, BTreeMap<ServiceRef, Consumers>>,
@@ -84,7 +92,12 @@ pub(super) struct Calls<'l> {
 }
 
 impl<'l> Calls<'l> {
-    pub(super) fn new(reader: &Reader<'_>, leader: &'l dyn LeaderView, partition: &Str) -> Self {
+    pub(super) fn new(
+        reader: &Reader<'_>,
+        leader: &'l dyn LeaderView,
+        location: &PageLocation,
+    ) -> Self {
+        let partition = &location.tenancy.partition;
         let kind = ServiceKind::MeshGateway;
         let gateway =
             ServiceRef::new("", partition, &Tenancy::default().namespace, &kind.as_str().into());
@@ -93,7 +106,10 @@ impl<'l> Calls<'l> {
         let tenancy = Tenancy::of_partition(partition);
         let read_peerings = Permission::unnamed(Resource::Peering, Access::Read, &tenancy);
         Self {
+            leader,
+            datacenter: location.datacenter.clone(),
             directory: Directory::new(reader, leader, partition),
+            faults: BTreeMap::new(),
             rules: BTreeMap::new(),
             exports: BTreeMap::new(),
             subsets: BTreeMap::new(),
@@ -132,6 +148,7 @@ impl<'l> Calls<'l> {
         } else {
             Verdict::Hidden
         };
+        let delivery_fault = self.delivery_fault(reader, &link, verdict);
         let mut empty_subsets = Vec::new();
         for (name, subset) in &link.subsets {
             let is_down = || to.subset_presence(reader, subset).is_none_or(Presence::is_down);
@@ -163,7 +180,39 @@ impl<'l> Calls<'l> {
             empty_subsets,
             may_hide_sidecars: destination.missing_sidecars == Some(Presence::Hidden),
             may_hide_peering: self.may_hide_peering,
+            delivery_fault,
         }
+    }
+
+    /// Applies the rules of the trace to a call that this cluster's proxies receive.
+    fn delivery_fault(
+        &mut self,
+        reader: &Reader<'_>,
+        link: &Link,
+        verdict: Verdict,
+    ) -> Option<String> {
+        let to = &link.destination;
+        let arrives = !matches!(
+            verdict,
+            Verdict::Hidden | Verdict::Elsewhere | Verdict::NotInMesh | Verdict::NotExported
+        );
+        // The rules cover all instances, and one outside the link's subsets gets none of its calls.
+        if !arrives || !to.is_in_catalog() || !link.subsets.is_empty() {
+            return None;
+        }
+        // As in a trace, the hops that only a peer's calls take need `mesh:read`.
+        let partition = Tenancy::of_partition(&to.partition);
+        let read_mesh = Permission::unnamed(Resource::Mesh, Access::Read, &partition);
+        let peer = if reader.missing_permission(&read_mesh).is_none() {
+            link.source.peer.clone()
+        } else {
+            PeerName::local()
+        };
+        let find = || {
+            let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
+            Some(delivery_fault(reader, self.leader, &peer, service, &self.datacenter)?.summary)
+        };
+        self.faults.entry((to.key(), peer.is_local())).or_insert_with(find).clone()
     }
 
     /// Decides as the destination's proxies do, with all intentions. `service:read` on the
@@ -212,7 +261,8 @@ impl<'l> Calls<'l> {
         });
         exports.get(&to.key()).is_some_and(|consumers| match &*from.peer {
             "" => consumers.partitions.contains(&from.partition),
-            peer => consumers.peers.iter().any(|other| other.matches(peer)),
+            // The exporter matches a consumer exactly, and a peering's name is in lowercase.
+            peer => consumers.peers.contains(peer),
         })
     }
 }

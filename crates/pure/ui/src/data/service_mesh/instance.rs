@@ -56,7 +56,7 @@ impl Instance {
             .collect();
         let partition = &location.tenancy.partition;
         let mut chains = Chains::new(&location.datacenter);
-        let (mut calls, mut upstreams) = (Calls::new(reader, leader, partition), Vec::new());
+        let (mut calls, mut upstreams) = (Calls::new(reader, leader, location), Vec::new());
         let mut proxies = ProxyRow::withdrawn(reader, leader, &location.tenancy);
         proxies.retain(|row| {
             let is_missing = location.peer.is_local() && sidecars.is_empty();

@@ -44,7 +44,7 @@ impl ServiceTopology {
         let key = service.key();
         let (mut inbound, outbound): (Vec<Link>, Vec<Link>) =
             links.all.into_iter().partition(|link| link.destination.key() == key);
-        let mut calls = Calls::new(reader, leader, partition);
+        let mut calls = Calls::new(reader, leader, location);
         let party = calls.party(reader, &service);
         if service.peer.is_local() {
             let mut exports = export_consumers(reader, &location.tenancy);
@@ -95,7 +95,7 @@ impl PeerTopology {
             is_here(if link.source.peer.is_local() { &link.source } else { &link.destination })
         };
         let links = Links::read(reader, tenancy, &location.datacenter, None).all;
-        let mut resolver = Calls::new(reader, leader, &tenancy.partition);
+        let mut resolver = Calls::new(reader, leader, location);
         let calls =
             links.into_iter().filter(crosses).map(|link| resolver.resolve(reader, link)).collect();
         let mut exports: BTreeMap<PeerName, usize> = BTreeMap::new();

@@ -65,6 +65,12 @@ pub(super) fn judge(
     if !call.destination.service.is_hidden() {
         reasons.extend(destination_reason(call, destination));
     }
+    // A missing or unhealthy hop has a more specific label, and is usually the same fault.
+    if let Some(summary) = &call.delivery_fault
+        && reasons.iter().all(|it| rank(it.state) > rank(fault(call)))
+    {
+        reasons.push(reason(fault(call), "Calls fail", format!("Calls fail: {summary}.")));
+    }
     for subset in &call.empty_subsets {
         let text = format!("The subset {subset} has no healthy instance.");
         reasons.push(reason(DEGRADED, "Subset down", text));
