@@ -290,7 +290,7 @@ fn running<'r>(
         vantage: tracer.vantage(),
         acls_enabled: agent.cluster().acls_enabled(),
     };
-    let findings = facts.judge(findings);
+    let findings = facts.evaluate(findings);
     let tenancy = source.service.tenancy;
     let id = id.clone();
     let proxy = if is_own {
