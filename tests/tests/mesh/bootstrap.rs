@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Output;
 
 use product_tests::agent;
-use product_tests::mesh::{self, ClusterSpec, MeshCluster, ServiceSpec, envoy};
+use product_tests::mesh::{ClusterSpec, MeshCluster, ServiceSpec, envoy};
 use product_tests::random::Random;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};

@@ -193,7 +193,7 @@ fn rules_are_replaced_atomically() {
 #[test]
 #[cfg_attr(not(oracle), ignore = "needs CONSUL_ORACLE")]
 fn rules_are_replaced_atomically_and_equal_consuls() {
-    check_rule_replacement(Some(&product_tests::binary::oracle()));
+    check_rule_replacement(Some(&binary::oracle()));
 }
 
 fn check_rule_replacement(oracle: Option<&std::path::Path>) {
