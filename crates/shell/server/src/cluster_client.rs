@@ -330,6 +330,25 @@ impl ClusterClient {
         }
     }
 
+    /// Like [`Self::command`], for anti-entropy. The leader does not validate its own agent's
+    /// registrations again: central config or an earlier release can leave a row that is invalid
+    /// now, and rejecting it would freeze its health in the catalog.
+    ///
+    /// # Errors
+    /// See [`Self::command`].
+    pub fn sync_catalog<'a>(
+        &'a self,
+        caller: &'a Caller,
+        command: Command,
+    ) -> BoxFuture<'a, Result<Accepted, RpcError>> {
+        match (&self.backend, &command) {
+            (Backend::Local(local), Command::Register(rows)) if rows.scope.is_local() => {
+                Box::pin(local.route_command(caller, command))
+            }
+            _ => self.command(caller, command),
+        }
+    }
+
     /// Authorizes a [`crate::Operation`] and runs it on the leader.
     ///
     /// # Errors

@@ -77,7 +77,7 @@ async fn peering_and_mesh_operations_survive() {
         run(cluster, inquire).await.map_err(|error| error.reason),
         Err(troubleshoot::destination::Unchecked::NotConnected)
     );
-    run(cluster, RequestProof { partition: partition(), peering_id: name() }).await;
+    run(cluster, RequestProof { partition: partition(), peering_id: name().into() }).await;
     run(cluster, RetryPeering { partition: partition(), name: "missing".into() }).await;
     run(cluster, DeletePeering { partition: partition(), name: name() }).await;
 
@@ -93,7 +93,7 @@ async fn peering_and_mesh_operations_survive() {
     let csr = pki::generate_service_csr(&format!("spiffe://{domain}/ns/default/dc/dc1/svc/web"));
     run(cluster, SignLeaf { csr_pem: csr.unwrap().csr_pem }).await;
     assert_survives(&Operation::from(RemoveServer::ByAddress("10.0.0.2:8300".into())));
-    assert_survives(&Operation::from(TransferLeadership { to: Some(name()) }));
+    assert_survives(&Operation::from(TransferLeadership { to: Some(name().into()) }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -157,7 +157,7 @@ async fn replies_and_transactions_survive() {
     let operations = vec![
         TxnOperation::Kv(KvVerb::Set, entry("key", u64::MAX)),
         TxnOperation::Kv(KvVerb::Get, entry("key", 0)),
-        TxnOperation::Service(CatalogVerb::Get, node.node.clone(), service.into()),
+        TxnOperation::Service(CatalogVerb::Get, node.node.clone().into(), service.into()),
         TxnOperation::Node(CatalogVerb::Get, node.into()),
         TxnOperation::Check(CatalogVerb::Get, check.into()),
     ];

@@ -117,7 +117,7 @@ async fn only_the_leaders_own_anti_entropy_may_register_an_invalid_instance() {
     for result in [from_client, over_rpc] {
         assert!(matches!(result, Err(RpcError::InvalidRequest(_))), "{result:?}");
     }
-    cluster.client(leader).command(&Caller::Agent, command).await.unwrap();
+    cluster.client(leader).sync_catalog(ANONYMOUS, command).await.unwrap();
     cluster.shutdown().await;
 }
 

@@ -25,13 +25,16 @@ impl LocalBackend {
         caller: &Caller,
         mut command: Command,
     ) -> Result<Accepted, RpcError> {
-        // This agent validated its services when they were registered. Central config or an earlier
-        // release can leave a row that is invalid now, and rejecting it would freeze its health.
-        let is_anti_entropy = *caller == Caller::Agent
-            && matches!(&command, Command::Register(rows) if rows.scope.is_local());
-        if !is_anti_entropy {
-            command.validate(Some(self.replica.options().kv_max_value_size))?;
-        }
+        command.validate(Some(self.replica.options().kv_max_value_size))?;
+        self.route_command(caller, command).await
+    }
+
+    /// Commits a command here or forwards it. Only another server that receives it validates it.
+    pub(crate) async fn route_command(
+        &self,
+        caller: &Caller,
+        command: Command,
+    ) -> Result<Accepted, RpcError> {
         let submission = self.new_submission();
         let mut failed = None;
         if self.leads().await? {

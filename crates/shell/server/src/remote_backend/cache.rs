@@ -94,7 +94,7 @@ mod tests {
 
     fn insert(cache: &mut Cache, key: &[u8]) -> Arc<Entry> {
         let target = Target::anonymous(Subject::Ping);
-        cache.insert(key, Entry::new(target, |_, _| Err(RpcError::NotCached)))
+        cache.insert(key, Entry::new(target, |_| Err(RpcError::NotCached)))
     }
 
     #[tokio::test(start_paused = true)]

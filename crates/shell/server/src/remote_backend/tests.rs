@@ -288,7 +288,7 @@ async fn an_unchanged_result_is_reused_and_a_change_is_announced() {
     put_at_leader(&cluster, "a", 1).await;
     let list = KvList { tenancy: Tenancy::default(), prefix: "".into() };
     (0..3).for_each(|number| cluster.client(number).serve_pages::<KvList>());
-    let read = async || client.query_local(ANONYMOUS, &list, DEFAULT).await.unwrap().result;
+    let read = async || client.query_page(ANONYMOUS, &list, DEFAULT).await.unwrap().result;
     let first = read().await;
     client.remote_backend().upstream.servers.failed(&TestCluster::address(in_use(&client)));
     assert!(Arc::ptr_eq(&first, &read().await));

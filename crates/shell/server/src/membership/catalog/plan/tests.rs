@@ -78,7 +78,7 @@ impl Leader {
     fn row(&mut self, name: &str) -> String {
         self.settle();
         let Some(row) = self.store.agent_node(DEFAULT, name) else { return "none".into() };
-        let status = row.serf_health.as_ref().map_or("external", |check| &check.status);
+        let status = row.serf_health.as_ref().map_or("external", |check| check.status.as_str());
         let role = if row.consul_service.is_some() { " server" } else { "" };
         format!("{} {status}{role}", row.node.address)
     }
@@ -116,7 +116,7 @@ fn reaped_member_is_removed_but_forgotten_member_is_only_absent() {
     let check = json!([{"Node": "external", "CheckID": "serfHealth", "Status": "passing"}]);
     leader.register(json!({"Node": "external", "Address": "10.1.1.1", "ID": node_id(9)}), check);
     leader.members.clear();
-    leader.known = ["reaped".to_owned()].into();
+    leader.known = ["reaped".into()].into();
     let absent: Vec<_> = leader.settle().absent.iter().map(|row| row.node.node.clone()).collect();
     assert_eq!(absent, [Str::from("forgotten")]);
     let rows = ["reaped", "forgotten", "external"].map(|name| leader.row(name));
