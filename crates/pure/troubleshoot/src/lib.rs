@@ -4,6 +4,7 @@
 //! This crate evaluates them, and describes the cause and the remedy as a [`report::Finding`]. A
 //! check that could not be made is [`report::Status::Unknown`], never OK.
 
+mod address;
 pub mod call;
 pub mod cluster;
 pub mod destination;

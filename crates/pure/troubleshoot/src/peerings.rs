@@ -21,11 +21,7 @@ use model::{
 use state::{Reader, Store, query::LeaderView};
 use syntax::spelling::closest;
 
-pub use addresses::{
-    DialOutcome, ImportedEndpoint, ServerMachines, imported_endpoints, is_link_local, is_loopback,
-    shares_node_address,
-};
-pub use proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};
+pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
 pub use status::{label, status};
 

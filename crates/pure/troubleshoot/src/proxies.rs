@@ -17,7 +17,7 @@ use model::{
     acl::{Access::Read, Permission, Required, Resource},
     agent::ScopedId,
     catalog::{SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
-    mesh::proxy_status::ProxyStatus,
+    mesh::proxy_status::{ConfigState, ProxyStatus},
     tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
@@ -29,6 +29,19 @@ use syntax::shell::quoted;
 
 pub use self::findings::Silence;
 use crate::report::{Finding, Status};
+
+/// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
+pub(crate) const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
+/// Type of the check with which a sidecar repeats the health of its application.
+pub(crate) const ALIAS_CHECK: &str = "alias";
+
+/// Returns the state that the proxy's agent reports, unless that report is missing or outdated.
+pub(crate) fn reported_config_state(
+    leader: &dyn LeaderView,
+    proxy: &CheckServiceNode,
+) -> Option<ConfigState> {
+    leader.proxy_status(proxy).filter(|report| !report.is_expired).map(|report| report.status.state)
+}
 
 /// Query for the proxies of a partition that the caller may read, by namespace, name, node and ID.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -89,7 +102,7 @@ impl ProxyReport {
         let own_checks = || {
             checks().filter(|(check, _)| {
                 let is_maintenance = check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX);
-                !check.service_id.is_empty() && &*check.kind != "alias" && !is_maintenance
+                !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK && !is_maintenance
             })
         };
         let silence = match &reported {

@@ -11,7 +11,7 @@ use super::{
     vantage::Vantage,
 };
 use crate::{
-    peerings::{is_link_local, is_loopback},
+    address::{is_link_local, is_loopback},
     report::{Finding, Status},
 };
 

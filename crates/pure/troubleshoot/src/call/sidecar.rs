@@ -12,7 +12,7 @@ use syntax::shell::quoted;
 
 use super::{dial::TIMEOUT, target::Target, vantage::Vantage};
 use crate::{
-    peerings::{is_link_local, is_loopback},
+    address::{is_link_local, is_loopback},
     report::{Finding, Status},
 };
 

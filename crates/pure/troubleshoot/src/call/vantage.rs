@@ -4,7 +4,7 @@ use model::Node;
 use syntax::shell::quoted;
 
 use super::trail::CallRequest;
-use crate::{peerings::is_loopback, report::Finding};
+use crate::{address::is_loopback, report::Finding};
 
 /// Maximum number of nodes that a finding lists.
 const MAX_LISTED: usize = 5;

@@ -30,7 +30,7 @@ use super::{
     paths::Rows,
 };
 use crate::{
-    peerings::ServerMachines,
+    address::ServerMachines,
     proxies::{ProxyReport, ProxyStatusQuery},
 };
 

@@ -10,9 +10,9 @@ use model::{
 use state::query::LeaderView;
 
 use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
-use crate::peerings::{
-    ALIAS_CHECK, PROXY_CHECK_PREFIX, ServerMachines, is_loopback, reported_config_state,
-    shares_node_address,
+use crate::{
+    address::{ServerMachines, is_loopback, shares_node_address},
+    proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state},
 };
 
 /// Maximum length of check output or of a maintenance reason, in characters.

@@ -7,16 +7,18 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use model::{
     CheckServiceNode, QualifiedName, Scope, ServiceKind, ServiceName, Str,
-    catalog::CONSUL_SERVICE_NAME,
     peering::{Finding, StoredPeering},
-    tenancy::{ALL_NAMESPACES, DEFAULT},
+    tenancy::ALL_NAMESPACES,
 };
 use peering::Export;
-use state::{Reader, ServiceQuery, Store, exports::is_mesh_service, query};
+use state::{Reader, Store, exports::is_mesh_service, query};
 
 use super::{
     DiagnosisInput, Findings,
     services::{display_name, is_critical},
+};
+use crate::address::{
+    ServerMachines, has_loopback, is_link_local, is_loopback, parse_ip, shares_node_address,
 };
 
 /// Maximum number of addresses that one finding names.
@@ -61,72 +63,6 @@ impl ImportedEndpoint {
         let Self { host, port, .. } = self;
         if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
-}
-
-fn parse_ip(host: &str) -> Option<IpAddr> {
-    host.trim_matches(['[', ']']).parse::<IpAddr>().ok().map(|ip| ip.to_canonical())
-}
-
-/// Returns `true` for a link-local address, which no diagnosis dials. A peer or a service's token
-/// chooses the address, and on a cloud machine that range holds the metadata service.
-pub fn is_link_local(host: &str) -> bool {
-    match parse_ip(host) {
-        Some(IpAddr::V4(ip)) => ip.is_link_local(),
-        Some(IpAddr::V6(ip)) => ip.is_unicast_link_local(),
-        None => false,
-    }
-}
-
-/// Returns `true` for a host that means the machine of the client that dials it.
-pub fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost")
-        || parse_ip(host).is_some_and(|ip| ip.is_loopback() || ip.is_unspecified())
-}
-
-/// Returns `true` if the instance has no network address apart from its node's.
-pub fn shares_node_address(instance: &CheckServiceNode) -> bool {
-    let address = &instance.service.address;
-    address.is_empty() || is_loopback(address) || *address == instance.node.address
-}
-
-/// The addresses of this cluster's servers.
-#[derive(Clone, Debug)]
-pub struct ServerMachines(Vec<Str>);
-
-impl ServerMachines {
-    pub fn read(store: &Store) -> Self {
-        let servers = store.query(&ServiceQuery {
-            scope: Scope::local(DEFAULT),
-            namespace: DEFAULT.into(),
-            name: CONSUL_SERVICE_NAME.into(),
-            connect: false,
-            tags: Vec::new(),
-        });
-        Self(servers.iter().map(|server| server.node.address.clone()).collect())
-    }
-
-    /// Returns `true` if peers dial `instance` at a loopback address, and it is on another machine
-    /// than the servers. The clusters then do not all run on one machine.
-    pub fn is_stray_loopback(&self, instance: &CheckServiceNode) -> bool {
-        has_loopback(instance) && self.is_elsewhere(&instance.node.address)
-    }
-
-    fn is_elsewhere(&self, host: &str) -> bool {
-        !is_loopback(host) && self.0.iter().all(|it| **it != *host.trim_matches(['[', ']']))
-    }
-
-    /// Returns `true` if `instance` has a loopback address although the clusters span several
-    /// machines. A dialer can also tell that from the peer's server addresses.
-    fn is_misdirected(&self, instance: &CheckServiceNode, row: &StoredPeering) -> bool {
-        let is_remote = |it: &Str| it.rsplit_once(':').is_some_and(|it| self.is_elsewhere(it.0));
-        let servers = row.dial_addresses();
-        let is_peer_remote = !servers.is_empty() && servers.iter().all(is_remote);
-        self.is_stray_loopback(instance) || (is_peer_remote && has_loopback(instance))
-    }
-}
-
-fn has_loopback(instance: &CheckServiceNode) -> bool {
-    is_loopback(instance.dial_address(true).0)
 }
 
 /// Returns the endpoints that are worth dialing from the leader at `leader_address`, starting with

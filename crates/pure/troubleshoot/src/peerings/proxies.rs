@@ -19,21 +19,10 @@ use super::{
     DiagnosisInput, Findings,
     services::{MAX_INSTANCES, display_name, instance_address, is_critical, summarize_check},
 };
+use crate::proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};
 
-/// Prefix of the ID of the check that an agent adds while a proxy's configuration is broken.
-pub const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
-/// Type of the check with which a sidecar repeats the health of its application.
-pub const ALIAS_CHECK: &str = "alias";
 /// Maximum number of proxy services that a finding lists.
 const MAX_PROXIES: usize = 20;
-
-/// Returns the state that the proxy's agent reports, unless that report is missing or outdated.
-pub fn reported_config_state(
-    leader: &dyn LeaderView,
-    proxy: &CheckServiceNode,
-) -> Option<ConfigState> {
-    leader.proxy_status(proxy).filter(|report| !report.is_expired).map(|report| report.status.state)
-}
 
 /// The unhealthy proxies, by their service's name and then by node and ID.
 #[derive(Default)]
