@@ -66,8 +66,8 @@ struct TimeSlice {
     steps_per_row: u64,
 }
 
-/// Rows that are being filtered. The trait hides their type, so that the scheduling code is compiled
-/// once.
+/// Rows that are being filtered. The trait hides their type, so that the scheduling code is
+/// compiled once.
 trait Rows: Any + Send {
     fn is_done(&self) -> bool;
 

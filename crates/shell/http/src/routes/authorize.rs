@@ -49,7 +49,7 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     require_service_uri(&body.uri)?;
     let head =
         body.request.map(|spec| spec.to_head()).transpose().map_err(HttpError::bad_request)?;
-    let service = Service { name: body.target, tenancy: Tenancy { partition, namespace } };
+    let service = Service { name: body.target.into(), tenancy: Tenancy { partition, namespace } };
     call.identity().map_err(|failure| HttpError {
         text: format!("Could not resolve token to authorizer: {}", failure.text),
         ..failure
@@ -57,7 +57,8 @@ pub(super) async fn authorize(call: Call) -> Result<Reply, HttpError> {
     call.authorize(AgentAction::WriteService(&service.tenancy.namespace, &service.name))?;
     let request = call.read_options()?.non_blocking();
     // A repeated request is served from the local store.
-    let is_cached = call.api.cached_queries().record(("authorize", &service), Instant::now());
+    let recent = call.api.cached_queries();
+    let is_cached = recent.record(recent.key(("authorize", &service)), Instant::now());
     let request = if is_cached { request.stale() } else { request };
     let (callers, meta) = read_inbound_policy(&call, service, request).await?;
     let decision = match head {

@@ -28,7 +28,7 @@ pub(super) async fn chain(call: Call) -> Result<Reply, HttpError> {
         "" => call.datacenter().clone(),
         other => other.into(),
     };
-    let service = ServiceId { tenancy: call.tenancy()?, name };
+    let service = ServiceId { tenancy: call.tenancy()?, name: name.into() };
     let query = ChainRequest { service, datacenter, overrides };
     let (chain, meta) = call.read_cacheable(&query).await?.into_parts();
     let chain = chain.map_err(|problem: ChainError| HttpError::internal(problem.to_string()))?;

@@ -64,7 +64,8 @@ pub(super) async fn match_intentions(call: Call) -> Result<Reply, HttpError> {
         .map(|name| parse_service(&call, "name", name, true))
         .collect::<Result<_, HttpError>>()?;
     for Service { name, tenancy } in &services {
-        let permission = Permission::named(Resource::Intention, Access::Read, tenancy, name);
+        let permission =
+            Permission::named(Resource::Intention, Access::Read, tenancy, name.as_shared());
         call.cluster().require(&call.caller, &permission)?;
     }
     let partition = require_single_partition(&services)?;

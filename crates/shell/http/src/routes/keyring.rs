@@ -89,7 +89,7 @@ fn invalid_key(call: &Call, error: KeyError) -> HttpError {
     let (summary, messages) = match error {
         KeyError::InvalidBase64(_) => (error.to_string(), BTreeMap::new()),
         _ => {
-            let message = (call.api.agent().local().node().node.clone(), error.to_string());
+            let message = (call.api.agent().local().node().node.clone().into(), error.to_string());
             ("1/1 nodes reported failure".to_owned(), [message].into())
         }
     };

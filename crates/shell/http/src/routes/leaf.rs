@@ -15,7 +15,7 @@ pub(super) async fn leaf(call: Call) -> Result<Reply, HttpError> {
         partition: call.scope().agent_partition(),
         namespace: call.scope().single_local_namespace()?,
     };
-    let service = Service { name, tenancy };
+    let service = Service { name: name.into(), tenancy };
     let cached = call.api.cached_queries().record_local(("leaf", &service));
     let leaf_cache = call.api.agent().leaf_certs();
     let identity = Identity::Service(service.clone());

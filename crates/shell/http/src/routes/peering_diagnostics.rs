@@ -10,7 +10,8 @@ use crate::{call::Call, error::HttpError, peering_doctor, response::reply::Reply
 /// name, returns the diagnoses of all peerings in the partition.
 pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
     let name: Str = call.path_suffix.as_str().into();
-    let request = peering_doctor::request(call.api.agent(), call.partition()?, name.clone()).await;
+    let request =
+        peering_doctor::request(call.api.agent(), call.partition()?, name.clone().into()).await;
     let mut diagnoses = call.operate(request).await?;
     if name.is_empty() {
         return call.json(&diagnoses);
@@ -29,7 +30,7 @@ pub(super) async fn diagnose(call: Call) -> Result<Reply, HttpError> {
 /// reason.
 pub(super) async fn retry(call: Call) -> Result<Reply, HttpError> {
     let name = call.required_suffix("Must specify a name to retry.")?;
-    let request = RetryPeering { partition: call.partition()?, name: name.clone() };
+    let request = RetryPeering { partition: call.partition()?, name: name.clone().into() };
     if call.operate(request).await? {
         Ok(Reply::empty_ok())
     } else {

@@ -112,7 +112,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         limit: parse_limit(call)?,
         connect: parse_connect(call)?,
         near: call.params.get("near").into(),
-        agent: call.api.agent().local().node().node.clone(),
+        agent: call.api.agent().local().node().node.clone().into(),
         address: call.client_address(),
         seed: rand::random(),
     };

@@ -14,7 +14,7 @@ use mesh::{
     planner::Implementation,
 };
 use model::{
-    Node, Str, Tenancy,
+    Node, ServiceName, Tenancy,
     acl::{
         Access::{Read, Write},
         Permission, Resource,
@@ -58,7 +58,8 @@ pub(super) async fn stream_unregistered(call: Call) -> Result<Reply, HttpError> 
 /// its checks.
 pub(super) async fn status(call: Call) -> Result<Reply, HttpError> {
     let (id, tenancy, proxy) = local_proxy(&call)?;
-    let permission = Permission::named(Resource::Service, Read, &tenancy, &proxy.service);
+    let permission =
+        Permission::named(Resource::Service, Read, &tenancy, proxy.service.as_shared());
     call.cluster().require(&call.caller, &permission)?;
     call.json(&call.api.agent().proxy_configs().status(&id))
 }
@@ -111,7 +112,8 @@ pub(super) fn record_registration_read(call: &Call, node: &Node, namespace: &str
 /// `GET /v1/connect/proxy-status`: lists the sidecars and gateways of the cluster with their
 /// findings. It does not block, because a status has no index.
 pub(super) async fn list(call: Call) -> Result<Reply, HttpError> {
-    let service = Some(call.params.get("service")).filter(|name| !name.is_empty()).map(Str::from);
+    let service =
+        Some(call.params.get("service")).filter(|name| !name.is_empty()).map(ServiceName::from);
     let query = ProxyStatusQuery { tenancy: call.scope().tenancy_for_list()?, service };
     if query.service.is_some() && &*query.tenancy.namespace == ALL_NAMESPACES {
         return Err(HttpError::bad_request("a service is in one namespace; name it with ?ns"));
@@ -139,7 +141,7 @@ fn authorize_as_proxy(call: &Call) -> Result<ScopedId, HttpError> {
     let (id, tenancy, proxy) = local_proxy(call)?;
     let destination = proxy.proxy.as_ref().map(|settings| &settings.destination_service_name);
     let service = destination.filter(|name| !name.is_empty()).unwrap_or(&proxy.service);
-    let permission = Permission::named(Resource::Service, Write, &tenancy, service);
+    let permission = Permission::named(Resource::Service, Write, &tenancy, service.as_shared());
     call.cluster().require(&call.caller, &permission)?;
     Ok(id)
 }

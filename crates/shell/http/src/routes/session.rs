@@ -59,7 +59,8 @@ pub(super) async fn info(call: Call) -> Result<Reply, HttpError> {
 /// `/v1/session/node/NAME`
 pub(super) async fn by_node(call: Call) -> Result<Reply, HttpError> {
     let node = call.required_suffix("Missing node name")?;
-    let query = query::NodeSessions { tenancy: call.scope().tenancy_for_list()?, node };
+    let query =
+        query::NodeSessions { tenancy: call.scope().tenancy_for_list()?, node: node.into() };
     list_reply(&call, call.read(&query).await?.into_parts()).await
 }
 

@@ -56,7 +56,13 @@ fn parse_request(call: &Call) -> Result<CallRequest, HttpError> {
         ));
     }
     let (source_peer, source) = (source.peer, source.service);
-    Ok(CallRequest { source, source_peer, destination, node: node.into(), uses_dns })
+    Ok(CallRequest {
+        source,
+        source_peer: source_peer.into(),
+        destination,
+        node: node.into(),
+        uses_dns,
+    })
 }
 
 #[derive(Debug, PartialEq, Eq)]

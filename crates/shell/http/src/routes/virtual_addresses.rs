@@ -50,7 +50,8 @@ pub(super) async fn assign(call: Call) -> Result<Reply, HttpError> {
     let AssignRequest { service, addresses, datacenter, partition, namespace } = body;
     require_local_datacenter(&datacenter, call.datacenter())?;
     let tenancy = call.scope().tenancy_with_body(&[BodyTenancy::new(&partition, &namespace)])?;
-    match call.apply_command(Command::VirtualAddressesPut { tenancy, service, addresses }).await? {
+    let command = Command::VirtualAddressesPut { tenancy, service: service.into(), addresses };
+    match call.apply_command(command).await? {
         Accepted::Reassigned(others) => call.json(&AssignResponse {
             found: others.is_some(),
             unassigned_from: others.filter(|others| !others.is_empty()),

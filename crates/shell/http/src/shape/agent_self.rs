@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use agent::Agent;
 use model::{
-    Str,
+    NodeName, Str,
     coordinate::Coordinate,
     release::{Build, COMPATIBLE_VERSION},
     tenancy::DEFAULT,
@@ -37,7 +37,7 @@ pub(crate) struct AgentSelf {
 struct SelfConfig {
     datacenter: Str,
     primary_datacenter: String,
-    node_name: Str,
+    node_name: NodeName,
     #[serde(rename = "NodeID")]
     node_id: Str,
     revision: &'static str,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use model::{
-    Str, Timestamp,
+    PeerName, ServiceName, Str, Timestamp,
     acl::hmac,
     config_entry::{Action, IntentionPermission, JwtRequirement},
     intention,
@@ -21,16 +21,16 @@ pub(crate) struct Intention {
     description: Str,
     #[serde(rename = "SourceNS")]
     source_namespace: Str,
-    source_name: Str,
+    source_name: ServiceName,
     #[serde(rename = "DestinationNS")]
     destination_namespace: Str,
-    destination_name: Str,
+    destination_name: ServiceName,
     #[serde(skip_serializing_if = "super::is_default")]
     source_partition: Str,
     #[serde(skip_serializing_if = "super::is_default")]
     destination_partition: Str,
     #[serde(skip_serializing_if = "str::is_empty")]
-    source_peer: Str,
+    source_peer: PeerName,
     #[serde(skip_serializing_if = "str::is_empty")]
     source_sameness_group: Str,
     source_type: Str,

@@ -1,6 +1,6 @@
 //! Runs the checks of a page's diagnostic report, with the permissions of the page's caller.
 
-use model::{Caller, PeerName, Str, Tenancy, intention::Service};
+use model::{Caller, PeerName, ServiceName, Str, Tenancy, intention::Service};
 use server::ServerHealth;
 use troubleshoot::call::{CallRequest, Target};
 use ui::{
@@ -60,7 +60,8 @@ async fn check(
             Ok(ReportContent::Findings(report.findings))
         }
         (ReportKind::Peerings, _) => {
-            let request = peering_doctor::request(agent, tenancy.partition.clone(), peer).await;
+            let request =
+                peering_doctor::request(agent, tenancy.partition.clone(), peer.into()).await;
             Ok(ReportContent::Diagnoses(agent.cluster().operate(caller, request).await?))
         }
         (ReportKind::Call, PageKind::Call(draft)) => {
@@ -119,10 +120,12 @@ fn call_request(tenancy: &Tenancy, draft: &CallDraft) -> Result<CallRequest, Htt
     // A peer's services are identified without their partition, as in the API.
     let cluster = if draft.source_peer.is_empty() { tenancy.clone() } else { Tenancy::default() };
     let tenancy = Tenancy { namespace, ..cluster };
-    let source = Service { name: draft.source.clone(), tenancy };
-    let request =
-        CallRequest::new(source, Target::new(&draft.peer, destination, &draft.destination));
-    Ok(CallRequest { source_peer: PeerName::of(&draft.source_peer).folded(), ..request })
+    let source = Service { name: draft.source.clone().into(), tenancy };
+    let request = CallRequest::new(
+        source,
+        Target::new(&draft.peer, destination, &ServiceName::from(&draft.destination)),
+    );
+    Ok(CallRequest { source_peer: PeerName::of(&draft.source_peer).folded().into(), ..request })
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use model::{
-    PeerName, Str,
+    PeerName, ServiceName, Str,
     intention::{Caller, Service},
 };
 use serde_json::{Map, Value};
@@ -14,10 +14,10 @@ use crate::{error::HttpError, request::tenancy::NameSource};
 /// An intention as submitted by a client.
 #[derive(Debug)]
 pub(crate) struct Body {
-    pub(crate) source: Str,
+    pub(crate) source: ServiceName,
     /// The source's peer; empty for the local cluster.
     pub(crate) peer: PeerName,
-    pub(crate) destination: Str,
+    pub(crate) destination: ServiceName,
     pub(crate) meta: BTreeMap<Str, Str>,
     /// `true` if the body has a JWT requirement. JWT requirements can only be changed through a
     /// config entry.
@@ -53,9 +53,9 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         entry_fields.insert("Permissions".to_owned(), permissions.clone());
     }
     Body {
-        source: fields.text("SourceName"),
+        source: fields.text("SourceName").into(),
         peer: fields.text("SourcePeer").into(),
-        destination: fields.text("DestinationName"),
+        destination: fields.text("DestinationName").into(),
         meta: fields.string_map("Meta"),
         has_jwt,
         entry_fields,

@@ -44,7 +44,7 @@ fn record_empty_fields(fields: &Fields<'_, '_>, names: &[&str], empty: &mut Vec<
 fn read_service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQueryService {
     record_empty_fields(fields, &["IgnoreCheckIDs", "Tags", "NodeMeta", "ServiceMeta"], empty);
     PreparedQueryService {
-        service: fields.text("Service"),
+        service: fields.text("Service").into(),
         sameness_group: fields.text("SamenessGroup"),
         failover: fields
             .nested("Failover", |nested| read_failover(nested, empty))
@@ -56,7 +56,7 @@ fn read_service(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> PreparedQu
         node_meta: fields.string_map("NodeMeta"),
         service_meta: fields.string_map("ServiceMeta"),
         connect: fields.flag("Connect").unwrap_or_default(),
-        peer: fields.text("Peer"),
+        peer: fields.text("Peer").into(),
         namespace: fields.text("Namespace"),
         partition: fields.text("Partition"),
     }
@@ -68,7 +68,7 @@ fn read_failover(fields: &mut Fields<'_, '_>, empty: &mut Vec<Str>) -> Failover 
         nearest_n: fields.number("NearestN"),
         datacenters: fields.strings("Datacenters"),
         targets: fields.objects("Targets", |target| FailoverTarget {
-            peer: target.text("Peer"),
+            peer: target.text("Peer").into(),
             datacenter: target.text("Datacenter"),
             partition: target.text("Partition"),
             namespace: target.text("Namespace"),

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use model::{
-    Nullable, Session, Str, Tenancy,
+    NodeName, Nullable, Session, Str, Tenancy,
     catalog::SERF_HEALTH,
     session::{Behavior, DEFAULT_LOCK_DELAY, ServiceCheck},
 };
@@ -21,7 +21,7 @@ pub(crate) struct Body {
     partition: Str,
     namespace: Str,
     name: Str,
-    node: Str,
+    node: NodeName,
     lock_delay: Option<GoDuration>,
     behavior: Str,
     ttl: Str,
@@ -39,7 +39,7 @@ pub(crate) fn read(fields: &mut Fields<'_, '_>) -> Body {
         partition: fields.text("Partition"),
         namespace: fields.text("Namespace"),
         name: fields.text("Name"),
-        node: fields.text("Node"),
+        node: fields.text("Node").into(),
         lock_delay: fields.duration("LockDelay"),
         behavior: fields.text("Behavior"),
         ttl: fields.text("TTL"),
@@ -60,7 +60,7 @@ impl Body {
     /// Validates the body and builds the session. The node defaults to `local_node`.
     pub(crate) fn validate(
         self,
-        local_node: &Str,
+        local_node: &NodeName,
         tenancy: impl FnOnce(&[BodyTenancy<'_>]) -> Result<Tenancy, HttpError>,
     ) -> Result<Session, HttpError> {
         let Tenancy { partition, namespace } =
