@@ -147,11 +147,11 @@ impl Catalog for ClusterCatalog {
         let (first, second) = self.callers(&command, author);
         let second = second.filter(|second| self.has_acls() && *second != first);
         let retry = second.map(|caller| (caller, command.clone()));
-        let mut result = self.cluster.command(&first, command).await;
+        let mut result = self.cluster.sync_catalog(&first, command).await;
         if let Some((caller, command)) =
             retry.filter(|_| result.as_ref().is_err_and(RpcError::is_denial))
         {
-            result = self.cluster.command(&caller, command).await;
+            result = self.cluster.sync_catalog(&caller, command).await;
         }
         match result {
             Ok(_) => Ok(Ok(())),
