@@ -26,7 +26,7 @@ use tarball::Member;
 
 const USAGE: &str = "cargo xtask package [--binary=PATH]";
 
-/// Budget for the binary's code, which determines the build time and most of an idle agent's memory.
+/// Budget for the binary's code, which determines build time and most of an idle agent's memory.
 /// Exceeding it is only a warning, because users package with other compilers and architectures.
 const CODE_BUDGET_MB: u64 = 40;
 

@@ -147,7 +147,7 @@ mod tests {
         map_claims(&claims, &rules).unwrap()
     }
 
-    /// Covers acl/A-52 and acl/A-53 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-52 and acl/A-53 in `tests/inventory/acl.md`.
     #[test]
     fn applies_every_matching_rule() {
         let rules = [
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(bound.grants.policies, []);
     }
 
-    /// Covers acl/A-53 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-53 in `tests/inventory/acl.md`.
     #[test]
     fn invalid_bind_name_fails_the_login() {
         let rules = [rule("service", "ok", ""), rule("service", "a b", "")];

@@ -230,7 +230,7 @@ const fn describe_type(value: &Value) -> &'static str {
 mod tests {
     use super::*;
 
-    /// Covers acl/A-56 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-56 in `tests/inventory/acl.md`.
     #[test]
     fn validates_time_claims_with_one_minute_skew() {
         let check = |claims: Value| Leeways::default().check_time_claims(&claims, 10_000);

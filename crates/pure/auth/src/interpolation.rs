@@ -58,7 +58,7 @@ pub(super) fn substitute(
 mod tests {
     use super::*;
 
-    /// Covers acl/A-52 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-52 in `tests/inventory/acl.md`.
     #[test]
     fn interpolates_lowercased_values() {
         let values = BTreeMap::from([("value.name".to_owned(), "Web".to_owned())]);

@@ -293,7 +293,7 @@ mod tests {
         assert!(Jwt::parse(&without_alg).unwrap_err().contains("algorithm"));
     }
 
-    /// Covers acl/A-51 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-51 in `tests/inventory/acl.md`.
     #[test]
     fn unbound_audience_is_accepted_only_with_discovery() {
         let claims = json!({"iss": "https://idp", "aud": "other", "iat": 1_000, "exp": 1_060});

@@ -368,7 +368,7 @@ mod tests {
         }
     }
 
-    /// Covers acl/A-54 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-54 in `tests/inventory/acl.md`.
     #[test]
     fn accepts_only_allowed_redirect_uris() {
         let settings = settings();

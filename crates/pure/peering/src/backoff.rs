@@ -73,20 +73,20 @@ mod tests {
         assert_eq!(collect_delays(Some(14), 1), [2_000]);
     }
 
-    /// Covers `peering/T-6` in `docs/internals/peering-tests.md`.
+    /// Covers `peering/T-6` in `tests/inventory/peering.md`.
     #[test]
     fn retries_quickly_after_reaching_follower() {
         let expected = [8, 8, 8, 8, 8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4096, 8192, 8192];
         assert_eq!(collect_delays(Some(FAILED_PRECONDITION), 16), expected);
     }
 
-    /// Covers `peering/I-39` in `docs/internals/peering-tests.md`.
+    /// Covers `peering/I-39` in `tests/inventory/peering.md`.
     #[test]
     fn resource_exhausted_uses_constant_delay() {
         assert_eq!(collect_delays(Some(RESOURCE_EXHAUSTED), 3), [8192, 8192, 8192]);
     }
 
-    /// Covers `peering/I-32` in `docs/internals/peering-tests.md`.
+    /// Covers `peering/I-32` in `tests/inventory/peering.md`.
     #[test]
     fn delays_never_overflow() {
         for (code, ceiling) in

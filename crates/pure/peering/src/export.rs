@@ -59,7 +59,7 @@ pub struct ProxyPlan<'a> {
 
 /// Builds the payload of the synthetic service `<service>-sidecar-proxy`, with one instance per
 /// endpoint. `endpoints` are the mesh gateways, or the service's sidecars if there are no gateways.
-/// Instances are numbered in sorted order (`peering/T-27` in `docs/internals/peering-tests.md`).
+/// Instances are numbered in sorted order (`peering/T-27` in `tests/inventory/peering.md`).
 pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> ExportedService {
     let nodes = sorted_exportable(endpoints)
         .into_iter()
@@ -116,7 +116,7 @@ impl ProxyPlan<'_> {
 
     /// Returns the SPIFFE IDs of the discovery chain targets other than `main`. Without these IDs,
     /// the importer's sidecars would reject failover targets (`peering/T-26` in
-    /// `docs/internals/peering-tests.md`). Targets in other peers are skipped, because they have no
+    /// `tests/inventory/peering.md`). Targets in other peers are skipped, because they have no
     /// identity in this cluster.
     fn other_spiffe_ids(&self, main: &WireName) -> Vec<String> {
         let mut targets: Vec<&ChainTarget> = self

@@ -57,7 +57,7 @@ impl fmt::Display for WireName {
 }
 
 /// Strips the `<partition>/<namespace>/` prefix from a service name. A name without that prefix is
-/// returned unchanged (`peering/T-24` in `docs/internals/peering-tests.md`).
+/// returned unchanged (`peering/T-24` in `tests/inventory/peering.md`).
 pub fn bare_name(text: &str) -> &str {
     split_qualified(text).map_or(text, |[_, _, name]| name)
 }
@@ -137,7 +137,7 @@ mod tests {
         }
     }
 
-    /// Covers `peering/T-24` in `docs/internals/peering-tests.md`.
+    /// Covers `peering/T-24` in `tests/inventory/peering.md`.
     #[test]
     fn splits_only_three_part_names() {
         assert_eq!(bare_name("web"), "web");

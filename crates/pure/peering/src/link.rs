@@ -51,7 +51,7 @@ use timers::Timers;
 
 /// Time to wait for the peer to close the stream after a `Terminated` frame, in milliseconds.
 /// Closing the stream earlier could lose that frame (`peering/T-18` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 pub const DRAIN_TIMEOUT_MS: u64 = 30_000;
 
 /// The local cluster's role on the stream.

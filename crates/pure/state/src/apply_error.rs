@@ -68,7 +68,7 @@ pub enum ApplyError {
     #[error("failed to write peering: cannot write to peering that is marked for deletion")]
     MarkedForDeletion,
     /// A token was requested for a peering that the peer has deleted. Such a token could never be
-    /// used (peering/T-11 in `docs/internals/peering-tests.md`).
+    /// used (peering/T-11 in `tests/inventory/peering.md`).
     #[error(
         "failed to write peering: the peer has terminated peering \"{0}\"; delete it first, then generate a token"
     )]

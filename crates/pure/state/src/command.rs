@@ -209,7 +209,7 @@ pub enum Command {
         pending: Secret<String>,
     },
     /// Promotes the pending stream secret to active after a stream presents it. The secret and the
-    /// peering row are written in one commit (peering/T-36 in `docs/internals/peering-tests.md`),
+    /// peering row are written in one commit (peering/T-36 in `tests/inventory/peering.md`),
     /// so a crash cannot leave a peering without a valid secret.
     PeeringPromote {
         /// Local peering ID.

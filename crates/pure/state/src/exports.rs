@@ -125,7 +125,7 @@ impl Reader<'_> {
     }
 
     /// Returns a partition's verified mesh gateways in a stable order, because the peer identifies
-    /// them by position (peering/T-27 in `docs/internals/peering-tests.md`).
+    /// them by position (peering/T-27 in `tests/inventory/peering.md`).
     pub fn mesh_gateways(&self, partition: &str) -> Vec<CheckServiceNode> {
         let mut gateways =
             self.instances_of_kind(&Scope::local(partition), &ServiceKind::MeshGateway);
@@ -245,7 +245,7 @@ impl PartitionExports<'_, '_> {
         expand: impl FnMut(&ExportedService) -> Vec<QualifiedName>,
     ) -> Vec<QualifiedName> {
         // Consumer names are matched case-sensitively, as in Consul, although peerings are looked
-        // up case-insensitively (peering/T-21 in `docs/internals/peering-tests.md`).
+        // up case-insensitively (peering/T-21 in `tests/inventory/peering.md`).
         let mut resolver = ConsumerResolver::new(self.reader, self.partition);
         let is_for_peer = |service: &&ExportedService| {
             resolver.members(service).iter().any(|member| &*member.peer == peer)

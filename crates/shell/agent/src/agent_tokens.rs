@@ -193,7 +193,7 @@ mod tests {
         }
     }
 
-    /// Covers acl/A-30, acl/A-31 and acl/A-49 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-30, acl/A-31 and acl/A-49 in `tests/inventory/acl.md`.
     #[test]
     fn falls_back_to_default_token() {
         let tokens = [(AgentTokenKind::Default, "d"), (AgentTokenKind::AgentRecovery, "r")];

@@ -127,7 +127,7 @@ mod tests {
         assert!(!is_signed_by(&changed, &key));
     }
 
-    /// Covers `acl/A-55` in `docs/internals/acl-tests.md`.
+    /// Covers `acl/A-55` in `tests/inventory/acl.md`.
     #[test]
     fn key_type_restricts_algorithm() {
         for algorithm in ["HS256", "none", "RS256", "EdDSA", "ES384"] {

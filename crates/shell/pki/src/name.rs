@@ -59,7 +59,7 @@ mod tests {
         );
     }
 
-    /// Covers `peering/I-34` in `docs/internals/peering-tests.md`.
+    /// Covers `peering/I-34` in `tests/inventory/peering.md`.
     #[test]
     fn server_names_may_contain_underscores() {
         let name = parse_server_name("server.eu_west_1.peering.5090d317-eb97.consul").unwrap();

@@ -164,7 +164,7 @@ fn import_root(
 /// identifiers as Consul.
 ///
 /// Unlike in Consul, the root is backdated by a minute, so that a peer with a slow clock can dial
-/// immediately (`peering/T-45` in `docs/internals/peering-tests.md`).
+/// immediately (`peering/T-45` in `tests/inventory/peering.md`).
 fn root_params(
     cluster_id: &str,
     key: &RootKey,

@@ -50,7 +50,7 @@ pub enum TlsError {
 ///
 /// No certificate is installed initially, and handshakes fail until [`PeeringCertificate::replace`]
 /// is called. There is no fallback, because peers must never be shown a certificate from a CA other
-/// than the cluster's (`peering/T-15` in `docs/internals/peering-tests.md`).
+/// than the cluster's (`peering/T-15` in `tests/inventory/peering.md`).
 #[derive(Default)]
 pub struct PeeringCertificate {
     current: ArcSwapOption<InstalledLeaf>,
@@ -145,7 +145,7 @@ impl ResolvesServerCert for PeeringCertificate {
 ///
 /// The caller must use the token's `ServerName`, parsed with [`crate::parse_server_name`], as the
 /// TLS server name, even when it dials an IP address (`peering/T-3` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 pub fn peering_client_config(ca_pems: &[String]) -> Result<Arc<ClientConfig>, TlsError> {
     let mut roots = check::build_root_store(ca_pems)?;
     name_constraints::strip_uri_constraints(&mut roots);

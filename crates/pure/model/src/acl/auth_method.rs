@@ -155,7 +155,7 @@ mod tests {
         assert_eq!(serde_json::to_value(&method).unwrap()["MaxTokenTTL"], "5m0s");
     }
 
-    /// Covers acl/A-27 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-27 in `tests/inventory/acl.md`.
     #[test]
     fn redacts_secrets_in_any_case_and_rejects_placeholder() {
         let mut method = AuthMethod { name: "m".into(), ..AuthMethod::new(&Tenancy::default()) };
@@ -171,7 +171,7 @@ mod tests {
         assert!(error.contains("provide the actual secret"), "{error}");
     }
 
-    /// Covers acl/A-35 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-35 in `tests/inventory/acl.md`.
     #[test]
     fn warns_when_tokens_never_expire() {
         let method = AuthMethod::new(&Tenancy::default());

@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(rmp_serde::from_slice::<Token>(&bytes).unwrap(), token());
     }
 
-    /// Covers acl/A-27 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-27 in `tests/inventory/acl.md`.
     #[test]
     fn rejects_redaction_placeholder_as_secret_id() {
         let error = Token::check_id("SecretID", REDACTED).unwrap_err().to_string();

@@ -59,7 +59,7 @@ pub struct ExportedService {
 #[serde(rename_all = "PascalCase")]
 pub struct Consumer {
     /// Local name of the peer. Compared case-sensitively, as in Consul (peering/T-21 in
-    /// `docs/internals/peering-tests.md`).
+    /// `tests/inventory/peering.md`).
     #[serde(default, skip_serializing_if = "str::is_empty")]
     pub peer: PeerName,
     /// A partition of this cluster.

@@ -20,7 +20,7 @@ pub fn validate_name(name: &str) -> Result<(), InvalidPeerName> {
 mod tests {
     use super::*;
 
-    /// Covers peering/I-34 in `docs/internals/peering-tests.md`.
+    /// Covers peering/I-34 in `tests/inventory/peering.md`.
     #[test]
     fn accepts_only_lowercase_dns_labels() {
         for good in ["a", "cluster-02", "0", &"x".repeat(63)] {

@@ -186,7 +186,7 @@ impl PeeringToken {
 /// Returns `true` if `address` has a host and a non-zero port.
 ///
 /// Real clusters send IPv6 addresses without brackets, so this splits at the last colon
-/// (peering/T-17 in `docs/internals/peering-tests.md`).
+/// (peering/T-17 in `tests/inventory/peering.md`).
 pub fn is_server_address(address: &str) -> bool {
     address.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)

@@ -52,7 +52,7 @@ fn overall_status(checks: &[(&str, &str)]) -> Option<String> {
     payload.nodes[0].checks.first().map(|check| check.status.clone())
 }
 
-/// Covers `peering/T-25` and `peering/I-14` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-25` and `peering/I-14` in `tests/inventory/peering.md`.
 #[test]
 fn checks_collapse_to_worst_status() {
     assert_eq!(overall_status(&[]), None);
@@ -119,7 +119,7 @@ fn instances_are_sorted_and_stripped() {
 
 /// A Consul importer crashes on some malformed instances, such as one without a node name, and
 /// rejects the whole service if an instance has invalid metadata (`peering/T-10` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 #[test]
 fn omits_data_that_breaks_consul_importer() {
     let mut imported = web_service("i");
@@ -189,7 +189,7 @@ fn proxy_plan<'a>(
     ProxyPlan { service, identity, peer_name: "cluster-02", protocol, other_targets, target_health }
 }
 
-/// Covers `peering/T-27` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-27` in `tests/inventory/peering.md`.
 #[test]
 fn proxy_has_one_instance_per_gateway() {
     let identity = identity();
@@ -269,7 +269,7 @@ fn target(name: &str, subset: &str, datacenter: &str) -> ChainTarget {
 }
 
 /// Mesh gateways do not terminate TCP traffic, so the importer sees the SPIFFE ID of each discovery
-/// chain target (`peering/T-26` in `docs/internals/peering-tests.md`).
+/// chain target (`peering/T-26` in `tests/inventory/peering.md`).
 #[test]
 fn tcp_lists_the_identities_of_all_targets() {
     let identity = identity();
@@ -308,7 +308,7 @@ fn qualified_name_is_split_into_tenancy() {
     assert_eq!(exported.service, "web-sidecar-proxy");
 }
 
-/// Covers `peering/T-41` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-41` in `tests/inventory/peering.md`.
 #[test]
 fn encoding_is_independent_of_row_order() {
     let rows = [

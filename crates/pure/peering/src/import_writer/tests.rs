@@ -165,7 +165,7 @@ fn batches_queued_services_and_preserves_order() {
     assert_eq!(fixture.now, 0);
 }
 
-/// Covers `peering/T-35` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-35` in `tests/inventory/peering.md`.
 #[test]
 fn retries_import_before_ending_stream() {
     let busy = || Err(WriteError::Transient("full".into()));

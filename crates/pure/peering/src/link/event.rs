@@ -20,7 +20,7 @@ pub enum Event {
     ExportsChanged(ExportsChanged),
     /// An import was committed or has failed permanently. The server must retry transient failures
     /// before it reports an error, because the exporter resends a rejected resource only when that
-    /// resource changes (`peering/T-35` in `docs/internals/peering-tests.md`).
+    /// resource changes (`peering/T-35` in `tests/inventory/peering.md`).
     Imported {
         ticket: Ticket,
         /// Result of the import. The error text is sent to the exporter and must not contain

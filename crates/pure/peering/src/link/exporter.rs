@@ -428,7 +428,7 @@ impl Exporter {
 
     /// Queues newly exported resources, then proxy withdrawals, then the service list. A service
     /// must never be sent after a list that omits it, because the peer would keep its instances
-    /// indefinitely (`peering/T-13` in `docs/internals/peering-tests.md`).
+    /// indefinitely (`peering/T-13` in `tests/inventory/peering.md`).
     fn enqueue_list_changes(&mut self, refresh: ListRefresh, source: &dyn ExportSource) {
         let ListRefresh { listed, has_changed, .. } = refresh;
         let (proxied, unproxied): (Vec<Str>, Vec<Str>) =

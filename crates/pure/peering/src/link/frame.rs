@@ -15,7 +15,7 @@ use crate::{Resource, StoredServices};
 /// Returns the first frames of a stream: an `Open` message (dialer only), then the subscriptions in
 /// the order that Consul uses. An acceptor must not subscribe to server addresses, because a
 /// peering with stored addresses is treated as a dialer (`peering/T-33` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 pub(super) fn initial_frames(
     role: &Role,
     partition: &str,

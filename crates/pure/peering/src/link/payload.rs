@@ -33,7 +33,7 @@ impl ResourcePayload {
             resource_url: url.clone(),
             resource_id: self.id,
             // The type URL is set even if the payload is empty (`peering/T-32` in
-            // `docs/internals/peering-tests.md`).
+            // `tests/inventory/peering.md`).
             resource: unchanged.is_none().then_some(Any { type_url: url, value: self.value }),
             operation: Operation::Upsert as i32,
             unchanged,

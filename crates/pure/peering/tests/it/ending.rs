@@ -44,7 +44,7 @@ fn deletion_at_acceptor_ends_both_sides_cleanly() {
 }
 
 /// A peering that is being deleted locally stays in the deleting state and ignores the peer's
-/// `Terminated` frame (`peering/I-24` in `docs/internals/peering-tests.md`).
+/// `Terminated` frame (`peering/I-24` in `tests/inventory/peering.md`).
 #[test]
 fn simultaneous_deletion_terminates_neither_side() {
     let mut sim = synced_simulation();
@@ -89,7 +89,7 @@ fn dialer_deleted_before_open_still_sends_open() {
     assert_eq!(link.poll_effect(), Some(Effect::HalfClose));
 }
 
-/// Covers `peering/T-18` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-18` in `tests/inventory/peering.md`.
 #[test]
 fn discards_frames_while_draining() {
     let catalog = FakeCatalog::new("west");
@@ -118,7 +118,7 @@ fn draining_times_out() {
     assert_eq!(link.poll_effect(), Some(Effect::Ended));
 }
 
-/// Covers `peering/I-9` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-9` in `tests/inventory/peering.md`.
 #[test]
 fn dead_connection_times_out_on_both_sides() {
     let mut sim = synced_simulation();
@@ -133,7 +133,7 @@ fn dead_connection_times_out_on_both_sides() {
 }
 
 /// Only heartbeats reset the receive timeout; data frames do not (`peering/T-8` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 #[test]
 fn only_heartbeats_keep_a_stream_alive() {
     let mut link = acceptor_link(0);

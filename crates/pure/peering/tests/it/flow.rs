@@ -126,7 +126,7 @@ fn blocked_payload_is_not_rebuilt() {
 
 /// A frame over the peer's size limit would end the stream on every attempt. The oversized service
 /// must be skipped without blocking other services (`peering/I-13` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 #[test]
 fn oversized_service_is_reported_not_sent() {
     let mut catalog = FakeCatalog::new("west");
@@ -215,7 +215,7 @@ fn a_flapping_service_costs_one_frame_per_round_trip() {
 }
 
 /// If the peer never ACKs, the send window fills up but heartbeats are still sent (`peering/T-8` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 #[test]
 fn heartbeats_and_acks_bypass_full_window() {
     let mut catalog = FakeCatalog::new("west");

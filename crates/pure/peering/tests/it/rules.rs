@@ -54,7 +54,7 @@ fn requests(frames: Vec<ReplicationMessage>) -> Vec<Request> {
     requests.collect()
 }
 
-/// Covers `peering/T-7` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-7` in `tests/inventory/peering.md`.
 #[test]
 fn dialer_opens_and_subscribes_to_four_resource_types() {
     let frames = drain_frames(&mut dialer_link(0));
@@ -68,7 +68,7 @@ fn dialer_opens_and_subscribes_to_four_resource_types() {
     assert!(requests.iter().all(|request| request.peer_id == REMOTE_ID));
 }
 
-/// Covers `peering/T-33` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-33` in `tests/inventory/peering.md`.
 #[test]
 fn acceptor_subscribes_to_three_resource_types() {
     let requests = requests(drain_frames(&mut acceptor_link(0)));
@@ -88,7 +88,7 @@ fn debug_output_omits_stream_secret() {
 }
 
 /// Each violation ends the stream with `InvalidArgument` (`peering/I-30` in
-/// `docs/internals/peering-tests.md`).
+/// `tests/inventory/peering.md`).
 #[test]
 fn invalid_subscriptions_end_the_stream() {
     let from_other_peer = frame(Payload::Request(Request {
@@ -206,7 +206,7 @@ fn modified_response(
     frame(Payload::Response(inner))
 }
 
-/// Covers `peering/I-30` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-30` in `tests/inventory/peering.md`.
 #[test]
 fn nacks_invalid_responses() {
     let upsert_error =

@@ -330,7 +330,7 @@ fn wildcard_reaches_another_namespace_only_through_a_gateway_and_in_this_datacen
     assert_eq!(["", "dc1", "dc2"].map(|dc| is_reached(&mut cluster, dc)), [true, true, false]);
 }
 
-/// Covers `peering/T-12` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-12` in `tests/inventory/peering.md`.
 /// Covers mesh/M-21.
 #[test]
 fn wildcard_exports_virtual_names_through_a_gateway_but_never_the_servers() {
@@ -357,7 +357,7 @@ fn wildcard_exports_virtual_names_through_a_gateway_but_never_the_servers() {
     assert!(cluster.endpoints("alias").is_empty());
 }
 
-/// Covers `peering/I-18` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-18` in `tests/inventory/peering.md`.
 #[test]
 fn proxy_has_one_instance_for_each_gateway_or_else_for_each_sidecar() {
     let mut cluster = Cluster::new();

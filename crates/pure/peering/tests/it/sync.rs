@@ -98,7 +98,7 @@ fn a_change_without_effect_sends_nothing() {
     assert_eq!(sim.acceptor.sent_ids(before), ["exported-service-list"; 0]);
 }
 
-/// Covers `peering/T-32` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-32` in `tests/inventory/peering.md`.
 #[test]
 fn removing_last_instance_sends_empty_service() {
     let mut sim = synced_simulation();
@@ -114,7 +114,7 @@ fn removing_last_instance_sends_empty_service() {
 }
 
 /// The synthetic proxy is withdrawn before the service list without `web` is sent (`peering/I-11`
-/// in `docs/internals/peering-tests.md`).
+/// in `tests/inventory/peering.md`).
 #[test]
 fn unexporting_empties_the_proxy_and_shortens_the_list() {
     let mut sim = synced_simulation();
@@ -128,7 +128,7 @@ fn unexporting_empties_the_proxy_and_shortens_the_list() {
 }
 
 /// A service that changes while being unexported must not be sent after the service list that omits
-/// it (`peering/T-13` in `docs/internals/peering-tests.md`).
+/// it (`peering/T-13` in `tests/inventory/peering.md`).
 #[test]
 fn service_is_never_sent_after_list_that_omits_it() {
     let mut sim = synced_simulation();
@@ -147,7 +147,7 @@ fn service_is_never_sent_after_list_that_omits_it() {
     assert!(sim.dialer.services.is_empty());
 }
 
-/// Covers `peering/I-10` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-10` in `tests/inventory/peering.md`.
 #[test]
 fn exporting_again_sends_everything_again() {
     let mut sim = synced_simulation();
@@ -231,7 +231,7 @@ fn a_service_that_leaves_the_mesh_loses_its_proxy() {
     assert!(sim.dialer.services.contains_key("web"));
 }
 
-/// Covers `peering/I-8` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-8` in `tests/inventory/peering.md`.
 #[test]
 fn replicates_new_roots_and_server_addresses() {
     let mut sim = synced_simulation();
@@ -257,7 +257,7 @@ fn replicates_new_roots_and_server_addresses() {
     assert!(sim.acceptor.sent_ids(before).is_empty());
 }
 
-/// Covers `peering/T-35` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-35` in `tests/inventory/peering.md`.
 #[test]
 fn rejected_import_is_reported_and_resent_on_change() {
     let mut sim = new_simulation();

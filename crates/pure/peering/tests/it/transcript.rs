@@ -48,14 +48,14 @@ enum ExtraOutput {
 const HALF_CLOSE: &str = "half-close";
 const END_OF_STREAM: &str = "end of the stream, status OK";
 
-/// Covers `peering/I-40` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-40` in `tests/inventory/peering.md`.
 #[test]
 fn dialer_matches_recorded_consul_dialer() {
     replay("dialer deletes", DIALER_DELETES, ReplayRole::Dialer);
     replay("generator deletes", GENERATOR_DELETES, ReplayRole::Dialer);
 }
 
-/// Covers `peering/I-40` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-40` in `tests/inventory/peering.md`.
 #[test]
 fn acceptor_matches_recorded_consul_acceptor() {
     replay("dialer deletes", DIALER_DELETES, ReplayRole::Acceptor);

@@ -34,7 +34,7 @@ fn run_seeds(quarter: u64) {
     }
 }
 
-/// Covers `peering/I-11` and `peering/I-12` in `docs/internals/peering-tests.md`.
+/// Covers `peering/I-11` and `peering/I-12` in `tests/inventory/peering.md`.
 #[test]
 fn random_scenarios_converge_1() {
     run_seeds(0);

@@ -152,7 +152,7 @@ fn rejected_command_changes_nothing() {
     assert_eq!(store.query_tracked(&query::NodeList { scope: Scope::default() }), before);
 }
 
-/// Regression test for peering/T-36 in `docs/internals/peering-tests.md`.
+/// Regression test for peering/T-36 in `tests/inventory/peering.md`.
 #[test]
 fn secrets_are_used_once_and_superseded() {
     let mut store = Store::default();
@@ -187,7 +187,7 @@ fn secrets_are_used_once_and_superseded() {
     assert_eq!(&*store.peering_by_id("id-1").unwrap().peering.remote.datacenter, "dc2");
 }
 
-/// Regression test for peering/T-11 in `docs/internals/peering-tests.md`.
+/// Regression test for peering/T-11 in `tests/inventory/peering.md`.
 #[test]
 fn rejects_role_change_and_token_for_terminated_acceptor() {
     let mut store = Store::default();
@@ -210,7 +210,7 @@ fn rejects_role_change_and_token_for_terminated_acceptor() {
     assert_eq!(rejected, Reply::Rejected(ApplyError::Terminated("gamma".into())));
 }
 
-/// Regression test for peering/T-38 in `docs/internals/peering-tests.md`.
+/// Regression test for peering/T-38 in `tests/inventory/peering.md`.
 #[test]
 fn import_is_diffed_and_isolated_from_local_rows() {
     let mut store = Store::default();
@@ -359,7 +359,7 @@ fn rejects_stale_epoch_and_deletes_imports_with_peering() {
 }
 
 /// Peering names are lowercase, so a consumer with uppercase letters matches no peer
-/// (peering/T-21 in `docs/internals/peering-tests.md`).
+/// (peering/T-21 in `tests/inventory/peering.md`).
 #[test]
 fn export_consumer_match_is_case_sensitive() {
     let mut store = Store::default();

@@ -140,7 +140,7 @@ fn is_allowed_by_rules(rules: &str, command: &Command, store: &Store) -> bool {
         .is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
 }
 
-/// Regression test for acl/A-5 and acl/A-6 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-5 and acl/A-6 in `tests/inventory/acl.md`.
 #[test]
 fn deleting_key_tree_requires_write_on_all_keys() {
     let tenancy = Tenancy::default();
@@ -163,7 +163,7 @@ fn deleting_key_tree_requires_write_on_all_keys() {
     }
 }
 
-/// Regression test for acl/A-58 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-58 in `tests/inventory/acl.md`.
 #[test]
 fn changing_namespace_acl_defaults_requires_acl_write() {
     let put = |acls: serde_json::Value| {

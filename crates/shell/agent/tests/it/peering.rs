@@ -160,7 +160,7 @@ pub(super) async fn peer_clusters(alpha: &Server, beta: &Server) {
     wait_for_state(beta, "alpha", Some(PeeringState::Active)).await;
 }
 
-/// Covers peering/T-15 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-15 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn services_replicate_both_ways_until_removed() {
     let (one, two) = (start("dc1").await, start("dc2").await);
@@ -195,7 +195,7 @@ async fn services_replicate_both_ways_until_removed() {
     two.shutdown().await;
 }
 
-/// Covers peering/I-23 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-23 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn names_can_peer_again_after_acceptor_deletes() {
     let (one, two) = (start("dc1").await, start("dc2").await);
@@ -234,7 +234,7 @@ async fn reestablishing_with_other_cluster_ends_old_stream() {
     }
 }
 
-/// Covers peering/T-40 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-40 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_secrets_never_reach_the_raft_log() {
     let grpc = free_port();
@@ -270,7 +270,7 @@ async fn invalid_secrets_never_reach_the_raft_log() {
     agent.shutdown().await;
 }
 
-/// Covers peering/T-30 and peering/T-31 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-30 and peering/T-31 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn active_state_is_reported_but_not_stored() {
     let (one, two) = (start("dc1").await, start("dc2").await);

@@ -8,7 +8,7 @@ use crate::peering::{
     token, wait_for_state, wait_for_web, web_exported_to,
 };
 
-/// Covers peering/T-16 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-16 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn token_has_roots_and_server_name_despite_plain_port() {
     let agent = start_with_grpc("dc1", &free_port()).await;
@@ -20,7 +20,7 @@ async fn token_has_roots_and_server_name_despite_plain_port() {
     agent.shutdown().await;
 }
 
-/// Covers peering/T-23 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-23 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_token_generation_leaves_no_peering() {
     let agent = start_with("dc1", &["-grpc-tls-port=-1", "-grpc-port=-1"]).await;
@@ -43,7 +43,7 @@ async fn failed_token_generation_leaves_no_peering() {
     agent.shutdown().await;
 }
 
-/// Covers peering/I-27 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-27 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dials_external_addresses_by_hostname() {
     let (one, two) = (start("dc1").await, start("dc2").await);
@@ -63,7 +63,7 @@ async fn dials_external_addresses_by_hostname() {
     two.shutdown().await;
 }
 
-/// Covers peering/I-4 in `docs/internals/peering-tests.md`.
+/// Covers peering/I-4 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_token_is_usable_without_disrupting_stream() {
     let (one, two) = (start("dc1").await, start("dc2").await);

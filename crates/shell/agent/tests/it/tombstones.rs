@@ -175,7 +175,7 @@ async fn replaced_peer_also_learns_of_deletion() {
     }
 }
 
-/// Covers peering/T-11 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-11 in `tests/inventory/peering.md`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_token_from_either_side_restores_peering() {
     let (one, two) = (start("dc1").await, start("dc2").await);

@@ -110,7 +110,7 @@ fn token_create_sends_flag_values() {
 }
 
 /// An update must preserve the token fields that no flag changes. This is a known pitfall (acl/A-38
-/// in `docs/internals/acl-tests.md`).
+/// in `tests/inventory/acl.md`).
 #[test]
 fn token_update_appends_and_keeps_other_fields() {
     let path = format!("/v1/acl/token/{ACCESSOR_ID}");

@@ -68,7 +68,7 @@ fn dialer_config(root: &NewRoot) -> Arc<ClientConfig> {
     peering_client_config(std::slice::from_ref(&root.root.root_cert)).unwrap()
 }
 
-/// Covers `peering/T-2` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-2` in `tests/inventory/peering.md`.
 #[test]
 fn negotiates_h2_and_sends_sni() {
     let root = root();
@@ -90,7 +90,7 @@ fn accepts_client_without_alpn() {
     assert_eq!(server.alpn_protocol(), None);
 }
 
-/// Covers `peering/T-1` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-1` in `tests/inventory/peering.md`.
 #[test]
 fn accepts_server_without_alpn() {
     let root = root();
@@ -166,7 +166,7 @@ fn one_of_several_cas_suffices() {
     run_handshake(&peering_client_config(&joined).unwrap(), &server, &name).unwrap();
 }
 
-/// Covers `peering/T-44` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-44` in `tests/inventory/peering.md`.
 #[test]
 fn other_sni_gets_same_leaf_which_dialer_rejects() {
     let root = root();

@@ -250,7 +250,7 @@ fn enforces_min_version_and_cipher_suites() {
     connect(&tls, &client(operator.roots(), &TLS13, None)).unwrap();
 }
 
-/// Covers `peering/T-15` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-15` in `tests/inventory/peering.md`.
 #[test]
 fn peers_get_cluster_certificate_without_client_auth() {
     let operator = TestCa::new();

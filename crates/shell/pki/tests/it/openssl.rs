@@ -42,7 +42,7 @@ fn run_openssl(arguments: &[&str]) -> String {
     text
 }
 
-/// Covers `peering/T-43` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-43` in `tests/inventory/peering.md`.
 #[test]
 fn openssl_verifies_root_and_leaf() {
     let dir = TempDir::new("verify");

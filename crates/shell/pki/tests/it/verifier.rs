@@ -66,7 +66,7 @@ fn rejects_root_of_another_cluster() {
     });
 }
 
-/// Covers `peering/T-45` in `docs/internals/peering-tests.md`.
+/// Covers `peering/T-45` in `tests/inventory/peering.md`.
 #[test]
 fn tolerates_30s_clock_skew_but_not_an_hour() {
     let root = root();

@@ -30,7 +30,7 @@ impl PeerStreamService for Acceptor {
     ) -> Result<Response<Self::StreamResourcesStream>, Status> {
         let mut frames = request.into_inner();
         // Like Consul, send no response headers until the `Open` message has arrived (`peering/T-4`
-        // in `docs/internals/peering-tests.md`).
+        // in `tests/inventory/peering.md`).
         let first = frames.message().await?.and_then(|frame| frame.payload);
         let Some(Payload::Open(_)) = first else {
             return Err(Status::invalid_argument("first message must be Open"));
@@ -73,7 +73,7 @@ async fn connect() -> PeerStreamServiceClient<Channel> {
     PeerStreamServiceClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES)
 }
 
-/// Covers `peering/T-4` in `docs/internals/peering-tests.md`: the acceptor sends its response
+/// Covers `peering/T-4` in `tests/inventory/peering.md`: the acceptor sends its response
 /// headers only after it receives the `Open` message.
 #[tokio::test]
 async fn stream_carries_frames_both_ways() {

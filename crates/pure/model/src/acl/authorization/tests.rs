@@ -71,7 +71,7 @@ fn server_only_and_agent_only_ignore_acl_permissions() {
     assert!(is_met(Caller::Server) && is_met(Caller::Agent) && !is_met(Caller::ANONYMOUS));
 }
 
-/// Covers acl/A-1, acl/A-2 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-1, acl/A-2 in `tests/inventory/acl.md`.
 #[test]
 fn exact_or_longest_prefix_match_decides() {
     let rules = r#"service "foo" { policy = "write" } service_prefix "fo" { policy = "read" }
@@ -94,7 +94,7 @@ fn exact_or_longest_prefix_match_decides() {
     assert_eq!(decide(&[weaker], "key:write a"), Some(false));
 }
 
-/// Covers acl/A-13 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-13 in `tests/inventory/acl.md`.
 #[test]
 fn letter_case_neither_bypasses_denials_nor_grants_access() {
     let rules = r#"service_prefix "" { policy = "write" intentions = "write" }
@@ -121,7 +121,7 @@ fn letter_case_neither_bypasses_denials_nor_grants_access() {
     assert_eq!(decide(&[r#"service "web" { policy = "write" }"#], "service:write Web"), None);
 }
 
-/// Covers acl/A-3 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-3 in `tests/inventory/acl.md`.
 #[test]
 fn policies_are_merged_before_names_are_looked_up() {
     let rule = |kind: &str, label: &str, level: &str| {
@@ -156,7 +156,7 @@ fn policies_are_merged_before_names_are_looked_up() {
 }
 
 /// The management policy is merged like any other policy (acl/A-4 in
-/// `docs/internals/acl-tests.md`).
+/// `tests/inventory/acl.md`).
 #[test]
 fn specific_rule_overrides_management_policy() {
     let [management, _] = crate::acl::builtin_policies();
@@ -173,7 +173,7 @@ fn specific_rule_overrides_management_policy() {
     );
 }
 
-/// Covers acl/A-8 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-8 in `tests/inventory/acl.md`.
 #[test]
 fn intention_access_is_implied_by_service_rule_unless_explicit() {
     let (implicit, explicit) = (
@@ -188,7 +188,7 @@ fn intention_access_is_implied_by_service_rule_unless_explicit() {
     assert_eq!(decide(&[denied], "intention:read w"), Some(false));
 }
 
-/// Covers acl/A-12 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-12 in `tests/inventory/acl.md`.
 #[test]
 fn any_and_every_consider_all_rules() {
     let one = r#"service "foo" { policy = "write" }"#;
@@ -207,7 +207,7 @@ fn any_and_every_consider_all_rules() {
     );
 }
 
-/// Covers acl/A-5, acl/A-6 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-5, acl/A-6 in `tests/inventory/acl.md`.
 #[test]
 fn prefix_write_requires_every_rule_under_it_to_allow() {
     let rules = r#"key_prefix "a/" { policy = "write" } key "a/b/c" { policy = "read" }"#;
@@ -220,7 +220,7 @@ fn prefix_write_requires_every_rule_under_it_to_allow() {
     assert_eq!(decide(&[r#"key "app/" { policy = "write" }"#], "key:write-prefix app/"), None);
 }
 
-/// Covers acl/A-15, acl/A-17, acl/A-18 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-15, acl/A-17, acl/A-18 in `tests/inventory/acl.md`.
 #[test]
 fn imported_rows_require_service_write_or_read_on_all() {
     let can_read = |rules: &str| {
@@ -242,7 +242,7 @@ fn imported_rows_require_service_write_or_read_on_all() {
     assert_eq!(can_read(r#"peering = "write" mesh = "write" operator = "write""#), (false, false));
 }
 
-/// Covers acl/A-10, acl/A-11 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-10, acl/A-11 in `tests/inventory/acl.md`.
 #[test]
 fn default_allow_does_not_grant_acl_access() {
     let default_allow = Authorizer::new(Rules::default(), DefaultPolicy::Allow);
@@ -252,7 +252,7 @@ fn default_allow_does_not_grant_acl_access() {
     assert!(!allows("acl:read") && !allows("acl:write"));
 }
 
-/// Covers acl/A-49 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-49 in `tests/inventory/acl.md`.
 #[test]
 fn recovery_token_is_limited_to_its_agent() {
     let recovery = Authorizer::recovery("n1");
@@ -264,7 +264,7 @@ fn recovery_token_is_limited_to_its_agent() {
     }
 }
 
-/// Covers acl/A-60 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-60 in `tests/inventory/acl.md`.
 #[test]
 fn most_specific_tenancy_block_decides() {
     let text = r#"
@@ -285,7 +285,7 @@ fn most_specific_tenancy_block_decides() {
     assert!(allows("p", "n", "key:read k") && !allows("p", "default", "key:read k"));
 }
 
-/// Covers acl/A-59 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-59 in `tests/inventory/acl.md`.
 #[test]
 fn namespaced_policy_applies_only_to_its_namespace() {
     let team = Tenancy { namespace: "team".into(), ..Tenancy::default() };
@@ -300,7 +300,7 @@ fn namespaced_policy_applies_only_to_its_namespace() {
     }
 }
 
-/// Covers acl/A-28 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-28 in `tests/inventory/acl.md`.
 #[test]
 fn denial_messages_match_consul() {
     let denial = |request: &str, accessor: &str| {
@@ -335,7 +335,7 @@ fn any_rules() -> impl Strategy<Value = Rules> {
 }
 
 proptest! {
-    /// Covers acl/A-9 in `docs/internals/acl-tests.md`.
+    /// Covers acl/A-9 in `tests/inventory/acl.md`.
     #[test]
     fn merging_does_not_depend_on_order_or_repetition(
         a in any_rules(),

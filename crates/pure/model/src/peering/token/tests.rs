@@ -24,7 +24,7 @@ fn token_round_trips() {
     assert_eq!(PeeringToken::decode(&format!("\"{text}\"\n")).unwrap(), sample_token());
 }
 
-/// Covers peering/T-28, peering/T-39, peering/I-36 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-28, peering/T-39, peering/I-36 in `tests/inventory/peering.md`.
 #[test]
 fn decodes_consul_1_13_token_in_any_key_case() {
     let json = r#"{"ca":null,"serveraddresses":["a:1"],"SERVERNAME":"n","PeerID":"p","New":1}"#;
@@ -84,7 +84,7 @@ fn errors_explain_the_cause_without_leaking_content() {
     assert_eq!(error(|t| t.peer_id.clear()), TokenError::MissingPeerId);
 }
 
-/// Covers peering/T-17 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-17 in `tests/inventory/peering.md`.
 #[test]
 fn accepts_ipv6_addresses_without_brackets() {
     for (address, valid) in [
@@ -102,7 +102,7 @@ fn accepts_ipv6_addresses_without_brackets() {
     }
 }
 
-/// Covers peering/T-29 in `docs/internals/peering-tests.md`.
+/// Covers peering/T-29 in `tests/inventory/peering.md`.
 #[test]
 fn uses_standard_base64_with_padding() {
     let mut special_chars = sample_token();

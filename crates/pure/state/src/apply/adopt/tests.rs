@@ -62,7 +62,7 @@ fn encode_state(kind: u8, row: &[u8]) -> Vec<u8> {
     [b"\x81\xa9LastIndex\x01", &[kind][..], row].concat()
 }
 
-/// Regression test for acl/A-42 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-42 in `tests/inventory/acl.md`.
 #[test]
 fn skips_token_without_accessor() {
     let token = serde_json::json!({"SecretID": "anonymous", "Type": "client"});

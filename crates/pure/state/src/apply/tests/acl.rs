@@ -132,7 +132,7 @@ fn permissions_combine_policies_roles_and_identities_by_datacenter() {
     assert_eq!(effective_rules(&store, "a", "dc1").len(), 1);
 }
 
-/// Regression test for acl/A-39 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-39 in `tests/inventory/acl.md`.
 #[test]
 fn accessor_and_secret_ids_are_distinct_and_jointly_unique() {
     let mut store = Store::default();
@@ -169,7 +169,7 @@ fn bootstrap_succeeds_once_or_with_reset_index() {
     assert_eq!(tokens(&store).len(), 2);
 }
 
-/// Regression test for acl/A-34 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-34 in `tests/inventory/acl.md`.
 #[test]
 fn expired_tokens_are_removed_in_order() {
     let mut store = Store::default();
@@ -201,7 +201,7 @@ fn expired_tokens_are_removed_in_order() {
     put_token(&mut store, token("soon", &[])).unwrap();
 }
 
-/// Regression test for acl/A-35 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-35 in `tests/inventory/acl.md`.
 #[test]
 fn expired_tokens_are_removed_in_batches() {
     let mut store = Store::default();
@@ -217,7 +217,7 @@ fn expired_tokens_are_removed_in_batches() {
     }
 }
 
-/// Regression test for acl/A-36 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-36 in `tests/inventory/acl.md`.
 #[test]
 fn rejects_login_without_permissions() {
     let mut store = Store::default();
@@ -233,7 +233,7 @@ fn rejects_login_without_permissions() {
     assert_eq!(tokens(&store)[0].roles, [link("r", "r")]);
 }
 
-/// Regression test for acl/A-40 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-40 in `tests/inventory/acl.md`.
 #[test]
 fn rejects_deleting_anonymous_or_own_token() {
     let mut store = Store::default();
@@ -253,7 +253,7 @@ fn rejects_deleting_anonymous_or_own_token() {
     assert_eq!(apply_acl(&mut store, delete("a", "sb")).unwrap_err(), "ACL not found");
 }
 
-/// Regression test for acl/A-37 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-37 in `tests/inventory/acl.md`.
 #[test]
 fn deleting_auth_method_deletes_its_rules_and_tokens() {
     use model::acl::{AuthMethod, BindingRule};

@@ -215,7 +215,7 @@ fn acl_objects_require_read_and_secrets_require_write() {
     assert_eq!(run_checked(&both), [json!(["default", "hunter2"]), json!(["team", REDACTED])]);
 }
 
-/// Regression test for acl/A-27 in `docs/internals/acl-tests.md`.
+/// Regression test for acl/A-27 in `tests/inventory/acl.md`.
 #[test]
 fn token_secret_is_redacted_without_acl_write() {
     use model::{

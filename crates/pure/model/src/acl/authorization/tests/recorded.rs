@@ -86,7 +86,7 @@ const REJECTED: [(&str, &str); 14] = [
     ),
 ];
 
-/// Covers acl/A-7, acl/A-11 in `docs/internals/acl-tests.md`.
+/// Covers acl/A-7, acl/A-11 in `tests/inventory/acl.md`.
 #[test]
 fn accepted_policies_match_consul() {
     for (text, granted, denied) in ACCEPTED {
