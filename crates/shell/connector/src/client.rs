@@ -64,6 +64,7 @@ pub fn stream(
 /// The policies of a [`fetch`].
 #[allow(missing_debug_implementations, reason = "it holds a function")]
 pub struct FetchPolicy<'p> {
+    /// Reached without TLS, whatever its scheme.
     pub proxy: Option<Intercept>,
     /// Called only for an `https` URL, because loading the system's roots is slow.
     pub tls: &'p (dyn Fn() -> Result<Arc<ClientConfig>, String> + Sync),

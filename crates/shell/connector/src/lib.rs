@@ -4,8 +4,8 @@
 //! a URL and opens `CONNECT` tunnels through it.
 //!
 //! [`client`] sends HTTP requests, and [`redirect`] resolves their redirects. Trust, retries and
-//! the wording of errors are left to the callers, because their requirements conflict. [`tls_probe`]
-//! tests whether an endpoint answers TLS.
+//! the wording of errors are left to the callers, because their requirements conflict.
+//! [`tls_probe`] tests whether an endpoint answers TLS.
 
 mod http_stream;
 mod once;
