@@ -1,6 +1,6 @@
 //! Fuzzes service names received from peers (`peering::identity`).
 
-use peering::{ServiceName, identity::bare_name};
+use peering::{WireName, identity::bare_name};
 
 use crate::invariant;
 
@@ -14,8 +14,8 @@ pub const DICTIONARY: &[&str] = &["/", "default", "default/default/web", "web", 
 pub fn run(data: &[u8]) {
     let Some(text) = invariant::as_utf8(data) else { return };
     for partition in ["", "default", "team"] {
-        let name = ServiceName::parse(text, partition);
-        assert_eq!(ServiceName::parse(&name.to_string(), &name.partition), name);
+        let name = WireName::parse(text, partition);
+        assert_eq!(WireName::parse(&name.to_string(), &name.partition), name);
         assert!(text.ends_with(bare_name(text)));
         assert_eq!(bare_name(text), &*name.name);
     }
