@@ -210,13 +210,13 @@ impl<'e> Gateway<'e> {
 
     fn with_updated_status(&self, now: Timestamp) -> Option<ConfigEntry> {
         let entry_ref = ResourceReference::default();
-        let mut conditions = vec![match self.is_accepted() {
-            true => condition(ACCEPTED, true, ACCEPTED, "gateway is valid", entry_ref),
-            false => {
-                let message = "gateway references invalid certificates";
-                condition(ACCEPTED, false, "InvalidCertificates", message, entry_ref)
-            }
-        }];
+        let accepted = if self.is_accepted() {
+            condition(ACCEPTED, true, ACCEPTED, "gateway is valid", entry_ref)
+        } else {
+            let message = "gateway references invalid certificates";
+            condition(ACCEPTED, false, "InvalidCertificates", message, entry_ref)
+        };
+        let mut conditions = vec![accepted];
         conditions.extend(self.listeners.iter().map(|listener| {
             let listener_ref = self.listener_ref(listener);
             // A TCP listener cannot choose between several routes, because a connection has no
