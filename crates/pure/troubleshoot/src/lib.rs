@@ -5,6 +5,7 @@
 //! check that could not be made is [`report::Status::Unknown`], never OK.
 
 mod address;
+pub mod authorization;
 pub mod call;
 pub mod cluster;
 pub mod destination;
@@ -12,3 +13,4 @@ mod maintenance;
 pub mod peerings;
 pub mod proxies;
 pub mod report;
+pub mod topology;

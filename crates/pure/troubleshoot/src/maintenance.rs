@@ -1,6 +1,10 @@
-//! The commands that end maintenance. They act on the agent that the CLI talks to.
+//! Maintenance checks, and the commands that end maintenance on the agent that the CLI talks to.
 
-use model::tenancy::DEFAULT;
+use model::{
+    HealthCheck,
+    catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
+    tenancy::DEFAULT,
+};
 use syntax::shell::quoted;
 
 pub(crate) const END_FOR_NODE: &str = "consul maint -disable";
@@ -12,4 +16,8 @@ pub(crate) fn end_for_service(namespace: &str, id: &str) -> String {
         namespace => format!("CONSUL_NAMESPACE={} ", quoted(namespace)),
     };
     format!("{environment}{END_FOR_NODE} -service {}", quoted(id))
+}
+
+pub(crate) fn is_maintenance(check: &HealthCheck) -> bool {
+    check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX) || &*check.check_id == NODE_MAINTENANCE
 }

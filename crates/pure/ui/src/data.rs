@@ -23,7 +23,6 @@ mod service;
 mod service_mesh;
 mod service_row;
 mod sessions;
-mod sidecars;
 mod tenancies;
 
 use model::{Str, Tenancy, Timestamp, acl::Required, config_entry::permissions::required_to_read};
@@ -48,19 +47,16 @@ pub use overview::Overview;
 pub use peer::{ExportRow, Peer};
 pub use peer_row::PeerRow;
 pub use permissions::{PagePermissions, UiAction};
-pub use rule::{Effect, Rule};
+pub use rule::Rule;
 pub(crate) use search::MAX_HITS_PER_KIND;
 pub use search::{Hit, HitKind, SearchResults};
 pub use service::Service;
 pub use service_mesh::{
-    Call, Gateway, GatewayRole, Instance, MeshData, Origin, Party, PeerTopology, Presence,
-    ProxyFault, ProxyRow, Route, Routing, ServiceRef, ServiceTopology, Split, Target, UpstreamRow,
-    Verdict,
+    Instance, MeshData, PeerTopology, Route, Routing, ServiceTopology, Split, Target, UpstreamRow,
 };
+pub use service_row::ServiceRow;
 pub(crate) use service_row::external_source;
-pub use service_row::{Health, ServiceRow};
 pub use sessions::SessionRow;
-pub(crate) use sidecars::Sidecars;
 pub use tenancies::Tenancies;
 
 use crate::{

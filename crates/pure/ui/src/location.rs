@@ -1,8 +1,9 @@
 //! The datacenter, partition, namespace and peer that a page refers to.
 
-use model::{PeerName, Scope, Str, Tenancy, tenancy::DEFAULT};
+use model::{PeerName, Scope, ServiceName, Str, Tenancy, tenancy::DEFAULT};
 use serde::{Deserialize, Serialize};
 use syntax::shell::quoted;
+use troubleshoot::topology::ServiceRef;
 
 use crate::url;
 
@@ -18,6 +19,11 @@ pub struct PageLocation {
 }
 
 impl PageLocation {
+    /// Returns the service of this name in the page's tenancy and cluster.
+    pub(crate) fn service(&self, name: &ServiceName) -> ServiceRef {
+        ServiceRef::new(&self.peer, &self.tenancy.partition, &self.tenancy.namespace, name)
+    }
+
     /// Parses the location from the leading path segments and removes those segments from `parts`.
     /// Returns `None` if there is no datacenter segment.
     pub(crate) fn take_from_segments(parts: &mut Vec<String>) -> Option<Self> {

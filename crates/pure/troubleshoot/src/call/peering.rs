@@ -20,6 +20,29 @@ pub struct PeeringFacts {
     pub has_instances: bool,
 }
 
+/// The effect of a peering's state on the calls to one service.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Condition {
+    Active,
+    /// The stream is down, but proxies keep calling the instances that were last imported.
+    Stale,
+    /// The stream is down, and no instance was imported.
+    Down,
+    /// The peering was deleted, so neither side trusts the other's certificates.
+    Ended,
+}
+
+impl Condition {
+    pub(crate) const fn of(state: PeeringState, has_instances: bool) -> Self {
+        match state {
+            PeeringState::Active => Self::Active,
+            PeeringState::Deleting | PeeringState::Terminated => Self::Ended,
+            _ if has_instances => Self::Stale,
+            _ => Self::Down,
+        }
+    }
+}
+
 pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
     let peer = &target.peer;
     let Some(state) = facts.state else {
@@ -36,16 +59,13 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
         };
     };
     let summary = format!("the peering with {peer} is {state}");
-    let mut finding = match state {
-        PeeringState::Active => return Finding::ok("peering", summary),
-        PeeringState::Deleting | PeeringState::Terminated => {
-            Finding::broken("peering.ended", summary)
-                .detail("It was deleted. Peer the clusters again with a new peering token.")
-        }
-        // Proxies keep calling the instances that were last imported.
-        _ if facts.has_instances => Finding::warning("peering.stale", summary)
+    let mut finding = match Condition::of(state, facts.has_instances) {
+        Condition::Active => return Finding::ok("peering", summary),
+        Condition::Ended => Finding::broken("peering.ended", summary)
+            .detail("It was deleted. Peer the clusters again with a new peering token."),
+        Condition::Stale => Finding::warning("peering.stale", summary)
             .detail(format!("The addresses and health of {target} may be out of date.")),
-        _ => Finding::broken("peering.down", summary)
+        Condition::Down => Finding::broken("peering.down", summary)
             .detail(format!("No instance of {} was imported.", target.service.name)),
     };
     finding.details.extend(facts.trouble.iter().map(|trouble| format!("Last error: {trouble}")));

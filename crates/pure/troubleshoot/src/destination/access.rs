@@ -10,6 +10,7 @@ use state::{Reader, query::IntentionsTo};
 use syntax::spelling::closest;
 
 use super::facts::{Access, Verdict};
+use crate::authorization::{self, Effect};
 
 /// Maximum number of near misses, and of L7 permissions, that are listed.
 const MAX_LINES: usize = 8;
@@ -40,8 +41,10 @@ fn evaluate(
 ) -> Access {
     let all = rules_for(reader, destination);
     let allows_by_default = decide(&[], source, default).allowed;
-    let Some(rule) = decide(&all, source, default).rule.and_then(|index| all.get(index)) else {
-        return if allows_by_default {
+    let rule = all.iter().find(|rule| rule.matches_caller(source));
+    let effect = authorization::Verdict::of(rule).effect(allows_by_default);
+    let Some(rule) = rule else {
+        return if effect == Some(Effect::Allow) {
             Access { verdict: Verdict::AllowedByDefault, evidence: Vec::new() }
         } else {
             Access {
@@ -51,11 +54,11 @@ fn evaluate(
         };
     };
     let permissions = &rule.source.permissions;
-    let verdict = match permissions.is_empty() {
-        true if rule.allows() => Verdict::Allowed,
-        true => Verdict::Denied,
-        false if rule.may_allow_request(allows_by_default) => Verdict::PerRequest,
-        false => Verdict::NoRequestAllowed,
+    let verdict = match effect {
+        Some(Effect::Allow) => Verdict::Allowed,
+        Some(Effect::L7) => Verdict::PerRequest,
+        _ if permissions.is_empty() => Verdict::Denied,
+        _ => Verdict::NoRequestAllowed,
     };
     let mut evidence = vec![format!("Intention: {rule}")];
     evidence.extend(permissions.iter().take(MAX_LINES).map(describe_permission));

@@ -3,8 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck,
-    catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
+    CheckServiceNode, CheckStatus, HealthCheck, catalog::NODE_MAINTENANCE,
     mesh::proxy_status::ConfigState,
 };
 use state::query::LeaderView;
@@ -12,6 +11,7 @@ use state::query::LeaderView;
 use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
 use crate::{
     address::{ServerMachines, is_loopback, shares_node_address},
+    maintenance::is_maintenance,
     proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state},
 };
 
@@ -248,10 +248,6 @@ impl<'r> Rows<'r> {
             is_registered_port: self.other_registered_port().is_none(),
         })
     }
-}
-
-fn is_maintenance(check: &HealthCheck) -> bool {
-    check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX) || &*check.check_id == NODE_MAINTENANCE
 }
 
 fn describe_check(check: &HealthCheck) -> String {

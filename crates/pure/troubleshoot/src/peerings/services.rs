@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use model::{
     CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Scope, Str, Tenancy,
-    catalog::{CONSUL_SERVICE_NAME, NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX, SIDECAR_SUFFIX},
+    catalog::{CONSUL_SERVICE_NAME, SIDECAR_SUFFIX},
     intention::{PeerIntentions, Service},
     peering::{
         FailingCheck, Finding, ServiceHealth, UnhealthyInstance, UnhealthyService,
@@ -18,6 +18,7 @@ use state::{Reader, exports::is_mesh_service, query};
 use syntax::spelling::closest;
 
 use super::DiagnosisInput;
+use crate::maintenance::is_maintenance;
 
 /// Maximum number of critical instances reported per service.
 pub(super) const MAX_INSTANCES: usize = 5;
@@ -171,9 +172,7 @@ pub(super) fn instance_address(CheckServiceNode { node, service, .. }: &CheckSer
 
 pub(super) fn summarize_check(check: &HealthCheck) -> FailingCheck {
     // A maintenance check has the operator's reason in its notes.
-    let is_maintenance = &*check.check_id == NODE_MAINTENANCE
-        || check.check_id.starts_with(SERVICE_MAINTENANCE_PREFIX);
-    let text = if is_maintenance { &check.notes } else { &check.output };
+    let text = if is_maintenance(check) { &check.notes } else { &check.output };
     let first = text.lines().map(str::trim).find(|line| !line.is_empty());
     let visible = |c: &char| !c.is_control();
     let output = first.unwrap_or_default().chars().filter(visible).take(MAX_OUTPUT_CHARS).collect();

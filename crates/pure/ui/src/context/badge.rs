@@ -3,8 +3,9 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::PeeringState;
+use troubleshoot::topology::Health;
 
-use crate::data::{Health, PeerRow};
+use crate::data::PeerRow;
 
 /// The severity of a status, which selects its color.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,8 +11,9 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
+use troubleshoot::authorization::Effect;
 
-use super::{Effect, Rule};
+use super::Rule;
 
 /// The wildcard for names and namespaces.
 const WILDCARD: &str = "*";
@@ -65,7 +66,7 @@ impl Callers {
         let peers = importing_peers(reader, service);
         let decision = |intention: &Intention<'_>, overrider: Option<&Intention<'_>>| {
             let peer = &intention.source.peer;
-            if !peer.is_local() && !peers.iter().any(|name| name.matches(peer)) {
+            if !peer.is_local() && !peers.contains(&peer.folded()) {
                 return Decision::NotExported;
             }
             overrider.map_or(Decision::Applies, |overrider| {

@@ -8,8 +8,9 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query};
+use troubleshoot::topology::Health;
 
-use super::{Health, ServiceRow};
+use super::ServiceRow;
 use crate::{
     page::{LOCAL_CLUSTER, ListOptions, Page},
     url::element_id,

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use state::Reader;
+use troubleshoot::topology::Health;
 
-use super::{Health, catalog};
+use super::catalog;
 use crate::page::{LOCAL_CLUSTER, ListOptions, Page};
 
 /// The number of local services and nodes in each state.

@@ -7,8 +7,9 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, exports::ResolvedExport, query};
+use troubleshoot::topology::mesh_endpoints_query;
 
-use super::{PeerCallers, service_row::ServiceRow, sidecars::mesh_endpoints_query};
+use super::{PeerCallers, service_row::ServiceRow};
 use crate::{live::LivePeerings, location::PageLocation, url::element_id};
 
 /// Data for the peer page, in addition to the summary in the peer's [`PeerRow`](super::PeerRow).

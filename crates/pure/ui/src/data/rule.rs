@@ -11,6 +11,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::Reader;
+use troubleshoot::authorization::Effect;
 
 use super::permissions::describe_missing;
 use crate::url::element_id;
@@ -38,15 +39,6 @@ pub struct Rule {
     pub description: Str,
     /// The permission needed to edit the intention, if the caller lacks it.
     pub missing_permission: Option<Str>,
-}
-
-/// The effect of an intention.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Effect {
-    Allow,
-    Deny,
-    /// L7 permissions decide each request by its path, method or headers.
-    L7,
 }
 
 impl Rule {

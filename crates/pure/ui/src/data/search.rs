@@ -3,8 +3,9 @@
 use model::{PeerName, Str};
 use serde::{Deserialize, Serialize};
 use state::{Reader, query};
+use troubleshoot::topology::Health;
 
-use super::{Health, PeerRow, Tenancies, catalog};
+use super::{PeerRow, Tenancies, catalog};
 use crate::page::{ListOptions, Page};
 
 /// Maximum number of results of one kind.

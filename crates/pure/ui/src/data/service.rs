@@ -5,12 +5,9 @@ use std::collections::BTreeSet;
 use model::{CheckServiceNode, PeerName, ServiceName, intention::Service as IntentionService};
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery};
+use troubleshoot::topology::{is_sidecar, mesh_endpoints_query};
 
-use super::{
-    Callers,
-    catalog::export_consumers,
-    sidecars::{is_sidecar, mesh_endpoints_query},
-};
+use super::{Callers, catalog::export_consumers};
 use crate::location::PageLocation;
 
 /// A local or imported service.

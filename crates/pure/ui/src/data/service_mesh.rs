@@ -1,26 +1,15 @@
 //! Data for the topology, routing, instance and proxy pages.
-//!
-//! A topology is read in two steps. `links` derives the pairs of services from upstreams, discovery
-//! chains, gateways and intentions. `calls` then adds health and the effective intention, only for
-//! the pairs that the page shows.
 
-mod calls;
-mod directory;
 mod instance;
-mod links;
-mod proxies;
 mod routing;
 mod topology;
 
 use model::Str;
 use serde::{Deserialize, Serialize};
 use state::{Reader, query::LeaderView};
+use troubleshoot::topology::ProxyRow;
 
-pub use calls::{Call, Gateway, GatewayRole, Verdict};
-pub use directory::{Party, Presence, ServiceRef};
 pub use instance::{Instance, UpstreamRow};
-pub use links::Origin;
-pub use proxies::{ProxyFault, ProxyRow};
 pub use routing::{Route, Routing, Split, Target};
 pub use topology::{PeerTopology, ServiceTopology};
 

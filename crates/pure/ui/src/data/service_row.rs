@@ -1,17 +1,11 @@
 //! Per-service aggregation of instances and their health.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, NodeName, PeerName, ServiceKind, ServiceName,
-    StoredStatus, Str,
-};
+use model::{CheckServiceNode, NodeName, PeerName, ServiceKind, ServiceName, Str};
 use serde::{Deserialize, Serialize};
+use troubleshoot::topology::{Health, Sidecars, is_sidecar};
 
-use super::sidecars::{Sidecars, is_sidecar};
 use crate::url::element_id;
 
 /// A summary of all instances of one service in one cluster.
@@ -45,51 +39,6 @@ pub struct ServiceRow {
     pub exported_to: BTreeSet<PeerName>,
     /// A node name, address or instance ID that contains the list's search text.
     pub matched_instance: Option<Str>,
-}
-
-/// Aggregate health status, ordered from best to worst.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Health {
-    /// No checks are registered. An instance without checks counts as healthy, as it does in DNS.
-    Unchecked,
-    Passing,
-    Warning,
-    Critical,
-}
-
-impl Health {
-    /// Returns the name that Consul's UI uses for the status.
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Unchecked => "empty",
-            Self::Passing => "passing",
-            Self::Warning => "warning",
-            Self::Critical => "critical",
-        }
-    }
-
-    /// Parses a check status. Unknown values count as critical.
-    pub(crate) fn from_status(status: &StoredStatus) -> Self {
-        match status.known() {
-            Some(CheckStatus::Passing) => Self::Passing,
-            Some(CheckStatus::Warning) => Self::Warning,
-            _ => Self::Critical,
-        }
-    }
-
-    /// Returns the worst status among `checks`.
-    pub(crate) fn worst<'c>(checks: impl IntoIterator<Item = &'c Arc<HealthCheck>>) -> Self {
-        checks
-            .into_iter()
-            .map(|check| Self::from_status(&check.status))
-            .max()
-            .unwrap_or(Self::Unchecked)
-    }
-
-    /// Returns `true` if the status is warning or critical.
-    pub(crate) const fn is_failing(self) -> bool {
-        matches!(self, Self::Warning | Self::Critical)
-    }
 }
 
 /// Returns the system that registered the instance, if its metadata names one.

@@ -1,11 +1,9 @@
 //! The services of a peer that are allowed to call an exported service.
 
 use std::fmt;
+use troubleshoot::authorization::Effect;
 
-use crate::{
-    context::RenderContext,
-    data::{Effect, ExportRow},
-};
+use crate::{context::RenderContext, data::ExportRow};
 
 /// The peer services allowed to call an exported service, derived from mesh membership, intentions
 /// and the default policy.

@@ -1,6 +1,7 @@
 //! The table of effective decisions for each caller of a service, ending with the default policy.
 
 use askama::{Template, filters::HtmlSafe};
+use troubleshoot::authorization::Effect;
 
 use super::{
     cluster::ClusterLabel,
@@ -8,7 +9,7 @@ use super::{
 };
 use crate::{
     context::{Badge, RenderContext, Tone},
-    data::{CallerRow, Callers, Decision, Effect, Rule},
+    data::{CallerRow, Callers, Decision, Rule},
 };
 
 const UNKNOWN_BADGE: Badge = Badge::small(Tone::None, "unknown", "Unknown");

@@ -2,8 +2,9 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::HealthCheck;
+use troubleshoot::topology::Health;
 
-use crate::{context::Badge, data::Health, url::element_id};
+use crate::{context::Badge, url::element_id};
 
 /// Maximum number of checks shown, and of characters in the preview of a check's output.
 const MAX_ROWS: usize = 200;

@@ -1,11 +1,11 @@
 //! The label for the cluster that a row belongs to.
 
 use askama::{Template, filters::HtmlSafe};
+use troubleshoot::topology::Health;
 
 use super::note::Note;
 use crate::{
     context::{Badge, RenderContext},
-    data::Health,
     page::Tab,
 };
 

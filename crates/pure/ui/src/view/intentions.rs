@@ -3,6 +3,7 @@
 use askama::Template;
 use model::PeerName;
 use syntax::shell::{quote_arguments, quoted};
+use troubleshoot::authorization::Effect;
 
 use super::{
     ICONS,
@@ -19,7 +20,7 @@ use super::{
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::{Effect, Intentions, Rule, UiAction},
+    data::{Intentions, Rule, UiAction},
     page::{ConfigPage, Dialog, IntentionDraft, ListOptions},
     url,
 };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use model::{NodeService, ServiceKind, Str};
 use syntax::shell::quoted;
+use troubleshoot::topology::Health;
 
 use super::{
     ICONS,
@@ -19,7 +20,7 @@ use super::{
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::{Health, Node},
+    data::Node,
     page::MeshPage,
     url,
 };

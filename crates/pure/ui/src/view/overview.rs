@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use askama::Template;
+use troubleshoot::topology::Health;
 
 use super::{ICONS, panel::ReportPanel};
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::{Health, Overview},
+    data::Overview,
     page::{LOCAL_CLUSTER, ListOptions},
     report::ReportKind,
 };

@@ -1,9 +1,8 @@
 //! Formatting of an intention's action and service names.
 
-use crate::{
-    context::{Badge, Tone},
-    data::Effect,
-};
+use troubleshoot::authorization::Effect;
+
+use crate::context::{Badge, Tone};
 
 /// Returns the badge for an intention's effect.
 pub(super) const fn effect_badge(effect: Effect) -> Badge {

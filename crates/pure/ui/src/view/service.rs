@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use askama::Template;
 use model::{CheckServiceNode, Node, NodeService, ServiceKind};
 use syntax::shell::quoted;
+use troubleshoot::topology::{Health, Sidecars};
 
 use super::{
     ICONS, bar::FilterBar, button::Button, callers::CallerTable, checks::CheckTable,
@@ -14,7 +15,7 @@ use super::{
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::{Health, Service, Sidecars, UiAction, external_source},
+    data::{Service, UiAction, external_source},
     page::{CallDraft, IntentionDraft, ListOptions, MeshPage, Page},
     url,
 };

@@ -1,9 +1,9 @@
 //! The topology, routing, instance and proxy pages.
 
+mod badges;
 mod call;
 mod graph;
 mod instance;
-mod judgement;
 mod party;
 mod peer_topology;
 mod proxies;

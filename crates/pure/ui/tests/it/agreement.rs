@@ -4,7 +4,7 @@
 
 use mesh::DefaultPolicy;
 use model::{
-    PeerName,
+    PeerName, PeeringState,
     intention::{Caller, Service},
     mesh::proxy_status::{ConfigState, ProxyStatus},
     peering::{Diagnosis, Finding, Verdict},
@@ -15,6 +15,10 @@ use state::{
     query::{LeaderView, PeeringGet, Query},
 };
 use troubleshoot::{
+    call::{
+        Target,
+        peering::{self, PeeringFacts},
+    },
     destination::{DestinationQuery, Subject},
     peerings::{self, ConnectionProbe, DiagnosisInput, Observations},
     report::Status,
@@ -22,7 +26,7 @@ use troubleshoot::{
 
 use super::{
     sample::SampleCluster,
-    sample_mesh::{call, register, running},
+    sample_mesh::{call, mesh_service, register, running, upstream},
 };
 
 const PEER: &str = "ams1";
@@ -204,4 +208,17 @@ fn all_three_warn_about_a_stopped_sidecar_if_another_works() {
     assert_eq!(trace(&sample), (Status::Warning, "sidecar.down".to_owned()));
     assert_eq!(peerings::status(&doctor(&sample)), Status::Warning);
     assert_eq!(topology(&sample), "Degraded");
+}
+
+#[test]
+fn failing_peering_without_imports_breaks_the_trace_and_the_topology() {
+    let peer = "warehouse-gdansk";
+    let target = Target { peer: peer.into(), service: Service::in_default_tenancy("nosuch") };
+    let facts = PeeringFacts { state: Some(PeeringState::Failing), ..PeeringFacts::default() };
+    assert_eq!(peering::check(&target, &facts).status, Status::Broken);
+
+    let mut sample = SampleCluster::new();
+    mesh_service(&mut sample, "web", "passing", &json!([upstream("nosuch", peer)]));
+    let row = call(&sample.html("fra1/topology"), &format!("web → calls nosuch in {peer}"));
+    assert!(row.starts_with("Broken") && row.contains("is failing"), "{row}");
 }

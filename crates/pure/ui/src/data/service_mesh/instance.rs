@@ -5,16 +5,9 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
+use troubleshoot::topology::{Call, Calls, Chains, ProxyRow, Sidecars, mesh_endpoints_query};
 
-use super::{
-    calls::{Call, Calls},
-    links::Chains,
-    proxies::ProxyRow,
-};
-use crate::{
-    data::sidecars::{Sidecars, mesh_endpoints_query},
-    location::PageLocation,
-};
+use crate::location::PageLocation;
 
 /// An instance with its sidecars.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,7 +49,8 @@ impl Instance {
             .collect();
         let partition = &location.tenancy.partition;
         let mut chains = Chains::new(&location.datacenter);
-        let (mut calls, mut upstreams) = (Calls::new(reader, leader, location), Vec::new());
+        let mut calls = Calls::new(reader, leader, partition, &location.datacenter);
+        let mut upstreams = Vec::new();
         let mut proxies = ProxyRow::withdrawn(reader, leader, &location.tenancy);
         proxies.retain(|row| {
             let is_missing = location.peer.is_local() && sidecars.is_empty();

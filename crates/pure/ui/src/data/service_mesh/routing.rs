@@ -10,11 +10,8 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Reader, query::LeaderView};
 use syntax::duration::GoDuration;
+use troubleshoot::topology::{Directory, Party, Presence, ROUTING_KINDS, ServiceRef, compile};
 
-use super::{
-    directory::{Directory, Party, Presence, ServiceRef},
-    links::{ROUTING_KINDS, compile},
-};
 use crate::{data::service::Service, location::PageLocation};
 
 /// Maximum number of targets on a page. Routes can share a splitter, so the unfolded chain can be
@@ -74,7 +71,7 @@ impl Routing {
         location: &PageLocation,
         name: &ServiceName,
     ) -> Option<Self> {
-        let service = ServiceRef::at(location, name);
+        let service = location.service(name);
         if !service.peer.is_local() || !service.is_readable(reader) {
             return None;
         }

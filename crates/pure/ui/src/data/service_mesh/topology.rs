@@ -8,12 +8,10 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, query::LeaderView};
-
-use super::{
-    calls::{Call, Calls, Gateway},
-    directory::{Party, Presence, ServiceRef, WILDCARD},
-    links::{Link, Links, Origin},
+use troubleshoot::topology::{
+    Call, Calls, Gateway, Link, Links, Origin, Party, Presence, ServiceRef, WILDCARD,
 };
+
 use crate::{
     data::{catalog::export_consumers, service::Service},
     location::PageLocation,
@@ -36,7 +34,8 @@ impl ServiceTopology {
         location: &PageLocation,
         name: &ServiceName,
     ) -> Option<Self> {
-        let (partition, service) = (&location.tenancy.partition, ServiceRef::at(location, name));
+        let partition = &location.tenancy.partition;
+        let service = location.service(name);
         if !service.is_readable(reader) {
             return None;
         }
@@ -44,7 +43,7 @@ impl ServiceTopology {
         let key = service.key();
         let (mut inbound, outbound): (Vec<Link>, Vec<Link>) =
             links.all.into_iter().partition(|link| link.destination.key() == key);
-        let mut calls = Calls::new(reader, leader, location);
+        let mut calls = Calls::new(reader, leader, partition, &location.datacenter);
         let party = calls.party(reader, &service);
         if service.peer.is_local() {
             let mut exports = export_consumers(reader, &location.tenancy);
@@ -95,7 +94,8 @@ impl PeerTopology {
             is_here(if link.source.peer.is_local() { &link.source } else { &link.destination })
         };
         let links = Links::read(reader, tenancy, &location.datacenter, None).all;
-        let mut resolver = Calls::new(reader, leader, location);
+        let mut resolver =
+            Calls::new(reader, leader, &location.tenancy.partition, &location.datacenter);
         let calls =
             links.into_iter().filter(crosses).map(|link| resolver.resolve(reader, link)).collect();
         let mut exports: BTreeMap<PeerName, usize> = BTreeMap::new();

@@ -2,14 +2,14 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::Str;
+use troubleshoot::topology::{Call, CallContext, Origin, ServiceRef, evaluate};
 
 use super::{
-    judgement::{AVAILABLE, gateway_name, judge, rank},
+    badges::{AVAILABLE, decision_badge, rank, state_badge},
     party::{PartyLabel, prefix},
 };
 use crate::{
     context::{Badge, RenderContext},
-    data::{Call, Origin, ServiceRef},
     page::CallDraft,
     shell::FeatureState,
     url::element_id,
@@ -44,7 +44,17 @@ impl CallRow {
         let (from, to) = (&call.source.service, &call.destination.service);
         let source = PartyLabel::new(context, &call.source);
         let destination = PartyLabel::new(context, &call.destination);
-        let (decision, reasons) = judge(context, call, &source, &destination);
+        let policy = context.shell.intention_policy;
+        let allows_by_default =
+            if from.peer.is_local() { policy.allows_local } else { policy.allows_peers };
+        let peer = call.peer().and_then(|peer| context.data.peer(peer));
+        let facts = CallContext {
+            destination: &destination.name,
+            allows_by_default,
+            peering: peer.map(|peer| peer.state),
+            is_peering_degraded: peer.is_some_and(|peer| peer.is_degraded()),
+        };
+        let reasons = evaluate(call, &facts);
         let allowed = if call.origin == Origin::Linked { "Linked" } else { "Allowed" };
         let is_named = from.is_in_catalog() && to.is_in_catalog();
         let is_measured = is_named && from.peer.is_local();
@@ -52,7 +62,7 @@ impl CallRow {
         let is_checkable = is_named && call.source.kind.is_typical();
         Self {
             id: element_id("call", &[names(from), names(to)].concat()),
-            state: reasons.first().map_or(AVAILABLE, |reason| reason.state),
+            state: reasons.first().map_or(AVAILABLE, |reason| state_badge(reason.state)),
             label: reasons.first().map_or(allowed, |reason| reason.label),
             note: reasons.iter().map(|reason| reason.text.as_str()).collect::<Vec<_>>().join(" "),
             has_gateway: !call.gateways.is_empty(),
@@ -61,7 +71,7 @@ impl CallRow {
                 Origin::Routed(_) => "routed",
                 _ => "",
             },
-            decision,
+            decision: decision_badge(call, allows_by_default),
             path: path(call),
             rate: if is_measured && !is_failover {
                 rate_selector(context, from, Some(to))
@@ -126,7 +136,7 @@ fn path(call: &Call) -> String {
             (!call.source.kind.is_typical()).then(|| call.source.kind.as_str().replace('-', " "))
         }
     };
-    let gateways = call.gateways.iter().map(|it| format!("via {}", gateway_name(it.role)));
+    let gateways = call.gateways.iter().map(|it| format!("via {}", it.role.label()));
     gateways.chain(origin).collect::<Vec<_>>().join(", ")
 }
 

@@ -8,15 +8,15 @@
 use std::collections::BTreeMap;
 
 use askama::{Template, filters::HtmlSafe};
+use troubleshoot::topology::Presence;
 
 use super::{
+    badges::{AVAILABLE, BLOCKED, BROKEN, DEGRADED, rank},
     call::CallRow,
-    judgement::{AVAILABLE, BLOCKED, BROKEN, DEGRADED, rank},
     party::{PartyLabel, UNKNOWN},
 };
 use crate::{
     context::{Badge, RenderContext},
-    data::Presence,
     page::Tab,
     url::element_id,
 };

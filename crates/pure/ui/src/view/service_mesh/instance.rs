@@ -2,12 +2,13 @@
 
 use askama::Template;
 use model::{CheckServiceNode, Str};
+use troubleshoot::topology::Health;
 
 use super::{call::CallRow, proxies::ProxyTable};
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::{Health, Instance},
+    data::Instance,
     url::encode_segment,
     view::{
         ICONS, checks::CheckTable, cluster::ClusterLabel, footer::ListFooter,

@@ -2,11 +2,13 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::ServiceName;
-use troubleshoot::report::Status;
+use troubleshoot::{
+    report::Status,
+    topology::{Party, Presence, ProxyFault, ServiceRef},
+};
 
 use crate::{
     context::{Badge, RenderContext, Tone},
-    data::{Party, Presence, ProxyFault, ServiceRef},
     page::MeshPage,
     view::rule::display_name,
 };
@@ -43,7 +45,7 @@ impl PartyLabel {
     pub(super) fn new(context: &RenderContext<'_>, party: &Party) -> Self {
         let service = &party.service;
         let is_stale = context.data.peer(&service.peer).is_some_and(|peer| peer.is_stale());
-        let presence = if is_stale { Presence::Untracked } else { party.presence };
+        let presence = party.current_presence(is_stale);
         let has_page = matches!(party.presence, Presence::Known { .. });
         Self {
             name: name(context, service),

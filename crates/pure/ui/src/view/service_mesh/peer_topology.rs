@@ -4,17 +4,18 @@
 use std::collections::BTreeMap;
 
 use askama::{Template, filters::Safe};
+use troubleshoot::topology::Presence;
 
 use super::{
+    badges::{DEGRADED, rank},
     call::{CallRow, CallTable, RatesNote, filter},
     graph::{Cluster, Graph, tally},
-    judgement::{DEGRADED, rank},
     party::overall_badge,
 };
 use crate::{
     command::Commands,
     context::{Badge, RenderContext},
-    data::{PeerTopology, Presence},
+    data::PeerTopology,
     page::ListOptions,
     url::element_id,
     view::{ICONS, bar::FilterBar, footer::ListFooter},

@@ -2,13 +2,15 @@
 
 use askama::{Template, filters::HtmlSafe};
 use model::Timestamp;
-use troubleshoot::report::{Finding, Status};
+use troubleshoot::{
+    report::{Finding, Status},
+    topology::{Health, ProxyRow},
+};
 
 use super::party::UNKNOWN;
 use crate::{
     command::Commands,
     context::{Badge, RenderContext, Tone},
-    data::{Health, ProxyRow},
     page::MeshPage,
     url::element_id,
     view::{ICONS, bar::FilterBar, footer::ListFooter},

@@ -1,12 +1,13 @@
 //! The routing tab of a service.
 
 use askama::Template;
+use troubleshoot::topology::Presence;
 
 use super::party::PartyLabel;
 use crate::{
     command::Commands,
     context::RenderContext,
-    data::{Presence, Route, Routing, Split, Target},
+    data::{Route, Routing, Split, Target},
     page::ConfigPage,
     url::encode_segment,
     view::{ICONS, service_header::ServiceHeader},

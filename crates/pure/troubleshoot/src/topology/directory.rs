@@ -12,16 +12,13 @@ use model::{
 use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
 
-use super::proxies::{ProxyFault, ProxyRow};
-use crate::{
-    data::{
-        service_row::Health,
-        sidecars::{Sidecars, is_sidecar, mesh_endpoints_query},
-    },
-    location::PageLocation,
+use super::{
+    health::Health,
+    proxies::{ProxyFault, ProxyRow},
+    sidecars::{Sidecars, is_sidecar, mesh_endpoints_query},
 };
 
-pub(super) const WILDCARD: &str = "*";
+pub const WILDCARD: &str = "*";
 
 /// The source or destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -39,7 +36,7 @@ pub struct ServiceRef {
 }
 
 impl ServiceRef {
-    pub(super) fn new(peer: &str, partition: &Str, namespace: &Str, name: &ServiceName) -> Self {
+    pub fn new(peer: &str, partition: &Str, namespace: &Str, name: &ServiceName) -> Self {
         Self {
             peer: PeerName::of(peer).folded(),
             datacenter: "".into(),
@@ -50,16 +47,12 @@ impl ServiceRef {
         }
     }
 
-    pub(super) fn at(location: &PageLocation, name: &ServiceName) -> Self {
-        Self::new(&location.peer, &location.tenancy.partition, &location.tenancy.namespace, name)
-    }
-
-    pub(super) fn from_target(target: &ChainTarget, local_datacenter: &str) -> Self {
+    pub fn from_target(target: &ChainTarget, local_datacenter: &str) -> Self {
         Self::new(&target.peer, &target.partition, &target.namespace, &target.service)
             .in_datacenter(&target.datacenter, local_datacenter)
     }
 
-    pub(super) fn in_datacenter(self, datacenter: &Str, local_datacenter: &str) -> Self {
+    pub fn in_datacenter(self, datacenter: &Str, local_datacenter: &str) -> Self {
         if **datacenter == *local_datacenter || !self.peer.is_local() {
             return self;
         }
@@ -67,32 +60,32 @@ impl ServiceRef {
     }
 
     /// Returns a copy for comparisons, because service names match in any case.
-    pub(crate) fn key(&self) -> Self {
+    pub fn key(&self) -> Self {
         Self { name: self.name.folded(), ..self.clone() }
     }
 
-    pub(crate) fn is_wildcard(&self) -> bool {
+    pub fn is_wildcard(&self) -> bool {
         self.name.is_wildcard()
     }
 
-    pub(crate) fn is_hidden(&self) -> bool {
+    pub fn is_hidden(&self) -> bool {
         self.name.is_empty()
     }
 
-    pub(crate) fn is_remote(&self) -> bool {
+    pub fn is_remote(&self) -> bool {
         !self.peer.is_local() || !self.datacenter.is_empty()
     }
 
     /// Returns `true` if this cluster's catalog can hold the instances.
-    pub(crate) fn is_in_catalog(&self) -> bool {
+    pub fn is_in_catalog(&self) -> bool {
         self.datacenter.is_empty() && !self.is_query && !self.is_wildcard() && !self.is_hidden()
     }
 
-    pub(super) fn tenancy(&self) -> Tenancy {
+    pub fn tenancy(&self) -> Tenancy {
         Tenancy { partition: self.partition.clone(), namespace: self.namespace.clone() }
     }
 
-    pub(super) fn scope(&self) -> Scope {
+    pub fn scope(&self) -> Scope {
         match &*self.peer {
             "" => Scope::local(&self.partition),
             peer => Scope::peer(&self.partition, peer),
@@ -101,7 +94,7 @@ impl ServiceRef {
 
     /// Returns `true` if the token may read the service. Imported services have no rules of their
     /// own.
-    pub(super) fn is_readable(&self, reader: &Reader<'_>) -> bool {
+    pub fn is_readable(&self, reader: &Reader<'_>) -> bool {
         if !self.peer.is_local() {
             return self.permits(reader, Resource::Service, Access::Read, Names::Every)
                 || self.permits(reader, Resource::Service, Access::Write, Names::Any);
@@ -116,7 +109,7 @@ impl ServiceRef {
     }
 
     /// Returns the health of a subset's mesh endpoints, or `None` if its filter is invalid.
-    pub(super) fn subset_presence(&self, reader: &Reader<'_>, subset: &Subset) -> Option<Presence> {
+    pub fn subset_presence(&self, reader: &Reader<'_>, subset: &Subset) -> Option<Presence> {
         if !self.is_in_catalog() {
             return Some(Presence::Untracked);
         }
@@ -207,7 +200,7 @@ impl Presence {
     }
 
     /// Returns `true` if it is certain that no instance can receive traffic.
-    pub(crate) const fn is_down(self) -> bool {
+    pub const fn is_down(self) -> bool {
         matches!(self, Self::Absent | Self::Known { healthy: 0, .. })
     }
 }
@@ -224,34 +217,45 @@ pub struct Party {
 }
 
 impl Party {
-    pub(super) fn new(service: ServiceRef, presence: Presence) -> Self {
+    /// Returns the presence, or `Untracked` if it was imported and may be out of date.
+    pub const fn current_presence(&self, is_stale: bool) -> Presence {
+        if is_stale { Presence::Untracked } else { self.presence }
+    }
+
+    pub fn new(service: ServiceRef, presence: Presence) -> Self {
         Self { service, kind: ServiceKind::Typical, presence, proxy_fault: None }
     }
 }
 
 /// The catalog's knowledge of one service.
 #[derive(Debug)]
-pub(super) struct Listing {
-    pub(super) party: Party,
+pub struct Listing {
+    pub party: Party,
     /// Set if the service has instances, but no visible one that accepts mesh connections.
-    pub(super) missing_sidecars: Option<Presence>,
-    pub(super) terminating_gateways: Option<Presence>,
+    pub missing_sidecars: Option<Presence>,
+    pub terminating_gateways: Option<Presence>,
 }
 
 /// Reads each service once per page.
-pub(super) struct Directory<'l> {
+pub struct Directory<'l> {
     leader: &'l dyn LeaderView,
     withdrawn: Vec<ProxyRow>,
     listings: BTreeMap<ServiceRef, Rc<Listing>>,
 }
 
+impl std::fmt::Debug for Directory<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Directory").finish_non_exhaustive()
+    }
+}
+
 impl<'l> Directory<'l> {
-    pub(super) fn new(reader: &Reader<'_>, leader: &'l dyn LeaderView, partition: &Str) -> Self {
+    pub fn new(reader: &Reader<'_>, leader: &'l dyn LeaderView, partition: &Str) -> Self {
         let withdrawn = ProxyRow::withdrawn(reader, leader, &Tenancy::all_namespaces(partition));
         Self { leader, withdrawn, listings: BTreeMap::new() }
     }
 
-    pub(super) fn get(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Rc<Listing> {
+    pub fn get(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Rc<Listing> {
         let read = || Rc::new(read(reader, self.leader, &self.withdrawn, service));
         Rc::clone(self.listings.entry(service.key()).or_insert_with(read))
     }

@@ -17,8 +17,7 @@ use state::{Reader, query};
 use super::directory::{ServiceRef, WILDCARD};
 
 /// Kinds of the config entries that can send a service's traffic elsewhere.
-pub(super) const ROUTING_KINDS: [&str; 3] =
-    ["service-router", "service-splitter", "service-resolver"];
+pub const ROUTING_KINDS: [&str; 3] = ["service-router", "service-splitter", "service-resolver"];
 
 /// The configuration that links two services, most specific first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,46 +39,48 @@ pub enum Origin {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Link {
-    pub(super) source: ServiceRef,
-    pub(super) destination: ServiceRef,
-    pub(super) origin: Origin,
+pub struct Link {
+    pub source: ServiceRef,
+    pub destination: ServiceRef,
+    pub origin: Origin,
     /// Mesh gateway mode: `local`, `remote`, `none` or empty.
-    pub(super) mode: MeshGatewayMode,
+    pub mode: MeshGatewayMode,
     /// The destination's subsets that get a part of the traffic, with their names.
-    pub(super) subsets: Vec<(Str, Subset)>,
+    pub subsets: Vec<(Str, Subset)>,
 }
 
 impl Link {
-    pub(super) fn new(source: ServiceRef, destination: ServiceRef, origin: Origin) -> Self {
+    pub fn new(source: ServiceRef, destination: ServiceRef, origin: Origin) -> Self {
         Self { source, destination, origin, mode: MeshGatewayMode::Unset, subsets: Vec::new() }
     }
 }
 
 /// The links of one page.
 #[derive(Debug)]
-pub(super) struct Links {
+pub struct Links {
     /// One link per pair of services, in a stable order.
-    pub(super) all: Vec<Link>,
+    pub all: Vec<Link>,
     /// `true` if the page's service has a transparent proxy.
-    pub(super) is_transparent: bool,
+    pub is_transparent: bool,
 }
 
 impl Links {
     /// Reads the links from and to `focus`, or without it those that cross a peering. An intention
     /// for a wildcard destination that covers `focus` links to that service itself.
-    pub(super) fn read(
+    pub fn read(
         reader: &Reader<'_>,
         tenancy: &Tenancy,
         datacenter: &Str,
         focus: Option<&ServiceRef>,
     ) -> Self {
-        let (partition, key) = (&tenancy.partition, focus.map(ServiceRef::key));
+        let partition = &tenancy.partition;
+        let key = focus.map(ServiceRef::key);
         let is_wanted = |link: &Link| match &key {
             Some(key) => link.source.key() == *key || link.destination.key() == *key,
             None => !link.source.peer.is_local() || !link.destination.peer.is_local(),
         };
-        let (mut chains, mut all) = (Chains::new(datacenter), Vec::new());
+        let mut chains = Chains::new(datacenter);
+        let mut all = Vec::new();
         let mut sidecars: BTreeMap<ServiceRef, Vec<&NodeService>> = BTreeMap::new();
         let query = query::InstancesOfKind {
             scope: Scope::local(partition),
@@ -110,7 +111,8 @@ impl Links {
             ServiceRef::new("", or_own, &name.namespace, &name.name)
         };
         for link in reader.query(&query::AllGatewayServices { partition: partition.clone() }) {
-            let (source, destination) = (local(&link.gateway), local(&link.service));
+            let source = local(&link.gateway);
+            let destination = local(&link.service);
             if destination.is_wildcard() || !source.is_readable(reader) {
                 continue;
             }
@@ -174,7 +176,8 @@ fn intention_links(reader: &Reader<'_>, partition: &Str, focus: Option<&ServiceR
     let entries = reader.query(&query::IntentionList { tenancy, keep_groups: false });
     let mut links = Vec::new();
     for intention in iter_intentions(entries.iter().map(|entry| &**entry)) {
-        let (caller, to) = (intention.caller(), intention.destination());
+        let caller = intention.caller();
+        let to = intention.destination();
         let from = &caller.service;
         let is_local = caller.peer.is_local();
         let source_partition = if is_local { &from.tenancy.partition } else { partition };
@@ -199,7 +202,10 @@ fn source_of(partition: &Str, proxy: &NodeService) -> ServiceRef {
 }
 
 /// Compiles a service's discovery chain without checking ACLs.
-pub(super) fn compile(
+///
+/// # Errors
+/// Fails if the config entries form no valid chain.
+pub fn compile(
     reader: &Reader<'_>,
     service: &ServiceRef,
     datacenter: &Str,
@@ -215,19 +221,19 @@ pub(super) fn compile(
 
 /// Compiles each upstream's discovery chain once per page.
 #[derive(Debug)]
-pub(super) struct Chains {
+pub struct Chains {
     datacenter: Str,
     /// Links from each upstream to the targets of its chain.
     reach: BTreeMap<ServiceRef, Vec<Link>>,
 }
 
 impl Chains {
-    pub(super) fn new(datacenter: &Str) -> Self {
+    pub fn new(datacenter: &Str) -> Self {
         Self { datacenter: datacenter.clone(), reach: BTreeMap::new() }
     }
 
     /// Returns a link to each service that can receive an upstream's traffic.
-    pub(super) fn upstream_links(
+    pub fn upstream_links(
         &mut self,
         reader: &Reader<'_>,
         partition: &Str,
@@ -273,7 +279,7 @@ impl Chains {
 }
 
 fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Link> {
-    // Most services are their own only target, which is cheaper to see than to compile.
+    // Fast path: skip compiling the chain if the service is its only target.
     let tenancy = upstream.tenancy();
     let has_entry = |kind: &str| Entries::entry(reader, &tenancy, kind, &upstream.name).is_some();
     let is_routed = ROUTING_KINDS.into_iter().any(has_entry)

@@ -8,13 +8,11 @@ use state::ServiceQuery;
 /// Index of one cluster's sidecar proxies, keyed by the lowercased namespace, destination service
 /// and node name.
 #[derive(Debug)]
-pub(crate) struct Sidecars<'a>(
-    BTreeMap<(String, ServiceName, NodeName), Vec<&'a CheckServiceNode>>,
-);
+pub struct Sidecars<'a>(BTreeMap<(String, ServiceName, NodeName), Vec<&'a CheckServiceNode>>);
 
 impl<'a> Sidecars<'a> {
     /// Indexes the sidecars among `instances`.
-    pub(crate) fn from_instances(instances: &'a [CheckServiceNode]) -> Self {
+    pub fn from_instances(instances: &'a [CheckServiceNode]) -> Self {
         let mut index: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for proxy in instances.iter().filter(|instance| is_sidecar(instance)) {
             let destination = &proxy.service.proxy.destination_service_name;
@@ -25,7 +23,7 @@ impl<'a> Sidecars<'a> {
 
     /// Returns the sidecar proxies of an instance. These are the service's proxies on the same node
     /// whose destination service ID is either empty or the instance's ID.
-    pub(crate) fn for_instance(&self, instance: &CheckServiceNode) -> Vec<&'a CheckServiceNode> {
+    pub fn for_instance(&self, instance: &CheckServiceNode) -> Vec<&'a CheckServiceNode> {
         let on_node = self.0.get(&index_key(instance, &instance.service.service));
         let matches_instance = |proxy: &&CheckServiceNode| {
             let id = &proxy.service.proxy.destination_service_id;
@@ -42,17 +40,14 @@ fn index_key(
     (instance.service.namespace.to_lowercase(), service.folded(), instance.node.node.folded())
 }
 
-pub(super) fn is_sidecar(instance: &CheckServiceNode) -> bool {
+pub fn is_sidecar(instance: &CheckServiceNode) -> bool {
     instance.service.kind == ServiceKind::ConnectProxy
 }
 
 /// Builds the query for a service's mesh endpoints: sidecars, Connect-native instances and
 /// terminating gateways.
-pub(super) fn mesh_endpoints_query(
-    scope: Scope,
-    namespace: &Str,
-    name: &ServiceName,
-) -> ServiceQuery {
-    let (namespace, name) = (namespace.clone(), name.clone());
+pub fn mesh_endpoints_query(scope: Scope, namespace: &Str, name: &ServiceName) -> ServiceQuery {
+    let namespace = namespace.clone();
+    let name = name.clone();
     ServiceQuery { scope, namespace, name, connect: true, tags: Vec::new() }
 }

@@ -13,14 +13,13 @@ use state::{
     exports::Consumers,
     query::{self, LeaderView},
 };
-use troubleshoot::destination::delivery_fault;
 
 use super::{
     directory::{Directory, Party, Presence, ServiceRef},
     links::{Link, Origin},
     proxies::{ProxyFault, ProxyRow},
 };
-use crate::{data::rule::Effect, location::PageLocation};
+use crate::{authorization::Verdict, destination::delivery_fault};
 
 /// A configured path from one service to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,25 +40,6 @@ pub struct Call {
     pub delivery_fault: Option<String>,
 }
 
-/// The authorization of a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
-    Intention(Effect),
-    /// No intention matches, so the serving agent's default policy applies.
-    DefaultPolicy,
-    /// No L7 permission allows a request, and the default policy decides those that match none.
-    NoPermissionAllows,
-    /// An L7 permission denies every request, and none before it allows one.
-    EveryRequestDenied,
-    NotExported,
-    /// The destination accepts no mesh connections.
-    NotInMesh,
-    /// Another cluster decides, or the destination is known only at the time of the call.
-    Elsewhere,
-    /// The token lacks `service:read` on the destination.
-    Hidden,
-}
-
 /// A gateway on the path of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gateway {
@@ -75,8 +55,27 @@ pub enum GatewayRole {
     Terminating,
 }
 
+impl GatewayRole {
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::LocalMesh => "local mesh gateway",
+            Self::RemoteMesh => "remote mesh gateway",
+            Self::Terminating => "terminating gateway",
+        }
+    }
+}
+
+impl Call {
+    /// Returns the peer at either end of the call, if it crosses a peering.
+    pub fn peer(&self) -> Option<&PeerName> {
+        [&self.source.service.peer, &self.destination.service.peer]
+            .into_iter()
+            .find(|peer| !peer.is_local())
+    }
+}
+
 /// Turns the links of one page into calls.
-pub(super) struct Calls<'l> {
+pub struct Calls<'l> {
     leader: &'l dyn LeaderView,
     datacenter: Str,
     directory: Directory<'l>,
@@ -88,16 +87,22 @@ pub(super) struct Calls<'l> {
     /// `true` for each subset that is down, by service and name.
     subsets: BTreeMap<(ServiceRef, Str), bool>,
     may_hide_peering: bool,
-    pub(super) mesh_gateways: Gateway,
+    pub mesh_gateways: Gateway,
+}
+
+impl std::fmt::Debug for Calls<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Calls").finish_non_exhaustive()
+    }
 }
 
 impl<'l> Calls<'l> {
-    pub(super) fn new(
+    pub fn new(
         reader: &Reader<'_>,
         leader: &'l dyn LeaderView,
-        location: &PageLocation,
+        partition: &Str,
+        datacenter: &Str,
     ) -> Self {
-        let partition = &location.tenancy.partition;
         let kind = ServiceKind::MeshGateway;
         let gateway =
             ServiceRef::new("", partition, &Tenancy::default().namespace, &kind.as_str().into());
@@ -107,7 +112,7 @@ impl<'l> Calls<'l> {
         let read_peerings = Permission::unnamed(Resource::Peering, Access::Read, &tenancy);
         Self {
             leader,
-            datacenter: location.datacenter.clone(),
+            datacenter: datacenter.clone(),
             directory: Directory::new(reader, leader, partition),
             faults: BTreeMap::new(),
             rules: BTreeMap::new(),
@@ -122,11 +127,11 @@ impl<'l> Calls<'l> {
         }
     }
 
-    pub(super) fn party(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Party {
+    pub fn party(&mut self, reader: &Reader<'_>, service: &ServiceRef) -> Party {
         self.directory.get(reader, service).party.clone()
     }
 
-    pub(super) fn resolve(&mut self, reader: &Reader<'_>, link: Link) -> Call {
+    pub fn resolve(&mut self, reader: &Reader<'_>, link: Link) -> Call {
         let destination = self.directory.get(reader, &link.destination);
         let mut source = self.party(reader, &link.source);
         if !link.source.peer.is_local() && !matches!(source.presence, Presence::Known { .. }) {
@@ -218,15 +223,14 @@ impl<'l> Calls<'l> {
     /// Decides as the destination's proxies do, with all intentions. `service:read` on the
     /// destination entitles a token to the decision, as in `consul intention check`.
     fn decide(&mut self, reader: &Reader<'_>, link: &Link) -> Verdict {
-        let (from, to) = (&link.source, &link.destination);
+        let from = &link.source;
+        let to = &link.destination;
         if !to.is_wildcard() && !self.is_exported(reader, from, to) {
             return Verdict::NotExported;
         }
         let rules = self.rules.entry(to.key()).or_insert_with(|| {
             let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
-            let query = query::IntentionsTo { services: vec![service.clone()] };
-            let entries = reader.query_unfiltered(&query);
-            mesh::rules(entries.iter().map(|entry| &**entry), &service)
+            mesh::rules_for(reader, &service)
         });
         let tenancy = if from.peer.is_local() {
             from.tenancy()
@@ -235,14 +239,7 @@ impl<'l> Calls<'l> {
         };
         let service = Service { name: from.name.clone(), tenancy };
         let caller = Caller { peer: from.peer.clone(), service };
-        match rules.iter().find(|rule| rule.matches_caller(&caller)) {
-            None => Verdict::DefaultPolicy,
-            Some(rule) if rule.allows() => Verdict::Intention(Effect::Allow),
-            Some(rule) if rule.source.permissions.is_empty() => Verdict::Intention(Effect::Deny),
-            Some(rule) if rule.may_allow_request(false) => Verdict::Intention(Effect::L7),
-            Some(rule) if rule.may_allow_request(true) => Verdict::NoPermissionAllows,
-            Some(_) => Verdict::EveryRequestDenied,
-        }
+        Verdict::of(rules.iter().find(|rule| rule.matches_caller(&caller)))
     }
 
     /// Returns `true` if `to` is exported to the peer or partition of `from`, or need not be.

@@ -9,12 +9,12 @@ use state::{
     Reader,
     query::{self, LeaderView},
 };
-use troubleshoot::{
+
+use super::health::Health;
+use crate::{
     proxies::{ProxyReport, ProxyStatusQuery},
     report::{Finding, Status},
 };
-
-use crate::data::service_row::Health;
 
 /// A local sidecar or gateway.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,11 +30,7 @@ pub struct ProxyRow {
 
 impl ProxyRow {
     /// Lists the proxies of a namespace, gateways first.
-    pub(super) fn list(
-        reader: &Reader<'_>,
-        leader: &dyn LeaderView,
-        tenancy: &Tenancy,
-    ) -> Vec<Self> {
+    pub fn list(reader: &Reader<'_>, leader: &dyn LeaderView, tenancy: &Tenancy) -> Vec<Self> {
         let is_here = |instance: &&CheckServiceNode| {
             namespace_matches(&tenancy.namespace, &instance.service.namespace)
         };
@@ -49,11 +45,7 @@ impl ProxyRow {
     }
 
     /// Lists the proxies that their agents keep out of the catalog.
-    pub(super) fn withdrawn(
-        reader: &Reader<'_>,
-        leader: &dyn LeaderView,
-        tenancy: &Tenancy,
-    ) -> Vec<Self> {
+    pub fn withdrawn(reader: &Reader<'_>, leader: &dyn LeaderView, tenancy: &Tenancy) -> Vec<Self> {
         let query = ProxyStatusQuery { tenancy: tenancy.clone(), service: None };
         let row = |report: ProxyReport| {
             let findings = report.findings(leader.now());
@@ -63,13 +55,13 @@ impl ProxyRow {
     }
 
     /// Returns `true` if the proxy represents this service, or is registered under its name.
-    pub(super) fn serves(&self, namespace: &str, name: &str) -> bool {
+    pub fn serves(&self, namespace: &str, name: &str) -> bool {
         let report = &self.report;
         *report.namespace == *namespace
             && [&report.service, &report.name].iter().any(|it| it.matches_ascii(name))
     }
 
-    pub(super) fn new(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
+    pub fn new(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
         let report = ProxyReport::of(proxy, leader);
         let findings = report.findings(leader.now());
         let health = Health::worst(&proxy.checks);
@@ -95,9 +87,10 @@ impl ProxyFault {
         // An ignored setting that protects traffic closes the listener, which is another finding.
         let affects_calls =
             |finding: &Finding| finding.status != Status::Ok && finding.code != "proxy.unsupported";
-        // A known fault is worth more than an unknown status.
+        // A known fault tells the operator more than an unknown status, so it ranks higher.
         let weight = |status: Status| (status != Status::Unknown, status.severity());
-        let (mut worst, mut is_total) = (None::<Finding>, true);
+        let mut worst = None::<Finding>;
+        let mut is_total = true;
         for ProxyRow { report, findings, .. } in proxies {
             let finding = findings.into_iter().find(affects_calls);
             let may_serve = report.current().is_some_and(|status| {

@@ -1,0 +1,22 @@
+//! The state of many calls at once, from stored facts alone, for the web UI.
+//!
+//! On a server, [`Links`] derives the pairs of services from upstreams, discovery chains, gateways
+//! and intentions, and [`Calls`] adds the facts about each pair that a page shows. The agent that
+//! serves the page then runs [`evaluate`] with its own default policy. A [`Call`] is therefore part
+//! of the RPC format.
+
+mod calls;
+mod directory;
+mod evaluation;
+mod health;
+mod links;
+mod proxies;
+mod sidecars;
+
+pub use calls::{Call, Calls, Gateway, GatewayRole};
+pub use directory::{Directory, Listing, Party, Presence, ServiceRef, WILDCARD};
+pub use evaluation::{CallContext, CallState, Reason, evaluate};
+pub use health::Health;
+pub use links::{Chains, Link, Links, Origin, ROUTING_KINDS, compile};
+pub use proxies::{ProxyFault, ProxyRow};
+pub use sidecars::{Sidecars, is_sidecar, mesh_endpoints_query};

@@ -1,0 +1,271 @@
+//! Evaluates a call from the catalog, the config entries, the proxies' status and the peerings.
+//!
+//! Nothing is dialed, so the best result says that no known fact stands against the call, not that
+//! the call works. Every fact that is missing or hidden makes the call unknown.
+
+use model::PeeringState;
+
+use self::CallState::{Available, Blocked, Broken, Degraded, Unknown};
+use super::{
+    calls::{Call, Gateway},
+    directory::Presence,
+    health::Health,
+    links::Origin,
+    proxies::ProxyFault,
+};
+use crate::{
+    authorization::{Effect, Verdict},
+    call::peering::Condition,
+    report::Status,
+};
+
+/// The state of a call, worst first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum CallState {
+    Broken,
+    Degraded,
+    /// The call would be denied, but no upstream declares it.
+    Blocked,
+    Unknown,
+    Available,
+}
+
+/// The facts about a call that the agent which serves the page adds.
+#[derive(Clone, Copy, Debug)]
+pub struct CallContext<'a> {
+    /// The destination's name, as the page shows it.
+    pub destination: &'a str,
+    /// `true` if the default policy allows calls from the source's cluster.
+    pub allows_by_default: bool,
+    /// State of the peering with [`Call::peer`]; `None` if there is none, or ACLs hide it.
+    pub peering: Option<PeeringState>,
+    /// `true` if a resource was rejected on the peering's stream.
+    pub is_peering_degraded: bool,
+}
+
+/// One fact about a call.
+#[derive(Clone, Debug)]
+pub struct Reason {
+    pub state: CallState,
+    /// The cause in at most two words, for the graph.
+    pub label: &'static str,
+    pub text: String,
+}
+
+fn reason(state: CallState, label: &'static str, text: impl Into<String>) -> Reason {
+    Reason { state, label, text: text.into() }
+}
+
+fn unknown(text: impl Into<String>) -> Reason {
+    reason(Unknown, "Unknown", text)
+}
+
+/// Returns the reasons for the call's state. The first determines it, and a call without any is
+/// available.
+pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
+    let mut reasons = Vec::new();
+    if let Origin::BrokenChain(error) = &call.origin {
+        reasons.push(reason(Broken, "No route", format!("The upstream has no route: {error}.")));
+    }
+    reasons.extend(peering(call, context));
+    reasons.extend(call.gateways.iter().flat_map(|gateway| gateway_reasons(call, gateway)));
+    if !call.destination.service.is_hidden() {
+        reasons.extend(destination_reason(call, context));
+    }
+    // A missing or unhealthy hop has a more specific label, and is usually the same fault.
+    if let Some(summary) = &call.delivery_fault
+        && reasons.iter().all(|it| it.state > fault(call))
+    {
+        reasons.push(reason(fault(call), "Calls fail", format!("Calls fail: {summary}.")));
+    }
+    for subset in &call.empty_subsets {
+        let text = format!("The subset {subset} has no healthy instance.");
+        reasons.push(reason(Degraded, "Subset down", text));
+    }
+    if call.may_hide_sidecars {
+        reasons.push(unknown(format!("ACLs may hide the sidecars of {}.", context.destination)));
+    }
+    // A destination's proxy that stops fails its checks, so its status alone breaks no call.
+    reasons.extend(call.destination.proxy_fault.iter().map(|it| proxy_reason(it, Degraded)));
+    if call.source.service.peer.is_local() {
+        reasons.extend(source_reason(call));
+        reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
+    }
+    // The sort is stable: within one state, a denial comes first and any other decision last.
+    let authorization = authorization(call, context.allows_by_default);
+    let is_denial = authorization.as_ref().is_some_and(|it| it.state < Unknown);
+    let position = if is_denial { 0 } else { reasons.len() };
+    reasons.splice(position..position, authorization);
+    // A call that nothing attempts and that is denied anyway does not get worse with other faults.
+    reasons.sort_by_key(|it| (it.state != Blocked, it.state));
+    reasons.dedup_by(|a, b| a.text == b.text);
+    // Inconclusive reasons would distract from a known fault.
+    if reasons.iter().any(|it| it.state < Unknown) {
+        reasons.retain(|it| it.state < Unknown);
+    }
+    reasons
+}
+
+/// Returns `true` if the source declares the call, rather than being permitted to make it.
+const fn is_attempted(call: &Call) -> bool {
+    !matches!(call.origin, Origin::Intention | Origin::Export)
+}
+
+/// Returns the state for a fault. A fault of a failover target affects no call yet.
+const fn fault(call: &Call) -> CallState {
+    if matches!(call.origin, Origin::Failover(_)) { Degraded } else { Broken }
+}
+
+const fn denial(call: &Call) -> CallState {
+    if is_attempted(call) { fault(call) } else { Blocked }
+}
+
+fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
+    let from = &call.source.service;
+    let to = &call.destination.service;
+    let denied = |text: &str| reason(denial(call), "Denied", text);
+    Some(match (call.verdict, call.verdict.effect(allows_by_default)) {
+        (Verdict::DefaultPolicy, Some(Effect::Allow)) => {
+            let text = "No intention matches, and the default policy allows the call.";
+            reason(Available, "Allowed", text)
+        }
+        (_, Some(Effect::Allow)) => return None,
+        (_, Some(Effect::L7)) => reason(Unknown, "L7 rules", "L7 permissions decide each request."),
+        (Verdict::Intention(_), _) => denied("An intention denies the call."),
+        (Verdict::EveryRequestDenied, _) => denied("An L7 permission denies every request."),
+        (Verdict::NoPermissionAllows, _) => denied("The L7 permissions allow no request."),
+        (Verdict::DefaultPolicy, _) => {
+            denied("No intention matches, and the default policy denies the call.")
+        }
+        (Verdict::NotExported, _) => {
+            let consumer = if from.peer.is_local() { &*from.partition } else { &*from.peer };
+            let text = format!("{} is not exported to {consumer}.", to.name);
+            reason(denial(call), "Not exported", text)
+        }
+        (Verdict::NotInMesh, _) => {
+            let text = format!("{} has no sidecar, so the mesh cannot reach it.", to.name);
+            if is_attempted(call) {
+                reason(fault(call), "No sidecar", text)
+            } else {
+                // Peers can resolve such a service and connect directly, which nothing blocks.
+                let text = text + " Intentions do not apply to direct connections.";
+                reason(Unknown, "No sidecar", text)
+            }
+        }
+        (Verdict::Elsewhere, _) if call.origin == Origin::Linked => return None,
+        (Verdict::Elsewhere, _) if to.is_query => {
+            unknown("The prepared query selects the destination.")
+        }
+        (Verdict::Elsewhere, _) => {
+            let text = format!("The intentions of {}{} decide.", to.peer, to.datacenter);
+            reason(Unknown, "Peer decides", text)
+        }
+        (Verdict::Hidden, _) => unknown("The decision needs service:read on the destination."),
+    })
+}
+
+fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
+    let peer = call.peer()?;
+    let Some(state) = context.peering else {
+        return Some(if call.may_hide_peering {
+            unknown(format!("The state of the peering with {peer} needs peering:read."))
+        } else {
+            reason(denial(call), "No peering", format!("No peer is named {peer}."))
+        });
+    };
+    let is_outbound = call.source.service.peer.is_local();
+    let has_instances = match call.destination.presence {
+        Presence::Known { .. } if is_outbound => true,
+        Presence::Absent if is_outbound => false,
+        // The caller's imports are not visible here. A failing peering has probably left some.
+        _ => state == PeeringState::Failing,
+    };
+    let text = format!("The peering with {peer} is {}", state.as_str().to_ascii_lowercase());
+    match Condition::of(state, has_instances) {
+        Condition::Active => context.is_peering_degraded.then(|| {
+            let text = format!("The peering with {peer} is degraded: a resource was rejected.");
+            reason(Degraded, "Peer degraded", text)
+        }),
+        Condition::Stale => {
+            Some(reason(Degraded, "Peer failing", text + ", so its data may be outdated."))
+        }
+        Condition::Down | Condition::Ended => Some(reason(denial(call), "No peering", text + ".")),
+    }
+}
+
+fn gateway_reasons(call: &Call, gateway: &Gateway) -> Vec<Reason> {
+    let name = gateway.role.label();
+    let health = match gateway.presence {
+        Presence::Absent => {
+            Some(reason(fault(call), "No gateway", format!("No {name} is registered.")))
+        }
+        Presence::Known { healthy: 0, .. } => {
+            Some(reason(fault(call), "Gateway down", format!("No {name} is healthy.")))
+        }
+        Presence::Known { status, .. } if status.is_failing() => {
+            Some(reason(Degraded, "Gateway fault", format!("A {name} has a failing check.")))
+        }
+        Presence::Hidden => Some(unknown(format!("ACLs may hide a {name}."))),
+        Presence::Known { .. } | Presence::Untracked => None,
+    };
+    let status = gateway.proxy_fault.iter().map(|it| proxy_reason(it, Degraded));
+    health.into_iter().chain(status).collect()
+}
+
+/// Describes a fault of proxies. `total` is the call's state if all of them are broken.
+fn proxy_reason(fault: &ProxyFault, total: CallState) -> Reason {
+    let mut chars = fault.summary.chars();
+    let first = chars.next().map(|c| c.to_ascii_uppercase());
+    let text: String = first.into_iter().chain(chars).chain(['.']).collect();
+    match fault.status {
+        Status::Unknown => unknown(text),
+        _ => reason(if fault.is_total { total } else { Degraded }, "Proxy fault", text),
+    }
+}
+
+fn source_reason(call: &Call) -> Option<Reason> {
+    let down = |text| Some(reason(Degraded, "Source down", text));
+    match call.source.presence {
+        Presence::Known { healthy: 0, .. } => down("No instance of the source is healthy."),
+        Presence::Absent if is_attempted(call) => down("No instance of the source is registered."),
+        Presence::Absent => Some(unknown("No instance of the source is registered.")),
+        Presence::Hidden => Some(unknown("The source needs service:read and node:read.")),
+        Presence::Known { .. } | Presence::Untracked => None,
+    }
+}
+
+fn destination_reason(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
+    let name = context.destination;
+    let to = &call.destination.service;
+    let is_stale =
+        !to.peer.is_local() && context.peering.is_some_and(|it| it != PeeringState::Active);
+    let down = |word, text: String| Some(reason(fault(call), word, text));
+    match call.destination.current_presence(is_stale) {
+        Presence::Absent if to.is_remote() => down(
+            "Not imported",
+            format!("No instance of {name} is imported from {}{}.", to.peer, to.datacenter),
+        ),
+        Presence::Absent => down("No instances", format!("No instance of {name} is registered.")),
+        Presence::Known { healthy: 0, .. } => {
+            down("Down", format!("No instance of {name} is healthy."))
+        }
+        Presence::Known { status: Health::Warning | Health::Critical, .. } => {
+            Some(reason(Degraded, "Checks fail", format!("{name} has failing checks.")))
+        }
+        Presence::Known { status: Health::Unchecked, .. } => {
+            Some(unknown(format!("{name} has no health checks.")))
+        }
+        Presence::Hidden => {
+            Some(unknown(format!("The health of {name} needs service:read and node:read.")))
+        }
+        Presence::Untracked if to.is_wildcard() => Some(reason(
+            Unknown,
+            "Per service",
+            "A more specific intention, the export and the health of each service decide.",
+        )),
+        Presence::Untracked if !to.is_remote() && !to.is_query => {
+            Some(unknown(format!("The addresses of {name} are outside the catalog.")))
+        }
+        Presence::Known { .. } | Presence::Untracked => None,
+    }
+}

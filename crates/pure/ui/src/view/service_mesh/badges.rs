@@ -1,0 +1,52 @@
+//! The badges for the state of a call and for the decision of its intentions.
+
+use troubleshoot::{
+    authorization::Verdict,
+    topology::{Call, CallState, Origin},
+};
+
+use super::party::UNKNOWN;
+use crate::{
+    context::{Badge, Tone},
+    view::rule::effect_badge,
+};
+
+pub(super) const BROKEN: Badge = Badge::small(Tone::Bad, "critical", "Broken");
+pub(super) const DEGRADED: Badge = Badge::small(Tone::Warn, "warning", "Degraded");
+pub(super) const BLOCKED: Badge = Badge::small(Tone::None, "lock", "Blocked");
+pub(super) const AVAILABLE: Badge = Badge::small(Tone::Ok, "passing", "Available");
+
+/// Orders the states of calls, worst first. A blocked call precedes an unknown one, because it
+/// fails whatever the unknown part is.
+pub(super) fn rank(state: Badge) -> u8 {
+    match state.tone {
+        Tone::Bad => 0,
+        Tone::Warn => 1,
+        _ if state.word == BLOCKED.word => 2,
+        Tone::None | Tone::Rule => 3,
+        Tone::Ok => 4,
+    }
+}
+
+pub(super) const fn state_badge(state: CallState) -> Badge {
+    match state {
+        CallState::Broken => BROKEN,
+        CallState::Degraded => DEGRADED,
+        CallState::Blocked => BLOCKED,
+        CallState::Unknown => UNKNOWN,
+        CallState::Available => AVAILABLE,
+    }
+}
+
+pub(super) fn decision_badge(call: &Call, allows_by_default: bool) -> Badge {
+    if let Some(effect) = call.verdict.effect(allows_by_default) {
+        return effect_badge(effect);
+    }
+    let word = match call.verdict {
+        Verdict::NotInMesh => "Not in the mesh",
+        Verdict::Elsewhere if call.origin == Origin::Linked => "Per caller",
+        Verdict::Elsewhere if !call.destination.service.is_query => "Peer decides",
+        _ => return UNKNOWN,
+    };
+    Badge::small(Tone::None, "unknown", word)
+}
