@@ -37,7 +37,10 @@ async fn key_watch_invokes_handler_and_reload_replaces_it() {
     };
     write("a/../b c");
     let cluster = Cluster::from_file(&file).await;
-    cluster.agent.spawn(agent::watches::run(cluster.agent.clone(), cluster.api.clone()));
+    cluster.agent.spawn(agent::watches::run(
+        cluster.agent.clone(),
+        std::sync::Arc::new(cluster.api.clone()),
+    ));
     assert_eq!(wait_for_lines(&record, 1).await, ["null"]);
     cluster.put("/v1/kv/a%2F%2E%2E%2Fb%20c", "1").await;
     let output = wait_for_lines(&record, 2).await;

@@ -28,7 +28,7 @@ async fn query_kv_page(acl: &AclCluster, secret: Option<&str>) -> Arc<CachedResu
     let caller = Caller::Client(secret.map(|secret| Secret::new(secret.to_owned())));
     let page = ui::Page::parse("dc1/kv/", "").unwrap();
     let client = acl.cluster.agent.cluster();
-    client.query_local(&caller, &page, ReadOptions::default()).await.unwrap().result
+    client.query_page(&caller, &page, ReadOptions::default()).await.unwrap().result
 }
 
 fn page_contains(page: &CachedResult<ui::PageData>, key: &str) -> bool {
