@@ -116,18 +116,18 @@ fn rejects_unusable_roots_with_reason() {
     };
     let time = now() + 60;
     assert!(error_message(&no_ca, time).starts_with("the root certificate is not a CA"));
-    let imported = generate_openssl_root(&dir, "/CN=x", &[]).unwrap();
+    let imported = generate_openssl_root(&dir, "/CN=x", &[]);
     let other = CaSettings { private_key: no_ca.private_key, ..imported.clone() };
     assert!(error_message(&other, time).contains("does not match"));
     assert!(
         error_message(&imported, time + 365 * 86_400)
             .contains("(Unix time), but the current time is")
     );
-    let repeated_attribute = generate_openssl_root(&dir, "/DC=com/DC=example/CN=x", &[]).unwrap();
+    let repeated_attribute = generate_openssl_root(&dir, "/DC=com/DC=example/CN=x", &[]);
     let expected = "the root certificate cannot be used for signing: unsupported subject";
     assert!(error_message(&repeated_attribute, time).starts_with(expected));
     let no_signer = ["-addext", "keyUsage=critical,digitalSignature"];
-    let no_signer = generate_openssl_root(&dir, "/CN=x", &no_signer).unwrap();
+    let no_signer = generate_openssl_root(&dir, "/CN=x", &no_signer);
     assert!(error_message(&no_signer, time).starts_with("the root certificate is not a CA"));
 }
 
