@@ -188,7 +188,7 @@ fn default_allow_hides_imported_rows_from_token_with_denials() {
         let name = Str::from("x");
         (
             authorizer.can_read_node(&imported, &name.clone().into()),
-            authorizer.can_read_service(&imported, &"default".into(), &name.clone().into()),
+            authorizer.can_read_service(&imported, &"default".into(), &name.into()),
         )
     };
     assert_eq!(can_read(""), (true, true));
