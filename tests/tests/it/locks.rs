@@ -79,9 +79,13 @@ fn contender_waits_until_holder_is_terminated() {
         "the flag value that Consul clients use for locks"
     );
     let mut second = spawn_lock(&scratch, &agent, "second", &["-verbose", "jobs/x", "touch two"]);
-    let is_contending = || match second.log().contains("Attempting lock acquisition") {
-        true if session_count(&agent) == 2 => Ok(()),
-        _ => Err(second.log()),
+    let is_contending = || {
+        let log = second.log();
+        if log.contains("Attempting lock acquisition") && session_count(&agent) == 2 {
+            Ok(())
+        } else {
+            Err(log)
+        }
     };
     poll::until(WAIT_TIMEOUT, is_contending).unwrap();
     // Start another contender and let it time out. By then, the second contender has also tried to
