@@ -1,5 +1,6 @@
 //! Scripts match on finding codes, so `finding_codes.txt` declares them all. These tests compare it
 //! with the codes that the sources report and with those that the manual lists.
+#![allow(clippy::disallowed_methods, reason = "the tests read the sources and the manual")]
 
 use std::{collections::BTreeSet, fs, path::Path};
 
