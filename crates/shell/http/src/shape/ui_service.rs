@@ -275,7 +275,7 @@ mod tests {
             instance(
                 "n",
                 &json!({"Kind": "connect-proxy", "ID": "b1-proxy", "Service": "b-proxy",
-                    "Proxy": {"DestinationCompoundServiceName": "b"}}),
+                    "Proxy": {"DestinationServiceName": "b"}}),
                 &json!({"serf": "passing", "tcp": "critical", "alias": "passing"}),
             ),
             instance(
@@ -314,7 +314,7 @@ mod tests {
             instance(
                 "n",
                 &json!({"Kind": "connect-proxy", "ID": id, "Service": "p",
-                    "Proxy": {"DestinationCompoundServiceName": "a", "Mode": mode}}),
+                    "Proxy": {"DestinationServiceName": "a", "Mode": mode}}),
                 &json!({}),
             )
         };
