@@ -7,9 +7,10 @@ use dns::{
     RecordType::{self, A, Any, Axfr, Ns, Ptr, Soa, Srv, Txt},
     codec,
 };
-use model::Secret;
+use model::{Caller, Secret};
 use product_tests::poll::WAIT_TIMEOUT;
-use serde_json::json;
+use serde_json::{Value, json};
+use state::{Accepted, Command, query::PeeringGet};
 use tokio::{
     net::UdpSocket,
     time::{Instant, timeout},
@@ -70,24 +71,23 @@ const OTHER_CASES: &[Case] = &[
 ];
 
 async fn populate(agent: &Agent) {
-    let web = |partition: &str, peer: &str| json!({"ID": "web", "Service": "web", "Port": 80, "Tags": ["v1"], "Partition": partition, "PeerName": peer});
+    let web = |partition: &str| json!({"ID": "web", "Service": "web", "Port": 80, "Tags": ["v1"], "Partition": partition});
     let proxy = json!({"ID": "proxy", "Service": "proxy", "Kind": "connect-proxy", "Port": 81,
         "Proxy": {"DestinationServiceName": "web"}});
     let gate = json!({"ID": "gate", "Service": "gate", "Kind": "ingress-gateway", "Port": 82});
     let query = json!({"ID": "4f3e2d1c-0b9a-4887-9665-544332211000", "Name": "q",
         "Service": {"Service": "web"}});
     apply_command(agent, json!({"PreparedQueryPut": {"query": query, "create": true}})).await;
-    crate::peering::token(agent.server().unwrap(), "east").await;
-    for (partition, peer, service) in [
-        ("default", "", web("default", "")),
-        ("default", "", proxy),
-        ("default", "", gate),
-        ("default", "east", web("default", "east")),
-        ("other", "", web("other", "")),
+    import_web(agent, web("default")).await;
+    for (partition, service) in [
+        ("default", web("default")),
+        ("default", proxy),
+        ("default", gate),
+        ("other", web("other")),
     ] {
         let registration = json!({
-            "scope": {"partition": partition, "peer": peer}, "skip_node_update": false,
-            "node": {"Node": "n2", "Address": "127.0.0.2", "Partition": partition, "PeerName": peer},
+            "scope": {"partition": partition, "peer": ""}, "skip_node_update": false,
+            "node": {"Node": "n2", "Address": "127.0.0.2", "Partition": partition},
             "service": service, "checks": [],
         });
         apply_command(agent, json!({"Register": registration})).await;
@@ -102,6 +102,22 @@ async fn populate(agent: &Agent) {
     while resolve(agent, "management", "consul", Ns).await == EMPTY_REPLY {
         assert!(Instant::now() < deadline, "timed out waiting for the zone's NS record");
     }
+}
+
+/// Imports an instance of `web` from the peer `east`, as a peering stream would.
+async fn import_web(agent: &Agent, service: Value) {
+    let server = agent.server().unwrap();
+    crate::peering::token(server, "east").await;
+    let peering = PeeringGet { partition: "default".into(), name: "east".into() };
+    let id = server.store().query(&peering).unwrap().peering.id.clone();
+    let begin = Command::ImportBegin { id: id.clone(), peer_id: None };
+    let begun = agent.cluster().command(&Caller::Server, begin).await.unwrap();
+    let Accepted::Index(epoch) = begun else { panic!("{begun:?}") };
+    let node = json!({"Node": "n2", "Address": "127.0.0.2"});
+    let instance = json!({"Node": node, "Service": service, "Checks": []});
+    let services = json!([{"name": "web", "instances": [instance]}]);
+    let import = json!({"ReplaceImported": {"id": id, "epoch": epoch, "services": services}});
+    apply_command(agent, import).await;
 }
 
 async fn resolve(agent: &Agent, token: &str, name: &str, kind: RecordType) -> Reply {
