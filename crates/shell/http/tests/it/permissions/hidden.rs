@@ -2,7 +2,7 @@
 
 use model::Caller;
 use serde_json::{Value, json};
-use state::Command;
+use state::{Accepted, Command};
 
 use super::cluster::{DefaultDenyCluster, MANAGEMENT_TOKEN};
 use crate::cluster::TestResponse;
@@ -219,15 +219,21 @@ async fn cached_results_are_filtered_per_caller() {
 #[tokio::test(flavor = "multi_thread")]
 async fn imported_rows_are_filtered_on_all_endpoints() {
     let (fixture, _) = populated_cluster().await;
-    let import: Command = serde_json::from_value(json!({"Register": {
-        "scope": {"partition": "default", "peer": "east"},
-        "node": {"Node": "far", "Address": "10.0.0.9", "PeerName": "east"},
-        "skip_node_update": false,
-        "service": {"ID": "far-1", "Service": "far", "PeerName": "east"},
-        "checks": [],
-    }}))
-    .unwrap();
-    fixture.agent.cluster().command(&Caller::Server, import).await.unwrap();
+    let apply = async |command: Value| {
+        let command: Command = serde_json::from_value(command).unwrap();
+        fixture.agent.cluster().command(&Caller::Server, command).await.unwrap()
+    };
+    let peering = fixture.call("GET", "/v1/peering/east", String::new(), Some(MANAGEMENT_TOKEN));
+    let id = peering.await.json()["ID"].clone();
+    let Accepted::Index(epoch) = apply(json!({"ImportBegin": {"id": id}})).await else {
+        panic!("the import has no epoch");
+    };
+    let services = json!([{"name": "far", "instances": [{
+        "Node": {"Node": "far", "Address": "10.0.0.9"},
+        "Service": {"ID": "far-1", "Service": "far"},
+        "Checks": [],
+    }]}]);
+    apply(json!({"ReplaceImported": {"id": id, "epoch": epoch, "services": services}})).await;
     let by_name = r#"service "far" { policy = "read" } node "far" { policy = "read" }
         peering = "write" operator = "write""#;
     let by_name = fixture.create_token("by-name", by_name, json!({})).await;
