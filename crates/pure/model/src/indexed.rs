@@ -6,6 +6,7 @@ use crate::{
     acl::{AuthMethod, BindingRule, Policy, Role, Token},
     catalog::VirtualAddress,
     connect::CaRoot,
+    import_quota::ImportQuotaConfig,
     peering::{StoredPeering, TrustBundle},
 };
 
@@ -54,6 +55,7 @@ macro_rules! indexed {
 
 indexed! {
     AutopilotConfig;
+    ImportQuotaConfig;
     Node;
     NodeService;
     VirtualAddress;

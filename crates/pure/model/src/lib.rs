@@ -12,7 +12,7 @@
 //! - [`acl`]: ACL objects, permissions and the authorizer.
 //! - [`config_entry`], [`mesh`], [`intention`], [`connect`]: service mesh configuration and the
 //!   invariants between entries.
-//! - [`peering`], [`service_export`]: cluster peering.
+//! - [`peering`], [`service_export`], [`import_quota`]: cluster peering.
 //!
 //! User input is read with [`syntax::decoder`], which accepts the same key spellings as Consul.
 //!
@@ -34,6 +34,7 @@ mod struct_hash;
 
 mod caller;
 
+pub mod byte_size;
 pub mod elapsed;
 pub mod name;
 pub mod partitions;
@@ -52,6 +53,7 @@ pub mod config_entry;
 pub mod connect;
 pub mod coordinate;
 pub mod event;
+pub mod import_quota;
 pub mod intention;
 pub mod keyring;
 pub mod kv;

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::{Str, Timestamp};
+use crate::{
+    Str, Timestamp,
+    import_quota::{LimitUsage, OverQuota},
+};
 
 /// A problem or notable observation about a peering. Each `address` field holds the `host:port`
 /// that was dialed.
@@ -154,6 +157,13 @@ pub enum Finding {
     IndistinguishablePeers { peers: Vec<Str> },
     /// The peer shares a CA, and its datacenter is unknown or is this cluster's.
     UnidentifiablePeer,
+    /// An import quota rejects instances. `limits` are those known to be too low. `at_peer` is set
+    /// if the quota is the peer's, and so applies to this cluster's exports.
+    QuotaExceeded { at_peer: bool, rejected: OverQuota, limits: Vec<LimitUsage> },
+    /// At least 80% of each of `limits` is used.
+    QuotaNearlyFull { at_peer: bool, limits: Vec<LimitUsage> },
+    /// The rate limit of an import quota delays updates.
+    QuotaThrottled { at_peer: bool, bytes_per_second: u64 },
     /// A kind of finding that this release does not recognize.
     #[serde(other)]
     Other,

@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use crate::{Timestamp, import_quota::QuotaStatus};
 
 /// Stream status that Proconsul reports in addition to Consul's fields. The leader fills it in when
 /// the peering is read. It is never stored.
@@ -36,6 +36,24 @@ pub struct LiveStatus {
     /// Time since which this leader has waited for its first proof. Any proof is older than that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unverified_since: Option<Timestamp>,
+    /// This cluster's quota for the peer's exports. `None` from a server of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import_quota: Option<Box<QuotaStatus>>,
+    /// The peer's quota for this cluster's exports. `None` unless the peer reports it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub export_quota: Option<Box<QuotaStatus>>,
+}
+
+impl LiveStatus {
+    /// Returns the value of `trouble` for a stream whose only problem is a quota on either side.
+    pub fn quota_trouble(&self) -> Option<String> {
+        let describe = |owner: &str, quota: Option<&QuotaStatus>| {
+            let rejected = quota?.rejected.as_ref()?;
+            Some(format!("{owner} import quota rejects instances of {rejected}"))
+        };
+        describe("this cluster's", self.import_quota.as_deref())
+            .or_else(|| describe("the peer's", self.export_quota.as_deref()))
+    }
 }
 
 /// Freshness of imported rows. Times are from the leader's clock.
