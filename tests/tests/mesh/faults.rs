@@ -86,5 +86,7 @@ fn names_each_fault_of_a_call_through_gateways() {
     let tables = [gateways::own, gateways::registrations, gateways::behind, gateways::http];
     plant_each(&mut system, &tables);
     system.switch_to(Proxy::Envoy);
-    plant_each(&mut system, &[gateways::own, gateways::http, peering::silent_peer]);
+    // A frozen agent cannot complete a change of its proxies, so no reversal may precede this.
+    plant_each(&mut system, &[peering::silent_peer]);
+    plant_each(&mut system, &[gateways::own, gateways::http]);
 }

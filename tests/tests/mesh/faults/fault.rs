@@ -181,7 +181,7 @@ fn wait_until_healthy(system: &System) -> Result<(), String> {
 
 /// Waits until no diagnostic command of either cluster has a finding.
 fn wait_for_no_findings(system: &System) -> Result<(), String> {
-    wait_until_healthy(system)?;
+    system.wait_until_settled()?;
     let sides = [Side::Caller, Side::Destination];
     for side in sides.into_iter().take(1 + usize::from(system.is_peered())) {
         let agent = system.cluster(side).agent();
@@ -208,7 +208,7 @@ pub(super) fn plant_each(system: &mut System, tables: &[fn() -> Vec<Fault>]) {
         (fault.plant)(system);
         failures.extend(fault.check(system).err().map(|error| format!("{name}: {error}")));
         system.restore();
-        if let Err(error) = wait_until_healthy(system) {
+        if let Err(error) = system.wait_until_settled() {
             failures.push(format!("after the reversal of {name}: {error}"));
             break;
         }

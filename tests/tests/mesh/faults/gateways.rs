@@ -1,6 +1,6 @@
 //! Faults of a call that passes through a mesh gateway in each cluster.
 
-use product_tests::{mesh, ports};
+use product_tests::ports;
 use serde_json::{Value, json};
 
 use super::fault::Fault;
@@ -68,7 +68,7 @@ fn export_http(system: &mut System) {
     let agent = system.cluster(Destination).agent();
     report::wait_until_healthy(agent, "troubleshoot proxies").unwrap();
     system.end_pooled_connections();
-    mesh::wait("the call succeeds", || system.call());
+    system.wait_until_settled().unwrap();
 }
 
 /// Faults that the peer's gateway hides from the caller.

@@ -6,15 +6,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use product_tests::agent::Agent;
-use product_tests::dns;
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, Service, ServiceSpec, Token,
 };
 use product_tests::scratch::Scratch;
+use product_tests::{dns, poll};
 use serde_json::{Value, json};
 
 use super::disk;
-use super::report::{self, Report};
+use super::report::{self, Report, STEP_TIMEOUT};
 use crate::backend::HttpBackend;
 use crate::call;
 
@@ -159,6 +159,20 @@ impl System {
 
     pub(super) fn diagnose(&self) -> Result<Report, String> {
         Report::run(self.west.agent(), "troubleshoot call", &self.arguments())
+    }
+
+    /// Waits until the call and its trace succeed while no Envoy's configuration changes. One
+    /// success is not enough, because the proxies may still run their previous configuration.
+    pub(super) fn wait_until_settled(&self) -> Result<(), String> {
+        let envoys = || self.proxies.values().filter(|it| it.proxy == Proxy::Envoy);
+        let updates = || envoys().map(count_applied_updates).collect::<Result<Vec<_>, _>>();
+        poll::until(STEP_TIMEOUT, || {
+            self.call()?;
+            let before = updates()?;
+            self.diagnose()?.expect_healthy()?;
+            self.call()?;
+            if updates()? == before { Ok(()) } else { Err("Envoy still gets updates".to_owned()) }
+        })
     }
 
     /// Reverses every change, including those of a remedy.
@@ -340,6 +354,18 @@ impl System {
         };
         self.proxies.insert(hop, proxy);
     }
+}
+
+/// Fails while a cluster or listener is warming.
+fn count_applied_updates(envoy: &RunningProxy) -> Result<u64, String> {
+    let stats = envoy.stats()?;
+    for gauge in ["cluster_manager.warming_clusters", "listener_manager.total_listeners_warming"] {
+        if stats.get(gauge) != Some(&0) {
+            return Err(format!("{gauge} of {} is not 0", envoy.id));
+        }
+    }
+    let updates = stats.iter().filter(|(name, _)| name.ends_with(".update_success"));
+    Ok(updates.map(|(_, count)| count).sum())
 }
 
 pub(super) fn web_spec(is_peered: bool) -> ServiceSpec {
