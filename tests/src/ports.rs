@@ -1,7 +1,8 @@
 //! Allocates unused loopback ports.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::ops::Range;
+use std::os::fd::OwnedFd;
 use std::sync::Mutex;
 
 use crate::random::Random;
@@ -23,6 +24,9 @@ pub const ARCHIVE_PORTS: [u16; 2] = [30_405, 24_505];
 /// Ports that test agents advertise so that their responses match those recorded from Consul.
 /// Nothing listens on these ports.
 const RECORDED_PORTS: [Range<u16>; 2] = [18_300..18_303, 28_300..28_303];
+
+/// Default ranges from which an agent assigns ports to sidecars and to exposed checks.
+const AGENT_ASSIGNED_PORTS: [Range<u16>; 2] = [21_000..21_256, 21_500..21_756];
 
 /// File in which Linux exposes the ephemeral port range.
 const EPHEMERAL_RANGE_FILE: &str = "/proc/sys/net/ipv4/ip_local_port_range";
@@ -86,10 +90,16 @@ fn range_below_ephemeral(ephemeral: &str) -> Range<u16> {
 fn is_free(port: u16) -> bool {
     let address = (Ipv4Addr::LOCALHOST, port);
     !RELEASE_DATA_PORTS.contains(&port)
-        && !RECORDED_PORTS.iter().any(|ports| ports.contains(&port))
+        && !RECORDED_PORTS.iter().chain(&AGENT_ASSIGNED_PORTS).any(|ports| ports.contains(&port))
         && !ARCHIVE_PORTS.contains(&port)
-        && TcpListener::bind(address).is_ok()
+        && TcpListener::bind(address).map(stop_listening).is_ok()
         && UdpSocket::bind(address).is_ok()
+}
+
+/// Releases the port at once. Closing is not enough, because a child that another thread is
+/// spawning holds a copy of every descriptor until it executes its program.
+fn stop_listening(listener: TcpListener) {
+    drop(TcpStream::from(OwnedFd::from(listener)).shutdown(Shutdown::Both));
 }
 
 #[cfg(test)]
@@ -113,6 +123,7 @@ mod tests {
     #[test]
     fn skips_bound_reserved_and_already_allocated_ports() {
         assert!(!is_free(RELEASE_DATA_PORTS.start));
+        assert!(AGENT_ASSIGNED_PORTS.iter().all(|ports| !is_free(ports.start)));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, free_port())).unwrap();
         assert!(!is_free(listener.local_addr().unwrap().port()));
         let ports: BTreeSet<u16> = free_ports(50).into_iter().collect();

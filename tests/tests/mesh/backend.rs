@@ -18,8 +18,16 @@ use hyper::service::service_fn;
 use hyper::{Request, Response, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
-use product_tests::ports;
+use product_tests::{mesh, ports};
 use tokio::runtime::Runtime;
+
+/// Listens on a port that may just have been closed. A child that another thread is spawning holds
+/// the previous socket until it executes its program.
+pub(crate) fn listen(port: u16) -> TcpListener {
+    mesh::wait(&format!("port {port} is free"), || {
+        TcpListener::bind((Ipv4Addr::LOCALHOST, port)).map_err(|e| e.to_string())
+    })
+}
 
 /// A TCP server that answers each line with `NAME:LINE`. It runs until the process ends.
 pub(crate) struct TcpBackend {
@@ -97,12 +105,13 @@ impl HttpBackend {
     pub(crate) fn start_on(name: &str, port: u16) -> Self {
         let mut builder = tokio::runtime::Builder::new_multi_thread();
         let runtime = builder.worker_threads(1).enable_all().build().unwrap();
-        let listener = runtime.block_on(tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)));
-        let listener = listener.unwrap();
+        let listener = listen(port);
+        listener.set_nonblocking(true).unwrap();
         let state = Arc::<Mutex<HttpState>>::default();
         let (name, shared) = (Bytes::from(name.to_owned()), Arc::clone(&state));
         let service = service_fn(move |request| respond(request, name.clone(), shared.clone()));
         runtime.spawn(async move {
+            let listener = tokio::net::TcpListener::from_std(listener).unwrap();
             while let Ok((stream, _)) = listener.accept().await {
                 let service = service.clone();
                 tokio::spawn(async move {

@@ -1,6 +1,6 @@
 //! Calls whose ends are not two plain sidecars: gateways, prepared queries and other proxy modes.
 
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 use super::fault::Fault;
 use super::system::Side::{Caller, Destination};
 use super::system::System;
+use crate::backend;
 
 pub(super) fn sources() -> Vec<Fault> {
     vec![
@@ -142,7 +143,7 @@ fn start_terminating_gateway(system: &mut System) -> RunningProxy {
 fn close_every_connection(system: &mut System) {
     system.stop_application();
     let address = (Ipv4Addr::LOCALHOST, system.application_port());
-    let listener = TcpListener::bind(address).unwrap();
+    let listener = backend::listen(address.1);
     let is_over = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&is_over);
     let server = std::thread::spawn(move || {
