@@ -34,6 +34,15 @@ fn assert_prints(cluster: &Cluster, command: &str, expected: &str) {
     assert!(output.contains(expected), "{command}: {output}");
 }
 
+#[track_caller]
+fn wait_for_doctor(cluster: &Cluster, expected: &str) {
+    let check = || {
+        let output = run(cluster, "peering doctor");
+        output.contains(expected).then_some(()).ok_or(output)
+    };
+    poll::until(WAIT_TIMEOUT, check).unwrap();
+}
+
 #[test]
 fn restored_copy_gets_no_stream_and_a_new_token_retires_its_secret() {
     let scratch = Scratch::new("restored-copy").unwrap();
@@ -51,15 +60,11 @@ fn restored_copy_gets_no_stream_and_a_new_token_retires_its_secret() {
     copy.wait_for_removed("web");
 
     assert_prints(&copy, "snapshot restore backup.snap", "cluster: to-north;");
-    assert_prints(&copy, "peering doctor", "another cluster holds this peering");
-    assert_prints(&acceptor, "peering doctor", "has the secret of cluster");
+    wait_for_doctor(&copy, "another cluster holds this peering");
+    wait_for_doctor(&acceptor, "has the secret of cluster");
 
     dialer.establish(&acceptor.generate_token());
-    let is_retired = || {
-        let output = run(&copy, "peering doctor");
-        output.contains("no longer accepts this cluster's secret").then_some(()).ok_or(output)
-    };
-    poll::until(WAIT_TIMEOUT, is_retired).unwrap();
+    wait_for_doctor(&copy, "no longer accepts this cluster's secret");
     acceptor.set_check("web", "fail");
     dialer.wait_for_imported("web", "critical");
 
@@ -71,7 +76,7 @@ fn restored_copy_gets_no_stream_and_a_new_token_retires_its_secret() {
         metrics.to_string().contains("seconds_since_proof")
     });
     run(&copy, "snapshot restore backup.snap");
-    assert_prints(&copy, "peering doctor", "another cluster holds this peering");
+    wait_for_doctor(&copy, "another cluster holds this peering");
 }
 
 #[test]
@@ -98,6 +103,8 @@ fn warns_about_the_access_that_comes_with_a_peer_name() {
     scratch.write("token", &acceptor.generate_token()).unwrap();
     let establish = "peering establish -name to-north -peering-token @token";
     assert_prints(&dialer, establish, "replaces the existing peer to-north");
+    // The acceptor alone may still report the stream of the previous token.
+    dialer.assert_synced();
     acceptor.assert_synced();
     let deleted = run(&acceptor, "peering delete -name to-south");
     assert!(deleted.contains(grants) && deleted.contains("has the CA of"), "{deleted}");

@@ -29,8 +29,10 @@ fn server_without_a_credential_waits_for_the_command_that_doctor_prints() {
         let is_logged = dc.servers().all(|server| server.process.log().contains(&command));
         is_logged.then_some(()).ok_or_else(String::new)
     });
-    let report = leader.request("GET", "/v1/operator/doctor", "").unwrap();
-    assert!(report.body.contains(&command), "{}", report.body);
+    dc.wait("the doctor prints the command", || {
+        let report = leader.request("GET", "/v1/operator/doctor", "")?.body;
+        report.contains(&command).then_some(()).ok_or(report)
+    });
     let raft = leader.request_json("GET", "/v1/operator/raft/configuration", "").unwrap();
     assert_eq!(raft["Servers"].as_array().unwrap().len(), 1);
     let approved = leader.cli(&Vec::from_iter(command.split(' '))).unwrap();

@@ -246,8 +246,10 @@ fn failed_instance_leaves_the_catalog_after_its_token_is_deleted() {
         let series = "consul_agent_sync_blocked{id=\"web\",kind=\"service\"} 1";
         page.contains(series).then_some(()).ok_or(page)
     });
-    let report = String::from_utf8(client.cli(&["doctor"]).unwrap().stdout).unwrap();
-    assert!(report.contains("c1 cannot sync check service:web, service web"), "{report}");
+    dc.wait("the doctor names the check and the service", || {
+        let report = String::from_utf8(client.cli(&["doctor"])?.stdout).unwrap();
+        report.contains("c1 cannot sync check service:web, service web").then_some(()).ok_or(report)
+    });
 }
 
 /// Covers cluster/C-22.

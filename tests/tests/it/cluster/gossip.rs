@@ -317,7 +317,11 @@ fn wan_pool_lists_servers_without_federating() {
     let joined = run(&b, &["join", "-wan", &wan_a], 0);
     assert!(joined.contains("requests are not forwarded"), "{joined}");
     wait_for_statuses(json!({"a.dc1": ALIVE, "b.dc2": ALIVE}));
-    assert!(a.process.log().contains("agent.serf.wan: serf: EventMemberJoin: b.dc2"));
+    let is_logged = || {
+        let log = a.process.log();
+        log.contains("agent.serf.wan: serf: EventMemberJoin: b.dc2").then_some(()).ok_or(log)
+    };
+    poll::until(WAIT_TIMEOUT, is_logged).unwrap();
     let filtered = statuses(&a, "?wan=1&filter=Tags.dc%3D%3Ddc2").unwrap();
     assert_eq!(json!(filtered), json!({"b.dc2": ALIVE}));
     assert!(run(&a, &["keyring", "-list"], 0).contains("cover only this datacenter"));

@@ -39,7 +39,12 @@ fn opens_format_3_cluster_carries_calls_and_survives_its_leader() {
             let reply = http::request(UPSTREAM_PORT, "GET", "/", "")?;
             if reply.status == 200 { Ok(()) } else { Err(format!("{reply:?}")) }
         });
-        assert_eq!(http::request(UPSTREAM_PORT, "GET", "/admin", "").unwrap().status, 403);
+        // This call may go to the other gateway, which may still be starting.
+        let status = a.wait("the call reaches the sidecar", || {
+            let reply = http::request(UPSTREAM_PORT, "GET", "/admin", "")?;
+            if reply.status == 503 { Err(format!("{reply:?}")) } else { Ok(reply.status) }
+        });
+        assert_eq!(status, 403);
 
         a.kill_leader();
         a.leader();
