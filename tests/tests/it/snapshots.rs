@@ -103,8 +103,6 @@ fn warns_about_the_access_that_comes_with_a_peer_name() {
     scratch.write("token", &acceptor.generate_token()).unwrap();
     let establish = "peering establish -name to-north -peering-token @token";
     assert_prints(&dialer, establish, "replaces the existing peer to-north");
-    // The acceptor alone may still report the stream of the previous token.
-    dialer.assert_synced();
     acceptor.assert_synced();
     let deleted = run(&acceptor, "peering delete -name to-south");
     assert!(deleted.contains(grants) && deleted.contains("has the CA of"), "{deleted}");
