@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use model::{
-    Caller, ConfigEntry, NodeName, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
+    Caller, ConfigEntry, Node, NodeName, Scope, Str, Tenancy, mesh::central_config::CachedEntries,
     tenancy::ALL_NAMESPACES,
 };
 use parking_lot::Mutex;
@@ -107,6 +107,18 @@ impl Catalog for ClusterCatalog {
                 Ok(CatalogRows { is_partial: true, ..CatalogRows::default() })
             }
             read => read.map_err(|error| error.to_string()),
+        }
+    }
+
+    async fn node(&self, node: &str) -> Result<Option<Arc<Node>>, String> {
+        let caller = self.tokens.own_caller();
+        let scope = Scope::local(&self.local.node().partition);
+        // No instance has the empty namespace, so servers of every release return only the node.
+        let query = query::NodeServices { scope, namespace: Str::default(), node: node.into() };
+        match self.cluster.query(&caller, &query, ReadOptions::default()).await {
+            Ok(read) => Ok(read.result.into_value().map(|(node, _)| node)),
+            Err(error) if error.is_denial() => Ok(None),
+            Err(error) => Err(error.to_string()),
         }
     }
 

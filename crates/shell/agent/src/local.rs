@@ -3,7 +3,8 @@
 //!
 //! [`Local`] is the handle. One lock guards the in-memory rows (`registry`) and another the files
 //! (`registry_files`). A change is persisted before it is acknowledged and reaches the catalog
-//! asynchronously: `diff` computes the commands and `sync` applies them.
+//! asynchronously: `partial` computes the commands from the recorded `changes`, or `diff` from a
+//! comparison of all rows, and `sync` applies them.
 
 mod error;
 mod settings;
@@ -16,8 +17,10 @@ pub mod records;
 mod status_log;
 
 mod aliases;
+mod changes;
 mod desired;
 mod exposed;
+mod id_index;
 mod registrant;
 mod registry;
 mod reserved;
@@ -41,6 +44,7 @@ mod restart_state;
 
 mod blocked;
 mod open;
+mod partial;
 mod run;
 mod sync;
 mod sync_control;

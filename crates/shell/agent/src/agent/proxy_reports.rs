@@ -48,7 +48,7 @@ impl Sent {
 /// Never returns.
 pub(super) async fn run(agent: &Agent) {
     let configs = agent.proxy_configs();
-    let mut registrations = agent.local().subscribe();
+    let mut registrations = agent.local().subscribe_to_registrations();
     let mut sent = Sent::default();
     let mut has_warned = false;
     let mut repeat_at = Instant::now();

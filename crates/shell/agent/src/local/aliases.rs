@@ -10,7 +10,7 @@ impl Registry {
     /// Updates the alias checks that target `service`. An empty ID stands for the node. In that
     /// case all alias checks are updated, because the node's health affects every service.
     pub(super) fn refresh_aliases(&mut self, service: &ScopedId, change_time: ChangeTime) {
-        let total: usize = self.aliases.values().map(|ids| ids.len()).sum();
+        let total = self.alias_count;
         // Changes propagate along chains of aliases. A cycle might never converge, so cap the
         // number of steps at the worst case for an acyclic chain.
         let mut budget = total.saturating_mul(total.saturating_add(1));

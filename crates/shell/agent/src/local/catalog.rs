@@ -1,8 +1,8 @@
 //! The catalog interface used by anti-entropy.
 
-use std::{collections::BTreeSet, future::Future};
+use std::{collections::BTreeSet, future::Future, sync::Arc};
 
-use model::{Str, mesh::central_config::CachedEntries};
+use model::{Node, Str, mesh::central_config::CachedEntries};
 use state::{ApplyError, Command};
 
 use super::{Author, CatalogRows};
@@ -12,6 +12,10 @@ pub trait Catalog: Send + Sync + 'static {
     /// Returns the catalog rows of `node`. The result includes the effect of every command for
     /// which [`Self::apply`] has succeeded.
     fn node_rows(&self, node: &str) -> impl Future<Output = Result<CatalogRows, String>> + Send;
+
+    /// Returns only the node's own row, or `None` if it is missing or hidden by ACLs. Has the same
+    /// consistency as [`Self::node_rows`].
+    fn node(&self, node: &str) -> impl Future<Output = Result<Option<Arc<Node>>, String>> + Send;
 
     /// Returns the proxy-related config entries of `partitions` and their index. Blocks for a
     /// bounded time until the index exceeds `last_index`.

@@ -7,7 +7,7 @@ use model::{NodeService, Str, agent::AgentService, mesh::central_config::merge_c
 use tokio::time::sleep;
 
 use super::{
-    Catalog, DesiredState, Local,
+    Catalog, Local,
     proxies::is_proxy,
     registry::{Registry, ServiceEntry},
 };
@@ -40,11 +40,13 @@ impl Registry {
     }
 }
 
-/// Refreshes the central config, then returns the registry version and the desired catalog state.
-pub(super) async fn desired_state(
+/// Refreshes the central config, then runs `work` on a registry that has the entries of all its
+/// proxies.
+pub(super) async fn with_central_config<T>(
     local: &Local,
     catalog: &impl Catalog,
-) -> Result<(u64, DesiredState), String> {
+    work: impl Fn(&mut Registry) -> T,
+) -> Result<T, String> {
     let shared = &local.shared;
     loop {
         let partitions = partitions(local);
@@ -53,7 +55,7 @@ pub(super) async fn desired_state(
         } else {
             Some(catalog.central_entries(&partitions, 0).await?.1)
         };
-        let desired = shared.with_registry(|state| {
+        let result = shared.with_registry(|state| {
             // Another proxy may have been registered during the read.
             let is_complete =
                 !shared.settings.central_config || state.proxy_partitions().is_subset(&partitions);
@@ -63,18 +65,18 @@ pub(super) async fn desired_state(
                     state.bump_version();
                     state.update_exposed_checks(&shared.settings);
                 }
-                state.desired_state(&shared.node)
+                work(state)
             })
         });
-        if let Some(desired) = desired {
-            return Ok(desired);
+        if let Some(result) = result {
+            return Ok(result);
         }
     }
 }
 
 /// Triggers a sync whenever the relevant config entries change. Never returns.
 pub(super) async fn watch_central_config(local: &Local, catalog: &impl Catalog) {
-    let mut changes = local.subscribe();
+    let mut changes = local.subscribe_to_registrations();
     let mut watched = BTreeSet::new();
     let mut last_index = 0;
     loop {

@@ -82,7 +82,7 @@ impl ProxyRegistry for LocalProxies {
         self.shared.with_registry(|state| {
             if state.proxy(id).is_some() && state.proxy_tokens.get(id) != Some(token) {
                 state.proxy_tokens.insert(id.clone(), token.clone());
-                state.bump_version();
+                state.bump_registration_version();
             }
         });
     }

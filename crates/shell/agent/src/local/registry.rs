@@ -16,7 +16,7 @@ use model::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{Source, status_log, tag_override::TagOverrides};
+use super::{Source, changes::Changes, id_index::IdIndex, status_log, tag_override::TagOverrides};
 
 /// Prefix of the ID of the check that exists while a proxy's configuration is broken.
 pub(super) const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
@@ -89,10 +89,13 @@ pub(super) struct Registry {
     pub(super) node_name: NodeName,
     pub(super) services: BTreeMap<ScopedId, ServiceEntry>,
     pub(super) checks: BTreeMap<ScopedId, CheckEntry>,
+    pub(super) service_ids: IdIndex,
+    pub(super) check_ids: IdIndex,
     /// Check IDs by service ID. Node-level checks are under an empty ID in the default namespace.
     pub(super) by_service: BTreeMap<ScopedId, BTreeSet<ScopedId>>,
     /// Alias check IDs by target service.
     pub(super) aliases: BTreeMap<ScopedId, BTreeSet<ScopedId>>,
+    pub(super) alias_count: usize,
     /// Central config entries to merge into proxies, if any.
     pub(super) central: Option<CachedEntries>,
     pub(super) tag_overrides: TagOverrides,
@@ -108,8 +111,13 @@ pub(super) struct Registry {
     pub(super) proxy_tokens: BTreeMap<ScopedId, Str>,
     /// Instances that are out of the catalog, because a failure of theirs could not be synced.
     pub(super) withdrawn: BTreeSet<ScopedId>,
+    pub(super) changes: Changes,
+    /// Checks whose status has changed or been confirmed since it was saved for a restart.
+    pub(super) unsaved_statuses: BTreeSet<ScopedId>,
     /// Incremented on every change that must be synced to the catalog.
     version: u64,
+    /// The version of the last change other than a check's result.
+    registration_version: u64,
     /// `true` if a TTL or deferred-output deadline may have become earlier since the last call to
     /// [`Self::take_deadlines_moved`].
     deadlines_moved: bool,
@@ -122,8 +130,11 @@ impl Registry {
             node_name,
             services: BTreeMap::new(),
             checks: BTreeMap::new(),
+            service_ids: IdIndex::default(),
+            check_ids: IdIndex::default(),
             by_service: BTreeMap::new(),
             aliases: BTreeMap::new(),
+            alias_count: 0,
             central: None,
             tag_overrides: TagOverrides::default(),
             exposed: BTreeMap::new(),
@@ -132,7 +143,10 @@ impl Registry {
             proxy_watchers: BTreeMap::new(),
             proxy_tokens: BTreeMap::new(),
             withdrawn: BTreeSet::new(),
+            changes: Changes::default(),
+            unsaved_statuses: BTreeSet::new(),
             version: 1,
+            registration_version: 1,
             deadlines_moved: false,
             last_generation: 0,
         }
@@ -142,24 +156,41 @@ impl Registry {
         self.version
     }
 
+    pub(super) const fn registration_version(&self) -> u64 {
+        self.registration_version
+    }
+
     /// Returns `true` if a TTL or deferred-output deadline may have become earlier since the last
     /// call, and resets the flag.
     pub(super) fn take_deadlines_moved(&mut self) -> bool {
         std::mem::take(&mut self.deadlines_moved)
     }
 
+    /// Announces a change that may affect any row, so that the next sync compares them all.
     pub(super) fn bump_version(&mut self) {
+        self.changes.needs_comparison = true;
+        self.bump_registration_version();
+    }
+
+    /// Announces a change whose rows, if it has any, are recorded in `changes`.
+    pub(super) fn bump_registration_version(&mut self) {
         self.version += 1;
+        self.registration_version = self.version;
     }
 
     /// Inserts or replaces an instance, and copies its name and tags to its checks.
     pub(super) fn put_service(&mut self, entry: ServiceEntry, change_time: ChangeTime) {
         let id = ScopedId::from_service(&entry.row);
         self.copy_service_fields_to_checks(&entry.row);
+        let before = self.services.get(&id).map(|previous| &previous.row);
+        // A repeated registration repairs the catalog, but writes nothing if that is intact.
+        self.changes.needs_comparison |= before == Some(&entry.row);
+        self.changes.record_service(&id, before);
+        self.service_ids.insert(&id);
         self.services.insert(id.clone(), entry);
         self.proxy_watchers.remove(&id);
         self.withdrawn.remove(&id);
-        self.bump_version();
+        self.bump_registration_version();
         self.refresh_aliases(&id, change_time);
     }
 
@@ -200,12 +231,14 @@ impl Registry {
             self.remove_check(check, change_time);
         }
         for service in &removal.services {
-            self.services.remove(service);
+            let before = self.services.remove(service).map(|entry| entry.row);
+            self.changes.record_service(service, before.as_ref());
+            self.service_ids.remove(service);
             self.proxy_watchers.remove(service);
             self.proxy_tokens.remove(service);
             self.withdrawn.remove(service);
             self.tag_overrides.remove(service);
-            self.bump_version();
+            self.bump_registration_version();
             self.refresh_aliases(service, change_time);
         }
         removal
@@ -276,6 +309,10 @@ impl Registry {
             row.status = previous.row.status.clone();
             row.output = previous.row.output.clone();
             entry.critical_since = previous.critical_since;
+            // A repeated registration is treated as in `put_service`, unless the check is written
+            // with its instance anyway.
+            self.changes.needs_comparison |= previous.row == entry.row
+                && !self.changes.services.contains_key(&ScopedId::from_check_service(&entry.row));
         }
         let previous_service = previous.map(|previous| ScopedId::from_check_service(&previous.row));
         let previous_service =
@@ -293,19 +330,26 @@ impl Registry {
         let target = alias_target(&entry);
         self.deadlines_moved |= entry.ttl.is_some();
         self.checks.insert(id.clone(), entry);
-        self.bump_version();
+        self.check_ids.insert(&id);
+        self.changes.record_check(&id, None);
+        self.bump_registration_version();
         if let Some(target) = target {
+            self.alias_count += 1;
             self.aliases.entry(target).or_default().insert(id.clone());
             self.initialize_alias(&id, change_time);
         }
         self.refresh_aliases(&service, change_time);
     }
 
-    /// Removes a check from the table and both indexes.
+    /// Removes a check from the table and its indexes.
     fn unlink_check(&mut self, id: &ScopedId) -> Option<CheckEntry> {
         let entry = self.checks.remove(id)?;
+        self.changes.record_check(id, Some(&entry.row));
+        self.check_ids.remove(id);
+        self.unsaved_statuses.remove(id);
         remove_from_index(&mut self.by_service, &ScopedId::from_check_service(&entry.row), id);
         if let Some(target) = alias_target(&entry) {
+            self.alias_count -= 1;
             remove_from_index(&mut self.aliases, &target, id);
         }
         Some(entry)
@@ -326,7 +370,7 @@ impl Registry {
     /// Removes a check. Returns `false` if it did not exist.
     pub(super) fn remove_check(&mut self, id: &ScopedId, change_time: ChangeTime) -> bool {
         let Some(entry) = self.unlink_check(id) else { return false };
-        self.bump_version();
+        self.bump_registration_version();
         self.refresh_aliases(&ScopedId::from_check_service(&entry.row), change_time);
         true
     }
@@ -363,8 +407,10 @@ impl Registry {
         change_time: ChangeTime,
     ) -> Option<ScopedId> {
         let entry = self.checks.get_mut(id)?;
-        entry.unconfirmed_since = None;
         let same_status = entry.row.status == outcome.status;
+        if entry.unconfirmed_since.take().is_some() || !same_status {
+            self.unsaved_statuses.insert(id.clone());
+        }
         let is_critical = outcome.status == CheckStatus::Critical;
         // Checks start as critical, so log a first critical result even though the status is
         // unchanged.
@@ -392,6 +438,7 @@ impl Registry {
             }
         } else {
             entry.output_deferred_until = None;
+            self.changes.record_check(id, Some(&entry.row));
             self.version += 1;
         }
         Some(ScopedId::from_check_service(&entry.row))
@@ -419,18 +466,15 @@ impl Registry {
     /// syncing. Returns the next deadline.
     pub(super) fn tick(&mut self, change_time: ChangeTime) -> Option<Instant> {
         let mut expired = Vec::new();
-        let mut deferred_is_due = false;
         for (id, entry) in &mut self.checks {
             if let Some(outcome) = entry.ttl.as_mut().and_then(|ttl| ttl.expire(change_time.now)) {
                 expired.push((id.clone(), outcome));
             }
             if entry.output_deferred_until.is_some_and(|until| until <= change_time.now) {
                 entry.output_deferred_until = None;
-                deferred_is_due = true;
+                self.changes.record_check(id, Some(&entry.row));
+                self.version += 1;
             }
-        }
-        if deferred_is_due {
-            self.bump_version();
         }
         for (id, outcome) in expired {
             self.set_status(&id, outcome, change_time);

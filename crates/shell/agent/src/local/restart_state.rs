@@ -3,8 +3,17 @@
 //! Restored checks would begin critical. Services and proxies keep running while their agent
 //! restarts, so that would take working instances away from their callers. Checks therefore keep
 //! their status over a short restart, and run at once.
+//!
+//! The file holds the whole state as one JSON value, followed by a line for each later batch of
+//! check results, so that saving a result costs the same for any number of checks.
 
-use std::{collections::BTreeMap, fs, io, path::Path, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    io::{self, Write},
+    path::Path,
+    time::Duration,
+};
 
 use checks::Outcome;
 use model::{
@@ -13,7 +22,7 @@ use model::{
     catalog::ExposePath,
 };
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
     Local,
@@ -27,13 +36,16 @@ use super::{
 const FILE_NAME: &str = "mesh-state.json";
 /// Maximum age of the file at which check statuses are restored, in seconds.
 const MAX_AGE_SECONDS: i64 = 120;
-/// Interval at which an unchanged file is rewritten, so that its age is that of the agent's stop.
+/// Interval at which the file is rewritten, which keeps its age close to that of the agent's stop
+/// and bounds the appended results.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// Minimum time between two writes.
 const WRITE_PAUSE: Duration = Duration::from_millis(200);
 
 /// A namespace and an ID.
 type Id = (Str, Str);
+/// Checks with the status of their latest result.
+type Results = Vec<(Id, StoredStatus)>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -60,6 +72,99 @@ struct File {
     state: RestartState,
 }
 
+impl File {
+    /// Decodes the state and applies the appended results.
+    fn decode(bytes: &[u8]) -> serde_json::Result<Self> {
+        let mut values = serde_json::Deserializer::from_slice(bytes);
+        let Self { saved_at, mut state } = Self::deserialize(&mut values)?;
+        let mut statuses = BTreeMap::from_iter(state.statuses);
+        let mut unconfirmed = BTreeMap::from_iter(state.unconfirmed);
+        for results in values.into_iter::<Results>() {
+            let Ok(results) = results else {
+                // The damaged line may have held the failure of any check.
+                tracing::warn!("{FILE_NAME} is incomplete; checks begin critical");
+                statuses.clear();
+                break;
+            };
+            for (check, status) in results {
+                unconfirmed.remove(&check);
+                statuses.insert(check, status);
+            }
+        }
+        statuses.retain(|_, status| *status != CheckStatus::Critical);
+        state.statuses = statuses.into_iter().collect();
+        state.unconfirmed = unconfirmed.into_iter().collect();
+        Ok(Self { saved_at, state })
+    }
+
+    /// Appends a line of results. Fails if there is no file.
+    fn append(data_dir: &Path, results: &Results) -> io::Result<()> {
+        let mut line = vec![b'\n'];
+        serde_json::to_writer(&mut line, results)?;
+        fs::OpenOptions::new().append(true).open(data_dir.join(FILE_NAME))?.write_all(&line)
+    }
+}
+
+/// The writer's knowledge of the file.
+#[derive(Default)]
+struct Saved {
+    /// Registration version of the state in the file; `None` unless the last write succeeded.
+    registration_version: Option<u64>,
+    /// The file's content, unless results have been appended to it.
+    state: Option<RestartState>,
+    is_failing: bool,
+}
+
+impl Saved {
+    /// Brings the file up to date, by appending to it if only results have changed.
+    async fn update(&mut self, local: &Local, needs_refresh: bool) {
+        if !needs_refresh && self.append_results(local).await {
+            return;
+        }
+        let (version, state) = local.shared.with_registry(|state| {
+            state.unsaved_statuses.clear();
+            (state.registration_version(), RestartState::capture(state))
+        });
+        let is_current = !self.is_failing && self.state.as_ref() == Some(&state);
+        if !is_current || needs_refresh && state != RestartState::default() {
+            let result = local.write_restart_state(state.clone()).await;
+            if let (Err(error), false) = (&result, self.is_failing) {
+                tracing::warn!(%error, "failed to save the status of checks; after a restart they may begin with an outdated status");
+            }
+            self.state = Some(state);
+            self.is_failing = result.is_err();
+        }
+        self.registration_version = (!self.is_failing).then_some(version);
+    }
+
+    /// Returns `false` if the whole file must be written.
+    async fn append_results(&mut self, local: &Local) -> bool {
+        let results = local.shared.with_registry(|state| {
+            let has_same_checks = self.registration_version == Some(state.registration_version());
+            has_same_checks.then(|| take_results(state))
+        });
+        let Some((results, data_dir)) = results.zip(local.shared.settings.data_dir.clone()) else {
+            return false;
+        };
+        if results.is_empty() {
+            return true;
+        }
+        self.state = None;
+        let appended = local.run_change(move |_, _| Ok(File::append(&data_dir, &results))).await;
+        matches!(appended, Ok(Ok(())))
+    }
+}
+
+/// Takes the results that have yet to be saved.
+fn take_results(state: &mut Registry) -> Results {
+    let unsaved = std::mem::take(&mut state.unsaved_statuses);
+    let result = |id: &ScopedId| {
+        let entry = state.checks.get(id).filter(|entry| entry.definition.is_some())?;
+        Some((to_id(id), entry.row.status.clone()))
+    };
+    unsaved.iter().filter_map(result).collect()
+}
+
 /// Returns `true` if a check may keep a status that is unconfirmed `since` then. Without a limit,
 /// an agent that restarts in a loop would keep a failed instance passing.
 pub(super) fn may_keep_status(definition: &CheckDefinition, since: i64) -> bool {
@@ -80,7 +185,7 @@ impl RestartState {
     /// Reads the file, if there is a valid one. `now` is in Unix seconds.
     pub(super) fn load(data_dir: &Path, now: i64) -> Self {
         let path = data_dir.join(FILE_NAME);
-        let read = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice::<File>(&bytes)?));
+        let read = fs::read(&path).and_then(|bytes| Ok(File::decode(&bytes)?));
         match read {
             Ok(File { saved_at, mut state }) => {
                 if !(0..=MAX_AGE_SECONDS).contains(&now.saturating_sub(saved_at)) {
@@ -180,23 +285,17 @@ impl Local {
             return std::future::pending().await;
         }
         let mut changes = self.subscribe();
-        let mut saved = None;
+        let mut saved = Saved::default();
         let mut refresh_at = Instant::now();
-        let mut is_failing = false;
         loop {
             changes.mark_unchanged();
-            let state = self.shared.with_registry(|state| RestartState::capture(state));
-            let needs_refresh = Instant::now() >= refresh_at && state != RestartState::default();
-            if saved.as_ref() != Some(&state) || needs_refresh {
-                let result = self.write_restart_state(state.clone()).await;
-                if let (Err(error), false) = (&result, is_failing) {
-                    tracing::warn!(%error, "failed to save the status of checks; after a restart they may begin with an outdated status");
-                }
-                (saved, is_failing) = (Some(state), result.is_err());
-                refresh_at = Instant::now() + REFRESH_INTERVAL / 2;
+            let needs_refresh = Instant::now() >= refresh_at;
+            if needs_refresh {
+                refresh_at = Instant::now() + REFRESH_INTERVAL;
             }
+            saved.update(self, needs_refresh).await;
             sleep(WRITE_PAUSE).await;
-            drop(timeout(REFRESH_INTERVAL, changes.changed()).await);
+            drop(timeout_at(refresh_at, changes.changed()).await);
         }
     }
 
@@ -212,5 +311,71 @@ impl Local {
         let Some(data_dir) = self.shared.settings.data_dir.clone() else { return Ok(()) };
         let written = self.run_change(move |_, _| Ok(state.write(&data_dir))).await;
         written.unwrap_or_else(|error| Err(error.to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::tenancy::DEFAULT;
+    use serde_json::json;
+
+    use super::*;
+    use crate::local::{Settings, Source, test_catalog::settings, test_dir::TestDir};
+
+    /// Opens a registry with the passing checks `a` and `b`, and saves it.
+    async fn open(dir: &TestDir) -> (Local, Saved) {
+        let data_dir = Some(dir.path().to_owned());
+        let local = Local::open(Settings { data_dir, ..settings() }).unwrap();
+        for name in ["a", "b"] {
+            let body = json!({"Name": name, "TTL": "1h", "Status": "passing"});
+            let check = CheckDefinition::decode(&body).unwrap();
+            local.register_check(check, Source::Api).await.unwrap();
+        }
+        local.shared.with_registry(|state| {
+            state.checks.values_mut().for_each(|entry| entry.unconfirmed_since = Some(1));
+        });
+        let mut saved = Saved::default();
+        saved.update(&local, false).await;
+        (local, saved)
+    }
+
+    /// Saves the changes, asserts that the file holds the registry's state, and returns its text.
+    async fn save(local: &Local, saved: &mut Saved, dir: &TestDir) -> String {
+        saved.update(local, false).await;
+        let text = fs::read_to_string(dir.path().join(FILE_NAME)).unwrap();
+        let expected = local.shared.with_registry(|state| RestartState::capture(state));
+        assert_eq!(File::decode(text.as_bytes()).unwrap().state, expected);
+        text
+    }
+
+    #[tokio::test]
+    async fn results_are_appended_until_a_registration_changes_or_the_file_is_lost() {
+        let dir = TestDir::new();
+        let (local, mut saved) = open(&dir).await;
+        let first = save(&local, &mut saved, &dir).await;
+        local.update_check(DEFAULT, "a", Outcome::critical("down"));
+        let line = r#"[[["default","a"],"critical"]]"#;
+        assert_eq!(save(&local, &mut saved, &dir).await, format!("{first}\n{line}"));
+        for check in ["a", "b"] {
+            local.update_check(DEFAULT, check, Outcome::passing("up"));
+        }
+        assert_eq!(save(&local, &mut saved, &dir).await.lines().count(), 3);
+
+        local.deregister_check(DEFAULT, "a").await.unwrap();
+        assert_eq!(save(&local, &mut saved, &dir).await.lines().count(), 1);
+        fs::remove_file(dir.path().join(FILE_NAME)).unwrap();
+        local.update_check(DEFAULT, "b", Outcome::warning("slow"));
+        assert_eq!(save(&local, &mut saved, &dir).await.lines().count(), 1);
+    }
+
+    #[tokio::test]
+    async fn torn_line_restores_no_status() {
+        let dir = TestDir::new();
+        let (local, mut saved) = open(&dir).await;
+        local.update_check(DEFAULT, "a", Outcome::critical("down"));
+        let text = save(&local, &mut saved, &dir).await;
+        for end in text.find('\n').unwrap() + 2..text.len() {
+            assert!(File::decode(&text.as_bytes()[..end]).unwrap().state.statuses.is_empty());
+        }
     }
 }

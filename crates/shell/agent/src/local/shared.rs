@@ -43,6 +43,7 @@ pub(super) struct Shared {
     /// Notified when the next deadline may have become earlier.
     pub(super) deadlines_moved: Notify,
     pub(super) sync: SyncControl,
+    registration_version: watch::Sender<u64>,
 }
 
 /// On-disk state of the registry: its files, and persisted data whose service or check has not been
@@ -68,6 +69,7 @@ impl Shared {
         Self {
             node: Arc::new(settings.node.clone()),
             sync: SyncControl::new(state.version()),
+            registration_version: watch::Sender::new(state.registration_version()),
             state: Mutex::new(state),
             runners: Runners::default(),
             deadlines_moved: Notify::new(),
@@ -79,13 +81,9 @@ impl Shared {
     pub(super) fn with_registry<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
         let mut state = self.state.lock();
         let result = work(&mut state);
-        let version = state.version();
-        // Publish the version while holding the lock, so that subscribers see versions in order.
-        self.sync.changes.send_if_modified(|published| {
-            let changed = *published != version;
-            *published = version;
-            changed
-        });
+        // Publish the versions while holding the lock, so that subscribers see them in order.
+        publish(&self.sync.changes, state.version());
+        publish(&self.registration_version, state.registration_version());
         if state.take_deadlines_moved() {
             self.deadlines_moved.notify_one();
         }
@@ -100,6 +98,10 @@ impl Shared {
         let defer_output = interval.mul_f64(0.5 + rand::random::<f64>());
         ChangeTime { now: Instant::now(), defer_output }
     }
+}
+
+fn publish(sender: &watch::Sender<u64>, version: u64) {
+    sender.send_if_modified(|published| std::mem::replace(published, version) != version);
 }
 
 impl Local {
@@ -172,16 +174,16 @@ impl Local {
     /// catalog row.
     pub fn services_ignoring_case(&self, id: &ScopedId) -> Vec<Arc<NodeService>> {
         self.shared.with_registry(|state| {
-            let matching = state.services.iter().filter(|(other, _)| other.eq_ignore_case(id));
-            matching.map(|(_, entry)| Arc::clone(&entry.row)).collect()
+            let matching = state.service_ids.matching(id).iter();
+            matching.filter_map(|id| Some(Arc::clone(&state.services.get(id)?.row))).collect()
         })
     }
 
     /// Returns the checks whose ID equals `id` ignoring case. Such checks share one catalog row.
     pub fn checks_ignoring_case(&self, id: &ScopedId) -> Vec<Arc<HealthCheck>> {
         self.shared.with_registry(|state| {
-            let matching = state.checks.iter().filter(|(other, _)| other.eq_ignore_case(id));
-            matching.map(|(_, entry)| Arc::clone(&entry.row)).collect()
+            let matching = state.check_ids.matching(id).iter();
+            matching.filter_map(|id| Some(Arc::clone(&state.checks.get(id)?.row))).collect()
         })
     }
 
@@ -192,5 +194,10 @@ impl Local {
     /// Subscribes to the registry version, which increases with every change that must be synced.
     pub fn subscribe(&self) -> watch::Receiver<u64> {
         self.shared.sync.changes.subscribe()
+    }
+
+    /// Like [`Self::subscribe`], but ignores the results of checks.
+    pub(crate) fn subscribe_to_registrations(&self) -> watch::Receiver<u64> {
+        self.shared.registration_version.subscribe()
     }
 }

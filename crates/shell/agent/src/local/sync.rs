@@ -1,21 +1,31 @@
-//! Anti-entropy: syncs this node's rows to the catalog after every local change, and in full at
-//! intervals and on request, to repair external changes.
+//! Anti-entropy: keeps this node's rows in the catalog equal to the local registry.
+//!
+//! After a local change, a *partial sync* writes the changed rows. It runs only while every earlier
+//! write is known to have succeeded; otherwise, and if one of its commands is not accepted, all
+//! rows are read and compared. A *full sync*, at intervals and on request, always compares, which
+//! repairs external changes, and also retries blocked commands.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use futures_util::{StreamExt, stream};
-use model::{HealthCheck, agent::ScopedId, catalog::Registration};
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
+use model::{HealthCheck, Node, agent::ScopedId, catalog::Registration};
 use state::{ApplyError, Command};
 use throttle::Backoff;
 use tokio::time::{Instant, sleep, sleep_until};
 use troubleshoot::cluster::sync::{BlockedRow, Effect, partition_advice};
 
 use super::{
-    Author, Catalog, Local, Registrant, WriteError,
+    Author, Catalog, Local, Registrant, WriteError, WriteResult,
     blocked::{Blocked, Fallback},
-    central::desired_state,
+    central::with_central_config,
+    changes::Changes,
     diff::{diff, node_command},
+    partial::{has_changed_proxy, take_commands, writes_only_service_checks},
     registry::Registry,
+    reserved::has_server_id,
     tag_override::TagOverrides,
     written::Written,
 };
@@ -39,6 +49,9 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 #[derive(Default)]
 struct Progress {
     is_node_registered: bool,
+    /// The node's catalog row at the last comparison. `None` unless the catalog lacks only the
+    /// registry's recorded changes, which is the precondition of a partial sync.
+    synced_node: Option<Arc<Node>>,
     /// Pending commands that the catalog rejected or denied. They would fail again until the
     /// catalog changes, so they are not retried before the next full sync.
     rejected: Vec<Blocked>,
@@ -56,6 +69,14 @@ impl Progress {
         if self.warnings.iter().all(|(_, logged)| *logged != message) {
             tracing::warn!("{message}");
             self.warnings.push((now, message));
+        }
+    }
+
+    fn record_success(&mut self, command: Command, author: &Author, has_acls: bool) {
+        log_applied(&command);
+        self.written.record_removal(&command);
+        if has_acls && let Author::Registration(registrant) = author {
+            self.written.record_registration(command, registrant);
         }
     }
 
@@ -192,10 +213,74 @@ fn backoff_delay(failures: u32, jitter: f64) -> Duration {
 }
 
 /// Runs one sync and returns the registry version that is now synced.
+async fn sync_once(
+    local: &Local,
+    catalog: &impl Catalog,
+    progress: &mut Progress,
+    is_full: bool,
+) -> Result<u64, SyncError> {
+    // The row is put back only after a success, because a failed sync has consumed its changes.
+    if let Some(node) = progress.synced_node.take().filter(|_| !is_full)
+        && let Some(version) = sync_changes(local, catalog, progress, &node).await?
+    {
+        progress.synced_node = Some(node);
+        return Ok(version);
+    }
+    sync_by_comparison(local, catalog, progress, is_full).await
+}
+
+/// Runs a partial sync. Returns `None` if all rows must be compared instead.
+async fn sync_changes(
+    local: &Local,
+    catalog: &impl Catalog,
+    progress: &mut Progress,
+    synced_node: &Node,
+) -> Result<Option<u64>, SyncError> {
+    let node = &local.shared.node;
+    let has_acls = catalog.has_acls();
+    let written = &progress.written;
+    let take_plan = |state: &mut Registry| {
+        let has_services = !state.changes.services.is_empty();
+        let commands = take_commands(state, node)?.into_iter();
+        let commands: Vec<_> =
+            commands.flat_map(|command| with_authors(command, state, written, has_acls)).collect();
+        Some((state.version(), commands, has_services))
+    };
+    let plan =
+        local.shared.with_registry(|state| (!has_changed_proxy(state)).then(|| take_plan(state)));
+    let plan = match plan {
+        Some(plan) => plan,
+        None => with_central_config(local, catalog, take_plan).await?,
+    };
+    let Some((version, commands, has_services)) = plan else { return Ok(None) };
+    // A node that was removed has lost all its rows, and those of a replacement are not ours.
+    let must_verify_node = !commands.iter().all(|(command, _)| writes_only_service_checks(command));
+    if must_verify_node && catalog.node(&node.node).await?.as_deref() != Some(synced_node) {
+        return Ok(None);
+    }
+    let mut replies = send_commands(catalog, commands);
+    let mut is_accepted = true;
+    let mut result = Ok(());
+    while let Some((command, author, reply)) = replies.next().await {
+        match reply {
+            Ok(Ok(())) => progress.record_success(command, &author, has_acls),
+            // The comparison either repairs the cause or reports the error.
+            Ok(Err(_)) => is_accepted = false,
+            Err(error) => result = Err(SyncError::Transient(error)),
+        }
+    }
+    result?;
+    if is_accepted && has_services {
+        confirm_tags(local, version, &[]).await;
+    }
+    Ok(is_accepted.then_some(version))
+}
+
+/// Reads all of the node's rows and writes those that differ.
 ///
 /// The first sync writes the node row unconditionally, which verifies that the partition exists and
 /// that the name is this node's.
-async fn sync_once(
+async fn sync_by_comparison(
     local: &Local,
     catalog: &impl Catalog,
     progress: &mut Progress,
@@ -206,7 +291,11 @@ async fn sync_once(
         progress.is_node_registered = true;
     }
     let node = &local.shared.node;
-    let (version, desired) = desired_state(local, catalog).await?;
+    let take_desired = |state: &mut Registry| {
+        state.changes = Changes::default();
+        state.desired_state(node)
+    };
+    let (version, desired) = with_central_config(local, catalog, take_desired).await?;
     let mut rows = catalog.node_rows(&node.node).await?;
     if catalog.has_acls() {
         progress.written.complete(&mut rows, &desired, is_full);
@@ -233,6 +322,14 @@ async fn sync_once(
         }
     }
     let mut commands = local.shared.with_registry(|state| {
+        // `with_authors` drops a check that was deregistered during the read. If its command moved
+        // it to another instance, a partial sync would expect it to be removed with that one.
+        let is_deregistered =
+            |check: &HealthCheck| !state.checks.contains_key(&ScopedId::from_check(check));
+        let drops_check = plan.commands.iter().any(|command| {
+            matches!(command, Command::Register(it) if it.checks.iter().any(is_deregistered))
+        });
+        state.changes.needs_comparison |= drops_check;
         let with_authors =
             |command| with_authors(command, state, &progress.written, catalog.has_acls());
         plan.commands.into_iter().flat_map(with_authors).collect::<Vec<_>>()
@@ -251,6 +348,12 @@ async fn sync_once(
     fallback.run(&progress.rejected).await?;
     applied?;
     confirm_tags(local, version, &progress.rejected).await;
+    // The leader also writes the server's own instance, and may have yet to register it.
+    let has_server_instance =
+        desired.services.iter().any(|row| has_server_id(row, &node.partition));
+    if progress.rejected.is_empty() && !has_server_instance {
+        progress.synced_node = rows.node;
+    }
     Ok(version)
 }
 
@@ -321,16 +424,24 @@ fn with_authors(
     groups.into_iter().map(command).collect()
 }
 
+/// Sends the commands concurrently, and yields each with its reply.
+fn send_commands(
+    catalog: &impl Catalog,
+    commands: Vec<(Command, Author)>,
+) -> BoxStream<'_, (Command, Author, Result<WriteResult, String>)> {
+    let send = move |(command, author): (Command, Author)| async move {
+        let reply = catalog.apply(command.clone(), &author).await;
+        (command, author, reply)
+    };
+    stream::iter(commands).map(send).buffer_unordered(MAX_IN_FLIGHT).boxed()
+}
+
 async fn apply_commands(
     catalog: &impl Catalog,
     commands: Vec<(Command, Author)>,
     progress: &mut Progress,
 ) -> Result<(), SyncError> {
-    let apply = |(command, author): (Command, Author)| async move {
-        let reply = catalog.apply(command.clone(), &author).await;
-        (command, author, reply)
-    };
-    let mut replies = stream::iter(commands).map(apply).buffer_unordered(MAX_IN_FLIGHT);
+    let mut replies = send_commands(catalog, commands);
     let mut result = Ok(());
     while let Some((command, author, reply)) = replies.next().await {
         match reply {
@@ -342,15 +453,7 @@ async fn apply_commands(
                 progress.rejected.push(Blocked { command, author, reason: rejection.to_string() });
             }
             Ok(Err(WriteError::Denied(cause))) => progress.record_denial(command, author, &cause),
-            Ok(Ok(())) => {
-                log_applied(&command);
-                progress.written.record_removal(&command);
-                if let Author::Registration(registrant) = &author
-                    && catalog.has_acls()
-                {
-                    progress.written.record_registration(command, registrant);
-                }
-            }
+            Ok(Ok(())) => progress.record_success(command, &author, catalog.has_acls()),
             Err(error) => result = Err(SyncError::Transient(error)),
         }
     }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::{
-        Mutex,
+        Arc, Mutex,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
@@ -54,11 +54,19 @@ pub(super) struct TestCatalog {
     pub(super) remaining_failures: AtomicUsize,
     /// Number of commands that were applied.
     pub(super) applied: AtomicUsize,
+    /// Number of upcoming commands that will be applied, but reported as failed.
+    pub(super) remaining_lost_replies: AtomicUsize,
+    /// Number of times that the agent read all of its rows.
+    pub(super) comparisons: AtomicUsize,
+    /// Number of the agent's other reads.
+    pub(super) other_reads: AtomicUsize,
+    /// Encoded size of the commands that reached the store.
+    pub(super) command_bytes: AtomicUsize,
     /// Enables ACLs: only this token may write, and the agent may read nothing.
     pub(super) valid_token: Option<&'static str>,
     /// Names of the services that the valid token may no longer write. The empty name is the node.
     pub(super) revoked: Mutex<Vec<&'static str>>,
-    /// Grants the agent token `node:write`.
+    /// Grants the agent token `node:write`, with which it also reads its node.
     pub(super) agent_may_write: bool,
     /// Grants the agent token `service:read`.
     pub(super) agent_may_read: bool,
@@ -72,6 +80,10 @@ impl Default for TestCatalog {
             stale_rows: Mutex::default(),
             remaining_failures: AtomicUsize::default(),
             applied: AtomicUsize::default(),
+            remaining_lost_replies: AtomicUsize::default(),
+            comparisons: AtomicUsize::default(),
+            other_reads: AtomicUsize::default(),
+            command_bytes: AtomicUsize::default(),
             valid_token: None,
             revoked: Mutex::default(),
             agent_may_write: false,
@@ -81,6 +93,15 @@ impl Default for TestCatalog {
 }
 
 impl TestCatalog {
+    fn visible_rows(&self, node: &str) -> CatalogRows {
+        let rows = self.node_rows(node);
+        if self.has_acls() && !self.agent_may_read {
+            let node = rows.node.filter(|_| self.agent_may_write);
+            return CatalogRows { node, is_partial: true, ..CatalogRows::default() };
+        }
+        rows
+    }
+
     fn is_revoked(&self, command: &Command) -> bool {
         let Command::Register(registration) = command else { return false };
         let names = registration.checks.iter().map(|check| &check.service_name);
@@ -109,6 +130,7 @@ impl TestCatalog {
         let index = store.1;
         let request_id = RequestId(1, index);
         let envelope = Envelope { format: FORMAT, now: 0, request_id, command };
+        self.command_bytes.fetch_add(envelope.encode().unwrap().len(), Ordering::SeqCst);
         store.0.apply(index, &envelope).reply
     }
 
@@ -135,10 +157,13 @@ impl TestCatalog {
 
 impl Catalog for TestCatalog {
     async fn node_rows(&self, node: &str) -> Result<CatalogRows, String> {
-        if self.has_acls() && !self.agent_may_read {
-            return Ok(CatalogRows { is_partial: true, ..CatalogRows::default() });
-        }
-        Ok(self.node_rows(node))
+        self.comparisons.fetch_add(1, Ordering::SeqCst);
+        Ok(self.visible_rows(node))
+    }
+
+    async fn node(&self, node: &str) -> Result<Option<Arc<Node>>, String> {
+        self.other_reads.fetch_add(1, Ordering::SeqCst);
+        Ok(self.visible_rows(node).node)
     }
 
     async fn central_entries(
@@ -146,6 +171,7 @@ impl Catalog for TestCatalog {
         partitions: &BTreeSet<Str>,
         last_index: u64,
     ) -> Result<(u64, CachedEntries), String> {
+        self.other_reads.fetch_add(1, Ordering::SeqCst);
         let mut ticker = tokio::time::interval(Duration::from_secs(1));
         loop {
             ticker.tick().await;
@@ -194,6 +220,14 @@ impl Catalog for TestCatalog {
         tokio::task::yield_now().await;
         *self.stale_rows.lock().unwrap() = None;
         self.applied.fetch_add(1, Ordering::SeqCst);
-        Ok(self.write(command).into_result().map(drop).map_err(WriteError::Rejected))
+        let reply = self.write(command);
+        if self
+            .remaining_lost_replies
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, fails)
+            .is_ok()
+        {
+            return Err("connection closed".to_owned());
+        }
+        Ok(reply.into_result().map(drop).map_err(WriteError::Rejected))
     }
 }

@@ -39,7 +39,7 @@ impl Written {
         }
         let id = ScopedId::new(&removal.namespace, &removal.service_id);
         self.services.remove(&id);
-        self.checks.retain(|_, (row, _)| ScopedId::from_check_service(row) != id);
+        self.checks.retain(|_, (row, _)| row.service_id != id.id || row.namespace != id.namespace);
     }
 
     /// Returns the registrant of the row that `command` removes.

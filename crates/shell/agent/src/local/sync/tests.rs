@@ -1,6 +1,7 @@
 //! Anti-entropy tests against a real store, on virtual time.
 
 mod blocked;
+mod partial;
 
 use std::sync::{Arc, atomic::Ordering};
 

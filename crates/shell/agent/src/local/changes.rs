@@ -1,0 +1,54 @@
+//! The rows of the registry that have changed since the last sync began.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use model::{HealthCheck, NodeService, agent::ScopedId};
+
+/// Maximum number of recorded rows, which bounds the record while no sync can run.
+const MAX_ROWS: usize = 4_096;
+
+/// The changed IDs. Each has the row that was registered when the last sync began, if there was
+/// one, from which its removal is planned.
+#[derive(Debug, Default)]
+pub(super) struct Changes {
+    pub(super) services: BTreeMap<ScopedId, Option<Arc<NodeService>>>,
+    pub(super) checks: BTreeMap<ScopedId, Option<Arc<HealthCheck>>>,
+    /// `true` if writing the recorded rows may not suffice, so that all rows must be compared.
+    pub(super) needs_comparison: bool,
+}
+
+impl Changes {
+    pub(super) fn record_service(&mut self, id: &ScopedId, before: Option<&Arc<NodeService>>) {
+        self.needs_comparison |= self.is_full();
+        if !self.needs_comparison {
+            self.services.entry(id.clone()).or_insert_with(|| before.cloned());
+        }
+    }
+
+    pub(super) fn record_check(&mut self, id: &ScopedId, before: Option<&Arc<HealthCheck>>) {
+        self.needs_comparison |= self.is_full();
+        if !self.needs_comparison {
+            self.checks.entry(id.clone()).or_insert_with(|| before.cloned());
+        }
+    }
+
+    fn is_full(&self) -> bool {
+        self.services.len() + self.checks.len() >= MAX_ROWS
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overflow_requires_a_comparison() {
+        let mut changes = Changes::default();
+        for number in 0..=MAX_ROWS {
+            assert!(!changes.needs_comparison);
+            changes.record_check(&ScopedId::in_default_namespace(&number.to_string()), None);
+        }
+        assert!(changes.needs_comparison);
+        assert_eq!(changes.checks.len(), MAX_ROWS);
+    }
+}
