@@ -9,6 +9,7 @@ mod tenancy;
 use std::{fs, sync::Arc, time::Duration};
 
 use checks::Outcome;
+use futures_util::FutureExt;
 use model::{
     CheckStatus,
     agent::{CheckDefinition, ScopedId, ServiceDefinition},
@@ -437,12 +438,10 @@ async fn cancelled_registration_still_completes() {
     let local = open(&dir);
     let mut changes = local.subscribe();
     let body = json!({"Name": "web", "Check": {"TTL": "1m"}});
-    {
-        // Poll the future once to start the registration, then drop it.
-        let registering = register(&local, body);
-        let mut registering = std::pin::pin!(registering);
-        assert!(futures_util::poll!(registering.as_mut()).is_pending());
-    }
+    // Poll the future once to start the registration, then drop it. The registry's lock keeps the
+    // blocking thread from finishing before that poll returns.
+    let result = local.shared.with_registry(|_| register(&local, body).now_or_never());
+    assert!(result.is_none());
     with_timeout(changes.changed()).await.unwrap();
     assert_eq!(ids(&local.services(DEFAULT)), ["web"]);
     assert_eq!(ids(&open(&dir).services(DEFAULT)), ["web"]);
