@@ -21,6 +21,7 @@ mod exports;
 mod federation;
 mod gateways;
 mod health;
+mod import_quota;
 mod intention_names;
 mod intention_writes;
 mod intentions;
@@ -261,6 +262,7 @@ pub(crate) const ENDPOINTS: &[Endpoint] = &[
     endpoint!("/v1/operator/autopilot/configuration", [GET, PUT], autopilot::configuration),
     endpoint!("/v1/operator/autopilot/health", [GET], autopilot::health),
     endpoint!("/v1/operator/autopilot/state", [GET], autopilot::state),
+    endpoint!("/v1/operator/import-quota", [GET, PUT], import_quota::configuration),
     endpoint!("/v1/operator/keyring", [GET, POST, PUT, DELETE], keyring::keyring),
     // User event endpoints
     endpoint!("/v1/event/fire/", [PUT], event::fire),

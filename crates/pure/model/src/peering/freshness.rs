@@ -47,12 +47,12 @@ pub struct LiveStatus {
 impl LiveStatus {
     /// Returns the value of `trouble` for a stream whose only problem is a quota on either side.
     pub fn quota_trouble(&self) -> Option<String> {
-        let describe = |owner: &str, quota: Option<&QuotaStatus>| {
-            let rejected = quota?.rejected.as_ref()?;
-            Some(format!("{owner} import quota rejects instances of {rejected}"))
-        };
-        describe("this cluster's", self.import_quota.as_deref())
-            .or_else(|| describe("the peer's", self.export_quota.as_deref()))
+        if let Some(rejected) = self.import_quota.as_ref().and_then(|it| it.rejected.as_ref()) {
+            return Some(format!("this cluster's import quota rejects instances of {rejected}"));
+        }
+        // Every reader of imports sees this text, so it names no local service.
+        let is_rejected = self.export_quota.as_ref()?.rejected.is_some();
+        is_rejected.then(|| "the peer's import quota rejects exported instances".to_owned())
     }
 }
 

@@ -141,7 +141,12 @@ fn may_read_imports(reader: &Reader<'_>, scope: &Scope) -> bool {
     reader.authorizer.is_none_or(|acl| acl.can_read_service(scope, &default_name(), &"".into()))
 }
 
-fn state_only(row: StoredPeering) -> StoredPeering {
+fn state_only(mut row: StoredPeering) -> StoredPeering {
+    // Reading imports does not imply reading the names of local services.
+    let export_quota = row.live.as_mut().and_then(|live| live.export_quota.as_mut());
+    if let Some(rejected) = export_quota.and_then(|quota| quota.rejected.as_mut()) {
+        rejected.services.clear();
+    }
     let peering = Peering {
         id: Str::default(),
         name: row.peering.name,

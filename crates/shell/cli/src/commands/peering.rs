@@ -6,6 +6,7 @@ mod establish;
 mod exported_services;
 mod generate_token;
 mod list;
+pub(crate) mod quota;
 mod read;
 mod retry;
 mod token_source;

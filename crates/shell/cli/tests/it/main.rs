@@ -21,6 +21,7 @@ mod maint;
 mod membership;
 mod operator;
 mod peering;
+mod peering_quota;
 mod services;
 mod shell;
 mod snapshot;

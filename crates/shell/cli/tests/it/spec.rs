@@ -171,6 +171,10 @@ const EXPECTED_FLAGS: &[(&str, &str, &str)] = &[
     ("peering exported-services", "CP", "name format"),
     ("peering generate-token", "CP", "name meta server-external-addresses format"),
     ("peering list", "CP", "format"),
+    // `peering quota` exists only in Proconsul.
+    ("peering quota list", "CP", "format"),
+    ("peering quota read", "C", "format"),
+    ("peering quota set", "CP", "name default total max-instances max-bytes max-bytes-per-second"),
     ("peering read", "CP", "name format wait timeout"),
     // `peering retry` exists only in Proconsul.
     ("peering retry", "CP", "name"),
@@ -236,6 +240,7 @@ const FLAG_CHECK_EXEMPTIONS: &[&str] = &[
     "operator usage",
     "partition",
     "peering",
+    "peering quota",
     "services",
     "snapshot",
     "tls",

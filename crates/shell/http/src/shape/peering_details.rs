@@ -2,6 +2,7 @@
 
 use model::{
     Timestamp,
+    import_quota::QuotaStatus,
     peering::{Peering, StoredPeering},
 };
 use serde::Serialize;
@@ -18,6 +19,10 @@ pub(crate) struct PeeringDetails<'a> {
     synced: bool,
     /// Age of the imported data; `null` until the first message from the peer.
     freshness: Option<Freshness>,
+    /// This cluster's quota for the peer; `null` until the first stream.
+    import_quota: Option<&'a QuotaStatus>,
+    /// The peer's quota for this cluster; `null` unless the peer reports it.
+    export_quota: Option<&'a QuotaStatus>,
 }
 
 /// Freshness of the data imported from a peer.
@@ -46,6 +51,8 @@ impl<'a> PeeringDetails<'a> {
                 age_ms: freshness.age_millis(now),
                 index: freshness.index(),
             }),
+            import_quota: live.and_then(|live| live.import_quota.as_deref()),
+            export_quota: live.and_then(|live| live.export_quota.as_deref()),
         }
     }
 }

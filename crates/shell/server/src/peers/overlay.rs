@@ -4,7 +4,8 @@
 use std::sync::Arc;
 
 use model::{
-    PeeringState, QualifiedName, Str, Timestamp,
+    PeeringState, QualifiedName, Scope, Str, Timestamp,
+    import_quota::QuotaStatus,
     peering::{Freshness, LiveStatus, Peering, StoredPeering, StreamStatus},
 };
 use peering::{LinkStatus, StreamRecord, VerifiedProof, WireName, reported_state};
@@ -54,6 +55,9 @@ impl StreamOverlay {
         let mut row = self.live_state(row, stream.as_ref());
         if let Some(stream) = &stream {
             row.peering.stream_status = stream_status(stream, row.peering.state.is_live());
+        }
+        if let Some(live) = &mut row.live {
+            live.import_quota.get_or_insert_with(|| Box::new(self.stored_quota(&row.peering)));
         }
         // Fall back to the imported services in the store. The stream lists none before the peer
         // has sent its export list, or while a terminated peering is being cleaned up.
@@ -114,8 +118,37 @@ impl StreamOverlay {
                 let no_contact = "no contact with the peer since the last leader election";
                 live.trouble.get_or_insert_with(|| no_contact.to_owned());
             }
+            if let Some(link) = record.link.as_ref().filter(|_| record.connected) {
+                self.add_quotas(live, &row.peering, link);
+            }
         }
         row
+    }
+
+    /// Adds what the stream knows about both quotas. To keep reads of imported data cheap, this
+    /// cluster's quota is looked up only while it has an effect.
+    fn add_quotas(&self, live: &mut LiveStatus, peering: &Peering, link: &LinkStatus) {
+        live.export_quota = link.quota_at_peer.clone().map(Box::new);
+        if link.over_quota.is_some() || link.throttled {
+            live.import_quota = Some(Box::new(QuotaStatus {
+                rejected: link.over_quota.clone(),
+                throttled: link.throttled,
+                ..self.stored_quota(peering)
+            }));
+        }
+        if let Some(trouble) = live.quota_trouble() {
+            live.synced = false;
+            live.trouble.get_or_insert(trouble);
+        }
+    }
+
+    fn stored_quota(&self, Peering { partition, name, .. }: &Peering) -> QuotaStatus {
+        let store = self.replica.store();
+        QuotaStatus {
+            usage: state::imports::usage(&store, &Scope::peer(partition, name)),
+            limits: store.import_quota().limits_for(partition, name),
+            ..QuotaStatus::default()
+        }
     }
 
     /// Returns the stored imported services, named as in the peer's export list.
@@ -218,6 +251,8 @@ fn live_status(
         outage_started_at: record.down_since.map(wall),
         reconnects: record.established_streams.saturating_sub(1),
         unverified_since: None,
+        import_quota: None,
+        export_quota: None,
     }
 }
 
