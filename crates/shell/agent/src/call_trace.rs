@@ -54,6 +54,7 @@ async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let request = tracer.request;
     if !request.source_peer.is_empty() {
         tracer.trail.push(source::at_peer(request))?;
+        tracer.check_quota_at_source().await?;
         return tracer.check_destination(&request.destination).await;
     }
     if request.uses_dns {

@@ -2,7 +2,10 @@
 //! alone.
 
 use askama::{Template, filters::HtmlSafe};
-use model::PeeringState;
+use model::{
+    PeeringState,
+    import_quota::{LimitUsage, QuotaStatus},
+};
 use troubleshoot::topology::Health;
 
 use crate::data::PeerRow;
@@ -94,6 +97,18 @@ impl Badge {
                 Self::wide(Tone::None, "link-establishing", "Establishing")
             }
             PeeringState::Deleting => Self::wide(Tone::None, "link-deleting", "Deleting"),
+        }
+    }
+
+    /// Returns the badge of an import quota that needs attention.
+    pub(crate) fn quota(quota: &QuotaStatus) -> Option<Self> {
+        if quota.rejected.is_some() {
+            Some(Self::small(Tone::Bad, "critical", "Exceeded"))
+        } else if quota.throttled {
+            Some(Self::small(Tone::Warn, "warning", "Throttled"))
+        } else {
+            let is_low = quota.limit_usage().iter().any(LimitUsage::is_nearly_full);
+            is_low.then(|| Self::small(Tone::Warn, "warning", "80% or more used"))
         }
     }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use model::{
-    PeerName, Scope, ServiceName, Str, Timestamp, intention::Service, tenancy::ALL_NAMESPACES,
+    PeerName, Scope, ServiceName, Str, Timestamp, import_quota::QuotaStatus, intention::Service,
+    tenancy::ALL_NAMESPACES,
 };
 use serde::{Deserialize, Serialize};
 use state::{Reader, exports::ResolvedExport, query};
@@ -28,6 +29,12 @@ pub struct Peer {
     pub imported: Vec<ServiceRow>,
     /// Services exported to the peer.
     pub exported: Vec<ExportRow>,
+    /// This cluster's quota for the peer's exports.
+    #[serde(default)]
+    pub import_quota: Option<Box<QuotaStatus>>,
+    /// The peer's quota for this cluster's exports, if the peer reports it.
+    #[serde(default)]
+    pub export_quota: Option<Box<QuotaStatus>>,
 }
 
 /// A service exported to the peer.
@@ -75,6 +82,8 @@ impl Peer {
             last_send: row.peering.stream_status.last_send,
             imported,
             exported: read_export_rows(reader, location, &name),
+            import_quota: row.live.as_ref().and_then(|live| live.import_quota.clone()),
+            export_quota: row.live.as_ref().and_then(|live| live.export_quota.clone()),
             name,
         })
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use askama::{Template, filters::Safe};
-use model::{PeeringState, Str};
+use model::{PeeringState, Str, import_quota::QuotaStatus};
 use syntax::shell::quoted;
 
 use super::{
@@ -112,7 +112,7 @@ impl<'a> View<'a> {
             row,
             menu: menu(context, row, "peer-title".to_owned()),
             mark: Badge::peer(row),
-            trouble: PeeringProblem::for_peer(row),
+            trouble: PeeringProblem::for_quota(row, peer).or_else(|| PeeringProblem::for_peer(row)),
             retry: RetryButton::for_peer(context, row),
             diagnosis: ReportPanel::new(context, ReportKind::Peerings),
             imported,
@@ -137,6 +137,14 @@ impl<'a> View<'a> {
     /// Returns a service's health badge, which is unknown while the peer is disconnected.
     fn health(&self, service: &ServiceRow) -> Badge {
         Badge::health((!self.row.is_stale()).then_some(service.status))
+    }
+
+    /// Returns the known quotas, each with its label and a badge if it needs attention.
+    fn quotas(&self) -> Vec<(&'static str, &QuotaStatus, Option<Badge>)> {
+        [("Import quota", &self.peer.import_quota), ("Quota at the peer", &self.peer.export_quota)]
+            .into_iter()
+            .filter_map(|(label, quota)| quota.as_deref().map(|it| (label, it, Badge::quota(it))))
+            .collect()
     }
 
     const fn tone_attribute(&self) -> Safe<&'static str> {

@@ -2,7 +2,7 @@
 
 use model::PeeringState;
 
-use crate::data::PeerRow;
+use crate::data::{Peer, PeerRow};
 
 /// User-facing description of a peering problem: a headline, advice, and the server's error
 /// message.
@@ -14,6 +14,20 @@ pub(super) struct PeeringProblem {
 }
 
 impl PeeringProblem {
+    /// Describes the instances that a quota rejects on either side of an active peering.
+    pub(super) fn for_quota(row: &PeerRow, peer: &Peer) -> Option<Self> {
+        let quotas =
+            [("this cluster", &peer.import_quota), (row.name.as_str(), &peer.export_quota)];
+        let (owner, rejected) = quotas
+            .into_iter()
+            .find_map(|(owner, quota)| Some((owner, quota.as_ref()?.rejected.as_ref()?)))?;
+        row.is_degraded().then(|| Self {
+            headline: format!("The import quota of {owner} rejects instances of {rejected}."),
+            advice: "Health changes and removals still apply. The rest is imported once the limit is raised or less is exported.".to_owned(),
+            message: row.trouble.clone().unwrap_or_default(),
+        })
+    }
+
     /// Describes the peer's problem, or returns `None` if it is healthy.
     pub(super) fn for_peer(peer: &PeerRow) -> Option<Self> {
         let name = &peer.name;

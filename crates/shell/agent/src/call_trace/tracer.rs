@@ -20,7 +20,8 @@ use troubleshoot::{
         explain,
         peering::{self, PeeringFacts},
     },
-    report::Finding,
+    quota,
+    report::{Finding, Status},
 };
 
 use super::probe::{self, Handshake};
@@ -158,7 +159,7 @@ impl<'t> Tracer<'t> {
         let stored = self.read(&query::PeerState { scope: target.scope() }).await?;
         let mut facts =
             PeeringFacts { is_visible: self.may_read(target), has_instances, ..Default::default() };
-        if let Some(stored) = stored {
+        if let Some(stored) = &stored {
             facts.state = Some(stored.peering.state);
             facts.trouble = stored.live.as_ref().and_then(|live| live.trouble.clone());
         } else {
@@ -168,7 +169,24 @@ impl<'t> Tracer<'t> {
                 facts.names = peerings.iter().map(|row| row.peering.name.clone().into()).collect();
             }
         }
-        Ok(peering::check(target, &facts))
+        let finding = peering::check(target, &facts);
+        if finding.status != Status::Ok {
+            return Ok(finding);
+        }
+        let live = stored.as_ref().and_then(|stored| stored.live.as_ref());
+        let hop =
+            live.and_then(|it| quota::import_hop(it, &target.peer, &target.service, has_instances));
+        Ok(hop.unwrap_or(finding))
+    }
+
+    /// Adds a hop if the import quota of the source's cluster affects the local destination.
+    pub(super) async fn check_quota_at_source(&mut self) -> Result<(), Stopped> {
+        let CallRequest { source_peer, destination, .. } = self.request;
+        let scope = Scope::peer(&destination.service.tenancy.partition, source_peer);
+        let stored = self.read(&query::PeerState { scope }).await?;
+        let live = stored.as_ref().and_then(|stored| stored.live.as_ref());
+        self.trail
+            .extend(live.and_then(|it| quota::export_hop(it, source_peer, &destination.service)))
     }
 
     /// Adds the hop of the peering, if the target is imported.

@@ -1,0 +1,110 @@
+//! Renders findings about import quotas.
+
+use model::{
+    byte_size::ByteSize,
+    import_quota::{ImportUsage, LimitKind, LimitUsage},
+    peering::Finding,
+};
+
+use super::{Report, ReportContext};
+
+const MIB: u64 = 1024 * 1024;
+
+pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
+    let peer = context.peer;
+    let subject = |at_peer: bool| {
+        if at_peer { format!("the import quota of {peer}") } else { "the import quota".to_owned() }
+    };
+    match finding {
+        Finding::QuotaExceeded { at_peer, rejected, limits } => {
+            let ImportUsage { instances, bytes } = rejected.missing;
+            let plural = if instances == 1 { "" } else { "s" };
+            let mut report =
+                Report::new(format!("{} rejects instances of {rejected}", subject(*at_peer)))
+                    .with_detail(format!(
+                        "Not imported: {instances} instance{plural}, {}.",
+                        ByteSize(bytes)
+                    ))
+                    .with_detail(
+                        "Health changes and removals still apply. The rest is imported once the \
+                     limit is raised or less is exported.",
+                    );
+            if limits.is_empty() {
+                report = report.with_detail(if *at_peer {
+                    "This peering's limits suffice, so the peer has reached its total limit."
+                } else {
+                    "The limits suffice now, and the import is being retried."
+                });
+            }
+            with_limits(report, limits, rejected.missing, *at_peer, context)
+        }
+        Finding::QuotaNearlyFull { at_peer, limits } => {
+            let report = Report::new(format!("{} is at least 80% used", subject(*at_peer)));
+            with_limits(report, limits, ImportUsage::default(), *at_peer, context)
+        }
+        Finding::QuotaThrottled { at_peer, bytes_per_second } => {
+            let rate = ByteSize(*bytes_per_second);
+            let report = Report::new(format!("{} slows updates to {rate}/s", subject(*at_peer)));
+            if *at_peer {
+                return refer_to_peer(report, context);
+            }
+            let doubled = size_argument(bytes_per_second.saturating_mul(2));
+            let set = context.local_command("quota set");
+            report.with_step("If this lasts:", format!("{set} -max-bytes-per-second {doubled}"), "")
+        }
+        _ => Report::default(),
+    }
+}
+
+/// Adds the usage of each limit, and the commands that raise them.
+fn with_limits(
+    mut report: Report,
+    limits: &[LimitUsage],
+    missing: ImportUsage,
+    at_peer: bool,
+    context: &ReportContext<'_>,
+) -> Report {
+    let peer = context.peer;
+    for limit in limits {
+        if at_peer {
+            report = report.with_detail(format!("Exports to {peer} use {limit}."));
+            continue;
+        }
+        let (source, set) = if limit.is_total {
+            ("all peers", "consul peering quota set -total".to_owned())
+        } else {
+            (peer, context.local_command("quota set"))
+        };
+        let command = format!("{set} {}", raising_flag(limit, missing));
+        report = report.with_detail(format!("Imports from {source} use {limit}.")).with_step(
+            "If the servers have the memory:",
+            command,
+            "",
+        );
+    }
+    if at_peer { refer_to_peer(report, context) } else { report }
+}
+
+/// Only the peer knows its name for this cluster, and its total limits.
+fn refer_to_peer(report: Report, context: &ReportContext<'_>) -> Report {
+    let location = format!("on {}", context.peer);
+    report.with_step_at(
+        "For the command that raises the limit:",
+        &location,
+        context.remote_command("doctor"),
+    )
+}
+
+/// Returns a flag with 1.5 times the needed amount, which also clears the warning at 80%.
+fn raising_flag(limit: &LimitUsage, missing: ImportUsage) -> String {
+    let needed = limit.used.saturating_add(missing.of(limit.kind));
+    let raised = needed.saturating_add(needed.div_ceil(2));
+    match limit.kind {
+        LimitKind::Instances => format!("-max-instances {raised}"),
+        LimitKind::Bytes => format!("-max-bytes {}", size_argument(raised)),
+    }
+}
+
+fn size_argument(bytes: u64) -> String {
+    format!("{}MiB", bytes.div_ceil(MIB))
+}

@@ -1,0 +1,176 @@
+//! The effect of import quotas on a peering and on the calls that cross it.
+//!
+//! The same rules apply in both directions: to this cluster's quota for the peer's exports, and to
+//! the quota that the peer reports for this cluster's exports.
+
+use model::{
+    catalog::SIDECAR_SUFFIX,
+    import_quota::{LimitUsage, OverQuota, QuotaStatus},
+    intention::Service,
+    peering::{self, LiveStatus},
+    tenancy::DEFAULT,
+};
+use state::{Store, imports::total_usage};
+use syntax::shell::quoted;
+
+use crate::report::Finding;
+
+/// Returns the findings about both quotas of a peering.
+pub(crate) fn peering_findings(store: &Store, live: &LiveStatus) -> Vec<peering::Finding> {
+    let totals = total_usage(store).against_total(store.import_quota().total);
+    let imports = live.import_quota.iter().flat_map(|quota| evaluate(quota, &totals, false));
+    let exports = live.export_quota.iter().flat_map(|quota| evaluate(quota, &[], true));
+    imports.chain(exports).collect()
+}
+
+fn evaluate(quota: &QuotaStatus, totals: &[LimitUsage], at_peer: bool) -> Vec<peering::Finding> {
+    let mut findings = Vec::new();
+    let mut limits = quota.limit_usage();
+    limits.extend_from_slice(totals);
+    if let Some(rejected) = quota.rejected.clone() {
+        // Raising only the limit that was reached first could run into the next one.
+        limits.retain(|it| {
+            let missing = rejected.missing.of(it.kind);
+            missing > it.limit.saturating_sub(it.used)
+        });
+        findings.push(peering::Finding::QuotaExceeded { at_peer, rejected, limits });
+    } else {
+        limits.retain(LimitUsage::is_nearly_full);
+        if !limits.is_empty() {
+            findings.push(peering::Finding::QuotaNearlyFull { at_peer, limits });
+        }
+    }
+    if let Some(bytes_per_second) = quota.limits.max_bytes_per_second.filter(|_| quota.throttled) {
+        findings.push(peering::Finding::QuotaThrottled { at_peer, bytes_per_second });
+    }
+    findings
+}
+
+/// Returns the hop of a call to `service` at `peer`, if this cluster's quota may affect it.
+pub fn import_hop(
+    live: &LiveStatus,
+    peer: &str,
+    service: &Service,
+    has_instances: bool,
+) -> Option<Finding> {
+    let subject = format!("the import quota for {peer}");
+    let finding = hop(live.import_quota.as_deref()?, &subject, service, has_instances)?;
+    Some(refer_to_doctor(finding, peer, service))
+}
+
+/// Returns the hop of a call from `peer` to the local `service`, if the peer's quota may affect it.
+pub fn export_hop(live: &LiveStatus, peer: &str, service: &Service) -> Option<Finding> {
+    let quota = live.export_quota.as_deref()?;
+    // The peer does not report which instances it has, unless it has none at all.
+    let may_have_instances = quota.usage.instances > 0;
+    let finding = hop(quota, &format!("the import quota of {peer}"), service, may_have_instances)?;
+    Some(refer_to_doctor(finding, peer, service))
+}
+
+fn hop(
+    quota: &QuotaStatus,
+    subject: &str,
+    service: &Service,
+    has_instances: bool,
+) -> Option<Finding> {
+    let name = &service.name;
+    match &quota.rejected {
+        Some(rejected) if is_named(rejected, service) => {
+            let summary = format!("{subject} rejects instances of {name}");
+            Some(if has_instances {
+                Finding::warning("peering.quota-partial", summary)
+                    .detail("Calls reach only the instances that were imported.")
+            } else {
+                Finding::broken("peering.quota-exceeded", summary)
+            })
+        }
+        Some(rejected) if rejected.is_truncated() => {
+            let summary = format!("{subject} rejects instances, possibly of {name}");
+            Some(Finding::unknown("peering.quota-unknown", summary))
+        }
+        _ => quota.throttled.then(|| {
+            let summary = format!("{subject} delays updates, so {name} may be out of date");
+            Finding::warning("peering.throttled", summary)
+        }),
+    }
+}
+
+/// Returns `true` if the service or its mesh endpoints are among the rejected services.
+fn is_named(rejected: &OverQuota, service: &Service) -> bool {
+    let sidecar = format!("{}{SIDECAR_SUFFIX}", service.name);
+    rejected.services.iter().any(|it| {
+        it.namespace == service.tenancy.namespace
+            && (it.name.matches(&service.name) || it.name.matches(&sidecar))
+    })
+}
+
+fn refer_to_doctor(finding: Finding, peer: &str, service: &Service) -> Finding {
+    let partition = match &*service.tenancy.partition {
+        DEFAULT => String::new(),
+        partition => format!(" -partition={}", quoted(partition)),
+    };
+    finding.detail(format!(
+        "For the limit and the fix, run `consul peering doctor{partition} -name={}`.",
+        quoted(peer)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{
+        QualifiedName, Tenancy,
+        import_quota::{ImportLimits, ImportUsage, TotalLimits},
+    };
+
+    use super::*;
+    use crate::report::Status;
+
+    fn using(instances: u64) -> QuotaStatus {
+        QuotaStatus {
+            usage: ImportUsage { instances, bytes: 100 },
+            limits: ImportLimits {
+                max_instances: Some(10),
+                max_bytes: Some(1_000),
+                max_bytes_per_second: None,
+            },
+            ..QuotaStatus::default()
+        }
+    }
+
+    fn rejecting(name: &str, service_count: u64) -> QuotaStatus {
+        let services = vec![QualifiedName::in_default_namespace(name)];
+        let missing = ImportUsage { instances: 5, bytes: 50 };
+        QuotaStatus { rejected: Some(OverQuota { services, service_count, missing }), ..using(10) }
+    }
+
+    #[test]
+    fn warns_before_instances_are_rejected() {
+        assert!(evaluate(&using(7), &[], false).is_empty());
+        let found = evaluate(&using(8), &[], true);
+        assert!(matches!(found[..], [peering::Finding::QuotaNearlyFull { at_peer: true, .. }]));
+    }
+
+    #[test]
+    fn reports_every_limit_that_a_complete_import_would_exceed() {
+        let total = TotalLimits { max_instances: Some(25), max_bytes: Some(249) };
+        let totals = ImportUsage { instances: 20, bytes: 200 }.against_total(total);
+        let found = evaluate(&rejecting("web", 1), &totals, false);
+        let [peering::Finding::QuotaExceeded { limits, .. }] = &found[..] else { panic!() };
+        assert_eq!(limits.iter().map(|it| it.limit).collect::<Vec<_>>(), [10, 249]);
+    }
+
+    #[test]
+    fn call_is_unaffected_only_if_its_service_is_known_to_be_complete() {
+        let web = Service { name: "web".into(), tenancy: Tenancy::default() };
+        for (quota, has_instances, expected) in [
+            (rejecting("web", 1), false, Some(Status::Broken)),
+            (rejecting("Web-sidecar-proxy", 1), true, Some(Status::Warning)),
+            (rejecting("db", 40), true, Some(Status::Unknown)),
+            (rejecting("db", 1), false, None),
+            (QuotaStatus { throttled: true, ..using(1) }, true, Some(Status::Warning)),
+        ] {
+            let status = hop(&quota, "the quota", &web, has_instances).map(|it| it.status);
+            assert_eq!(status, expected, "{quota:?}");
+        }
+    }
+}
