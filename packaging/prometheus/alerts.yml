@@ -38,6 +38,24 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Data imported from {{ $labels.peer_name }} may be stale. Run consul peering doctor."
+      - alert: ConsulImportQuotaExceeded
+        expr: consul_peering_quota_rejected_services > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Instances of {{ $labels.peer_name }} exceed an import quota. Run consul peering doctor."
+      - alert: ConsulImportQuotaLow
+        expr: consul_peering_quota_used_percent >= 80
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.peer_name }} uses at least 80% of its import quota. Run consul peering doctor."
+      - alert: ConsulTotalImportQuotaLow
+        expr: consul_peering_quota_total_used_percent >= 80
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The peers use at least 80% of the total import quota. Run consul peering doctor."
       - alert: ConsulAgentDown
         # The alert's own series keeps it active after the last sample has left the range.
         expr: >-

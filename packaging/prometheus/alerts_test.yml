@@ -78,6 +78,42 @@ tests:
               summary: "Data imported from east may be stale. Run consul peering doctor."
   - interval: 1m
     input_series:
+      - { series: 'consul_peering_quota_rejected_services{job="a", instance="s1", peer_name="east"}', values: 1+0x90 }
+      - { series: 'consul_peering_quota_rejected_services{job="b", instance="s2", peer_name="east"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulImportQuotaExceeded, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulImportQuotaExceeded
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, peer_name: east }
+            exp_annotations:
+              summary: "Instances of east exceed an import quota. Run consul peering doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_peering_quota_used_percent{job="a", instance="s1", peer_name="east"}', values: 80+0x90 }
+      - { series: 'consul_peering_quota_used_percent{job="b", instance="s2", peer_name="east"}', values: 79+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulImportQuotaLow, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulImportQuotaLow
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, peer_name: east }
+            exp_annotations:
+              summary: "east uses at least 80% of its import quota. Run consul peering doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_peering_quota_total_used_percent{job="a", instance="s1"}', values: 80+0x90 }
+      - { series: 'consul_peering_quota_total_used_percent{job="b", instance="s2"}', values: 79+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulTotalImportQuotaLow, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulTotalImportQuotaLow
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1 }
+            exp_annotations:
+              summary: "The peers use at least 80% of the total import quota. Run consul peering doctor."
+  - interval: 1m
+    input_series:
       - { series: 'up{job="a", instance="s1"}', values: 1 0+0x1460 }
       - { series: 'consul_agent_release{job="a", instance="s1", release="1"}', values: 1 stale }
       - { series: 'up{job="a", instance="s2"}', values: 1+0x1460 }

@@ -183,7 +183,9 @@ fn dashboard_uses_only_exported_metrics() {
     connect_with_retry(&east, &west);
     let result = poll::until(poll::WAIT_TIMEOUT, || {
         let response = west.agent.request("GET", "/v1/agent/metrics?format=prometheus", "")?;
-        let is_exported = |name: &&String| response.body.contains(&format!("\n{name}{{"));
+        let is_exported = |name: &&String| {
+            ['{', ' '].iter().any(|next| response.body.contains(&format!("\n{name}{next}")))
+        };
         match metrics.iter().find(|name| !is_exported(name)) {
             Some(name) => {
                 Err(format!("{name} is missing from the exported metrics:\n{}", response.body))

@@ -308,6 +308,14 @@ pub const GROUPS: &[Group] = &[
                 .with_labels(PEER_LABELS),
             gauge("peering.imported_services", "Number of services imported from the peer")
                 .with_labels(PEER_LABELS),
+            gauge("peering.imported_instances", "Number of instances imported from the peer").with_labels(PEER_LABELS),
+            gauge("peering.imported_bytes", "Size of the data imported from the peer").with_labels(PEER_LABELS),
+            gauge("peering.quota.max_instances", "The peering's instance limit, if it has one").with_labels(PEER_LABELS),
+            gauge("peering.quota.max_bytes", "The peering's size limit").with_labels(PEER_LABELS),
+            gauge("peering.quota.used_percent", "Usage of the fuller of those two limits").with_labels(PEER_LABELS),
+            gauge("peering.quota.rejected_services", "Number of services that exceed a quota").with_labels(PEER_LABELS),
+            gauge("peering.quota.throttled", "1 while the rate limit delays imports, otherwise 0").with_labels(PEER_LABELS),
+            gauge("peering.quota.total_used_percent", "Usage of the fuller total import limit, or 0 if none is set"),
             gauge("peering.reconnects", "Number of times that the peering stream has reconnected")
                 .with_labels(PEER_LABELS),
             gauge(

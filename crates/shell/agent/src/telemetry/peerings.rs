@@ -3,6 +3,7 @@
 
 use model::{
     Caller, PeeringState, Timestamp,
+    import_quota::{LimitUsage, QuotaOverview},
     peering::{Freshness, StoredPeering},
     tenancy::{ALL_PARTITIONS, DEFAULT},
 };
@@ -20,7 +21,25 @@ pub(super) async fn collect_peering_gauges(cluster: &ClusterClient) -> Vec<Gauge
     let Ok(response) = cluster.query(&Caller::Agent, &query, options).await else {
         return Vec::new();
     };
-    response.result.value().iter().flat_map(|row| peering_gauges(row, response.now)).collect()
+    let rows = response.result.value();
+    let mut gauges: Vec<_> =
+        rows.iter().flat_map(|row| peering_gauges(row, response.now)).collect();
+    if !gauges.is_empty()
+        && let Ok(quota) = cluster.query(&Caller::Agent, &query::ImportQuotaGet, options).await
+    {
+        gauges.push(total_quota_gauge(quota.result.value()));
+    }
+    gauges
+}
+
+fn total_quota_gauge(overview: &QuotaOverview) -> Gauge {
+    let value = used_percent(&overview.total_usage.against_total(overview.config.total));
+    Gauge { name: "peering.quota.total_used_percent".to_owned(), value, labels: Labels::new() }
+}
+
+/// Returns the usage of the fullest limit, or 0 if there is none.
+fn used_percent(limits: &[LimitUsage]) -> u64 {
+    limits.iter().map(|it| it.used.saturating_mul(100) / it.limit.max(1)).max().unwrap_or(0)
 }
 
 fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
@@ -41,12 +60,21 @@ fn peering_gauges(row: &StoredPeering, now: Timestamp) -> Vec<Gauge> {
     let seconds_since_proof =
         proved_at.map(|at| now.0.saturating_sub(at.0).max(0).cast_unsigned() / 1_000_000_000);
     let status = &peering.stream_status;
+    let quota = live.and_then(|live| live.import_quota.as_deref());
+    let rejected = quota.map(|quota| quota.rejected.as_ref().map_or(0, |it| it.service_count));
     let values = [
         ("healthy", Some(u64::from(peering.state == PeeringState::Active))),
         ("exported_services", Some(count(status.exported_services.len()))),
         ("imported_services", Some(count(status.imported_services.len()))),
         ("reconnects", live.map(|live| live.reconnects)),
         ("seconds_since_proof", seconds_since_proof),
+        ("imported_instances", quota.map(|quota| quota.usage.instances)),
+        ("imported_bytes", quota.map(|quota| quota.usage.bytes)),
+        ("quota.max_instances", quota.and_then(|quota| quota.limits.max_instances)),
+        ("quota.max_bytes", quota.and_then(|quota| quota.limits.max_bytes)),
+        ("quota.used_percent", quota.map(|quota| used_percent(&quota.limit_usage()))),
+        ("quota.rejected_services", rejected),
+        ("quota.throttled", quota.map(|quota| u64::from(quota.throttled))),
     ];
     let gauge = |(name, value): (&str, Option<u64>)| {
         let name = format!("peering.{name}");

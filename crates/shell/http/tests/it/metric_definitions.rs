@@ -113,6 +113,9 @@ async fn definitions_match_emitted_metrics() {
     let limited = Cluster::with_config(limits).await;
 
     let (exporter, importer) = start_peered_clusters().await;
+    let quota = json!({"Default": {"MaxInstances": 100}});
+    request(&importer, "PUT", "operator/import-quota", quota).await;
+    importer.poll_until("/v1/agent/metrics", |got| got.body.contains("max_instances")).await;
     importer.poll_until("/v1/agent/metrics", |got| got.body.contains("seconds_since_proof")).await;
 
     let mut names = BTreeSet::new();
