@@ -11,6 +11,7 @@ mod doctor;
 mod exec;
 mod hardening;
 mod https;
+mod import_quota;
 mod interop;
 mod locks;
 mod logins;
