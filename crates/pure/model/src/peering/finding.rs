@@ -123,6 +123,10 @@ pub enum Finding {
     ChainsBypassed { services: Vec<Str> },
     /// Imported services are healthy, but their mesh endpoints are not.
     ImportsUncallable { services: Vec<Str> },
+    /// Mesh calls to exported or imported services work, but some endpoints get none.
+    CallsDegraded { services: Vec<Str>, reason: String },
+    /// The stored facts do not show whether mesh calls to exported services work.
+    CallsUnchecked { services: Vec<Str>, reason: String },
     /// Local sidecars have upstreams for imported services that have no mesh endpoint.
     ImportsOutsideMesh { services: Vec<Str> },
     /// Local sidecars have upstreams for services that are not imported from the peer.

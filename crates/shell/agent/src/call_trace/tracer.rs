@@ -7,7 +7,7 @@ use std::{
 
 use mesh::HostPort;
 use model::{
-    Caller, CheckServiceNode, NodeName, Scope, Tenancy,
+    Caller, CheckServiceNode, NodeName, PeeringState, Scope, Tenancy,
     acl::{Access, Names, Permission, Resource},
     intention,
 };
@@ -21,7 +21,7 @@ use troubleshoot::{
         peering::{self, PeeringFacts},
     },
     quota,
-    report::{Finding, Status},
+    report::Finding,
 };
 
 use super::probe::{self, Handshake};
@@ -161,7 +161,9 @@ impl<'t> Tracer<'t> {
             PeeringFacts { is_visible: self.may_read(target), has_instances, ..Default::default() };
         if let Some(stored) = &stored {
             facts.state = Some(stored.peering.state);
-            facts.trouble = stored.live.as_ref().and_then(|live| live.trouble.clone());
+            // A quota has its own hop, which concerns only the services that it rejects.
+            let live = stored.live.as_ref().filter(|live| live.trouble != live.quota_trouble());
+            facts.trouble = live.and_then(|live| live.trouble.clone());
         } else {
             let list = query::PeeringList { partition: target.service.tenancy.partition.clone() };
             if let Ok(peerings) = self.try_read(&list).await {
@@ -170,7 +172,7 @@ impl<'t> Tracer<'t> {
             }
         }
         let finding = peering::check(target, &facts);
-        if finding.status != Status::Ok {
+        if facts.state != Some(PeeringState::Active) {
             return Ok(finding);
         }
         let live = stored.as_ref().and_then(|stored| stored.live.as_ref());
