@@ -11,8 +11,8 @@ use troubleshoot::peerings::{DialOutcome, ImportedEndpoint, imported_endpoints};
 
 use crate::{links::PeerDial, replica::Replica};
 
-/// Maximum number of endpoints dialed for one peering.
-const MAX_ENDPOINTS: usize = 64;
+/// Maximum number of endpoints dialed for one peering. The others make its status unknown.
+const MAX_ENDPOINTS: usize = 1_024;
 const MAX_CONCURRENT_DIALS: usize = 16;
 /// Timeout of the connection and of the handshake, which allows for one SYN retransmission.
 /// No dial starts after this time either.
