@@ -111,6 +111,9 @@ fn gateway_settings_without_a_gateway_warn_and_leave_peering_direct() {
     mesh::wait_eq("the dialer reconnects", true, || {
         Ok(west.agent().process.log().contains("through a local mesh gateway"))
     });
+    // The upstreams of `web` still name the services that are no longer exported.
+    wait_for_doctor(&west, "east", "WARNING", "local, remote: not imported");
+    west.deregister(&web.proxy_id);
     wait_for_doctor(&west, "east", "OK", "");
     wait_for_replication(&west, &east, "cache");
 }

@@ -6,7 +6,6 @@
 
 mod change;
 mod groups;
-mod peer_intentions;
 
 use std::cmp::Reverse;
 
@@ -18,7 +17,6 @@ use crate::{
 
 pub use change::{IntentionChange, IntentionError, normalize_keeping_legacy_fields};
 pub use groups::expand_groups;
-pub use peer_intentions::PeerIntentions;
 use serde::{Deserialize, Serialize};
 
 const WILDCARD: &str = "*";

@@ -1,9 +1,13 @@
-//! The effect of the intentions on a call, for the trace and the topology.
+//! The effect of the intentions on a call, for the trace, the peering doctor and the topology.
 //!
 //! The default policy is an agent's setting, whereas a server reads the intentions. A [`Verdict`]
 //! therefore leaves it open, and [`Verdict::effect`] applies it.
 
 use mesh::Rule;
+use model::{
+    PeerName,
+    intention::{Caller, Service},
+};
 use serde::{Deserialize, Serialize};
 
 /// The effect of an intention.
@@ -47,6 +51,16 @@ impl Verdict {
         }
     }
 
+    /// Decides as the proxies do. `rules` are the destination's, in the order of precedence.
+    pub(crate) fn for_caller(rules: &[Rule], caller: &Caller) -> Self {
+        Self::of(rules.iter().find(|rule| rule.matches_caller(caller)))
+    }
+
+    /// Returns `true` if at least some requests are allowed.
+    pub(crate) const fn admits(self, allows_by_default: bool) -> bool {
+        matches!(self.effect(allows_by_default), Some(Effect::Allow | Effect::L7))
+    }
+
     /// Returns the effect under a default policy, or `None` if no local intention is evaluated.
     pub const fn effect(self, allows_by_default: bool) -> Option<Effect> {
         match self {
@@ -60,4 +74,18 @@ impl Verdict {
             Self::NotInMesh | Self::Elsewhere | Self::Hidden => None,
         }
     }
+}
+
+/// Returns `true` if a destination's `rules` admit any service of `peer`.
+pub(crate) fn admits_peer(rules: &[Rule], peer: &PeerName, allows_by_default: bool) -> bool {
+    // The peer's services are not known here. The candidates are the sources that a rule admits,
+    // which a rule of higher precedence may still deny, and one that no rule names.
+    let named = rules
+        .iter()
+        .filter(|it| {
+            it.source.peer.matches(peer) && Verdict::of(Some(it)).admits(allows_by_default)
+        })
+        .map(|rule| Caller::from_source(&rule.source, &rule.tenancy));
+    let unnamed = Caller { peer: peer.clone(), service: Service::in_default_tenancy("*") };
+    named.chain([unnamed]).any(|it| Verdict::for_caller(rules, &it).admits(allows_by_default))
 }

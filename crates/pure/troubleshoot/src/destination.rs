@@ -19,7 +19,7 @@ mod no_reply;
 mod paths;
 mod wording;
 
-pub use delivery::delivery_fault;
+pub(crate) use delivery::{ProxyCondition, delivery_findings};
 pub use disclosure::Inquiry;
 pub use facts::{Facts, Host};
 pub use gather::DestinationQuery;

@@ -6,6 +6,8 @@
 //! a summary, detail lines and suggested commands. This module does no I/O.
 
 mod addresses;
+mod delivery;
+mod intentions;
 mod mesh;
 mod proxies;
 mod report;
@@ -23,8 +25,9 @@ use syntax::spelling::closest;
 
 pub use addresses::{DialOutcome, ImportedEndpoint, imported_endpoints};
 pub use report::{DNS_TOKEN_FLAGS, NO_GATEWAY_WARNING, agent_token_command, peering_command};
-pub use status::{label, status};
+pub use status::{effect_on_calls, label, status};
 
+use crate::quota;
 use report::Report;
 use status::is_informational;
 
@@ -82,7 +85,7 @@ struct Findings {
     /// Findings that decide the verdict, unless they are informational.
     conclusive: Vec<Finding>,
     /// These also occur in systems that work as intended. Scripts depend on the verdict, so they
-    /// never change it, but the summary of a healthy peering mentions them.
+    /// never change it, but they change the [`label`] and appear in the summary.
     inconclusive: Vec<Finding>,
 }
 
@@ -122,20 +125,22 @@ pub fn diagnose(input: &DiagnosisInput<'_>) -> Diagnosis {
     let verdict = verdict.unwrap_or_else(|| {
         found.conclusive.extend(observed.peer_cannot_write.then_some(Finding::PeerCannotWrite));
         found.conclusive.extend(input.gateway_problem.clone());
+        for finding in input.row.live.iter().flat_map(|it| quota::peering_findings(input.store, it))
+        {
+            let is_exceeded = matches!(finding, Finding::QuotaExceeded { .. });
+            found.add(finding, is_exceeded);
+        }
         found.conclusive.extend(services::service_findings(&reader, input));
-        found.conclusive.extend(mesh::mesh_findings(&reader, input));
+        intentions::add_findings(&reader, input, &mut found);
+        mesh::add_findings(&reader, input, &mut found);
         shared_credentials::add_findings(&reader, input, &mut found);
         proxies::add_findings(&reader, input, &mut found);
         upstreams::add_findings(&reader, input, &mut found);
         addresses::add_findings(&reader, input, &mut found);
         let breaks_dns = is_dns_denied && observed.is_dns_required;
         found.conclusive.extend(breaks_dns.then_some(Finding::DnsTokenDenied));
-        if !found.conclusive.iter().all(is_informational) {
-            return Verdict::Impaired;
-        }
-        // A peering must not look healthy if a trace to one of its exports would fail.
-        found.inconclusive.extend(mesh::delivery_finding(&reader, input));
-        Verdict::Ok
+        delivery::add_findings(&reader, input, &mut found);
+        if found.conclusive.iter().all(is_informational) { Verdict::Ok } else { Verdict::Impaired }
     });
     let live = input.row.live.as_ref();
     let broken_since = live.and_then(|live| live.outage_started_at);

@@ -8,15 +8,14 @@
 mod calls;
 mod directory;
 mod evaluation;
-mod health;
 mod links;
 mod proxies;
 mod sidecars;
 
-pub use calls::{Call, Calls, Gateway, GatewayRole};
+pub use crate::health::Health;
+pub use calls::{Call, Calls, DeliveryFault, Gateway, GatewayRole};
 pub use directory::{Directory, Listing, Party, Presence, ServiceRef, WILDCARD};
 pub use evaluation::{CallContext, CallState, Reason, evaluate};
-pub use health::Health;
 pub use links::{Chains, Link, Links, Origin, ROUTING_KINDS, compile};
 pub use proxies::{ProxyFault, ProxyRow};
 pub use sidecars::{Sidecars, is_sidecar, mesh_endpoints_query};

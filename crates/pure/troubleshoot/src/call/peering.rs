@@ -24,6 +24,8 @@ pub struct PeeringFacts {
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Condition {
     Active,
+    /// The stream is up, but does not deliver every update.
+    Degraded,
     /// The stream is down, but proxies keep calling the instances that were last imported.
     Stale,
     /// The stream is down, and no instance was imported.
@@ -33,8 +35,9 @@ pub(crate) enum Condition {
 }
 
 impl Condition {
-    pub(crate) const fn of(state: PeeringState, has_instances: bool) -> Self {
+    pub(crate) const fn of(state: PeeringState, has_instances: bool, has_trouble: bool) -> Self {
         match state {
+            PeeringState::Active if has_trouble => Self::Degraded,
             PeeringState::Active => Self::Active,
             PeeringState::Deleting | PeeringState::Terminated => Self::Ended,
             _ if has_instances => Self::Stale,
@@ -59,8 +62,11 @@ pub fn check(target: &Target, facts: &PeeringFacts) -> Finding {
         };
     };
     let summary = format!("the peering with {peer} is {state}");
-    let mut finding = match Condition::of(state, facts.has_instances) {
+    let mut finding = match Condition::of(state, facts.has_instances, facts.trouble.is_some()) {
         Condition::Active => return Finding::ok("peering", summary),
+        Condition::Degraded => {
+            Finding::warning("peering.degraded", summary + ", but does not deliver every update")
+        }
         Condition::Ended => Finding::broken("peering.ended", summary)
             .detail("It was deleted. Peer the clusters again with a new peering token."),
         Condition::Stale => Finding::warning("peering.stale", summary)

@@ -7,7 +7,10 @@ use super::{
     facts::{Access, Facts, Fault, Path, PathKind, Paths, Target, Verdict},
     wording::{Owner, Subject, describe_fault, qualified, tenancy_flag},
 };
-use crate::report::{Finding, Status};
+use crate::{
+    health::Availability,
+    report::{Finding, Status},
+};
 
 impl Facts {
     /// Returns the findings up to and including the first broken hop.
@@ -294,8 +297,10 @@ fn evaluate(paths: &Paths, owner: Owner<'_>) -> Vec<Finding> {
         _ => format!("{ratio} {}s of {} are healthy", kind.label(), owner.label),
     };
     let mut findings = vec![Finding::ok(kind.hop(), healthy)];
-    // Callers avoid a proxy that is out of service, so its fault is only a warning.
-    findings.extend(idle.map(|finding| Finding { status: Status::Warning, ..finding }));
+    let status = Availability { in_service: paths.in_service, total: paths.total }.status();
+    // A peer supplies the counts, and they must not make a fault that it lists look OK.
+    let status = status.worse(Status::Warning);
+    findings.extend(idle.map(|finding| Finding { status, ..finding }));
     let running = (kind != PathKind::MeshGateway)
         .then(|| Finding::ok("application", format!("the application of {} is up", owner.label)));
     findings.extend(first(&|path, _| path.is_in_service).or(running));

@@ -147,19 +147,7 @@ impl DestinationQuery {
             facts.targets = vec![self.target(reader, leader, &name, &Subset::default(), servers)];
             return facts;
         }
-        let diagnose = |proxy| {
-            let kind = PathKind::MeshGateway;
-            Rows {
-                kind,
-                proxy,
-                application: None,
-                servers,
-                leader,
-                only_passing: false,
-                is_http: false,
-            }
-            .diagnose()
-        };
+        let diagnose = |proxy| Rows { servers, ..Rows::of_proxy(proxy, leader) }.diagnose();
         facts.gateways = if self.may_read_all(reader, &gateways) {
             Paths::sample(gateways.iter().map(diagnose).collect())
         } else {

@@ -11,6 +11,7 @@ use state::query::LeaderView;
 use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
 use crate::{
     address::{ServerMachines, is_loopback, shares_node_address},
+    health::{failing_status, gets_calls},
     maintenance::is_maintenance,
     proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state},
 };
@@ -52,6 +53,19 @@ impl Paths {
 }
 
 impl<'r> Rows<'r> {
+    /// Describes a proxy without an application, as a mesh gateway is.
+    pub(super) fn of_proxy(proxy: &'r CheckServiceNode, leader: &'r dyn LeaderView) -> Self {
+        Self {
+            kind: PathKind::MeshGateway,
+            proxy,
+            application: None,
+            servers: None,
+            leader,
+            only_passing: false,
+            is_http: false,
+        }
+    }
+
     pub(super) fn diagnose(self) -> Path {
         let is_in_service = self.gets_calls(self.proxy)
             && (self.kind != PathKind::TerminatingGateway
@@ -81,16 +95,7 @@ impl<'r> Rows<'r> {
     }
 
     fn gets_calls(self, row: &CheckServiceNode) -> bool {
-        row.status() < self.failing_status(row)
-    }
-
-    /// Returns the best status that keeps calls from `row`.
-    fn failing_status(self, row: &CheckServiceNode) -> CheckStatus {
-        if self.only_passing || row.service.weights.warning == 0 {
-            CheckStatus::Warning
-        } else {
-            CheckStatus::Critical
-        }
+        gets_calls(row, self.only_passing)
     }
 
     fn failing(
@@ -100,7 +105,7 @@ impl<'r> Rows<'r> {
         is_wanted: impl Fn(&HealthCheck) -> bool,
     ) -> Option<Found<'r>> {
         let fails = |check: &HealthCheck| {
-            check.status.known().is_none_or(|it| it >= self.failing_status(row))
+            check.status.known().is_none_or(|it| it >= failing_status(row, self.only_passing))
         };
         let check = row.checks.iter().find(|check| fails(check) && is_wanted(check))?;
         Some((fault, row, describe_check(check)))

@@ -4,19 +4,15 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, CheckStatus, QualifiedName, Str, Tenancy, config_entry::Subset,
-    intention::Service, peering::Finding, tenancy::ALL_NAMESPACES,
+    CheckServiceNode, CheckStatus, QualifiedName, Str, peering::Finding, tenancy::ALL_NAMESPACES,
 };
-use peering::{Export, best_status};
+use peering::Export;
 use state::{Reader, exports::is_mesh_service, query};
 
-use super::{DiagnosisInput, services::display_name};
-use crate::destination::delivery_fault;
+use super::{DiagnosisInput, Findings, services::display_name};
+use crate::{health::Availability, report::Status};
 
-/// Maximum number of causes that one finding lists.
-const MAX_CAUSES: usize = 5;
-
-pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
+pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
     let partition = &*peering.partition;
     let datacenter = &Str::from(input.local_name);
@@ -49,27 +45,8 @@ pub(super) fn mesh_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> 
         .into_iter()
         .map(|(reason, services)| Finding::ExportsUncallable { services, reason });
     let bypassed = (!bypassed.is_empty()).then_some(Finding::ChainsBypassed { services: bypassed });
-    uncallable.chain(bypassed).chain(find_uncallable_imports(reader, input)).collect()
-}
-
-/// Applies the rules of the trace to each export in the mesh.
-pub(super) fn delivery_finding(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Option<Finding> {
-    let peering = &input.row.peering;
-    let datacenter = Str::from(input.local_name);
-    let with_cause = |export: QualifiedName| {
-        let name = display_name(&export);
-        let tenancy = Tenancy { partition: peering.partition.clone(), namespace: export.namespace };
-        let service = Service { name: export.name, tenancy };
-        let fault = delivery_fault(reader, input.leader, &peering.name, service, &datacenter)?;
-        Some((name, fault.summary))
-    };
-    let exports = reader.exports(&peering.partition).to_peer(&peering.name).into_iter();
-    let in_mesh = exports.filter(|export| is_mesh_service(reader, &peering.partition, export));
-    let (services, mut causes): (Vec<_>, Vec<_>) = in_mesh.filter_map(with_cause).unzip();
-    causes.dedup();
-    causes.truncate(MAX_CAUSES);
-    (!services.is_empty())
-        .then(|| Finding::ExportsUncallable { services, reason: causes.join("; ") })
+    found.conclusive.extend(uncallable.chain(bypassed));
+    add_imports(reader, input, found);
 }
 
 /// Returns the reason why no call to an export can succeed. An export whose own instances are all
@@ -98,9 +75,9 @@ fn is_in_mesh(export: Export<'_>) -> bool {
     export.is_rerouted() || !export.route(false).direct_endpoints.is_empty()
 }
 
-/// Finds the imported services whose mesh endpoints are all critical while DNS still returns them,
-/// or which have only mesh endpoints.
-fn find_uncallable_imports(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Option<Finding> {
+/// Adds the imported services with mesh endpoints that get no calls. One whose instances are all
+/// critical has another finding.
+fn add_imports(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
     let query = query::ImportedInstances {
         partition: peering.partition.clone(),
@@ -108,7 +85,7 @@ fn find_uncallable_imports(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> O
         peer: peering.name.clone(),
     };
     let mut by_service: BTreeMap<QualifiedName, (Vec<_>, Vec<_>)> = BTreeMap::new();
-    for row in reader.query(&query)? {
+    for row in reader.query(&query).unwrap_or_default() {
         let service = &row.service;
         let is_proxy = !service.kind.is_typical();
         let name =
@@ -119,12 +96,25 @@ fn find_uncallable_imports(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> O
         rows.push(row);
     }
     by_service.retain(|_, (instances, proxies)| {
-        !proxies.is_empty() && is_down(proxies) && (instances.is_empty() || !is_down(instances))
+        !proxies.is_empty() && (instances.is_empty() || !is_down(instances))
     });
-    let services: Vec<Str> = by_service.keys().map(display_name).collect();
-    (!services.is_empty()).then_some(Finding::ImportsUncallable { services })
+    let with_status = |status: Status| {
+        let services: Vec<Str> = by_service
+            .iter()
+            .filter(|(_, (_, proxies))| Availability::of(proxies).status() == status)
+            .map(|(name, _)| display_name(name))
+            .collect();
+        (!services.is_empty()).then_some(services)
+    };
+    if let Some(services) = with_status(Status::Broken) {
+        found.conclusive.push(Finding::ImportsUncallable { services });
+    }
+    if let Some(services) = with_status(Status::Warning) {
+        let reason = format!("some sidecars or mesh gateways in {} are unhealthy", peering.name);
+        found.inconclusive.push(Finding::CallsDegraded { services, reason });
+    }
 }
 
 fn is_down(instances: &[CheckServiceNode]) -> bool {
-    best_status(instances, &Subset::default()) == CheckStatus::Critical
+    Availability::of(instances).status() == Status::Broken
 }

@@ -3,23 +3,21 @@
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Str, Tenancy,
-    intention::{PeerIntentions, Service},
-    mesh::proxy_status::ConfigState,
-    peering::{FailingCheck, Finding, StoredPeering, UnhealthyInstance, UnhealthyService},
+    CheckServiceNode, CheckStatus, QualifiedName, Str,
+    peering::{FailingCheck, Finding, UnhealthyInstance, UnhealthyService},
 };
 use peering::Export;
 use state::{
     Reader,
     exports::{is_mesh_service, terminating_gateways},
-    query::{self, LeaderView},
+    query::LeaderView,
 };
 
 use super::{
-    DiagnosisInput, Findings,
-    services::{MAX_INSTANCES, display_name, instance_address, is_critical, summarize_check},
+    DiagnosisInput, Findings, intentions,
+    services::{MAX_INSTANCES, display_name, instance_address, summarize_check},
 };
-use crate::proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state};
+use crate::{destination::ProxyCondition, proxies::ALIAS_CHECK};
 
 /// Maximum number of proxy services that a finding lists.
 const MAX_PROXIES: usize = 20;
@@ -80,7 +78,7 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     if !proxies.is_empty() {
         found.add(Finding::ProxiesCritical { proxies }, unhealthy.is_problem);
     }
-    found.inconclusive.extend(find_unenforced_intentions(reader, row, outside));
+    found.inconclusive.extend(intentions::find_unenforced(reader, input, &outside));
 }
 
 impl Unhealthy {
@@ -89,15 +87,10 @@ impl Unhealthy {
         let mut has_working = false;
         let mut has_silent_fault = false;
         for proxy in proxies {
-            let own = proxy.checks.iter().filter(|check| is_own_failure(check));
-            let mut checks: Vec<_> = own.map(|check| summarize_check(check)).collect();
-            let fault = match reported_config_state(leader, proxy) {
-                _ if is_critical(proxy) => None,
-                Some(ConfigState::Disconnected) => Some("it is disconnected from its agent"),
-                Some(ConfigState::Unresponsive) => Some("it does not respond to its agent"),
-                _ => None,
-            };
-            has_working |= fault.is_none() && !is_critical(proxy);
+            let condition = ProxyCondition::of(proxy, leader);
+            let fault = condition.reported_fault;
+            let mut checks = if condition.fails_own_check { own_checks(proxy) } else { Vec::new() };
+            has_working |= fault.is_none() && condition.is_in_service;
             has_silent_fault |= fault.is_some();
             checks.extend(fault.map(status_check));
             let service = &proxy.service;
@@ -126,36 +119,13 @@ impl Unhealthy {
     }
 }
 
-/// Returns `true` if the check shows a fault of the proxy itself, not of its application or node. A
-/// configuration check warns if the proxy serves only a part of its configuration.
-fn is_own_failure(check: &HealthCheck) -> bool {
-    let is_failing = match check.status.known() {
-        Some(CheckStatus::Passing) => false,
-        Some(CheckStatus::Warning) => check.check_id.starts_with(PROXY_CHECK_PREFIX),
-        _ => true,
-    };
-    is_failing && !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK
+/// Lists the checks that do not pass, apart from those of the proxy's application and node.
+fn own_checks(proxy: &CheckServiceNode) -> Vec<FailingCheck> {
+    let own =
+        proxy.checks.iter().filter(|it| !it.service_id.is_empty() && &*it.kind != ALIAS_CHECK);
+    own.filter(|it| it.status != CheckStatus::Passing).map(|it| summarize_check(it)).collect()
 }
 
 fn status_check(output: &str) -> FailingCheck {
     FailingCheck { name: "proxy status".into(), output: output.to_owned() }
-}
-
-/// Finds the exports that have an intention but no sidecar. They work through DNS, but the
-/// intention suggests that they were meant to be called through the mesh.
-fn find_unenforced_intentions(
-    reader: &Reader<'_>,
-    row: &StoredPeering,
-    mut outside: Vec<QualifiedName>,
-) -> Option<Finding> {
-    let all = Tenancy::all_namespaces(&row.peering.partition);
-    let entries = reader.query(&query::IntentionList { tenancy: all.clone(), keep_groups: false });
-    let intentions = PeerIntentions::new(entries.iter().map(|entry| &**entry), &row.peering.name);
-    outside.retain(|QualifiedName { namespace, name }| {
-        let tenancy = Tenancy { namespace: namespace.clone(), ..all.clone() };
-        let matching = intentions.for_destination(&Service { name: name.clone(), tenancy });
-        matching.iter().any(|intention| &*intention.entry.name != "*")
-    });
-    let services: Vec<Str> = outside.iter().map(display_name).collect();
-    (!services.is_empty()).then_some(Finding::ExportsOutsideMesh { services })
 }

@@ -3,6 +3,7 @@
 mod commands;
 mod connection;
 mod environment;
+mod quota;
 mod services;
 mod shared_credentials;
 
@@ -121,6 +122,8 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::ImportsCritical { .. }
         | Finding::ExportsUncallable { .. }
         | Finding::ImportsUncallable { .. }
+        | Finding::CallsDegraded { .. }
+        | Finding::CallsUnchecked { .. }
         | Finding::ImportsOutsideMesh { .. }
         | Finding::UpstreamsNotImported { .. }
         | Finding::ChainsBypassed { .. }
@@ -140,6 +143,9 @@ fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> Report {
         | Finding::SharedCa { .. }
         | Finding::IndistinguishablePeers { .. }
         | Finding::UnidentifiablePeer => shared_credentials::render_finding(finding, context),
+        Finding::QuotaExceeded { .. }
+        | Finding::QuotaNearlyFull { .. }
+        | Finding::QuotaThrottled { .. } => quota::render_finding(finding, context),
         _ => connection::render_finding(finding, context),
     }
 }

@@ -1,12 +1,11 @@
-//! Service-level findings for a connected peering: exports without a registered service, services
-//! without a healthy instance, and services that no intention lets the peer call.
+//! Service-level findings for a connected peering: exports without a registered service, and
+//! services without an instance that DNS would return.
 
 use std::collections::BTreeMap;
 
 use model::{
-    CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Scope, Str, Tenancy,
+    CheckServiceNode, CheckStatus, HealthCheck, QualifiedName, Scope, Str,
     catalog::{CONSUL_SERVICE_NAME, SIDECAR_SUFFIX},
-    intention::{PeerIntentions, Service},
     peering::{
         FailingCheck, Finding, ServiceHealth, UnhealthyInstance, UnhealthyService,
         UnregisteredService,
@@ -14,7 +13,7 @@ use model::{
     tenancy::{ALL_NAMESPACES, DEFAULT},
 };
 use peering::Export;
-use state::{Reader, exports::is_mesh_service, query};
+use state::{Reader, query};
 use syntax::spelling::closest;
 
 use super::DiagnosisInput;
@@ -60,7 +59,9 @@ pub(super) fn exported_service_health(
 pub(super) fn service_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) -> Vec<Finding> {
     let imported = imported_instances(reader, input);
     let exported = exported_instances(reader, input);
-    let trouble = input.row.live.as_ref().and_then(|live| live.trouble.clone());
+    // A quota has its own finding.
+    let live = input.row.live.as_ref().filter(|live| live.trouble != live.quota_trouble());
+    let trouble = live.and_then(|live| live.trouble.clone());
     // A peer that cannot write has its own finding, and is the cause of the trouble.
     let trouble = trouble.filter(|_| !input.observed.peer_cannot_write);
     let rejected = trouble.map(|reason| Finding::ResourceRejected { reason });
@@ -86,7 +87,6 @@ pub(super) fn service_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>) 
             |total, services| Finding::ImportsCritical { total, services },
             imported.len(),
         ))
-        .chain(find_denied_exports(reader, input, &exported))
         .collect()
 }
 
@@ -207,46 +207,4 @@ fn find_unregistered_exports(
     let services: Vec<UnregisteredService> = unregistered.map(with_suggestion).collect();
     (!services.is_empty())
         .then_some(Finding::ExportsUnregistered { total: exported.len(), services })
-}
-
-/// Finds the exported mesh services that the peer cannot call because no intention allows it.
-/// Returns `None` if there are no such services, or if mesh traffic is allowed by default.
-fn find_denied_exports(
-    reader: &Reader<'_>,
-    input: &DiagnosisInput<'_>,
-    exported: &InstancesByService,
-) -> Option<Finding> {
-    let peering = &input.row.peering;
-    let partition = &*peering.partition;
-    let datacenter = &Str::from(input.local_name);
-    let has_gateways = !reader.mesh_gateways(partition).is_empty();
-    let is_callable = |service: &&QualifiedName| {
-        if has_gateways {
-            is_mesh_service(reader, partition, service)
-        } else {
-            let export = Export { reader, datacenter, partition, service };
-            !export.route(false).direct_endpoints.is_empty()
-        }
-    };
-    let names: Vec<QualifiedName> = exported.keys().filter(is_callable).cloned().collect();
-    if input.default_allow || names.is_empty() {
-        return None;
-    }
-    let tenancy =
-        Tenancy { partition: peering.partition.clone(), namespace: ALL_NAMESPACES.into() };
-    let query = query::IntentionList { tenancy: tenancy.clone(), keep_groups: false };
-    let entries = reader.query(&query);
-    let intentions = PeerIntentions::new(entries.iter().map(|entry| &**entry), &peering.name);
-    let has_no_intention = |QualifiedName { namespace, name }| {
-        let tenancy = Tenancy { namespace, ..tenancy.clone() };
-        intentions.for_destination(&Service { name, tenancy }).is_empty()
-    };
-    // Intentions apply to the services that a call ends at.
-    let is_denied = |service: &&QualifiedName| {
-        let export = Export { reader, datacenter, partition, service };
-        let targets = has_gateways.then(|| export.target_names()).flatten();
-        targets.unwrap_or_else(|| vec![(*service).clone()]).into_iter().all(has_no_intention)
-    };
-    let services: Vec<Str> = names.iter().filter(is_denied).map(display_name).collect();
-    (!services.is_empty()).then_some(Finding::NoAllowingIntention { services })
 }

@@ -11,34 +11,57 @@ use crate::report::Status;
 pub fn status(diagnosis: &Diagnosis) -> Status {
     match diagnosis.verdict {
         Verdict::Ok => {
-            diagnosis.findings.iter().map(status_if_healthy).fold(Status::Ok, Status::worse)
+            let needs_attention = |finding: &&Finding| match finding {
+                Finding::NoAllowingIntention { services } => {
+                    services.len() >= diagnosis.exported.len()
+                }
+                _ => !is_informational(finding),
+            };
+            let findings = diagnosis.findings.iter().filter(needs_attention);
+            match findings.map(effect_on_calls).fold(Status::Ok, Status::worse) {
+                // The peering itself works, although some calls across it fail.
+                Status::Broken => Status::Warning,
+                status => status,
+            }
         }
         Verdict::Impaired | Verdict::Waiting => Status::Warning,
         Verdict::Broken | Verdict::Ended | Verdict::Missing => Status::Broken,
     }
 }
 
-/// Returns the word that follows the peer's name in `consul peering doctor`. It is the verdict,
-/// unless that would say `OK` about an uncallable export or an unchecked endpoint. Other
-/// inconclusive findings, such as an upstream that awaits its export, keep `OK` and appear in the
-/// summary.
+/// Returns the word that follows the peer's name in `consul peering doctor`: the verdict if that
+/// names a problem, and otherwise the [`status`].
 pub fn label(diagnosis: &Diagnosis) -> String {
-    let contradicts_ok = |finding: &Finding| {
-        matches!(finding, Finding::EndpointsUnchecked { .. } | Finding::ExportsUncallable { .. })
-    };
-    if diagnosis.verdict.is_healthy() && diagnosis.findings.iter().any(contradicts_ok) {
+    if diagnosis.verdict.is_healthy() {
         status(diagnosis).to_string()
     } else {
         diagnosis.verdict.to_string()
     }
 }
 
-/// Returns the status of a finding that left the verdict `Ok`.
-const fn status_if_healthy(finding: &Finding) -> Status {
+/// Returns the status that a trace gives to the calls which a connected peering's finding is about.
+pub const fn effect_on_calls(finding: &Finding) -> Status {
     match finding {
-        Finding::ExportsUncallable { .. } | Finding::ProxiesCritical { .. } => Status::Warning,
+        Finding::ExportsUnregistered { .. }
+        | Finding::ExportsCritical { .. }
+        | Finding::ExportsUncallable { .. }
+        | Finding::ExportsOutsideMesh { .. }
+        | Finding::NoAllowingIntention { .. }
+        | Finding::ImportsCritical { .. }
+        | Finding::ImportsUncallable { .. }
+        | Finding::ImportsOutsideMesh { .. }
+        | Finding::UpstreamsNotImported { .. }
+        | Finding::EndpointUnreachable { .. }
+        | Finding::EndpointUnresponsive { .. }
+        | Finding::LoopbackImported { .. }
+        | Finding::CannotWrite { .. }
+        | Finding::PeerCannotWrite
+        | Finding::DnsTokenDenied => Status::Broken,
+        Finding::CallsUnchecked { .. } | Finding::EndpointsUnchecked { .. } | Finding::Other => {
+            Status::Unknown
+        }
         _ if is_informational(finding) => Status::Ok,
-        _ => Status::Unknown,
+        _ => Status::Warning,
     }
 }
 

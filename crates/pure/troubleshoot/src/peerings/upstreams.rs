@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use model::{
     QualifiedName, Scope, ServiceKind, Str, Tenancy,
     config_entry::{EntryKind, ServiceResolver},
+    intention::Service,
     peering::{Finding, Peering},
 };
 use peering::{target_name, used_resolvers};
 use state::{Reader, ServiceQuery, exports::export_chain, query};
 
 use super::{DiagnosisInput, Findings, services::display_name};
+use crate::{quota, report::Status};
 
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
     let peering = &input.row.peering;
@@ -18,6 +20,9 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     let mut outside_mesh = Vec::new();
     let mut not_imported = Vec::new();
     for destination in destinations(reader, input) {
+        if may_exceed_quota(input, &destination) {
+            continue;
+        }
         let shown = display_name(&destination);
         let QualifiedName { namespace, name } = destination;
         if !reader.mesh_registrations(&scope, &namespace, &name).is_empty() {
@@ -39,6 +44,16 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
     if !not_imported.is_empty() {
         found.inconclusive.push(Finding::UpstreamsNotImported { services: not_imported });
     }
+}
+
+/// Returns `true` if the import quota would explain why the service has no endpoint. The advice to
+/// export it would then be wrong.
+fn may_exceed_quota(input: &DiagnosisInput<'_>, service: &QualifiedName) -> bool {
+    let Peering { partition, name: peer, .. } = &input.row.peering;
+    let tenancy = Tenancy { partition: partition.clone(), namespace: service.namespace.clone() };
+    let service = Service { name: service.name.clone(), tenancy };
+    let hop = input.row.live.as_ref().and_then(|it| quota::import_hop(it, peer, &service, false));
+    hop.is_some_and(|hop| hop.status != Status::Warning)
 }
 
 /// Returns the services at the peer to which the explicit upstreams of local sidecars lead.

@@ -6,6 +6,7 @@ use model::{
     MeshGatewayMode, PeerName, Scope, ServiceKind, Str, Tenancy,
     acl::{Access, Permission, Resource},
     intention::{Caller, Service},
+    peering::LiveStatus,
 };
 use serde::{Deserialize, Serialize};
 use state::{
@@ -19,7 +20,12 @@ use super::{
     links::{Link, Origin},
     proxies::{ProxyFault, ProxyRow},
 };
-use crate::{authorization::Verdict, destination::delivery_fault};
+use crate::{
+    authorization::Verdict,
+    destination::delivery_findings,
+    quota,
+    report::{Finding, Status},
+};
 
 /// A configured path from one service to another.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,9 +41,34 @@ pub struct Call {
     pub may_hide_sidecars: bool,
     /// `true` if the token lacks `peering:read`.
     pub may_hide_peering: bool,
-    /// The first broken hop that a trace finds at a local destination.
+    /// The hops at the destination that a trace without dials does not find OK.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub delivery_faults: Vec<DeliveryFault>,
+    /// The effect of the import quota of the source's cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub delivery_fault: Option<String>,
+    pub quota_fault: Option<DeliveryFault>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DeliveryFault {
+    pub status: Status,
+    pub summary: String,
+}
+
+impl From<Finding> for DeliveryFault {
+    fn from(finding: Finding) -> Self {
+        Self { status: finding.status, summary: finding.summary }
+    }
+}
+
+impl DeliveryFault {
+    /// Evaluates the sidecars or mesh gateways that a peer exports for a service.
+    fn of_import(endpoints: Presence) -> Option<Self> {
+        let Presence::Known { healthy, instances, .. } = endpoints else { return None };
+        let status = endpoints.status();
+        let summary = format!("{healthy} of {instances} imported sidecars or gateways get calls");
+        (status != Status::Ok).then_some(Self { status, summary })
+    }
 }
 
 /// A gateway on the path of a call.
@@ -80,7 +111,9 @@ pub struct Calls<'l> {
     datacenter: Str,
     directory: Directory<'l>,
     /// Delivery faults, by destination and by whether the source is local.
-    faults: BTreeMap<(ServiceRef, bool), Option<String>>,
+    faults: BTreeMap<(ServiceRef, bool), Vec<DeliveryFault>>,
+    /// The status of each peering's stream, by partition and peer.
+    streams: BTreeMap<(Str, PeerName), Option<LiveStatus>>,
     rules: BTreeMap<ServiceRef, Vec<mesh::Rule>>,
     /// The consumers of each exported service, by its partition. Not filtered by ACLs.
     exports: BTreeMap<Str, BTreeMap<ServiceRef, Consumers>>,
@@ -115,6 +148,7 @@ impl<'l> Calls<'l> {
             datacenter: datacenter.clone(),
             directory: Directory::new(reader, leader, partition),
             faults: BTreeMap::new(),
+            streams: BTreeMap::new(),
             rules: BTreeMap::new(),
             exports: BTreeMap::new(),
             subsets: BTreeMap::new(),
@@ -153,7 +187,14 @@ impl<'l> Calls<'l> {
         } else {
             Verdict::Hidden
         };
-        let delivery_fault = self.delivery_fault(reader, &link, verdict);
+        let delivery_faults = if is_remote {
+            destination.endpoints.and_then(DeliveryFault::of_import).into_iter().collect()
+        } else {
+            self.delivery_faults(reader, &link, verdict)
+        };
+        let may_have_endpoints =
+            destination.endpoints.is_some() || to.absence(reader) == Presence::Hidden;
+        let quota_fault = self.quota_hop(reader, &link, may_have_endpoints).map(Into::into);
         let mut empty_subsets = Vec::new();
         for (name, subset) in &link.subsets {
             let is_down = || to.subset_presence(reader, subset).is_none_or(Presence::is_down);
@@ -185,17 +226,48 @@ impl<'l> Calls<'l> {
             empty_subsets,
             may_hide_sidecars: destination.missing_sidecars == Some(Presence::Hidden),
             may_hide_peering: self.may_hide_peering,
-            delivery_fault,
+            delivery_faults,
+            quota_fault,
+        }
+    }
+
+    fn quota_hop(
+        &mut self,
+        reader: &Reader<'_>,
+        link: &Link,
+        has_instances: bool,
+    ) -> Option<Finding> {
+        let to = &link.destination;
+        let ServiceRef { partition, peer, .. } =
+            [&link.source, to].into_iter().find(|end| !end.peer.is_local())?;
+        if !to.is_in_catalog() || !to.is_readable(reader) {
+            return None;
+        }
+        let read = || {
+            let tenancy = Tenancy::of_partition(partition);
+            let required = Permission::unnamed(Resource::Peering, Access::Read, &tenancy);
+            let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
+            let is_readable = reader.missing_permission(&required).is_none();
+            let row = is_readable.then(|| reader.query_unfiltered(&query)).flatten()?;
+            self.leader.with_live_state(&row).live
+        };
+        let live =
+            self.streams.entry((partition.clone(), peer.clone())).or_insert_with(read).as_ref()?;
+        let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
+        if to.peer.is_local() {
+            quota::export_hop(live, peer, &service)
+        } else {
+            quota::import_hop(live, peer, &service, has_instances)
         }
     }
 
     /// Applies the rules of the trace to a call that this cluster's proxies receive.
-    fn delivery_fault(
+    fn delivery_faults(
         &mut self,
         reader: &Reader<'_>,
         link: &Link,
         verdict: Verdict,
-    ) -> Option<String> {
+    ) -> Vec<DeliveryFault> {
         let to = &link.destination;
         let arrives = !matches!(
             verdict,
@@ -203,7 +275,7 @@ impl<'l> Calls<'l> {
         );
         // The rules cover all instances, and one outside the link's subsets gets none of its calls.
         if !arrives || !to.is_in_catalog() || !link.subsets.is_empty() {
-            return None;
+            return Vec::new();
         }
         // As in a trace, the hops that only a peer's calls take need `mesh:read`.
         let partition = Tenancy::of_partition(&to.partition);
@@ -215,7 +287,10 @@ impl<'l> Calls<'l> {
         };
         let find = || {
             let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
-            Some(delivery_fault(reader, self.leader, &peer, service, &self.datacenter)?.summary)
+            delivery_findings(reader, self.leader, &peer, service, &self.datacenter)
+                .into_iter()
+                .map(DeliveryFault::from)
+                .collect()
         };
         self.faults.entry((to.key(), peer.is_local())).or_insert_with(find).clone()
     }
@@ -239,7 +314,7 @@ impl<'l> Calls<'l> {
         };
         let service = Service { name: from.name.clone(), tenancy };
         let caller = Caller { peer: from.peer.clone(), service };
-        Verdict::of(rules.iter().find(|rule| rule.matches_caller(&caller)))
+        Verdict::for_caller(rules, &caller)
     }
 
     /// Returns `true` if `to` is exported to the peer or partition of `from`, or need not be.

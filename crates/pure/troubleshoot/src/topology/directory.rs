@@ -13,9 +13,12 @@ use serde::{Deserialize, Serialize};
 use state::{Reader, ServiceQuery, query::LeaderView};
 
 use super::{
-    health::Health,
     proxies::{ProxyFault, ProxyRow},
     sidecars::{Sidecars, is_sidecar, mesh_endpoints_query},
+};
+use crate::{
+    health::{Availability, Health, gets_calls},
+    report::Status,
 };
 
 pub const WILDCARD: &str = "*";
@@ -114,9 +117,8 @@ impl ServiceRef {
             return Some(Presence::Untracked);
         }
         let query = mesh_endpoints_query(self.scope(), &self.namespace, &self.name);
-        let statuses = subset_statuses(&reader.query(&query), &subset.filter)?;
-        let limit = if subset.only_passing { Health::Warning } else { Health::Critical };
-        Some(Presence::tally(&statuses, limit).unwrap_or_else(|| self.absence(reader)))
+        let states = subset_states(&reader.query(&query), subset)?;
+        Some(Presence::tally(&states).unwrap_or_else(|| self.absence(reader)))
     }
 
     /// Explains an empty list of instances. The result depends only on the token's rules, so it
@@ -147,10 +149,34 @@ impl ServiceRef {
     }
 }
 
-/// Returns the status of each endpoint in a subset, or `None` if the filter is invalid.
-fn subset_statuses(endpoints: &[CheckServiceNode], filter: &str) -> Option<Vec<Health>> {
+/// The health of one instance or proxy.
+#[derive(Clone, Copy)]
+struct InstanceState {
+    status: Health,
+    gets_calls: bool,
+}
+
+impl InstanceState {
+    fn of(row: &CheckServiceNode, only_passing: bool) -> Self {
+        Self { status: Health::worst(&row.checks), gets_calls: gets_calls(row, only_passing) }
+    }
+
+    /// Includes the instance's sidecars, of which one in service suffices.
+    fn behind(instance: &CheckServiceNode, sidecars: &[&CheckServiceNode]) -> Self {
+        let checks = instance.checks.iter().chain(sidecars.iter().flat_map(|it| &it.checks));
+        let is_reachable = sidecars.is_empty() || sidecars.iter().any(|it| gets_calls(it, false));
+        Self {
+            status: Health::worst(checks),
+            gets_calls: is_reachable && gets_calls(instance, false),
+        }
+    }
+}
+
+/// Returns the state of each endpoint in a subset, or `None` if the filter is invalid.
+fn subset_states(endpoints: &[CheckServiceNode], subset: &Subset) -> Option<Vec<InstanceState>> {
+    let filter = &*subset.filter;
     let filter = (!filter.is_empty()).then(|| InstanceFilter::new(filter)).transpose().ok()?;
-    let mut statuses = Vec::new();
+    let mut states = Vec::new();
     for endpoint in endpoints {
         // A terminating gateway applies the filter to the instances behind it.
         let is_member = match &filter {
@@ -160,10 +186,10 @@ fn subset_statuses(endpoints: &[CheckServiceNode], filter: &str) -> Option<Vec<H
             _ => true,
         };
         if is_member {
-            statuses.push(Health::worst(&endpoint.checks));
+            states.push(InstanceState::of(endpoint, subset.only_passing));
         }
     }
-    Some(statuses)
+    Some(states)
 }
 
 /// The state of a service's instances, as far as the token may know it.
@@ -183,25 +209,34 @@ pub enum Presence {
 }
 
 impl Presence {
-    /// Summarizes the status of each instance; `None` if there is none. An instance is healthy if
-    /// its status is better than `limit`.
-    pub(super) fn tally(statuses: &[Health], limit: Health) -> Option<Self> {
-        let status = statuses.iter().copied().max()?;
-        let healthy = statuses.iter().filter(|status| **status < limit).count();
-        Some(Self::Known { status, healthy, instances: statuses.len() })
+    /// Summarizes the state of each instance; `None` if there is none.
+    fn tally(states: &[InstanceState]) -> Option<Self> {
+        let status = states.iter().map(|state| state.status).max()?;
+        let healthy = states.iter().filter(|state| state.gets_calls).count();
+        Some(Self::Known { status, healthy, instances: states.len() })
     }
 
     pub(super) fn of<'i>(
         instances: impl IntoIterator<Item = &'i CheckServiceNode>,
     ) -> Option<Self> {
-        let statuses: Vec<Health> =
-            instances.into_iter().map(|instance| Health::worst(&instance.checks)).collect();
-        Self::tally(&statuses, Health::Critical)
+        let states: Vec<_> = instances.into_iter().map(|it| InstanceState::of(it, false)).collect();
+        Self::tally(&states)
+    }
+
+    /// Returns the effect of the instances' health on calls.
+    pub(super) const fn status(self) -> Status {
+        match self {
+            Self::Known { healthy, instances, .. } => {
+                Availability { in_service: healthy, total: instances }.status()
+            }
+            Self::Absent => Status::Broken,
+            Self::Hidden | Self::Untracked => Status::Unknown,
+        }
     }
 
     /// Returns `true` if it is certain that no instance can receive traffic.
     pub const fn is_down(self) -> bool {
-        matches!(self, Self::Absent | Self::Known { healthy: 0, .. })
+        matches!(self.status(), Status::Broken)
     }
 }
 
@@ -231,6 +266,8 @@ impl Party {
 #[derive(Debug)]
 pub struct Listing {
     pub party: Party,
+    /// The health of all that accept its mesh connections, if any is visible.
+    pub endpoints: Option<Presence>,
     /// Set if the service has instances, but no visible one that accepts mesh connections.
     pub missing_sidecars: Option<Presence>,
     pub terminating_gateways: Option<Presence>,
@@ -270,24 +307,26 @@ fn read(
     let unlisted = if service.is_hidden() { Presence::Hidden } else { Presence::Untracked };
     let mut party = Party::new(service.clone(), unlisted);
     if !service.is_in_catalog() {
-        return Listing { party, missing_sidecars: None, terminating_gateways: None };
+        return Listing {
+            party,
+            endpoints: None,
+            missing_sidecars: None,
+            terminating_gateways: None,
+        };
     }
     let query = mesh_endpoints_query(service.scope(), &service.namespace, &service.name);
     let endpoints = reader.query(&query);
     let instances = reader.query(&ServiceQuery { connect: false, ..query });
     let sidecars = Sidecars::from_instances(&endpoints);
-    let status = |instance: &CheckServiceNode| {
-        let proxies = sidecars.for_instance(instance);
-        Health::worst(instance.checks.iter().chain(proxies.iter().flat_map(|proxy| &proxy.checks)))
-    };
-    let statuses: Vec<Health> = instances.iter().map(status).collect();
+    let states: Vec<_> =
+        instances.iter().map(|it| InstanceState::behind(it, &sidecars.for_instance(it))).collect();
     let reachable = Presence::of(&endpoints);
     let sidecars_only = Presence::of(endpoints.iter().filter(|endpoint| is_sidecar(endpoint)));
     let is_destination = || {
         let defaults = reader.service_defaults(&service.tenancy(), &service.name);
         service.peer.is_local() && defaults.is_some_and(|entry| entry.destination.is_some())
     };
-    party.presence = match (Presence::tally(&statuses, Health::Critical), sidecars_only) {
+    party.presence = match (Presence::tally(&states), sidecars_only) {
         // Sidecars need not be on their instance's node; an imported one may be a mesh gateway.
         (Some(Presence::Known { instances, .. }), Some(_))
             if reachable.is_some_and(Presence::is_down) =>
@@ -315,6 +354,7 @@ fn read(
         endpoints.iter().filter(|item| item.service.kind == ServiceKind::TerminatingGateway);
     let lacks_sidecars = endpoints.is_empty() && !instances.is_empty();
     Listing {
+        endpoints: reachable,
         missing_sidecars: lacks_sidecars.then(|| service.absence(reader)),
         terminating_gateways: Presence::of(gateways),
         party,

@@ -7,15 +7,15 @@ use model::PeeringState;
 
 use self::CallState::{Available, Blocked, Broken, Degraded, Unknown};
 use super::{
-    calls::{Call, Gateway},
+    calls::{Call, DeliveryFault, Gateway},
     directory::Presence,
-    health::Health,
     links::Origin,
     proxies::ProxyFault,
 };
 use crate::{
     authorization::{Effect, Verdict},
     call::peering::Condition,
+    health::Health,
     report::Status,
 };
 
@@ -67,17 +67,11 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     if let Origin::BrokenChain(error) = &call.origin {
         reasons.push(reason(Broken, "No route", format!("The upstream has no route: {error}.")));
     }
+    if let Some(DeliveryFault { status, summary }) = &call.quota_fault {
+        reasons.push(reason(state_of(call, *status), "Import quota", sentence(summary)));
+    }
     reasons.extend(peering(call, context));
-    reasons.extend(call.gateways.iter().flat_map(|gateway| gateway_reasons(call, gateway)));
-    if !call.destination.service.is_hidden() {
-        reasons.extend(destination_reason(call, context));
-    }
-    // A missing or unhealthy hop has a more specific label, and is usually the same fault.
-    if let Some(summary) = &call.delivery_fault
-        && reasons.iter().all(|it| it.state > fault(call))
-    {
-        reasons.push(reason(fault(call), "Calls fail", format!("Calls fail: {summary}.")));
-    }
+    reasons.extend(delivery_reasons(call, context));
     for subset in &call.empty_subsets {
         let text = format!("The subset {subset} has no healthy instance.");
         reasons.push(reason(Degraded, "Subset down", text));
@@ -85,8 +79,7 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     if call.may_hide_sidecars {
         reasons.push(unknown(format!("ACLs may hide the sidecars of {}.", context.destination)));
     }
-    // A destination's proxy that stops fails its checks, so its status alone breaks no call.
-    reasons.extend(call.destination.proxy_fault.iter().map(|it| proxy_reason(it, Degraded)));
+    reasons.extend(call.destination.proxy_fault.iter().map(|it| receiver_reason(call, it)));
     if call.source.service.peer.is_local() {
         reasons.extend(source_reason(call));
         reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
@@ -106,6 +99,29 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     reasons
 }
 
+/// Returns the reasons about the gateways and the destination.
+fn delivery_reasons(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
+    let mut reasons: Vec<_> =
+        call.gateways.iter().flat_map(|it| gateway_reasons(call, it)).collect();
+    if !call.destination.service.is_hidden() {
+        reasons.extend(destination_reason(call, context));
+    }
+    // A broken hop is the last, and makes the others redundant.
+    for DeliveryFault { status, summary } in call.delivery_faults.iter().rev() {
+        let (label, effect) = match status {
+            Status::Broken => ("Calls fail", "Calls fail"),
+            Status::Warning => ("Checks fail", "Calls avoid an endpoint"),
+            Status::Unknown | Status::Ok => ("Unknown", "Calls may fail"),
+        };
+        let found = reason(state_of(call, *status), label, format!("{effect}: {summary}."));
+        // A missing or unhealthy hop has a more specific label, and is usually the same fault.
+        if reasons.iter().all(|it| it.state > found.state) {
+            reasons.push(found);
+        }
+    }
+    reasons
+}
+
 /// Returns `true` if the source declares the call, rather than being permitted to make it.
 const fn is_attempted(call: &Call) -> bool {
     !matches!(call.origin, Origin::Intention | Origin::Export)
@@ -114,6 +130,16 @@ const fn is_attempted(call: &Call) -> bool {
 /// Returns the state for a fault. A fault of a failover target affects no call yet.
 const fn fault(call: &Call) -> CallState {
     if matches!(call.origin, Origin::Failover(_)) { Degraded } else { Broken }
+}
+
+/// Returns the state for the status of a hop in a trace.
+const fn state_of(call: &Call, status: Status) -> CallState {
+    match status {
+        Status::Ok => Available,
+        Status::Warning => Degraded,
+        Status::Unknown => Unknown,
+        Status::Broken => fault(call),
+    }
 }
 
 const fn denial(call: &Call) -> CallState {
@@ -181,13 +207,16 @@ fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
         _ => state == PeeringState::Failing,
     };
     let text = format!("The peering with {peer} is {}", state.as_str().to_ascii_lowercase());
-    match Condition::of(state, has_instances) {
-        Condition::Active => context.is_peering_degraded.then(|| {
+    match Condition::of(state, has_instances, context.is_peering_degraded) {
+        Condition::Active => None,
+        Condition::Degraded => {
             let text = format!("The peering with {peer} is degraded: a resource was rejected.");
-            reason(Degraded, "Peer degraded", text)
-        }),
+            Some(reason(Degraded, "Peer degraded", text))
+        }
         Condition::Stale => {
-            Some(reason(Degraded, "Peer failing", text + ", so its data may be outdated."))
+            let label =
+                if state == PeeringState::Failing { "Peer failing" } else { "Peer pending" };
+            Some(reason(Degraded, label, text + ", so its data may be outdated."))
         }
         Condition::Down | Condition::Ended => Some(reason(denial(call), "No peering", text + ".")),
     }
@@ -199,24 +228,38 @@ fn gateway_reasons(call: &Call, gateway: &Gateway) -> Vec<Reason> {
         Presence::Absent => {
             Some(reason(fault(call), "No gateway", format!("No {name} is registered.")))
         }
-        Presence::Known { healthy: 0, .. } => {
+        presence if presence.is_down() => {
             Some(reason(fault(call), "Gateway down", format!("No {name} is healthy.")))
         }
-        Presence::Known { status, .. } if status.is_failing() => {
+        presence if presence.status() == Status::Warning => {
             Some(reason(Degraded, "Gateway fault", format!("A {name} has a failing check.")))
         }
         Presence::Hidden => Some(unknown(format!("ACLs may hide a {name}."))),
         Presence::Known { .. } | Presence::Untracked => None,
     };
-    let status = gateway.proxy_fault.iter().map(|it| proxy_reason(it, Degraded));
+    let status = gateway.proxy_fault.iter().map(|it| receiver_reason(call, it));
     health.into_iter().chain(status).collect()
+}
+
+/// Describes the status of proxies that receive the call. One that stops fails its checks, so its
+/// status alone breaks no call, and does not override a trace that is inconclusive.
+fn receiver_reason(call: &Call, fault: &ProxyFault) -> Reason {
+    let mut found = proxy_reason(fault, Degraded);
+    if call.delivery_faults.iter().any(|it| it.status == Status::Unknown) {
+        found.state = Unknown;
+    }
+    found
+}
+
+fn sentence(summary: &str) -> String {
+    let mut chars = summary.chars();
+    let first = chars.next().map(|c| c.to_ascii_uppercase());
+    first.into_iter().chain(chars).chain(['.']).collect()
 }
 
 /// Describes a fault of proxies. `total` is the call's state if all of them are broken.
 fn proxy_reason(fault: &ProxyFault, total: CallState) -> Reason {
-    let mut chars = fault.summary.chars();
-    let first = chars.next().map(|c| c.to_ascii_uppercase());
-    let text: String = first.into_iter().chain(chars).chain(['.']).collect();
+    let text = sentence(&fault.summary);
     match fault.status {
         Status::Unknown => unknown(text),
         _ => reason(if fault.is_total { total } else { Degraded }, "Proxy fault", text),
@@ -246,11 +289,17 @@ fn destination_reason(call: &Call, context: &CallContext<'_>) -> Option<Reason> 
             format!("No instance of {name} is imported from {}{}.", to.peer, to.datacenter),
         ),
         Presence::Absent => down("No instances", format!("No instance of {name} is registered.")),
-        Presence::Known { healthy: 0, .. } => {
+        presence if presence.is_down() => {
             down("Down", format!("No instance of {name} is healthy."))
         }
-        Presence::Known { status: Health::Warning | Health::Critical, .. } => {
+        presence @ Presence::Known { status, .. }
+            if presence.status() == Status::Warning || status == Health::Critical =>
+        {
             Some(reason(Degraded, "Checks fail", format!("{name} has failing checks.")))
+        }
+        Presence::Known { status: Health::Warning, .. } => {
+            let text = format!("A check of {name} warns, but every instance gets calls.");
+            Some(reason(Available, "Check warns", text))
         }
         Presence::Known { status: Health::Unchecked, .. } => {
             Some(unknown(format!("{name} has no health checks.")))

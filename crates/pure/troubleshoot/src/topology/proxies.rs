@@ -10,8 +10,8 @@ use state::{
     query::{self, LeaderView},
 };
 
-use super::health::Health;
 use crate::{
+    health::Health,
     proxies::{ProxyReport, ProxyStatusQuery},
     report::{Finding, Status},
 };

@@ -39,7 +39,7 @@ pub(crate) fn mesh_service(
     let (id, meta) = (format!("{name}-1"), json!({"version": "1"}));
     register(sample, json!({"ID": id, "Service": name, "Port": 80, "Meta": meta}), "passing");
     let proxy = json!({"DestinationServiceName": name, "DestinationServiceID": id,
-        "Upstreams": upstreams});
+        "LocalServicePort": 80, "Upstreams": upstreams});
     let id = format!("{name}-sidecar-proxy");
     let sidecar = json!({"ID": id, "Service": id, "Kind": "connect-proxy", "Port": 21_000,
         "Meta": meta, "Proxy": proxy});

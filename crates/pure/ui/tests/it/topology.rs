@@ -99,17 +99,18 @@ fn proxy_status_decides_although_all_checks_pass() {
     for (proxy, status, state, reason) in [
         ("web", with(ConfigState::Denied), "Broken", "rejected token"),
         ("web", with(ConfigState::Rejected), "Degraded", "rejected its configuration"),
-        ("db", with(ConfigState::Disconnected), "Degraded", "is disconnected"),
+        ("db", with(ConfigState::Disconnected), "Unknown", "is disconnected"),
         ("db", None, "Unknown", "no agent has reported it"),
         ("db", Some(ProxyStatus { warnings, ..running() }), "Available", ""),
     ] {
         let (mut sample, id) = (web_and_db(), format!("{proxy}-sidecar-proxy"));
+        let is_faulty = status.as_ref().is_some_and(|it| it.state != ConfigState::Current);
         sample.proxies.remove(&id);
         sample.proxies.extend(status.map(|status| (id, status)));
         let html = sample.html("fra1/services/db/topology");
         assert_call(&html, "web → calls db", state, reason);
         let has_faulty_card = html.contains("Proxy fault</span> <span>");
-        assert_eq!(has_faulty_card, matches!(state, "Broken" | "Degraded"), "{html}");
+        assert_eq!(has_faulty_card, is_faulty, "{html}");
     }
 }
 

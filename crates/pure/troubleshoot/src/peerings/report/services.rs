@@ -91,15 +91,24 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
             };
             with_truncated_details(lines, Report::new(summary.to_owned()))
         }
-        Finding::NoAllowingIntention { services } => Report::default().with_detail(format!(
-            "No intention allows a service of {peer} to call these through the mesh: {}.",
-            join_names(services.iter().map(|name| &**name))
-        )),
+        Finding::NoAllowingIntention { services } => {
+            let names = join_names(services.iter().map(|name| &**name));
+            Report::new(format!("no intention allows calls from {peer}")).with_detail(format!(
+                "No intention allows a service of {peer} to call these through the mesh: {names}."
+            ))
+        }
         Finding::ExportsUncallable { services, reason } => {
             let count = pluralize(services.len(), "export");
-            Report::new(format!("{peer} cannot call {count} through the mesh")).with_detail(
-                format!("{}: {reason}.", join_names(services.iter().map(|name| &**name))),
-            )
+            with_reason(format!("{peer} cannot call {count} through the mesh"), services, reason)
+        }
+        Finding::CallsDegraded { services, reason } => {
+            let count = pluralize(services.len(), "service");
+            with_reason(format!("some endpoints of {count} get no calls"), services, reason)
+        }
+        Finding::CallsUnchecked { services, reason } => {
+            let count = pluralize(services.len(), "export");
+            with_reason(format!("calls to {count} may fail"), services, reason)
+                .with_detail("For the cause and the fix, run `consul troubleshoot call`.")
         }
         Finding::ImportsUncallable { services } => {
             let names = join_names(services.iter().map(|name| &**name));
@@ -133,6 +142,11 @@ pub(super) fn render_finding(finding: &Finding, context: &ReportContext<'_>) -> 
         )),
         _ => Report::default(),
     }
+}
+
+fn with_reason(summary: String, services: &[model::Str], reason: &str) -> Report {
+    let names = join_names(services.iter().map(|name| &**name));
+    Report::new(summary).with_detail(format!("{names}: {reason}."))
 }
 
 fn render_unknown_peer(

@@ -50,7 +50,7 @@ impl LeaderView for Leader {
 fn sidecar(id: &str, address: &str) -> Value {
     json!({
         "Kind": "connect-proxy", "ID": id, "Service": "envoy", "Port": 21000, "Address": address,
-        "Proxy": {"DestinationServiceName": "web"},
+        "Proxy": {"DestinationServiceName": "web", "LocalServicePort": 8080},
     })
 }
 
@@ -104,6 +104,11 @@ impl Fixture {
         entry.normalize().unwrap();
         let tenancy = json!({"partition": "default", "namespace": "default"});
         self.apply(&json!({"ConfigPut": {"tenancy": tenancy, "entry": entry}}));
+    }
+
+    fn allow_shop(&mut self) {
+        let sources = json!([{"Name": "shop", "Peer": "cluster-b", "Action": "allow"}]);
+        self.write(&json!({"Kind": "service-intentions", "Name": "web", "Sources": sources}));
     }
 
     /// Lets every dial from a leader at 10.9.0.`leader` fail.
@@ -225,6 +230,7 @@ fn loopback_address_impairs_only_across_machines() {
 #[test]
 fn names_stopped_sidecar_even_if_another_works() {
     let mut fixture = Fixture::exporting_web();
+    fixture.allow_shop();
     fixture.register_sidecar("envoy", "", "critical");
     assert!(fixture.expect("cluster-b", Verdict::Impaired).1.contains("envoy on vm: check"));
     fixture.register_sidecar("other", "", "passing");
@@ -258,9 +264,23 @@ fn names_sidecar_whose_checks_miss_its_fault() {
 #[test]
 fn intention_without_sidecar_is_mentioned_but_does_not_impair() {
     let mut fixture = Fixture::exporting_web();
-    let sources = json!([{"Name": "shop", "Peer": "cluster-b", "Action": "allow"}]);
-    fixture.write(&json!({"Kind": "service-intentions", "Name": "web", "Sources": sources}));
+    fixture.allow_shop();
     assert!(fixture.expect("cluster-b", Verdict::Ok).0.ends_with("intention has no sidecar"));
+}
+
+#[test]
+fn denied_export_is_a_warning_only_if_the_peer_can_use_no_other() {
+    let mut fixture = Fixture::exporting_web();
+    fixture.register_sidecar("envoy", "", "passing");
+    fixture.register("api", "passing", "");
+    for (exports, expected) in [(&["web"][..], "WARNING"), (&["web", "api"][..], "OK")] {
+        fixture.export(exports);
+        let found =
+            fixture.diagnose("cluster-b", PeeringState::Active, ConnectionProbe::Responsive);
+        assert_eq!(found.findings, [Finding::NoAllowingIntention { services: vec!["web".into()] }]);
+        assert_eq!(label(&found), expected);
+        assert_eq!(found.summary.contains("no intention"), expected == "WARNING", "{found:?}");
+    }
 }
 
 #[test]

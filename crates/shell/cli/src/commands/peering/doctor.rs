@@ -149,7 +149,9 @@ mod tests {
             diagnosis("a", "OK", json!(["all of it"])),
             diagnosis("b", "IMPAIRED", json!(["one", "two"])),
         ]);
-        let all: Vec<model::peering::Diagnosis> = serde_json::from_value(all).unwrap();
+        let mut all: Vec<model::peering::Diagnosis> = serde_json::from_value(all).unwrap();
+        assert!(format_diagnoses(&all, false).starts_with("a  UNKNOWN  so it is\n\n  all of it"));
+        all[0].findings.clear();
         let steps = "  To end it:   consul x\n               here   consul longer   why";
         let impaired = format!("b  CONNECTED, BUT so it is\n\n  one\n  two\n\n{steps}");
         assert_eq!(format_diagnoses(&all, false), format!("a  OK  so it is\n{impaired}"));

@@ -1,9 +1,11 @@
-//! The combined status of several health checks.
+//! The rules by which every report summarizes health: of checks, of an instance and of a service.
 
 use std::sync::Arc;
 
-use model::{CheckStatus, HealthCheck, StoredStatus};
+use model::{CheckServiceNode, CheckStatus, HealthCheck, StoredStatus};
 use serde::{Deserialize, Serialize};
+
+use crate::report::Status;
 
 /// Aggregate health status, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,5 +49,44 @@ impl Health {
     /// Returns `true` if the status is warning or critical.
     pub const fn is_failing(self) -> bool {
         matches!(self, Self::Warning | Self::Critical)
+    }
+}
+
+/// Returns the best status that keeps mesh calls from `row`. `only_passing` is a subset's setting.
+pub(crate) fn failing_status(row: &CheckServiceNode, only_passing: bool) -> CheckStatus {
+    if only_passing || row.service.weights.warning == 0 {
+        CheckStatus::Warning
+    } else {
+        CheckStatus::Critical
+    }
+}
+
+pub(crate) fn gets_calls(row: &CheckServiceNode, only_passing: bool) -> bool {
+    row.status() < failing_status(row, only_passing)
+}
+
+/// The share of a service's instances or proxies that get mesh calls.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Availability {
+    pub(crate) in_service: usize,
+    pub(crate) total: usize,
+}
+
+impl Availability {
+    pub(crate) fn of(rows: &[CheckServiceNode]) -> Self {
+        let in_service = rows.iter().filter(|row| gets_calls(row, false)).count();
+        Self { in_service, total: rows.len() }
+    }
+
+    /// Returns the effect on calls. Callers avoid an endpoint that is out of service, so it is only
+    /// a warning while another remains.
+    pub(crate) const fn status(self) -> Status {
+        if self.in_service == 0 {
+            Status::Broken
+        } else if self.in_service < self.total {
+            Status::Warning
+        } else {
+            Status::Ok
+        }
     }
 }
