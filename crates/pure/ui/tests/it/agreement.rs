@@ -1,17 +1,22 @@
 //! The trace, `peering doctor` and the topology reach the same verdict from the same facts.
 //!
-//! Each case changes a cluster in which `app` of the peer `ams1` can call `db`. Nothing is dialed.
+//! Each case changes a cluster in which `app` of the peer `ams1` can call `db`, and `web` can call
+//! the peer's `api`. Nothing is dialed. The last tests show the intended differences.
 
-use mesh::DefaultPolicy;
+use std::sync::Arc;
+
+use mesh::{DefaultPolicy, plan::UpstreamError};
 use model::{
-    PeerName, PeeringState,
+    HealthCheck, PeerName, PeeringState, QualifiedName, Scope,
+    catalog::Registration,
+    import_quota::{ImportLimits, OverQuota, QuotaStatus},
     intention::{Caller, Service},
     mesh::proxy_status::{ConfigState, ProxyStatus},
-    peering::{Diagnosis, Finding, Verdict},
+    peering::{Diagnosis, LiveStatus, StoredPeering},
 };
 use serde_json::{Value, json};
 use state::{
-    Reader,
+    Command, Reader,
     query::{LeaderView, PeeringGet, Query},
 };
 use troubleshoot::{
@@ -21,15 +26,22 @@ use troubleshoot::{
     },
     destination::{DestinationQuery, Subject},
     peerings::{self, ConnectionProbe, DiagnosisInput, Observations},
-    report::Status,
+    quota,
+    report::Status::{self, Broken, Unknown, Warning},
 };
+use ui::{IntentionPolicy, Shell};
 
 use super::{
-    sample::SampleCluster,
+    sample::{SampleCluster, shell},
     sample_mesh::{call, mesh_service, register, running, upstream},
 };
 
 const PEER: &str = "ams1";
+const INBOUND: &str = "app in ams1 → calls db";
+const FROM_ANY: &str = "All services (*) in ams1 → calls db";
+const OUTBOUND: &str = "web → calls api in ams1";
+/// The doctor's label for a connected peering with exit code 1.
+const IMPAIRED: &str = "CONNECTED, BUT";
 
 type Change = fn(&mut SampleCluster);
 
@@ -38,10 +50,15 @@ fn application(sample: &mut SampleCluster, status: &str) {
 }
 
 fn sidecar(sample: &mut SampleCluster, id: &str, status: &str) {
+    edited_sidecar(sample, id, status, |_| {});
+}
+
+fn edited_sidecar(sample: &mut SampleCluster, id: &str, status: &str, edit: fn(&mut Value)) {
     let proxy = json!({"DestinationServiceName": "db", "DestinationServiceID": "db",
         "LocalServicePort": 80});
-    let service = json!({"ID": id, "Service": "db-sidecar-proxy", "Kind": "connect-proxy",
+    let mut service = json!({"ID": id, "Service": "db-sidecar-proxy", "Kind": "connect-proxy",
         "Port": 21_000, "Proxy": proxy});
+    edit(&mut service);
     register(sample, service, status);
     sample.proxies.insert(id.to_owned(), running());
 }
@@ -90,6 +107,110 @@ fn select_empty_subset(sample: &mut SampleCluster) {
         "DefaultSubset": "v2", "Subsets": {"v2": {"Filter": "Service.Meta.version == \"2\""}}}));
 }
 
+fn stop_second_gateway(sample: &mut SampleCluster) {
+    gateway(sample, "passing");
+    let service = json!({"ID": "spare", "Service": "edge", "Kind": "mesh-gateway", "Port": 8_444});
+    register(sample, service, "critical");
+}
+
+fn stop_sidecar_of_second_instance(sample: &mut SampleCluster) {
+    register(sample, json!({"ID": "db-2", "Service": "db", "Port": 80}), "passing");
+    edited_sidecar(sample, "second", "critical", serve_second_instance);
+}
+
+fn serve_second_instance(sidecar: &mut Value) {
+    sidecar["Proxy"]["DestinationServiceID"] = json!("db-2");
+}
+
+fn add_instance_without_check(sample: &mut SampleCluster) {
+    let service = json!({"ID": "db-2", "Service": "db", "Port": 80});
+    sample.apply(Command::Register(Registration {
+        scope: Scope::default(),
+        node: serde_json::from_value(json!({"Node": "n1", "Address": "10.1.4.21"})).unwrap(),
+        skip_node_update: true,
+        service: Some(serde_json::from_value(service).unwrap()),
+        checks: Vec::new(),
+    }));
+    edited_sidecar(sample, "second", "passing", serve_second_instance);
+}
+
+fn fail_second_node(sample: &mut SampleCluster) {
+    sample.register("", "n2", "db", "passing");
+    sample.register_sidecar("n2", "db", "passing");
+    let mut check = HealthCheck::new("n2".into(), "disk".into());
+    check.status = "critical".into();
+    sample.apply(Command::Register(Registration {
+        scope: Scope::default(),
+        node: serde_json::from_value(json!({"Node": "n2", "Address": "10.1.4.21"})).unwrap(),
+        skip_node_update: true,
+        service: None,
+        checks: vec![check],
+    }));
+}
+
+fn warn_without_weight(sample: &mut SampleCluster) {
+    let edit = |it: &mut Value| it["Weights"] = json!({"Passing": 1, "Warning": 0});
+    edited_sidecar(sample, "first", "warning", edit);
+}
+
+fn forward_to_other_port(sample: &mut SampleCluster) {
+    edited_sidecar(sample, "first", "passing", |it| it["Proxy"]["LocalServicePort"] = json!(81));
+}
+
+fn bind_to_loopback(sample: &mut SampleCluster) {
+    let edit = |it: &mut Value| it["Proxy"]["Config"] = json!({"bind_address": "127.0.0.1"});
+    edited_sidecar(sample, "first", "passing", edit);
+}
+
+fn disconnect(sample: &mut SampleCluster) {
+    report(sample, "first", ConfigState::Disconnected);
+}
+
+fn freeze_sidecar(sample: &mut SampleCluster) {
+    report(sample, "first", ConfigState::Unresponsive);
+}
+
+/// Gives `app` one action for `db`, and another of lower precedence for all services.
+fn override_wildcard(sample: &mut SampleCluster, exact: &str, wildcard: &str) {
+    sample.write_config_entry(&intention(exact));
+    let mut entry = intention(wildcard);
+    entry["Name"] = json!("*");
+    sample.write_config_entry(&entry);
+}
+
+fn permission(sample: &mut SampleCluster, action: &str, path: &str) {
+    sample
+        .write_config_entry(&json!({"Kind": "service-defaults", "Name": "db", "Protocol": "http"}));
+    let permissions = json!([{"Action": action, "HTTP": {"PathPrefix": path}}]);
+    sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "db",
+        "Sources": [{"Name": "app", "Peer": PEER, "Permissions": permissions}]}));
+}
+
+/// Returns a cluster that imports one sidecar of `api` with each status.
+fn importer(statuses: &[&str]) -> SampleCluster {
+    let mut sample =
+        cluster(|it| mesh_service(it, "web", "passing", &json!([upstream("api", PEER)])));
+    for (index, status) in statuses.iter().enumerate() {
+        let meta = json!({"SNI": ["api.external"], "SpiffeID": ["spiffe://far/api"]});
+        let sidecar = json!({"ID": format!("api-{index}"), "Service": "api-sidecar-proxy",
+            "Kind": "connect-proxy", "PeerName": PEER, "Port": 21_000 + index,
+            "Proxy": {"DestinationServiceName": "api"}, "Connect": {"PeerMeta": meta}});
+        register(&mut sample, sidecar, status);
+    }
+    sample
+}
+
+fn api() -> Target {
+    Target { peer: PEER.into(), service: Service::in_default_tenancy("api") }
+}
+
+fn row(sample: &SampleCluster, state: PeeringState) -> StoredPeering {
+    let query = PeeringGet { partition: "default".into(), name: PEER.into() };
+    let mut row = Arc::unwrap_or_clone(sample.store.query(&query).unwrap());
+    row.peering.state = state;
+    row
+}
+
 fn cluster(change: Change) -> SampleCluster {
     let mut sample = SampleCluster::new();
     application(&mut sample, "passing");
@@ -101,12 +222,12 @@ fn cluster(change: Change) -> SampleCluster {
 }
 
 /// Returns the status of the trace, and the code of its first finding that is not OK.
-fn trace(sample: &SampleCluster) -> (Status, String) {
+fn trace(sample: &SampleCluster, default_allow: bool) -> (Status, String) {
     let query = DestinationQuery {
         source: Caller { peer: PEER.into(), service: Service::in_default_tenancy("app") },
         destination: Service::in_default_tenancy("db"),
         datacenter: "fra1".into(),
-        default: DefaultPolicy::Explicit(false),
+        default: DefaultPolicy::Explicit(default_allow),
     };
     let facts = query.run(&Reader::new(&sample.store), sample);
     let DestinationQuery { source, destination, .. } = query;
@@ -115,110 +236,235 @@ fn trace(sample: &SampleCluster) -> (Status, String) {
     (Status::of(&findings), cause.map(|finding| finding.code.clone()).unwrap_or_default())
 }
 
-fn doctor(sample: &SampleCluster) -> Diagnosis {
-    let query = PeeringGet { partition: "default".into(), name: PEER.into() };
+fn doctor(sample: &SampleCluster, default_allow: bool) -> Diagnosis {
+    diagnose(sample, &row(sample, PeeringState::Active), default_allow)
+}
+
+fn diagnose(sample: &SampleCluster, row: &StoredPeering, default_allow: bool) -> Diagnosis {
     peerings::diagnose(&DiagnosisInput {
         store: &sample.store,
-        row: &sample.store.query(&query).unwrap(),
-        probe: ConnectionProbe::Responsive,
+        row,
+        probe: match row.peering.state {
+            PeeringState::Active => ConnectionProbe::Responsive,
+            _ => ConnectionProbe::AwaitingDialer,
+        },
         address_problems: Vec::new(),
         gateway_problem: None,
         observed: Observations::default(),
         leader: sample,
         local_name: "fra1",
         domain: "consul",
-        default_allow: false,
+        default_allow,
         now: sample.now(),
     })
 }
 
-/// A peering is healthy although a service is not exported or not allowed, but its report says so.
-fn reports_failing_call(diagnosis: &Diagnosis) -> bool {
-    let names_call = |finding: &Finding| {
-        matches!(finding, Finding::ExportsUncallable { .. } | Finding::NoAllowingIntention { .. })
-    };
-    !diagnosis.verdict.is_healthy()
-        || diagnosis.exported.is_empty()
-        || diagnosis.findings.iter().any(names_call)
+/// Returns the status of the calls across a connected peering. The doctor cannot know that the peer
+/// wants a service that is not exported, so it only lists the exports.
+fn effect(diagnosis: &Diagnosis) -> Status {
+    let export = if diagnosis.exported.is_empty() { Broken } else { Status::Ok };
+    diagnosis.findings.iter().map(peerings::effect_on_calls).fold(export, Status::worse)
 }
 
-fn topology(sample: &SampleCluster) -> String {
-    let row = call(&sample.html("fra1/topology"), "app in ams1 → calls db");
-    row.split(' ').next().unwrap().to_owned()
+fn topology(sample: &SampleCluster, start: &str, allows_peers: bool) -> Status {
+    let intention_policy = IntentionPolicy { allows_local: false, allows_peers };
+    // Only the page of an export shows a peer that no intention names.
+    let page = if start == FROM_ANY { "fra1/services/db/topology" } else { "fra1/topology" };
+    let html = sample.data(page).html(&Shell { intention_policy, ..shell() });
+    let row = call(&html, start);
+    match row.split(' ').next().unwrap() {
+        "Available" => Status::Ok,
+        // Only a trace can ask the peer, so this is the best state of an outbound call.
+        "Unknown" if row.contains("healthy The intentions of ams1 decide.") => Status::Ok,
+        "Unknown" => Unknown,
+        "Degraded" => Warning,
+        "Broken" | "Blocked" => Broken,
+        _ => panic!("{row}"),
+    }
+}
+
+/// Returns the status of the call to `db` in the trace, the doctor and the topology.
+fn verdicts(sample: &SampleCluster, default_allow: bool) -> [Status; 3] {
+    [
+        trace(sample, default_allow).0,
+        effect(&doctor(sample, default_allow)),
+        topology(sample, INBOUND, default_allow),
+    ]
 }
 
 #[test]
-fn all_three_agree_on_whether_calls_fail() {
-    // The change, whether calls fail, and the cause that the trace names.
-    let cases: [(Change, bool, &str); 14] = [
-        (|_| {}, false, ""),
-        (|it| gateway(it, "passing"), false, ""),
-        (|it| sidecar(it, "second", "passing"), false, ""),
-        (|it| export(it, "billing"), true, "export.missing"),
-        (|it| export(it, "AMS1"), true, "export.missing"),
-        (|it| it.write_config_entry(&intention("deny")), true, "intention.denied"),
-        (|it| application(it, "critical"), true, "application.down"),
-        (|it| sidecar(it, "first", "critical"), true, "sidecar.down"),
-        (|it| report(it, "first", ConfigState::Unresponsive), true, "sidecar.unresponsive"),
-        (freeze_second_sidecar, true, "sidecar.unresponsive"),
-        (|it| gateway(it, "critical"), true, "gateway.down"),
-        (freeze_gateway, true, "gateway.unresponsive"),
-        (select_empty_subset, true, "destination.empty-subset"),
-        (require_jwt, true, "listener.closed"),
+fn all_three_agree_on_a_call_to_an_export() {
+    // The change, the status of the call, the cause that the trace names, and the doctor's label.
+    let cases: &[(Change, Status, &str, &str)] = &[
+        (|_| {}, Status::Ok, "", "OK"),
+        (|it| gateway(it, "passing"), Status::Ok, "", "OK"),
+        (|it| sidecar(it, "second", "passing"), Status::Ok, "", "OK"),
+        (|it| export(it, "billing"), Broken, "export.missing", "OK"),
+        (|it| export(it, "AMS1"), Broken, "export.missing", "OK"),
+        // Failing hops.
+        (|it| application(it, "critical"), Broken, "application.down", IMPAIRED),
+        (|it| sidecar(it, "first", "critical"), Broken, "sidecar.down", IMPAIRED),
+        (warn_without_weight, Broken, "sidecar.down", IMPAIRED),
+        (freeze_sidecar, Broken, "sidecar.unresponsive", IMPAIRED),
+        (freeze_second_sidecar, Broken, "sidecar.unresponsive", "WARNING"),
+        (|it| gateway(it, "critical"), Broken, "gateway.down", IMPAIRED),
+        (freeze_gateway, Broken, "gateway.unresponsive", IMPAIRED),
+        (select_empty_subset, Broken, "destination.empty-subset", IMPAIRED),
+        (require_jwt, Broken, "listener.closed", "WARNING"),
+        // Partial health.
+        (|it| application(it, "warning"), Status::Ok, "", "OK"),
+        (|it| sidecar(it, "first", "warning"), Status::Ok, "", "OK"),
+        (|it| gateway(it, "warning"), Status::Ok, "", "OK"),
+        (|it| sidecar(it, "second", "critical"), Warning, "sidecar.down", "WARNING"),
+        (stop_sidecar_of_second_instance, Warning, "sidecar.down", "WARNING"),
+        (fail_second_node, Warning, "node.down", "WARNING"),
+        (stop_second_gateway, Warning, "gateway.down", "WARNING"),
+        // Inconclusive facts.
+        (add_instance_without_check, Unknown, "application.unchecked", "UNKNOWN"),
+        (forward_to_other_port, Unknown, "application.unchecked", "UNKNOWN"),
+        (bind_to_loopback, Unknown, "sidecar.bind-address", "UNKNOWN"),
+        (disconnect, Unknown, "sidecar.disconnected", IMPAIRED),
+        // Intentions.
+        (|it| it.write_config_entry(&intention("deny")), Broken, "intention.denied", "WARNING"),
+        (|it| override_wildcard(it, "deny", "allow"), Broken, "intention.denied", "WARNING"),
+        (|it| override_wildcard(it, "allow", "deny"), Status::Ok, "", "OK"),
+        (|it| permission(it, "deny", "/"), Broken, "intention.l7-denied", "WARNING"),
+        (|it| permission(it, "deny", "/admin"), Broken, "intention.l7-denied", "WARNING"),
     ];
-    for (index, (change, fails, cause)) in cases.into_iter().enumerate() {
+    for (index, &(change, status, cause, label)) in cases.iter().enumerate() {
         let sample = cluster(change);
-        let status = if fails { Status::Broken } else { Status::Ok };
-        assert_eq!(trace(&sample), (status, cause.to_owned()), "case {index}");
-
-        let diagnosis = doctor(&sample);
-        assert_eq!(reports_failing_call(&diagnosis), fails, "case {index}: {diagnosis:?}");
-        assert!(fails || peerings::status(&diagnosis) == Status::Ok, "{diagnosis:?}");
-
-        let state = topology(&sample);
-        let expected: &[&str] = if fails { &["Broken", "Blocked"] } else { &["Available"] };
-        assert!(expected.contains(&state.as_str()), "case {index}: {state}");
+        let diagnosis = doctor(&sample, false);
+        assert_eq!(verdicts(&sample, false), [status; 3], "case {index}: {diagnosis:?}");
+        assert_eq!(trace(&sample, false).1, cause, "case {index}");
+        assert_eq!(peerings::label(&diagnosis), label, "case {index}: {diagnosis:?}");
+        assert_eq!(diagnosis.verdict.is_healthy(), label != IMPAIRED, "case {index}");
     }
 }
 
 #[test]
-fn none_reports_a_disconnected_sidecar_as_healthy() {
-    let sample = cluster(|it| report(it, "first", ConfigState::Disconnected));
-    assert_eq!(trace(&sample).0, Status::Unknown);
-    assert_eq!(peerings::status(&doctor(&sample)), Status::Warning);
-    assert_eq!(topology(&sample), "Degraded");
+fn all_three_agree_on_the_default_policy() {
+    // The peer whose services are all denied, the default policy, and the status of the call.
+    for (denied, default_allow, status) in
+        [("billing", false, Broken), ("billing", true, Status::Ok), (PEER, true, Broken)]
+    {
+        let mut sample = cluster(|_| {});
+        sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "db",
+            "Sources": [{"Name": "*", "Peer": denied, "Action": "deny"}]}));
+        let found = [
+            trace(&sample, default_allow).0,
+            effect(&doctor(&sample, default_allow)),
+            topology(&sample, FROM_ANY, default_allow),
+        ];
+        assert_eq!(found, [status; 3], "{denied}, {default_allow}");
+    }
 }
 
 #[test]
-fn fault_that_only_the_shared_rules_find_keeps_the_released_verdict() {
-    let diagnosis = doctor(&cluster(require_jwt));
-    assert_eq!(diagnosis.verdict, Verdict::Ok);
-    assert_eq!(peerings::label(&diagnosis), "WARNING");
+fn all_three_agree_on_a_call_to_an_import() {
+    // The imported sidecars, the same facts at the exporter, the status, and the doctor's label.
+    let cases: [(&[&str], Change, Status, &str); 5] = [
+        (&["passing"], |_| {}, Status::Ok, "OK"),
+        (&["warning"], |it| sidecar(it, "first", "warning"), Status::Ok, "OK"),
+        (&["passing", "critical"], |it| sidecar(it, "second", "critical"), Warning, "WARNING"),
+        (&["critical"], |it| sidecar(it, "first", "critical"), Broken, IMPAIRED),
+        (&[], |it| export(it, "billing"), Broken, "WARNING"),
+    ];
+    for (statuses, at_exporter, status, label) in cases {
+        let sample = importer(statuses);
+        let diagnosis = doctor(&sample, false);
+        // A trace reads the endpoints as the caller's proxy does, and then asks the exporter.
+        let endpoints = api().endpoints_query().read(&Reader::new(&sample.store));
+        assert_eq!(endpoints.error.is_some(), status == Broken, "{statuses:?}");
+        let traced = trace(&cluster(at_exporter), false).0;
+        let found = [traced, effect(&diagnosis), topology(&sample, OUTBOUND, false)];
+        assert_eq!(found, [status; 3], "{statuses:?}: {diagnosis:?}");
+        assert_eq!(peerings::label(&diagnosis), label, "{statuses:?}");
+    }
 }
 
 #[test]
-fn all_three_warn_about_a_stopped_sidecar_if_another_works() {
-    let sample = cluster(|it| {
-        register(it, json!({"ID": "db-2", "Service": "db", "Port": 81}), "passing");
-        let proxy = json!({"DestinationServiceName": "db", "DestinationServiceID": "db-2"});
-        let second = json!({"ID": "second", "Service": "db-sidecar-proxy", "Kind": "connect-proxy",
-            "Port": 21_001, "Proxy": proxy});
-        register(it, second, "critical");
-    });
-    assert_eq!(trace(&sample), (Status::Warning, "sidecar.down".to_owned()));
-    assert_eq!(peerings::status(&doctor(&sample)), Status::Warning);
-    assert_eq!(topology(&sample), "Degraded");
+fn all_three_agree_on_the_state_of_the_peering() {
+    use PeeringState::{Active, Deleting, Establishing, Failing, Pending, Terminated};
+
+    // The state, the stream's error, whether `api` is imported, the status of the call, and the
+    // labels of the doctor, which is about the stream, and of the graph.
+    for (state, trouble, has_instances, status, label, edge) in [
+        (Active, None, true, Status::Ok, "OK", "Peer decides"),
+        (Active, Some("too large"), true, Warning, IMPAIRED, "Peer degraded"),
+        (Failing, Some("refused"), true, Warning, "BROKEN", "Peer failing"),
+        (Failing, Some("refused"), false, Broken, "BROKEN", "No peering"),
+        (Pending, None, true, Warning, "WAITING", "Peer pending"),
+        (Pending, None, false, Broken, "WAITING", "No peering"),
+        (Establishing, None, true, Warning, "BROKEN", "Peer pending"),
+        (Terminated, None, true, Broken, "ENDED", "No peering"),
+        (Deleting, None, true, Broken, "ENDED", "No peering"),
+    ] {
+        let case = format!("{state}, {trouble:?}, {has_instances}");
+        let mut sample = importer(if has_instances { &["passing"] } else { &[] });
+        let trouble = trouble.map(str::to_owned);
+        let mut row = row(&sample, state);
+        row.live = Some(LiveStatus { trouble: trouble.clone(), ..LiveStatus::default() });
+        sample.set_peering(&row);
+
+        let facts =
+            PeeringFacts { state: Some(state), trouble, has_instances, ..PeeringFacts::default() };
+        assert_eq!(peering::check(&api(), &facts).status, status, "{case}");
+        assert_eq!(peerings::label(&diagnose(&sample, &row, false)), label, "{case}");
+        assert_eq!(topology(&sample, OUTBOUND, false), status, "{case}");
+        let html = sample.html("fra1/services/web/topology");
+        assert!(html.contains(edge), "{case}");
+        assert_eq!(call(&html, OUTBOUND).contains("is failing"), state == Failing, "{case}");
+    }
 }
 
 #[test]
-fn failing_peering_without_imports_breaks_the_trace_and_the_topology() {
-    let peer = "warehouse-gdansk";
-    let target = Target { peer: peer.into(), service: Service::in_default_tenancy("nosuch") };
-    let facts = PeeringFacts { state: Some(PeeringState::Failing), ..PeeringFacts::default() };
-    assert_eq!(peering::check(&target, &facts).status, Status::Broken);
+fn all_three_name_the_import_quota() {
+    let services = vec![QualifiedName::in_default_namespace("api-sidecar-proxy")];
+    let rejected = Some(OverQuota { services, service_count: 1, ..OverQuota::default() });
+    let exceeded = QuotaStatus { rejected, ..QuotaStatus::default() };
+    let limits = ImportLimits { max_bytes_per_second: Some(1 << 20), ..ImportLimits::default() };
+    let throttled = QuotaStatus { limits, throttled: true, ..QuotaStatus::default() };
+    for (limit, has_instances, status, label) in [
+        (&exceeded, false, Broken, IMPAIRED),
+        (&exceeded, true, Warning, IMPAIRED),
+        (&throttled, true, Warning, "WARNING"),
+    ] {
+        let mut sample = importer(if has_instances { &["passing"] } else { &[] });
+        let mut live =
+            LiveStatus { import_quota: Some(Box::new(limit.clone())), ..LiveStatus::default() };
+        live.trouble = live.quota_trouble();
+        let hop = quota::import_hop(&live, PEER, &api().service, has_instances).unwrap();
+        let row = StoredPeering { live: Some(live), ..row(&sample, PeeringState::Active) };
+        sample.set_peering(&row);
 
-    let mut sample = SampleCluster::new();
-    mesh_service(&mut sample, "web", "passing", &json!([upstream("nosuch", peer)]));
-    let row = call(&sample.html("fra1/topology"), &format!("web → calls nosuch in {peer}"));
-    assert!(row.starts_with("Broken") && row.contains("is failing"), "{row}");
+        assert_eq!([hop.status, topology(&sample, OUTBOUND, false)], [status; 2], "{hop:?}");
+        assert!(call(&sample.html("fra1/topology"), OUTBOUND).contains("import quota"), "{hop:?}");
+        let diagnosis = diagnose(&sample, &row, false);
+        assert_eq!(peerings::label(&diagnosis), label, "{diagnosis:?}");
+        assert_eq!(diagnosis.findings.len(), 1, "{diagnosis:?}");
+        assert!(diagnosis.summary.contains("import quota"), "{diagnosis:?}");
+    }
+}
+
+#[test]
+fn stale_import_without_a_healthy_endpoint_is_broken() {
+    let mut sample = importer(&["critical"]);
+    sample.set_peering(&row(&sample, PeeringState::Failing));
+    let endpoints = api().endpoints_query().read(&Reader::new(&sample.store));
+    assert_eq!(endpoints.error, Some(UpstreamError::Unhealthy));
+    assert_eq!(topology(&sample, OUTBOUND, false), Broken);
+}
+
+/// The doctor asks whether the peer can call at all, and the others whether every request succeeds.
+#[test]
+fn only_the_doctor_accepts_an_l7_intention_that_allows_some_requests() {
+    let sample = cluster(|it| permission(it, "allow", "/v1"));
+    assert_eq!(verdicts(&sample, false), [Unknown, Status::Ok, Unknown]);
+}
+
+/// The caller's trace and doctor dial the sidecar. The topology has only its status.
+#[test]
+fn only_the_topology_needs_a_report_from_the_sidecar() {
+    let sample = cluster(|it| it.proxies.clear());
+    assert_eq!(verdicts(&sample, false), [Status::Ok, Status::Ok, Unknown]);
 }

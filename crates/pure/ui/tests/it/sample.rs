@@ -28,6 +28,8 @@ const NOW_MS: u64 = 1_797_590_467_000;
 pub(crate) struct SampleCluster {
     pub(crate) store: Store,
     live: LivePeerings,
+    /// The status of every stream, as [`Self::set_peering`] left it.
+    stream: Option<Stream>,
     /// The status that agents have reported, by proxy ID.
     pub(crate) proxies: BTreeMap<String, ProxyStatus>,
 }
@@ -38,7 +40,7 @@ impl query::LeaderView for SampleCluster {
     }
 
     fn with_live_state(&self, row: &StoredPeering) -> StoredPeering {
-        row.clone()
+        StoredPeering { live: self.stream.clone(), ..row.clone() }
     }
 
     fn with_stream_status(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
@@ -64,7 +66,12 @@ impl query::LeaderView for SampleCluster {
 impl SampleCluster {
     /// Creates an empty cluster.
     pub(crate) fn empty() -> Self {
-        Self { store: Store::default(), live: LivePeerings::default(), proxies: BTreeMap::new() }
+        Self {
+            store: Store::default(),
+            live: LivePeerings::default(),
+            stream: None,
+            proxies: BTreeMap::new(),
+        }
     }
 
     /// Creates a cluster with services, peers, config entries, ACL objects and keys.
@@ -86,6 +93,12 @@ impl SampleCluster {
         sample.put_key("blob", &[0, 159, 146, 150]);
         sample.acquire_lock();
         sample
+    }
+
+    /// Replaces the leader's stream state with that of one peering.
+    pub(crate) fn set_peering(&mut self, row: &StoredPeering) {
+        self.stream.clone_from(&row.live);
+        self.live = LivePeerings::new([Arc::new(row.clone())]);
     }
 
     fn acquire_lock(&mut self) {
