@@ -20,9 +20,16 @@ mod derived_indexes;
 pub mod gateway_verification;
 mod import;
 mod import_budget;
+mod import_health;
+mod import_instance;
+mod import_patch;
+pub(crate) mod import_planner;
+mod import_quota;
+mod import_staging;
 mod kv;
 pub mod node_ids;
 pub mod peering;
+pub mod peering_outages;
 pub mod peering_tombstones;
 mod prepared_query;
 pub mod restore;
@@ -204,9 +211,17 @@ fn dispatch(tx: &mut Transaction<'_>, command: &Command) -> Result<Reply, ApplyE
         Command::ReplaceImported { id, epoch, services } => {
             import::replace_imported(tx, id, *epoch, services)
         }
+        Command::StageImported { id, epoch, sequence, part, patch } => {
+            import_patch::stage(tx, id, *epoch, *sequence, *part, patch)
+        }
+        Command::PatchImported { id, epoch, sequence, staged_parts, services } => {
+            import_patch::publish(tx, id, *epoch, *sequence, *staged_parts, services)
+        }
         Command::RetainImported { id, epoch, services } => {
             import::retain_imported(tx, id, *epoch, services)
         }
+        Command::ImportQuotaPut { config, cas } => Ok(import_quota::put(tx, config, *cas)),
+        Command::PeeringOutages { ids } => Ok(peering_outages::replace(tx, ids)),
         Command::ReapTombstones { index } => Ok(tombstones::reap(tx, *index)),
         Command::Acl(command) => acl::apply(tx, command),
         Command::RestorePart { restore, number, bytes } => {

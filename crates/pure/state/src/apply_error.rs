@@ -135,6 +135,14 @@ pub enum ApplyError {
     /// A config entry change conflicts with another entry.
     #[error("{0}")]
     ConfigEntry(String),
+    /// The parts that should precede a staged or published patch are missing.
+    #[error("import rejected: earlier parts of the update were discarded; it must be sent again")]
+    ImportIncomplete,
+    /// One staged update, or those of all peerings, would exceed the size limit.
+    #[error(
+        "import rejected: unfinished updates would exceed {limit} bytes; if this persists, export smaller services"
+    )]
+    ImportStagingFull { limit: u64 },
 }
 
 fn join_txn_errors(errors: &[TxnError]) -> String {

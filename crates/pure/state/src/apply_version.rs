@@ -7,7 +7,10 @@ use model::ConfigEntry;
 use crate::{Command, Store};
 
 /// Highest apply version that this release supports.
-pub const APPLY_VERSION: u32 = 7;
+pub const APPLY_VERSION: u32 = 8;
+
+/// First version in which imported services are patched, within configurable quotas.
+pub const IMPORT_PATCHES_VERSION: u32 = 8;
 
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
@@ -138,6 +141,10 @@ commands! {
     NodesAwait since 6,
     PeeringRoute since 6,
     PeeringDialer since 7,
+    StageImported since 8,
+    PatchImported since 8,
+    ImportQuotaPut since 8,
+    PeeringOutages since 8,
 }
 
 impl Command {

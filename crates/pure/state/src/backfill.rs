@@ -4,6 +4,7 @@ use model::{NodeService, QualifiedName, Scope};
 
 use crate::{
     Key, Store,
+    import_usage::UsageIndex,
     keys::{name_prefix, node_id_key, service_key_from_name_index, status_key},
 };
 
@@ -23,6 +24,7 @@ pub(crate) fn typical_service_name(store: &Store, service: &Key) -> Option<Quali
 /// earlier release.
 pub(crate) fn fill_derived_indexes(store: &mut Store) {
     store.config_index.refresh(&store.config);
+    store.import_usage = count_imports(store);
     fill_node_id_index(store);
     if store.checks_by_status.is_unused() {
         // The Raft indexes of earlier deletions are unknown. Set the floor to the latest change of
@@ -49,6 +51,14 @@ pub(crate) fn fill_derived_indexes(store: &mut Store) {
             }
         }
     }
+}
+
+pub(crate) fn count_imports(store: &Store) -> UsageIndex {
+    let mut usage = UsageIndex::default();
+    usage.count(&store.nodes);
+    usage.count(&store.services);
+    usage.count(&store.checks);
+    usage
 }
 
 /// Builds `nodes_by_id` after reading a snapshot that was written without it.

@@ -3,6 +3,8 @@
 
 mod acl;
 
+use std::collections::BTreeSet;
+
 pub use acl::AclCommand;
 use model::{
     AutopilotConfig, CheckServiceNode, ConfigEntry, KvEntry, Namespace, NodeCoordinate, NodeName,
@@ -10,6 +12,7 @@ use model::{
     Str, Tenancy, TxnOperation, TxnResult,
     catalog::{Deregistration, PeeredName, Registration},
     connect::CaState,
+    import_quota::ImportQuotaConfig,
     mesh::config_graph::RouteVerdict,
     peering::{DialerCluster, PeerRoute, RemoteInfo, StoredPeering, TrustBundle},
     tenancy::default_name,
@@ -17,7 +20,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use crate::ApplyError;
+use crate::{ApplyError, service_patch::ServicePatch};
 
 /// Default grace period for restored nodes whose agents have not joined, in milliseconds: one day.
 pub const DEFAULT_NODE_GRACE_MS: u64 = 24 * 60 * 60 * 1_000;
@@ -293,7 +296,8 @@ pub enum Command {
         #[serde(default)]
         peer_id: Option<Str>,
     },
-    /// Replaces some of a peer's imported services. The diff is computed on apply.
+    /// Replaces some of a peer's imported services. Once the apply version has
+    /// [`Self::PatchImported`], it is proposed only to remove whole services.
     ReplaceImported {
         /// Local peering ID.
         id: Str,
@@ -373,6 +377,43 @@ pub enum Command {
         /// The apply version that all servers support. See [`Command::since`].
         version: u32,
     },
+    /// Stages one part of a patch that is too large for a log entry. Queries see no change until
+    /// [`Self::PatchImported`] publishes it.
+    StageImported {
+        /// Local peering ID.
+        id: Str,
+        /// Epoch of the originating stream.
+        epoch: u64,
+        /// Shares its sequence with [`Self::PatchImported`].
+        sequence: u64,
+        /// Zero-based part number. Part 0 discards the peering's earlier parts.
+        part: u32,
+        patch: ServicePatch,
+    },
+    /// Patches imported services atomically, in order. Replies `Bool(false)` if a quota withheld an
+    /// upsert or the command is a duplicate; the proposer must then compare the services again.
+    PatchImported {
+        /// Local peering ID.
+        id: Str,
+        /// Epoch of the originating stream.
+        epoch: u64,
+        /// Number that rises with each command of the epoch. A command whose number does not rise
+        /// is a duplicate and changes nothing.
+        sequence: u64,
+        /// Number of staged parts that precede the first patch. If 0, staged parts are kept.
+        staged_parts: u32,
+        services: Vec<ServicePatch>,
+    },
+    /// Writes the import quotas. Replies `Bool(false)` on a `cas` mismatch.
+    ImportQuotaPut {
+        /// The complete configuration. Its `CreateIndex` and `ModifyIndex` are ignored.
+        config: ImportQuotaConfig,
+        /// Check-and-set index.
+        #[serde(default)]
+        cas: Option<u64>,
+    },
+    /// Replaces the set of peerings, by ID, whose stream is down. Lookups try those peers last.
+    PeeringOutages { ids: BTreeSet<Str> },
 }
 
 /// A command that can register service instances.

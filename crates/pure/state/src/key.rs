@@ -112,6 +112,13 @@ impl Key {
         Some(Self(self.0.get(..offset)?.into()))
     }
 
+    /// Returns `true` if the second part is empty, as is the peer in the key of a local catalog row.
+    pub(crate) fn has_empty_second_part(&self) -> bool {
+        let first_end = self.0.windows(2).position(|pair| pair == PART_TERMINATOR);
+        let rest = first_end.and_then(|end| self.0.get(end + PART_TERMINATOR.len()..));
+        rest.is_some_and(|rest| rest.starts_with(&PART_TERMINATOR))
+    }
+
     /// Returns the longest common byte prefix of the two keys.
     pub(crate) fn common_prefix(&self, other: &Self) -> Self {
         let shared_length =
@@ -204,6 +211,7 @@ mod tests {
             let key = |parts: &[String]| Key::of(&parts.iter().map(String::as_str).collect::<Vec<_>>());
             prop_assert_eq!(key(&a).head(1), Some(key(&a[..1])));
             prop_assert_eq!(key(&a).head(3), None);
+            prop_assert_eq!(key(&a).has_empty_second_part(), a[1].is_empty());
         }
 
         #[test]

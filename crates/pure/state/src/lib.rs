@@ -31,8 +31,10 @@
 
 mod config_index;
 mod import_state;
+mod import_usage;
 mod key;
 mod keys;
+mod service_patch;
 mod table;
 mod tables;
 mod tracker;
@@ -48,6 +50,7 @@ mod store;
 
 mod apply;
 mod backfill;
+mod import_quota;
 mod snapshot;
 
 mod consul_snapshot;
@@ -61,6 +64,7 @@ mod service_query;
 
 mod execution;
 pub mod exports;
+pub mod imports;
 pub mod query;
 
 mod acl_warnings;
@@ -75,11 +79,13 @@ pub use acl_warnings::acl_warnings;
 pub use agent_nodes::AgentNode;
 pub use apply::{
     Applied, MAX_IMPORT_BYTES, MAX_PEER_BYTES, awaited_nodes, config_write_error,
-    gateway_verification, node_ids, peering, peering_tombstones, restore, route_status, tenancy,
-    tombstones,
+    gateway_verification, node_ids, peering, peering_outages, peering_tombstones, restore,
+    route_status, tenancy, tombstones,
 };
 pub use apply_error::{AclApplyError, ApplyError};
-pub use apply_version::{APPLY_VERSION, UNVERIFIED_GATEWAYS_VERSION, WALL_CLOCK_VERSION};
+pub use apply_version::{
+    APPLY_VERSION, IMPORT_PATCHES_VERSION, UNVERIFIED_GATEWAYS_VERSION, WALL_CLOCK_VERSION,
+};
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,
 };
@@ -89,7 +95,7 @@ pub use command::{
     Reply,
 };
 pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
-pub use execution::{ExecuteRequest, Executed};
+pub use execution::{ExecuteRequest, Executed, ExecutionWatch};
 pub use key::Key;
 pub use keys::session_key;
 pub use permissions::TxnVisibility;

@@ -103,6 +103,7 @@ macro_rules! document {
                     apply_version: self.apply_version,
                     replies: self.reply_cache.into_iter().collect(),
                     config_index: Default::default(),
+                    import_usage: Default::default(),
                 };
                 store.replies.evicted_index = self.evicted_reply.unwrap_or_default();
                 crate::backfill::fill_derived_indexes(&mut store);

@@ -7,6 +7,7 @@
 use crate::{
     Reply, RequestId, TableId,
     config_index::ConfigIndex,
+    import_usage::UsageIndex,
     reply_cache::ReplyCache,
     table::{AnyTable, Table},
     tables::tables,
@@ -34,6 +35,9 @@ macro_rules! store {
             /// Lookup index over the `config` table. It is rebuilt on load and is not part of
             /// snapshots.
             pub(crate) config_index: ConfigIndex,
+            /// Size of the imported catalog rows. It is recounted on load and is not part of
+            /// snapshots.
+            pub(crate) import_usage: UsageIndex,
         }
 
         impl Default for Store {
@@ -47,6 +51,7 @@ macro_rules! store {
                     apply_version: 1,
                     replies: ReplyCache::default(),
                     config_index: ConfigIndex::default(),
+                    import_usage: UsageIndex::default(),
                 }
             }
         }

@@ -44,11 +44,11 @@ macro_rules! tables {
             secrets: Secrets of model::peering::PeeringSecrets,
             /// Trust bundles of peers. Key: (partition, lowercase peer name).
             trust_bundles: TrustBundles of model::peering::TrustBundle,
-            /// Import epoch and total imported size of each peering. Key: (peering ID).
+            /// Import epoch of each peering. Key: (peering ID).
             imports: Imports of crate::import_state::ImportState,
             /// Approximate size of each part of an imported service, in bytes. Key: (peering ID,
             /// namespace, lowercase service name, the part's first node, the part's first service
-            /// ID).
+            /// ID). Only `ReplaceImported` is charged here.
             import_bytes: ImportBytes of u64,
             /// The CA state. The table has a single row with an empty key.
             ca: Ca of model::connect::CaState,
@@ -133,6 +133,12 @@ macro_rules! tables {
             /// Mesh gateway routes to the peers with which a secret exchange is in progress. Key:
             /// (exchange ID).
             pending_routes: PendingRoutes of model::peering::PeerRoute,
+            /// Parts of imported updates that are not yet published. Key: (peering ID).
+            staged_imports: StagedImports of crate::import_state::StagedUpdate,
+            /// The import quotas. The table has a single row with an empty key.
+            import_quota: ImportQuota of model::import_quota::ImportQuotaConfig,
+            /// Peerings whose stream the leader has found to be down. Key: (peering ID).
+            peering_outages: PeeringOutages of (),
         }
     };
 }

@@ -70,6 +70,7 @@ impl Command {
             Self::Txn(_) | Self::SessionCreate(_) | Self::PeeringDelete { .. } => {
                 Err(invalid(format_args!("{} cannot be sent as a plain command", self.name())))
             }
+            Self::ImportQuotaPut { config, .. } => config.validate().map_err(invalid),
             // Every value of the autopilot settings is allowed.
             Self::AutopilotPut { .. } => Ok(()),
             // The addresses are checked when the command is applied.
@@ -105,6 +106,7 @@ impl Command {
             | Self::PeeringExchange { .. }
             | Self::PeeringPromote { .. }
             | Self::PeeringRoute { .. }
+            | Self::PeeringOutages { .. }
             | Self::PeeringDialer { .. }
             | Self::PeeringEstablish { .. }
             | Self::PeeringTerminate { .. }
@@ -113,6 +115,8 @@ impl Command {
             | Self::PeeringAddresses { .. }
             | Self::ImportBegin { .. }
             | Self::ReplaceImported { .. }
+            | Self::StageImported { .. }
+            | Self::PatchImported { .. }
             | Self::RetainImported { .. }
             | Self::ReapTombstones { .. }
             | Self::RestorePart { .. }

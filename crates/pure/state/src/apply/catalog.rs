@@ -125,7 +125,9 @@ pub(super) fn ensure_node_name_available(
 
 pub(super) fn put_node(tx: &mut Transaction<'_>, scope: &Scope, node: Node) {
     let key = node_key(scope, &node.node);
-    if let Some(RowChange { before, after }) = tx.put_row(|store| &mut store.nodes, key, node) {
+    if let Some(RowChange { before, after }) =
+        tx.put_catalog_row(|store| &mut store.nodes, &key, node)
+    {
         node_ids::index_node_id(tx, scope, before.as_deref(), Some(&after));
     }
 }
@@ -148,7 +150,7 @@ pub(super) fn put_service(
     service.fill_default_port();
     virtual_addresses::tag_virtual_addresses(tx, scope, &mut service);
     let key = service_key(scope, node, &service.namespace, &service.id);
-    let written = tx.put_row(|store| &mut store.services, key, service);
+    let written = tx.put_catalog_row(|store| &mut store.services, &key, service);
     let Some(RowChange { before, after: service }) = written else { return };
     let keys = index_keys(scope, node, &service);
     let renamed = before.clone().filter(|before| before.service != service.service);
@@ -222,7 +224,7 @@ fn update_check_service_fields(
         let mut check = HealthCheck::clone(check);
         check.service_name = service.service.clone();
         check.service_tags = service.tags.clone();
-        tx.put_row(|store| &mut store.checks, key, check);
+        tx.put_catalog_row(|store| &mut store.checks, &key, check);
     }
 }
 
@@ -254,12 +256,41 @@ pub(super) fn remove_service(
     id: &str,
 ) {
     let key = service_key(scope, node, namespace, id);
-    let Some(service) = tx.remove(|store| &mut store.services, &key) else { return };
+    let Some(service) = remove_service_rows(tx, scope, node, &key) else { return };
+    virtual_addresses::free_instance_addresses(tx, scope, &service);
+    remove_instance_checks(tx, scope, node, namespace, id);
+}
+
+/// Removes an instance and its index entries, but neither its checks nor its virtual IP.
+pub(super) fn remove_service_rows(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    node: &str,
+    key: &Key,
+) -> Option<Arc<NodeService>> {
+    let service = tx.remove_catalog_row(|store| &mut store.services, key)?;
     remove_service_indexes(tx, &index_keys(scope, node, &service), None);
     derived_indexes::index_service_name(tx, scope, &service);
-    virtual_addresses::free_instance_addresses(tx, scope, &service);
+    Some(service)
+}
+
+pub(super) fn remove_instance_checks(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    node: &str,
+    namespace: &str,
+    id: &str,
+) {
     for check in instance_check_keys(tx.store, scope, node, namespace, id) {
         remove_check(tx, scope, node, &check);
+    }
+}
+
+/// Removes a node that has no service instances.
+pub(super) fn remove_node_if_unused(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
+    let key = node_key(scope, node);
+    if tx.store.nodes.get(&key).is_some() && tx.store.services.range(&key).next().is_none() {
+        remove_node(tx, scope, node);
     }
 }
 
@@ -275,7 +306,7 @@ pub(super) fn remove_node(tx: &mut Transaction<'_>, scope: &Scope, node: &str) {
         remove_check(tx, scope, node, &check);
     }
     coordinates::remove_coordinates(tx, scope, node);
-    let removed = tx.remove(|store| &mut store.nodes, &node_key(scope, node));
+    let removed = tx.remove_catalog_row(|store| &mut store.nodes, &node_key(scope, node));
     node_ids::index_node_id(tx, scope, removed.as_deref(), None);
 }
 

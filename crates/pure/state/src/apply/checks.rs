@@ -39,7 +39,7 @@ pub(super) fn write(
         check.service_name = service.service.clone();
         check.service_tags = service.tags.clone();
     }
-    let written = tx.put_row(|store| &mut store.checks, key, check);
+    let written = tx.put_catalog_row(|store| &mut store.checks, &key, check);
     let Some(RowChange { before, after: check }) = written else { return Ok(None) };
     let instance = instance_check_key(scope, node, &check);
     if let Some(before) = &before {
@@ -61,7 +61,7 @@ pub(super) fn delete(
     node: &str,
     key: &Key,
 ) -> Option<Arc<HealthCheck>> {
-    let check = tx.remove(|store| &mut store.checks, key)?;
+    let check = tx.remove_catalog_row(|store| &mut store.checks, key)?;
     let instance = instance_check_key(scope, node, &check);
     tx.remove(|store| &mut store.checks_by_instance, &instance);
     derived_indexes::index_check_status(tx, scope, node, Some(&check), None);

@@ -1,18 +1,19 @@
-//! Applies services imported from peers. The diff against stored rows is computed here, so that one
-//! log entry can sync many services. All writes use the peer's scope and cannot affect local rows.
+//! Starts import epochs, and replaces whole imported services, as leaders do until the apply version
+//! has patches. All writes use the peer's scope and cannot affect local rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{
-    CheckServiceNode, HealthCheck, NodeName, PeerName, QualifiedName, Scope, ServiceList, Str,
-    tenancy::DEFAULT,
-};
+use model::{NodeName, QualifiedName, Scope, ServiceList, Str, tenancy::DEFAULT};
 
-use super::{catalog, import_budget, peering, transaction::Transaction};
+use super::{
+    catalog, import_budget, import_instance::ImportTarget, import_staging, peering,
+    transaction::Transaction,
+};
 use crate::{
     ApplyError, ImportedService, Key, Reply, Store,
+    apply_version::IMPORT_PATCHES_VERSION,
     import_state::ImportState,
-    keys::{instance_key, name_prefix, node_key},
+    keys::{instance_key, name_prefix},
 };
 
 /// Maximum encoded size of an import log entry, in bytes. The proposer splits larger imports.
@@ -31,8 +32,14 @@ pub(super) fn begin(
         return Err(ApplyError::StaleEpoch);
     }
     let epoch = tx.index();
+    import_staging::discard(tx.store, id);
+    if tx.store.apply_version >= IMPORT_PATCHES_VERSION {
+        // Patches do not maintain the charges of the fixed budget.
+        import_budget::release_peering(tx, id);
+    }
     let bytes = import_budget::imported_bytes(tx.store, id);
-    tx.put(|store| &mut store.imports, Key::of(&[id]), ImportState { epoch, bytes });
+    let state = ImportState { epoch, bytes, sequence: None };
+    tx.put(|store| &mut store.imports, Key::of(&[id]), state);
     Ok(Reply::Index(epoch))
 }
 
@@ -43,10 +50,10 @@ pub(super) fn replace_imported(
     services: &[ImportedService],
 ) -> Result<Reply, ApplyError> {
     let peering = peering::require_epoch(tx.store, id, epoch)?.peering;
-    let scope = Scope::peer(&peering.partition, &peering.name);
+    let target = ImportTarget::of(&peering);
     for service in services {
         import_budget::charge_service(tx, id, service)?;
-        replace_service(tx, &scope, &peering.name, service)?;
+        replace_service(tx, &target, service)?;
     }
     Ok(Reply::Done)
 }
@@ -77,12 +84,12 @@ pub(super) fn retain_imported(
 /// node keeps its row when its only instance changes ID.
 fn replace_service(
     tx: &mut Transaction<'_>,
-    scope: &Scope,
-    peer_name: &PeerName,
+    target: &ImportTarget,
     service: &ImportedService,
 ) -> Result<(), ApplyError> {
+    let scope = &target.scope;
     for instance in &service.instances {
-        put_imported_instance(tx, scope, peer_name, service, instance)?;
+        target.normalize(&service.namespace, &service.name, instance).put(tx)?;
     }
     remove_stale_node_checks(tx, scope, service);
     let written: BTreeSet<(String, String)> = service
@@ -116,55 +123,12 @@ fn remove_stale_node_checks(tx: &mut Transaction<'_>, scope: &Scope, service: &I
     }
 }
 
-fn put_imported_instance(
-    tx: &mut Transaction<'_>,
-    scope: &Scope,
-    peer_name: &PeerName,
-    service: &ImportedService,
-    instance: &CheckServiceNode,
-) -> Result<(), ApplyError> {
-    let mut node = model::Node::clone(&instance.node);
-    node.partition = scope.partition.clone();
-    node.peer_name = peer_name.clone();
-    let name = node.node.clone();
-    catalog::put_node(tx, scope, node);
-
-    let mut row = model::NodeService::clone(&instance.service);
-    row.service = service.name.clone();
-    row.partition = scope.partition.clone();
-    row.namespace = service.namespace.clone();
-    row.peer_name = peer_name.clone();
-    let id = row.id.clone();
-    catalog::put_service(tx, scope, &name, row);
-
-    let mut checks: BTreeMap<String, HealthCheck> = BTreeMap::new();
-    for check in &instance.checks {
-        let mut check = HealthCheck::clone(check);
-        check.node = name.clone();
-        check.partition = scope.partition.clone();
-        if !check.service_id.is_empty() {
-            check.namespace = service.namespace.clone();
-        }
-        check.peer_name = peer_name.clone();
-        checks.insert(check.check_id.to_lowercase(), check);
-    }
-    for stored in catalog::instance_check_keys(tx.store, scope, &name, &service.namespace, &id) {
-        let is_stale = stored.parts().last().is_none_or(|id| !checks.contains_key(id.as_str()));
-        if is_stale {
-            catalog::remove_check(tx, scope, &name, &stored);
-        }
-    }
-    checks.into_values().try_for_each(|check| catalog::put_check(tx, scope, &name, check))
-}
-
 /// Removes an imported instance. Also removes its node if no other service instance remains on the
 /// node.
 fn remove_instance(tx: &mut Transaction<'_>, scope: &Scope, instance: &StoredInstance) {
     let StoredInstance { namespace, node, id, .. } = instance;
     catalog::remove_service(tx, scope, node, namespace, id);
-    if tx.store.services.range(&node_key(scope, node)).next().is_none() {
-        catalog::remove_node(tx, scope, node);
-    }
+    catalog::remove_node_if_unused(tx, scope, node);
 }
 
 /// Returns the stored instances of the service between the bounds `service.from` and

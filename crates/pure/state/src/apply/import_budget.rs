@@ -1,4 +1,5 @@
-//! Limits the bytes stored per peer, so that no peer can exhaust memory or disk.
+//! The fixed per-peer limit of [`crate::Command::ReplaceImported`]. It protects a cluster until its
+//! apply version has import quotas.
 
 use model::CheckServiceNode;
 
@@ -79,7 +80,7 @@ fn adjust_total(tx: &mut Transaction<'_>, id: &str, freed: u64, added: u64) -> u
     let Some(import) = tx.store.imports.get(&key) else { return added };
     let bytes = import.bytes.saturating_sub(freed).saturating_add(added);
     if bytes != import.bytes {
-        let next = ImportState { epoch: import.epoch, bytes };
+        let next = ImportState { bytes, ..**import };
         tx.put(|store| &mut store.imports, key, next);
     }
     bytes

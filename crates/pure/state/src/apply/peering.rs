@@ -7,7 +7,7 @@ use model::{
     },
 };
 
-use super::{catalog, import_budget, peering_tombstones, transaction::Transaction};
+use super::{catalog, import_budget, import_staging, peering_tombstones, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
     apply_version::PEERING_TOMBSTONES_VERSION,
@@ -181,6 +181,7 @@ pub(super) fn establish(
             // stream to the previous peer can no longer import.
             let import = Key::of(&[&next.peering.id]);
             tx.remove(|store| &mut store.imports, &import);
+            import_staging::discard(tx.store, &next.peering.id);
         }
         if next.peering.meta.is_empty() {
             next.peering.meta = stored.peering.meta.clone();
@@ -260,6 +261,7 @@ pub(super) fn terminate(tx: &mut Transaction<'_>, id: &Str, epoch: Option<u64>) 
 fn revoke_stream(tx: &mut Transaction<'_>, id: &Str) {
     tx.remove(|store| &mut store.secrets, &Key::of(&[id]));
     tx.remove(|store| &mut store.imports, &Key::of(&[id]));
+    import_staging::discard(tx.store, id);
 }
 
 pub(super) fn cleanup(tx: &mut Transaction<'_>, id: &Str) -> Reply {

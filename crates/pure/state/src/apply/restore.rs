@@ -9,8 +9,8 @@ use model::{
 use serde_bytes::ByteBuf;
 
 use super::{
-    autopilot, awaited_nodes, catalog, config_rows, restored_delays, transaction::Transaction,
-    virtual_address_sync,
+    autopilot, awaited_nodes, catalog, config_rows, import_quota, restored_delays,
+    transaction::Transaction, virtual_address_sync,
 };
 use crate::{
     ApplyError, Key, Reply, Store, TableId,
@@ -75,6 +75,7 @@ fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyE
     }
     let Store { index, shift, now, apply_version, ref replies, ref autopilot, .. } = *tx.store;
     let autopilot = autopilot.get(&Key::of(&[])).cloned();
+    let quota = tx.store.import_quota.get(&Key::of(&[])).cloned();
     let next = index.max(restored.index + 1);
     *tx.store = Store {
         index: next,
@@ -83,6 +84,7 @@ fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyE
         now,
         apply_version,
         replies: replies.clone(),
+        staged_imports: Table::new(TableId::StagedImports),
         ..restored
     };
     discard_parts(tx);
@@ -90,6 +92,9 @@ fn replace_store(tx: &mut Transaction<'_>, restored: Store) -> Result<(), ApplyE
     if let Some(current) = autopilot {
         // With CAS index 0, the current configuration is kept only if the archive has none.
         autopilot::put(tx, &current, Some(0));
+    }
+    if let Some(current) = quota {
+        import_quota::put(tx, &current, Some(0));
     }
     config_rows::reconcile_gateways(tx);
     virtual_address_sync::allocate_all(tx);

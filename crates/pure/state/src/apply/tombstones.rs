@@ -1,11 +1,12 @@
 //! Reaps tombstones, which keep query indexes from decreasing after a deletion.
 
-use super::{session, transaction::Transaction};
+use super::{import_staging, session, transaction::Transaction};
 use crate::{Reply, Store};
 
 pub(super) fn reap(tx: &mut Transaction<'_>, index: u64) -> Reply {
     tx.store.each_table_mut().for_each(|table| table.reap(index));
     session::prune_lock_delays(tx);
+    import_staging::discard_abandoned(tx.store);
     Reply::Done
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use model::{Indexed, Timestamp};
 
-use crate::{Key, Store, Touched, table::Table};
+use crate::{Key, Store, Touched, import_usage::Charged, table::Table};
 
 /// Write access to the store while one command is applied. A transaction records the rows it
 /// changes, so that blocking queries can be woken. It cannot roll back; [`Store::apply`] does that
@@ -74,6 +74,29 @@ impl<'s> Transaction<'s> {
         let after = Arc::new(row);
         self.put(table, key, after.clone());
         Some(RowChange { before, after })
+    }
+
+    /// Like [`Self::put_row`] for a node, instance or check. Keeps the import usage current.
+    pub(super) fn put_catalog_row<V: Indexed + Charged>(
+        &mut self,
+        table: fn(&mut Store) -> &mut Table<V>,
+        key: &Key,
+        row: V,
+    ) -> Option<RowChange<V>> {
+        let change = self.put_row(table, key.clone(), row)?;
+        self.store.import_usage.record(key, change.before.as_deref(), Some(&*change.after));
+        Some(change)
+    }
+
+    /// Like [`Self::remove`] for a node, instance or check. Keeps the import usage current.
+    pub(super) fn remove_catalog_row<V: Charged>(
+        &mut self,
+        table: fn(&mut Store) -> &mut Table<V>,
+        key: &Key,
+    ) -> Option<Arc<V>> {
+        let removed = self.remove(table, key)?;
+        self.store.import_usage.record(key, Some(&*removed), None);
+        Some(removed)
     }
 }
 

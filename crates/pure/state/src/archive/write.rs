@@ -27,9 +27,10 @@ impl Store {
     /// Fails only if a row cannot be serialized.
     pub fn prepare_archive(&self, term: u64, now: u64) -> io::Result<PreparedArchive> {
         let mut store = self.clone();
-        // The reply cache and staged restore parts are specific to this cluster.
+        // The reply cache and staged parts are specific to this cluster.
         store.replies = Default::default();
         store.restores = Table::new(TableId::Restores);
+        store.staged_imports = Table::new(TableId::StagedImports);
         let mut checksum = Checksum::default();
         store.write_snapshot_to(&mut checksum)?;
         let index = self.index();

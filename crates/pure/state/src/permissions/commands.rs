@@ -74,6 +74,7 @@ impl Command {
             }
             Self::PartitionPut { .. }
             | Self::PartitionDelete { .. }
+            | Self::ImportQuotaPut { .. }
             | Self::AutopilotPut { .. } => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
@@ -118,6 +119,7 @@ impl Command {
             | Self::PeeringExchange { .. }
             | Self::PeeringPromote { .. }
             | Self::PeeringRoute { .. }
+            | Self::PeeringOutages { .. }
             | Self::PeeringDialer { .. }
             | Self::PeeringEstablish { .. }
             | Self::PeeringTerminate { .. }
@@ -126,6 +128,8 @@ impl Command {
             | Self::PeeringAddresses { .. }
             | Self::ImportBegin { .. }
             | Self::ReplaceImported { .. }
+            | Self::StageImported { .. }
+            | Self::PatchImported { .. }
             | Self::RetainImported { .. }
             | Self::ReapTombstones { .. }
             | Self::RestorePart { .. }

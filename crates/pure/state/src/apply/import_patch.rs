@@ -1,0 +1,160 @@
+//! Applies patches to imported services, within the import quotas. The cost is proportional to the
+//! patch, not to the service.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use model::{
+    CheckServiceNode, NodeService, Scope, Str, import_quota::ImportUsage, tenancy::DEFAULT,
+};
+
+use super::{
+    catalog, import_health, import_instance::ImportTarget, import_staging, peering,
+    transaction::Transaction, virtual_addresses,
+};
+use crate::{
+    ApplyError, Key, Reply,
+    import_quota::Limits,
+    import_state::ImportState,
+    import_usage::Arithmetic,
+    keys::{check_key, node_key, service_key},
+    service_patch::ServicePatch,
+};
+
+/// An upsert that exceeded a quota.
+pub(super) struct OverQuota {
+    /// Position in [`ServicePatch::upserts`].
+    pub(super) position: usize,
+    pub(super) growth: ImportUsage,
+    /// The change of health or address that was written instead, if any.
+    pub(super) written: Option<CheckServiceNode>,
+}
+
+pub(super) fn stage(
+    tx: &mut Transaction<'_>,
+    id: &Str,
+    epoch: u64,
+    sequence: u64,
+    part: u32,
+    patch: &ServicePatch,
+) -> Result<Reply, ApplyError> {
+    peering::require_epoch(tx.store, id, epoch)?;
+    if advance_sequence(tx, id, sequence) {
+        import_staging::put_part(tx.store, id, part, patch)?;
+    }
+    Ok(Reply::Done)
+}
+
+pub(super) fn publish(
+    tx: &mut Transaction<'_>,
+    id: &Str,
+    epoch: u64,
+    sequence: u64,
+    staged_parts: u32,
+    mut services: &[ServicePatch],
+) -> Result<Reply, ApplyError> {
+    let target = ImportTarget::of(&peering::require_epoch(tx.store, id, epoch)?.peering);
+    if !advance_sequence(tx, id, sequence) {
+        return Ok(Reply::Bool(false));
+    }
+    let mut assembled = None;
+    if staged_parts > 0 {
+        let (last, others) = services.split_first().ok_or(ApplyError::ImportIncomplete)?;
+        assembled = Some(import_staging::assemble(tx.store, id, staged_parts, last)?);
+        services = others;
+    }
+    let limits = Limits::of(tx.store, &target.scope);
+    let mut is_complete = true;
+    for patch in assembled.iter().chain(services) {
+        is_complete &= patch_service(tx, &target, limits, patch)?.is_empty();
+    }
+    Ok(Reply::Bool(is_complete))
+}
+
+/// Records a command's sequence number. Returns `false` for a duplicate, which a retry after a
+/// timeout can put in the log.
+fn advance_sequence(tx: &mut Transaction<'_>, id: &str, sequence: u64) -> bool {
+    let key = Key::of(&[id]);
+    let sequence = Some(sequence);
+    let Some(state) = tx.store.imports.get(&key).filter(|state| state.sequence < sequence) else {
+        return false;
+    };
+    let next = ImportState { sequence, ..**state };
+    // No query reads the sequence number, so the row keeps its index and wakes no watch.
+    let index = tx.store.imports.index_of(&key);
+    tx.store.imports.put(index, key, next);
+    true
+}
+
+/// Applies one patch, and returns the upserts that exceeded a quota, in order.
+pub(super) fn patch_service(
+    tx: &mut Transaction<'_>,
+    target: &ImportTarget,
+    limits: Limits,
+    patch: &ServicePatch,
+) -> Result<Vec<OverQuota>, ApplyError> {
+    let scope = &target.scope;
+    // Remove first, so that a peering at its quota can replace instances.
+    let removed = apply_removals(tx, scope, patch);
+    let mut over_quota = Vec::new();
+    for (position, received) in patch.upserts.iter().enumerate() {
+        let instance = target.normalize(&patch.namespace, &patch.name, received);
+        let available = limits.available(tx.store, scope);
+        // Fast path: far from the quota, the replaced rows need not be read.
+        let mut growth = instance.charge();
+        if !growth.fits(available) {
+            growth = instance.growth(tx.store);
+        }
+        if growth.fits(available) {
+            instance.put(tx)?;
+            continue;
+        }
+        let touched = tx.touched.len();
+        let reduced = import_health::reduce(tx.store, &instance);
+        if let Some(reduced) = &reduced {
+            target.normalize(&patch.namespace, &reduced.service.service, reduced).put(tx)?;
+        }
+        let written = reduced.filter(|_| tx.touched.len() > touched);
+        over_quota.push(OverQuota { position, growth, written });
+    }
+    // Release these last, so that replacing the only instance keeps its virtual IP and its node.
+    for (node, service) in removed {
+        virtual_addresses::free_instance_addresses(tx, scope, &service);
+        catalog::remove_node_if_unused(tx, scope, node);
+    }
+    Ok(over_quota)
+}
+
+/// Removes instances, node-level checks, and emptied nodes that no upsert uses. Returns the removed
+/// instances with their nodes' names.
+fn apply_removals<'p>(
+    tx: &mut Transaction<'_>,
+    scope: &Scope,
+    patch: &'p ServicePatch,
+) -> Vec<(&'p str, Arc<NodeService>)> {
+    for (node, id) in &patch.removed_node_checks {
+        let key = check_key(scope, node, DEFAULT, id);
+        if tx.store.checks.get(&key).is_some_and(|check| check.service_id.is_empty()) {
+            catalog::remove_check(tx, scope, node, &key);
+        }
+    }
+    let mut removed = Vec::new();
+    if patch.removed.is_empty() {
+        return removed;
+    }
+    let reused: BTreeSet<Key> =
+        patch.upserts.iter().map(|instance| node_key(scope, &instance.node.node)).collect();
+    for (node, id) in &patch.removed {
+        let key = service_key(scope, node, &patch.namespace, id);
+        // The ID may have moved to another service, whose update arrived first.
+        if tx.store.services.get(&key).is_some_and(|stored| stored.service.matches(&patch.name))
+            && let Some(service) = catalog::remove_service_rows(tx, scope, node, &key)
+        {
+            catalog::remove_instance_checks(tx, scope, node, &patch.namespace, id);
+            if !reused.contains(&node_key(scope, node)) {
+                catalog::remove_node_if_unused(tx, scope, node);
+            }
+            removed.push((node.as_str(), service));
+        }
+    }
+    removed
+}
