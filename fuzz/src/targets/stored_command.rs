@@ -35,6 +35,8 @@ pub const DICTIONARY: &[&str] = &[
     "ImportBegin",
     "ReplaceImported",
     "RetainImported",
+    "StageImported",
+    "PatchImported",
     "ReapGraves",
     "RaiseApplyVersion",
     "default",

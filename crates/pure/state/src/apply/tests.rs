@@ -5,6 +5,7 @@ mod autopilot;
 mod awaited_nodes;
 mod config_growth;
 mod growth;
+mod imports;
 mod invariants;
 mod mesh_invariants;
 mod node_ids;

@@ -42,13 +42,13 @@ const ALLOWED_CALLERS: &[(&str, AllowedCallers)] = &[
     ("GatewayRegister RouteVerdictPut", Servers),
     ("PeeringDelete", WithRules(r#"peering = "write""#)),
     (
-        "PartitionPut PartitionDelete AutopilotPut NodeForceLeave",
+        "PartitionPut PartitionDelete AutopilotPut ImportQuotaPut NodeForceLeave",
         WithRules(r#"operator = "write""#),
     ),
     ("NamespacePut NamespaceDelete", WithRules(r#"partition "team-1" { operator = "write" }"#)),
     ("CaInitialise CaReplace PreparedQueryPut RestorePart Restore RaiseApplyVersion", Servers),
     ("PeeringGenerate PeeringExchange PeeringPromote PeeringEstablish PeeringTerminate", Servers),
-    ("PeeringDialer", Servers),
+    ("PeeringDialer PeeringOutages StageImported PatchImported", Servers),
     ("ImportBegin TrustBundlePut PeeringAddresses ReplaceImported RetainImported", Servers),
     (
         "PeeringRoute PeeringCleanup TenancyCleanup SessionsExpire NodesAwait NodesExpire ReapGraves",

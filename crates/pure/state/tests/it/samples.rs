@@ -291,7 +291,8 @@ pub(crate) fn commands() -> Vec<Command> {
             "ServerName": "server.dc2.peering.b.consul", "Addresses": ["10.0.0.2:8443"],
         }}}),
     ];
-    samples.into_iter().chain(version_7_samples()).map(|sample| command(&sample)).collect()
+    let later = version_7_samples().into_iter().chain(version_8_samples());
+    samples.into_iter().chain(later).map(|sample| command(&sample)).collect()
 }
 
 fn version_7_samples() -> Vec<Value> {
@@ -306,6 +307,25 @@ fn version_7_samples() -> Vec<Value> {
         }}}),
         json!({"GatewayVerify": {"tenancy": tenancy(), "service": "edge", "node": "node-1", "id": "edge-2"}}),
         json!({"PeeringDialer": {"id": "x", "dialer": {"id": "1f", "address": "10.0.0.2"}}}),
+    ]
+}
+
+fn version_8_samples() -> Vec<Value> {
+    let patch = json!({
+        "namespace": "default", "name": "web",
+        "upserts": [{"Node": node(), "Service": service(), "Checks": [check()]}],
+        "removed": [["node-2", "web-2"]], "removed_node_checks": [["node-1", "disk"]],
+    });
+    let limits = json!({"MaxInstances": 10, "MaxBytes": 1_000_000, "MaxBytesPerSecond": 100_000});
+    let quota = json!({
+        "Default": limits, "Total": {"MaxInstances": 20, "MaxBytes": 2_000_000},
+        "Overrides": [{"Partition": "default", "Peer": "beta", "Limits": limits}],
+    });
+    vec![
+        json!({"StageImported": {"id": ID, "epoch": EPOCH, "sequence": 1, "part": 0, "patch": patch}}),
+        json!({"PatchImported": {"id": ID, "epoch": EPOCH, "sequence": 2, "staged_parts": 0, "services": [patch]}}),
+        json!({"ImportQuotaPut": {"config": quota, "cas": 0}}),
+        json!({"PeeringOutages": {"ids": ["x"]}}),
     ]
 }
 
