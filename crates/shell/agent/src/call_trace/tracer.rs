@@ -161,9 +161,7 @@ impl<'t> Tracer<'t> {
             PeeringFacts { is_visible: self.may_read(target), has_instances, ..Default::default() };
         if let Some(stored) = &stored {
             facts.state = Some(stored.peering.state);
-            // A quota has its own hop, which concerns only the services that it rejects.
-            let live = stored.live.as_ref().filter(|live| live.trouble != live.quota_trouble());
-            facts.trouble = live.and_then(|live| live.trouble.clone());
+            facts.trouble = stored.live.as_ref().and_then(|live| live.trouble.clone());
         } else {
             let list = query::PeeringList { partition: target.service.tenancy.partition.clone() };
             if let Ok(peerings) = self.try_read(&list).await {
