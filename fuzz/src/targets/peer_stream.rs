@@ -70,6 +70,7 @@ struct Driver {
 impl Driver {
     fn new(role: Role) -> Self {
         let mut store = store::store();
+        store::apply(&mut store, Command::RaiseApplyVersion { version: state::APPLY_VERSION });
         let begin = Command::ImportBegin { id: store::ACCEPTOR_PEERING_ID.into(), peer_id: None };
         let Reply::Index(epoch) = store::apply(&mut store, begin) else {
             panic!("expected `ImportBegin` to return an epoch")
@@ -83,6 +84,8 @@ impl Driver {
             epoch,
             partition: "default".into(),
             peer_name: store::PEER_NAME.into(),
+            // Small enough for short inputs to be staged.
+            max_entry_bytes: 4_096,
             check_roots: |_| Ok(()),
         });
         Self { link, store, local_rows, now: 0, writer, ended: false }
@@ -116,7 +119,7 @@ impl Driver {
         self.link.handle(event, self.now);
         while let Some(effect) = self.link.poll_effect() {
             match effect {
-                Effect::Import(ticket, request) => self.writer.enqueue(ticket, request),
+                Effect::Import(ticket, request) => self.writer.enqueue(ticket, request, self.now),
                 Effect::Fail { message, .. } => {
                     assert!(!message.is_empty() && message.len() < 2_000, "{message}");
                     self.ended = true;
@@ -135,13 +138,11 @@ impl Driver {
 
     /// Applies pending imports and reports the results to the link.
     fn commit_imports(&mut self) {
-        while let Some(step) = self.writer.next_step(&self.store) {
+        while let Some(step) = self.writer.next_step(&self.store, self.now) {
             match step {
                 ImportStep::Write(attempt) => {
-                    let result = match store::apply(&mut self.store, attempt.command) {
-                        Reply::Rejected(error) => Err(error.into()),
-                        _ => Ok(()),
-                    };
+                    let reply = store::apply(&mut self.store, attempt.command);
+                    let result = reply.into_result().map_err(Into::into);
                     self.writer.on_write_result(result, &self.store);
                 }
                 ImportStep::Notify(event) => self.handle(event),

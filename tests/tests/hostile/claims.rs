@@ -154,7 +154,7 @@ async fn rejects_imports_beyond_per_peer_quota() {
             (name, exported_service(vec![large]))
         })
         .await;
-    let expected = "exceeds the per-peer limit of 536870912";
+    let expected = "exceeds the import quota (for this peering: 536870912 bytes)";
     assert!(
         (150..250).contains(&rejections.len()),
         "{} of {SERVICE_COUNT} rejected",
@@ -165,7 +165,7 @@ async fn rejects_imports_beyond_per_peer_quota() {
         "{:?}",
         rejections[0]
     );
-    guarded.wait_for_peering_error("mallory", "ACTIVE", expected);
+    guarded.wait_for_peering_error("mallory", "ACTIVE", "import quota rejects instances of");
     guarded.delete_peering("mallory");
     // The memory limit accounts for the imported rows, a copy of them during a snapshot, and
     // overhead from the Raft log and the allocator.

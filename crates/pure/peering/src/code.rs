@@ -7,8 +7,10 @@ pub enum Code {
     Unknown = 2,
     /// The peer violated the protocol.
     InvalidArgument = 3,
-    /// The peer sent more data than the importer can buffer.
+    /// The peer sent more data than the importer can buffer, or than its quota admits.
     ResourceExhausted = 8,
+    /// The stream must restart. Dialers retry this status without delay.
+    FailedPrecondition = 9,
     /// The stream was superseded by a newer stream of the same peering.
     Aborted = 10,
     /// The import failed locally.

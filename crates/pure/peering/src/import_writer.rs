@@ -1,29 +1,37 @@
 //! Sans-I/O state machine that turns a peer's imports into Raft commands.
 //!
 //! ```text
-//!   import requests from the link ─ take ─▶ ImportWriter ─ next_step ─▶ commit a command,
-//!   result of the last command ─ written ─▶                             notify the link, or
-//!                                                                       end the stream
+//!   requests from the link ─ enqueue ─▶ ImportWriter ─ next_step ─▶ commit a command,
+//!   a command's ─ on_write_result ────▶                             notify the link, or
+//!   result                                                          end the stream
 //! ```
 //!
 //! At most one command is in flight, so a peer's resources are written in the order received.
 //! Transient failures are retried; rejections are reported to the link, which NACKs them.
 //!
-//! Submodules plan the commands: [`batch`] packs services into log entries, [`list`] removes
-//! unlisted services, and [`narrowing`] omits unchanged nodes. [`trust_domain`] detects trust
-//! bundles that claim another cluster's trust domain, which are rejected.
+//! A batch is planned against the store only after the previous one is written, and the stream is
+//! the only writer of its peer's rows, so a planned difference stays valid. The epoch fences the
+//! writes of a deposed leader, and a sequence number makes a retry harmless if the first attempt
+//! was committed after all.
+//!
+//! Submodules plan the commands: [`patches`] writes what differs from the store, [`whole_services`]
+//! replaces it during an upgrade, and [`list`] removes unlisted services. [`trust_domain`] detects
+//! trust bundles that claim another cluster's trust domain, which are rejected.
 
 mod batch;
 mod entries;
 mod list;
-mod narrowing;
+mod patches;
+mod quota_watch;
+mod rate_limit;
 mod removals;
 mod trust_domain;
+mod whole_services;
 
 use std::collections::VecDeque;
 
-use model::{Scope, Str};
-use state::{ApplyError, Command, Store};
+use model::{CheckServiceNode, Scope, Str};
+use state::{Accepted, ApplyError, Command, IMPORT_PATCHES_VERSION, Store, imports::ImportPlanner};
 
 use crate::import::qualified_name;
 use crate::pruning::Pruning;
@@ -31,7 +39,16 @@ use crate::resume::stored_fingerprint;
 use crate::write_attempt::RETRY_DELAYS_MS;
 use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 
-use narrowing::Narrowing;
+use batch::{Batch, QueuedRequest};
+use quota_watch::QuotaWatch;
+use rate_limit::RateLimit;
+
+/// Maximum number of times that the same requests are planned again before the stream ends.
+const MAX_REPLANS: usize = 8;
+
+/// Maximum size of a service in the log, in bytes. Every instance repeats its node there, so a small
+/// payload could otherwise fill the store's staging capacity and still not be published.
+const MAX_SERVICE_BYTES: usize = 256 * 1024 * 1024;
 
 /// Configuration of an [`ImportWriter`], identifying its peering and stream.
 #[derive(Clone, Debug)]
@@ -44,6 +61,9 @@ pub struct ImportWriterOptions {
     pub partition: Str,
     /// Local name of the peer.
     pub peer_name: Str,
+    /// Size above which a service's difference is staged, in bytes. Servers use
+    /// [`state::MAX_IMPORT_BYTES`].
+    pub max_entry_bytes: usize,
     /// Validates a peer's CA roots, returning the reason if they are unusable.
     pub check_roots: fn(&[String]) -> Result<(), String>,
 }
@@ -64,220 +84,234 @@ pub enum ImportStep {
 #[derive(Debug)]
 pub struct ImportWriter {
     options: ImportWriterOptions,
-    /// Pending import requests, in the order received.
-    requests: VecDeque<(Ticket, ImportRequest)>,
-    /// Planned batches, in write order. The queue holds more than one batch only after a batch was
-    /// split.
-    batches: VecDeque<Batch>,
-    /// `true` while the first command of the first batch is in flight.
+    /// Incomplete import requests, in the order received.
+    requests: VecDeque<QueuedRequest>,
+    batch: Option<Batch>,
+    /// `true` while the first command of the batch is in flight.
     is_writing: bool,
-    /// Number of consecutive failed attempts to write the first command of the first batch.
+    /// Number of consecutive failed attempts to write the first command of the batch.
     failures: usize,
-    narrowing: Narrowing,
+    /// Number of batches that were discarded since one completed.
+    replans: usize,
+    /// Number of requests at the front of the queue that must not share an entry.
+    unbatched: usize,
+    /// Sequence number of the last planned patch.
+    sequence: u64,
     pruning: Pruning,
+    quota: QuotaWatch,
+    rate_limit: RateLimit,
+    /// `true` from a write that the rate limit delays until the queue is empty.
+    is_throttled: bool,
     /// Steps not yet returned by `next_step`.
     steps: VecDeque<ImportStep>,
-}
-
-/// Commands that together complete one or more import requests, identified by their tickets.
-#[derive(Debug)]
-struct Batch {
-    tickets: Vec<Ticket>,
-    commands: VecDeque<PlannedCommand>,
-}
-
-/// A Raft command that is waiting to be written. If `narrowed` is set, it holds an equivalent of
-/// `full` with only the changed nodes, and is tried first.
-#[derive(Debug)]
-struct PlannedCommand {
-    narrowed: Option<Command>,
-    full: Command,
 }
 
 impl ImportWriter {
     /// Creates the writer for a new stream.
     pub fn new(options: ImportWriterOptions) -> Self {
-        let narrowing = Narrowing::new(&options.partition, &options.peer_name);
         Self {
             options,
             requests: VecDeque::new(),
-            batches: VecDeque::new(),
+            batch: None,
             is_writing: false,
             failures: 0,
-            narrowing,
+            replans: 0,
+            unbatched: 0,
+            sequence: 0,
             pruning: Pruning::default(),
+            quota: QuotaWatch::default(),
+            rate_limit: RateLimit::default(),
+            is_throttled: false,
             steps: VecDeque::new(),
         }
     }
 
-    /// Queues an import request. Unusable CA roots are rejected, because storing them would make
-    /// the next dial fail.
-    pub fn enqueue(&mut self, ticket: Ticket, request: ImportRequest) {
+    /// Queues an import request at time `now` of the link's clock. Unusable CA roots are rejected,
+    /// because storing them would make the next dial fail.
+    pub fn enqueue(&mut self, ticket: Ticket, request: ImportRequest, now: u64) {
         if let ImportRequest::TrustBundle(bundle) = &request
             && let Err(error) = (self.options.check_roots)(&bundle.root_pems)
         {
-            return self.report_result(ticket, Err(error));
+            return self.notify(Event::Imported { ticket, result: Err(error) });
         }
-        self.requests.push_back((ticket, request));
+        let bytes = match &request {
+            ImportRequest::Service(service) => {
+                let instances = service.instances.iter().map(CheckServiceNode::approximate_bytes);
+                service.name.len() + instances.sum::<usize>()
+            }
+            _ => 0,
+        };
+        if bytes > MAX_SERVICE_BYTES {
+            let error = format!(
+                "the service's rows exceed {MAX_SERVICE_BYTES} bytes; reduce its instances or metadata"
+            );
+            return self.notify(Event::Imported { ticket, result: Err(error) });
+        }
+        self.requests.push_back(QueuedRequest { ticket, request, bytes, received_at: now });
     }
 
     /// Returns the next step, or `None` if a command is in flight or nothing is queued. `store`
-    /// must be the latest state.
-    pub fn next_step(&mut self, store: &Store) -> Option<ImportStep> {
+    /// must be the latest state. Call this after every change of the store, which may free quota.
+    pub fn next_step(&mut self, store: &Store, now: u64) -> Option<ImportStep> {
         loop {
+            self.is_throttled &= !self.requests.is_empty();
+            // The quota precedes the results, so that the link never compares a rejected service
+            // with capacity that has since been used.
+            if let Some(quota) = self.quota.poll(store, &self.options, self.is_throttled) {
+                return Some(ImportStep::Notify(Event::QuotaChanged(quota)));
+            }
             if let Some(step) = self.steps.pop_front() {
                 return Some(step);
             }
             if self.is_writing {
                 return None;
             }
-            if self.batches.is_empty() {
-                if self.reject_conflicting_bundle(store) {
-                    continue;
-                }
-                match self.plan_next_batch(store)? {
-                    Ok(batch) => self.batches.push_back(batch),
-                    Err(message) => {
-                        self.end_stream(Code::Unknown, message);
-                        continue;
-                    }
-                }
+            let received_at = self.requests.front()?.received_at;
+            match self.batch.as_ref().map(|batch| batch.commands.front().cloned()) {
+                None => self.plan_batch(store),
+                Some(Some(command)) => return Some(self.start_write(command, received_at, now)),
+                // The batch is fully written, or the store already had its content.
+                Some(None) => self.complete_batch(&Ok(())),
             }
-            if let Some(planned) = self.batches.front()?.commands.front() {
-                let command = planned.narrowed.as_ref().unwrap_or(&planned.full);
-                self.is_writing = true;
-                let attempt = WriteAttempt::for_failure_count(self.failures, command.clone());
-                return Some(ImportStep::Write(Box::new(attempt)));
-            }
-            // The batch is fully written, or was empty.
-            self.complete_batch(&Ok(()));
         }
     }
 
     /// Handles the result of the last [`ImportStep::Write`]. `store` must be the latest state.
-    pub fn on_write_result(&mut self, result: Result<(), WriteError>, store: &Store) {
+    pub fn on_write_result(&mut self, result: Result<Accepted, WriteError>, store: &Store) {
         self.is_writing = false;
         let failures = std::mem::take(&mut self.failures);
-        let Some(batch) = self.batches.front_mut() else { return };
+        let Some(batch) = &mut self.batch else { return };
         match result {
-            Ok(()) => {
+            // An earlier attempt was committed, the capacity has shrunk, or staged parts have
+            // expired. Only a new comparison shows what is still missing.
+            Ok(Accepted::Bool(false)) | Err(WriteError::Rejected(ApplyError::ImportIncomplete)) => {
+                self.replan();
+            }
+            Ok(_) => {
                 batch.commands.pop_front();
             }
             // The peer sends each resource only once, so retry transient failures before ending the
             // stream.
-            Err(WriteError::Transient(_)) if failures + 1 < RETRY_DELAYS_MS.len() => {
-                self.failures = failures + 1;
+            Err(
+                error @ (WriteError::Transient(_)
+                | WriteError::Rejected(ApplyError::ImportStagingFull { .. })),
+            ) => {
+                if failures + 1 < RETRY_DELAYS_MS.len() {
+                    self.failures = failures + 1;
+                } else {
+                    self.end_stream(Code::Unavailable, error.to_string());
+                }
             }
-            Err(WriteError::Transient(message)) => self.end_stream(Code::Unavailable, message),
             Err(WriteError::Rejected(ApplyError::StaleEpoch | ApplyError::UnknownPeering(_))) => {
                 self.on_stale_epoch(store);
             }
-            // A diff writes only the changed nodes, but the rows that it replaces still count
-            // against the peer's size budget. The full command may therefore fit even though the
-            // diff did not.
-            Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. })) if batch.is_narrowed() => {
-                batch.fall_back_to_full();
-            }
-            Err(WriteError::Rejected(ApplyError::PeerTooLarge { .. }))
-                if batch.tickets.len() > 1 =>
-            {
-                self.split_batch();
+            // Write the services one by one, so that one of them does not fail the others.
+            Err(_) if batch.withheld.len() > 1 => {
+                self.unbatched = batch.withheld.len();
+                self.batch = None;
             }
             // A retry would fail in the same way, so NACK the resource. The peer resends the
             // resource when it changes.
             Err(error @ (WriteError::Rejected(_) | WriteError::TooLarge(_))) => {
+                // Pruning assumes that all earlier writes succeeded.
+                self.pruning = Pruning::default();
                 self.complete_batch(&Err(error.to_string()));
             }
         }
     }
 
-    /// Rejects the next queued request if it is a trust bundle that claims another cluster's trust
-    /// domain. Returns `true` if a request was rejected.
-    fn reject_conflicting_bundle(&mut self, store: &Store) -> bool {
-        let Some((ticket, ImportRequest::TrustBundle(bundle))) = self.requests.front() else {
-            return false;
-        };
-        let Some(conflict) = trust_domain::find_conflict(bundle, &self.options.id, store) else {
-            return false;
-        };
-        let ticket = *ticket;
-        self.requests.pop_front();
-        self.report_result(ticket, Err(conflict.to_string()));
-        true
+    fn start_write(&mut self, command: Command, received_at: u64, now: u64) -> ImportStep {
+        let mut attempt = WriteAttempt::for_failure_count(self.failures, command);
+        match self.quota.limits().max_bytes_per_second {
+            Some(rate) if self.failures == 0 => {
+                let encoded = rmp_serde::to_vec_named(&attempt.command).unwrap_or_default();
+                attempt.wait = self.rate_limit.charge(encoded.len() as u64, rate, received_at, now);
+                self.is_throttled |= !attempt.wait.is_zero();
+            }
+            Some(_) => {}
+            None => self.is_throttled = false,
+        }
+        self.is_writing = true;
+        ImportStep::Write(Box::new(attempt))
     }
 
-    /// Plans the commands for the next requests against the current `store`. An error ends the
-    /// stream.
-    fn plan_next_batch(&mut self, store: &Store) -> Option<Result<Batch, String>> {
-        let (ticket, request) = self.requests.pop_front()?;
-        let (id, epoch) = (self.options.id.clone(), self.options.epoch);
-        let mut tickets = vec![ticket];
-        let commands = match request {
-            ImportRequest::Service(first) => {
-                let entries = batch::next_entries(first, &mut self.requests, &mut tickets);
-                for service in entries.iter().flatten() {
-                    self.pruning.record_import(&qualified_name(service).case_folded());
-                }
-                let command =
-                    |services| Command::ReplaceImported { id: id.clone(), epoch, services };
-                entries.into_iter().map(command).collect()
-            }
+    /// Plans a batch against the current `store`, rejects the next request, or ends the stream.
+    fn plan_batch(&mut self, store: &Store) {
+        let Some(next) = self.requests.front() else { return };
+        let id = self.options.id.clone();
+        let epoch = self.options.epoch;
+        let commands = match &next.request {
+            ImportRequest::Service(_) => return self.plan_services(store),
             ImportRequest::Unchanged(name, fingerprint) => {
                 // The rows can change after the subscription was sent, for example by a late write
                 // of the previous stream.
                 let scope = Scope::peer(&self.options.partition, &self.options.peer_name);
-                if stored_fingerprint(store, &scope, &name) != Some(fingerprint) {
+                if stored_fingerprint(store, &scope, name) != Some(*fingerprint) {
                     let message = "a service changed while the stream resumed; resynchronizing";
-                    return Some(Err(message.to_owned()));
+                    return self.end_stream(Code::Unknown, message.to_owned());
                 }
                 self.pruning.record_import(&name.case_folded());
                 Vec::new()
             }
             ImportRequest::List(list) => {
-                list::remove_unlisted(&list, &mut self.pruning, store, &self.options)
+                list::remove_unlisted(list, &mut self.pruning, store, &self.options)
             }
             ImportRequest::RemoveProxies(names) => {
-                list::remove_proxies(&names, store, &self.options)
+                list::remove_proxies(names, store, &self.options)
             }
             ImportRequest::TrustBundle(bundle) => {
-                vec![Command::TrustBundlePut { id, epoch, bundle }]
+                if let Some(conflict) = trust_domain::find_conflict(bundle, &id, store) {
+                    let result = Err(conflict.to_string());
+                    self.batch = Some(Batch::new(1, []));
+                    return self.complete_batch(&result);
+                }
+                vec![Command::TrustBundlePut { id, epoch, bundle: bundle.clone() }]
             }
             ImportRequest::ServerAddresses(addresses) => {
-                vec![Command::PeeringAddresses { id, epoch, addresses }]
+                vec![Command::PeeringAddresses { id, epoch, addresses: addresses.clone() }]
             }
         };
-        let commands = commands
-            .into_iter()
-            .map(|full| PlannedCommand { narrowed: self.narrowing.narrow(&full, store), full })
-            .collect();
-        Some(Ok(Batch { tickets, commands }))
+        self.batch = Some(Batch::new(1, commands));
     }
 
-    /// Completes the first batch and reports `result` to the link for each of its tickets.
+    fn plan_services(&mut self, store: &Store) {
+        // An equal service causes no write that the store could reject, so check the epoch here.
+        let Ok(planner) = ImportPlanner::new(store, &self.options.id, self.options.epoch) else {
+            return self.on_stale_epoch(store);
+        };
+        let max_bytes = if self.unbatched > 0 { 0 } else { self.options.max_entry_bytes };
+        let services = batch::leading_services(&self.requests, max_bytes)
+            .inspect(|service| self.pruning.record_import(&qualified_name(service).case_folded()));
+        self.batch = Some(if store.apply_version() >= IMPORT_PATCHES_VERSION {
+            patches::plan(services, planner, &self.options, &mut self.sequence)
+        } else {
+            whole_services::plan(services.cloned().collect(), &self.options)
+        });
+    }
+
+    fn replan(&mut self) {
+        self.batch = None;
+        self.replans += 1;
+        if self.replans > MAX_REPLANS {
+            let message = "an import was repeatedly applied only in part; resynchronizing";
+            self.end_stream(Code::Unavailable, message.to_owned());
+        }
+    }
+
+    /// Dequeues the requests of the batch, and reports `result` to the link for each of them.
     fn complete_batch(&mut self, result: &Result<(), String>) {
-        let Some(batch) = self.batches.pop_front() else { return };
-        if result.is_err() {
-            self.reset_incremental_state();
+        let Some(batch) = self.batch.take() else { return };
+        self.replans = 0;
+        self.unbatched = self.unbatched.saturating_sub(1);
+        for withheld in batch.withheld {
+            let Some(QueuedRequest { ticket, .. }) = self.requests.pop_front() else { return };
+            if let Some(withheld) = withheld.filter(|_| result.is_ok()) {
+                self.quota.watch_capacity();
+                self.notify(Event::OverQuota { ticket, withheld });
+            } else {
+                self.notify(Event::Imported { ticket, result: result.clone() });
+            }
         }
-        for ticket in batch.tickets {
-            self.report_result(ticket, result.clone());
-        }
-    }
-
-    /// Splits the first batch into one batch per service, so that a service that exceeds the peer's
-    /// budget does not fail the others.
-    fn split_batch(&mut self) {
-        self.reset_incremental_state();
-        let Some(Batch { tickets, commands }) = self.batches.pop_front() else { return };
-        let services = commands.into_iter().flat_map(|planned| split_by_service(planned.full));
-        self.batches = tickets
-            .into_iter()
-            .zip(services)
-            .map(|(ticket, full)| Batch {
-                tickets: vec![ticket],
-                commands: [PlannedCommand { narrowed: None, full }].into(),
-            })
-            .collect();
     }
 
     /// Handles a write that the store rejected because the peering was deleted or a newer stream
@@ -288,7 +322,7 @@ impl ImportWriter {
             return self.end_stream(Code::Aborted, "superseded by a newer stream".to_owned());
         }
         self.clear();
-        self.steps.push_back(ImportStep::Notify(Event::LocalDelete));
+        self.notify(Event::LocalDelete);
     }
 
     fn end_stream(&mut self, code: Code, message: String) {
@@ -298,43 +332,12 @@ impl ImportWriter {
 
     fn clear(&mut self) {
         self.requests.clear();
-        self.batches.clear();
+        self.batch = None;
     }
 
-    /// Resets the state used to write only changes (`narrowing` and `pruning`), because that state
-    /// assumes that all earlier writes succeeded. Afterwards each service is written in full again,
-    /// and the next service list is compared with all stored services.
-    fn reset_incremental_state(&mut self) {
-        self.pruning = Pruning::default();
-        self.narrowing = Narrowing::new(&self.options.partition, &self.options.peer_name);
+    fn notify(&mut self, event: Event) {
+        self.steps.push_back(ImportStep::Notify(event));
     }
-
-    fn report_result(&mut self, ticket: Ticket, result: Result<(), String>) {
-        self.steps.push_back(ImportStep::Notify(Event::Imported { ticket, result }));
-    }
-}
-
-impl Batch {
-    /// Returns `true` if the batch's next command is a diff that writes only the changed nodes of a
-    /// service.
-    fn is_narrowed(&self) -> bool {
-        self.commands.front().is_some_and(|planned| planned.narrowed.is_some())
-    }
-
-    /// Discards the diff of the next command, so that the full command is written instead.
-    fn fall_back_to_full(&mut self) {
-        if let Some(planned) = self.commands.front_mut() {
-            planned.narrowed = None;
-        }
-    }
-}
-
-/// Splits an import command into one command per service.
-fn split_by_service(command: Command) -> Vec<Command> {
-    let Command::ReplaceImported { id, epoch, services } = command else { return Vec::new() };
-    let single =
-        |service| Command::ReplaceImported { id: id.clone(), epoch, services: vec![service] };
-    services.into_iter().map(single).collect()
 }
 
 #[cfg(test)]

@@ -23,9 +23,11 @@ mod exporter;
 mod frame;
 mod importer;
 mod inquiries;
+mod over_quota;
 mod oversized;
 mod payload;
 mod queue;
+mod quota_report;
 mod request;
 mod status;
 mod timers;
@@ -35,18 +37,20 @@ use std::collections::VecDeque;
 
 use model::{Secret, Str};
 use wire::peerstream::ReplicationMessage;
-use wire::peerstream::replication_message::{Payload, Proof, Request, Response};
+use wire::peerstream::replication_message::{Payload, Proof, Request, Resend, Response};
 
 use crate::import::LocalNames;
 use crate::{Code, ExportSource, StoredServices};
 
-pub use event::{Effect, Event, ExportsChanged, Ticket};
+pub use event::{Effect, Event, ExportsChanged, LocalQuota, Ticket};
 pub use inquiries::{InquiryEffect, InquiryError, MAX_OPEN_INQUIRIES};
 pub use status::{LinkStatus, NackRecord, VerifiedProof};
 
 use exporter::Exporter;
 use importer::Importer;
 use inquiries::Inquiries;
+use over_quota::Recovery;
+use quota_report::QuotaReporter;
 use timers::Timers;
 
 /// Time to wait for the peer to close the stream after a `Terminated` frame, in milliseconds.
@@ -94,6 +98,9 @@ pub struct Link {
     importer: Importer,
     exporter: Exporter,
     inquiries: Inquiries,
+    quota: QuotaReporter,
+    /// Resource IDs of the services to request again.
+    resend_requests: VecDeque<String>,
     effects: VecDeque<Effect>,
     status: LinkStatus,
 }
@@ -134,6 +141,8 @@ impl Link {
             control,
             exporter: Exporter::default(),
             inquiries: Inquiries::default(),
+            quota: QuotaReporter::default(),
+            resend_requests: VecDeque::new(),
             effects: VecDeque::new(),
             status: LinkStatus::new(now),
         }
@@ -150,6 +159,16 @@ impl Link {
             Event::ExportsChanged(change) => self.exporter.on_exports_changed(change),
             Event::Imported { ticket, result } => {
                 self.importer.on_import_result(ticket, result, now, &mut self.status);
+            }
+            Event::OverQuota { ticket, withheld } => {
+                self.importer.on_over_quota(ticket, withheld, self.quota.limits());
+                self.importer.ack_completed(now, &mut self.status);
+            }
+            Event::QuotaChanged(quota) => {
+                self.quota.update(quota);
+                self.status.throttled = quota.throttled;
+                self.importer.reads_whole_window = quota.throttled && self.status.supports_proofs;
+                self.importer.over_quota.set_available(quota.available, now);
             }
             Event::RequestProof { number } => self.request_proof(number),
             Event::Inquire { number, body } => self.inquiries.inquire(number, body),
@@ -203,6 +222,10 @@ impl Link {
             self.timers.set_reading(self.importer.is_ready(), now);
             return Some(frame::request(ack));
         }
+        // The peer ignores a request that overtakes the service's NACK.
+        if let Some(resource_id) = self.resend_requests.pop_front() {
+            return Some(frame::frame(Payload::Resend(Resend { resource_id })));
+        }
         if let Some(payload) = self.inquiries.poll_transmit() {
             return Some(frame::frame(payload));
         }
@@ -212,6 +235,10 @@ impl Link {
             self.status.last_send = Some(now);
             return Some(frame::response(response));
         }
+        if self.quota.is_due(self.status.over_quota.as_ref()) {
+            let proof = self.exporter.build_proof(&self.status);
+            return Some(self.heartbeat(proof));
+        }
         let proof = self.exporter.take_due_proof(&self.status);
         (proof.is_some() || self.exporter.is_report_due(&self.status))
             .then(|| self.heartbeat(proof))
@@ -219,13 +246,17 @@ impl Link {
 
     fn heartbeat(&mut self, proof: Option<Proof>) -> ReplicationMessage {
         let (oversized, cannot_write) = self.exporter.take_report(&self.status);
-        frame::heartbeat(proof, oversized, cannot_write)
+        let quota = self.quota.take(self.status.over_quota.as_ref());
+        frame::heartbeat(proof, oversized, cannot_write, quota)
     }
 
     /// Returns the time at which [`Event::Timer`] is due, or `None` once the stream has ended.
     pub fn next_timeout(&self) -> Option<u64> {
         match self.phase {
-            Phase::Running => Some(self.timers.next_deadline()),
+            Phase::Running => {
+                let recovery = self.importer.over_quota.next_timeout().unwrap_or(u64::MAX);
+                Some(self.timers.next_deadline().min(recovery))
+            }
             Phase::Draining { until } => Some(until),
             Phase::Closed => None,
         }
@@ -264,6 +295,9 @@ impl Link {
                 } else {
                     self.status.too_large_at_peer = oversized::from_wire(&heartbeat.oversized);
                     self.status.peer_cannot_write = heartbeat.cannot_write;
+                    self.status.quota_at_peer = heartbeat
+                        .quota
+                        .map(|report| quota_report::from_wire(&report, self.exporter.over_quota()));
                 }
                 match heartbeat.proof {
                     Some(proof) => self.on_proof(&proof, now),
@@ -274,6 +308,7 @@ impl Link {
             }
             Some(Payload::Inquiry(inquiry)) => self.inquiries.on_inquiry(inquiry, now),
             Some(Payload::InquiryReply(reply)) => self.inquiries.on_reply(reply),
+            Some(Payload::Resend(request)) => self.exporter.on_resend_request(&request.resource_id),
             Some(Payload::Terminated(_)) => self.on_terminated(now),
             Some(Payload::Progress(_)) => {
                 self.status.proof_withheld = true;
@@ -300,6 +335,7 @@ impl Link {
                 let abilities = request.abilities.unwrap_or_default();
                 self.exporter.subscribe(resource, &abilities, &request.stored);
                 self.inquiries.is_supported |= abilities.inquiries;
+                self.quota.is_supported |= abilities.quotas;
                 if abilities.proofs {
                     self.importer.expect_proxies_first();
                 }
@@ -310,8 +346,13 @@ impl Link {
                 self.status.last_ack = Some(now);
             }
             Ok(request::RequestKind::Nack(message)) => {
-                self.exporter.on_nack(&request.response_nonce);
-                self.status.last_nack = Some(NackRecord { at: now, message });
+                let code = request.error.as_ref().map(|error| error.code);
+                let is_over_quota = code == Some(Code::ResourceExhausted.number());
+                self.exporter.on_nack(&request.response_nonce, is_over_quota);
+                // A peer that supports quotas reports these rejections in its heartbeats.
+                if !(is_over_quota && self.quota.is_supported) {
+                    self.status.last_nack = Some(NackRecord { at: now, message });
+                }
             }
             Err(message) => self.fail(Code::InvalidArgument, message),
         }
@@ -331,12 +372,13 @@ impl Link {
     /// A mismatch means that imported data is missing, extra or outdated. The stream is then
     /// failed, so that the peer resends everything on a new stream.
     fn on_proof(&mut self, proof: &Proof, now: u64) {
-        if self.importer.matches_proof(proof) {
+        if self.importer.verify_proof(proof) {
             let Proof { index, answers: request_number, .. } = *proof;
             self.status.proof_withheld = false;
             // The digests match for all resources, so any resource that was rejected earlier has
             // since been imported or unexported.
             self.status.last_rejection = None;
+            self.status.over_quota = None;
             self.status.verified = Some(VerifiedProof { at: now, index, request_number });
         } else {
             let message = "imported data does not match the peer's exports; resynchronizing";
@@ -375,8 +417,27 @@ impl Link {
             Phase::Running if self.timers.poll_timeout(now) => {
                 self.fail(Code::Unknown, "heartbeat timeout".to_owned());
             }
+            Phase::Running => self.recover_over_quota(now),
             Phase::Draining { until } if now >= until => self.end(),
             _ => {}
+        }
+    }
+
+    /// Makes the peer send services again that exceeded the import quota and now fit.
+    fn recover_over_quota(&mut self, now: u64) {
+        // Unsent requests would pile up while the peer does not read.
+        if !self.resend_requests.is_empty() {
+            return self.importer.over_quota.postpone(now);
+        }
+        let age = now.saturating_sub(self.status.connected_at);
+        match self.importer.over_quota.poll(self.quota.is_supported, age, now) {
+            Some(Recovery::Resend(ids)) => self.resend_requests = ids.into(),
+            // Pending imports may use the capacity, and a restart would discard them.
+            Some(Recovery::Restart) if !self.status.importing => {
+                let message = "the import quota admits rejected instances now; resynchronizing";
+                self.fail(Code::FailedPrecondition, message.to_owned());
+            }
+            Some(Recovery::Restart) | None => {}
         }
     }
 

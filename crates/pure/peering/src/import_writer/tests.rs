@@ -1,9 +1,11 @@
 //! Tests for the import writer, in virtual time.
 
+mod differences;
+
 use model::peering::{StoredPeering, TrustBundle};
 use model::{CheckServiceNode, Node, NodeService, QualifiedName};
 use serde_json::json;
-use state::{Envelope, FORMAT, ImportedService, Reply, RequestId};
+use state::{Envelope, FORMAT, ImportedService, MAX_IMPORT_BYTES, Reply, RequestId};
 
 use super::*;
 
@@ -21,13 +23,20 @@ enum Observed {
     /// A write command, represented by the names of its services.
     Write(Vec<String>),
     Reported(u64, Result<(), String>),
+    /// Number of instances that exceeded the quota.
+    OverQuota(u64),
     Deleted,
     End(Code, String),
 }
 
 impl Fixture {
     fn new() -> Self {
+        Self::at_version(state::APPLY_VERSION)
+    }
+
+    fn at_version(version: u32) -> Self {
         let mut store = Store::default();
+        apply(&mut store, Command::RaiseApplyVersion { version });
         let peering = StoredPeering {
             peering: serde_json::from_value(json!({"ID": "id", "Name": "east"})).unwrap(),
             manual_addresses: Vec::new(),
@@ -35,23 +44,12 @@ impl Fixture {
         };
         let establishment = model::Secret::new("token".to_owned());
         apply(&mut store, Command::PeeringGenerate { peering, establishment });
-        let begin = Command::ImportBegin { id: "id".into(), peer_id: None };
-        let Reply::Index(epoch) = apply(&mut store, begin) else { panic!("no epoch") };
-        let writer = ImportWriter::new(ImportWriterOptions {
-            id: "id".into(),
-            epoch,
-            partition: "default".into(),
-            peer_name: "east".into(),
-            check_roots: |pems| match pems {
-                [] => Err("no roots".into()),
-                _ => Ok(()),
-            },
-        });
+        let writer = new_writer(&mut store);
         Self { store, writer, now: 0, next_ticket: 0 }
     }
 
     fn enqueue(&mut self, request: ImportRequest) {
-        self.writer.enqueue(Ticket(self.next_ticket), request);
+        self.writer.enqueue(Ticket(self.next_ticket), request, 0);
         self.next_ticket += 1;
     }
 
@@ -66,15 +64,24 @@ impl Fixture {
         ));
     }
 
+    /// Returns the next step other than a reading of the quota.
+    fn next_step(&mut self) -> Option<ImportStep> {
+        std::iter::from_fn(|| self.writer.next_step(&self.store, 0))
+            .find(|step| !matches!(step, ImportStep::Notify(Event::QuotaChanged(_))))
+    }
+
     /// Returns the next step, advancing the clock by its delay.
     fn step(&mut self) -> Option<Observed> {
-        Some(match self.writer.next_step(&self.store)? {
+        Some(match self.next_step()? {
             ImportStep::Write(attempt) => {
                 self.now += attempt.wait.as_millis();
                 Observed::Write(service_names(&attempt.command))
             }
             ImportStep::Notify(Event::Imported { ticket, result }) => {
                 Observed::Reported(ticket.0, result)
+            }
+            ImportStep::Notify(Event::OverQuota { withheld, .. }) => {
+                Observed::OverQuota(withheld.instances)
             }
             ImportStep::Notify(Event::LocalDelete) => Observed::Deleted,
             ImportStep::Notify(event) => panic!("{event:?}"),
@@ -83,18 +90,45 @@ impl Fixture {
     }
 
     fn on_write_result(&mut self, result: Result<(), WriteError>) {
-        self.writer.on_write_result(result, &self.store);
+        self.writer.on_write_result(result.map(|()| Accepted::Done), &self.store);
     }
 
-    /// Commits every command until the writer is idle.
-    fn commit_all(&mut self) {
-        while let Some(step) = self.writer.next_step(&self.store) {
+    /// Commits every command until the writer is idle, and returns the number of bytes logged.
+    fn commit_all(&mut self) -> usize {
+        let mut bytes = 0;
+        while let Some(step) = self.next_step() {
             if let ImportStep::Write(attempt) = step {
-                apply(&mut self.store, attempt.command);
-                self.on_write_result(Ok(()));
+                let request_id = RequestId(u64::MAX, 1);
+                let entry = Envelope {
+                    format: FORMAT,
+                    now: u64::MAX,
+                    request_id,
+                    command: attempt.command,
+                };
+                bytes += entry.encode().unwrap().len();
+                let reply = apply(&mut self.store, entry.command).into_result().unwrap();
+                self.writer.on_write_result(Ok(reply), &self.store);
             }
         }
+        bytes
     }
+}
+
+/// Starts an import epoch.
+fn new_writer(store: &mut Store) -> ImportWriter {
+    let begin = Command::ImportBegin { id: "id".into(), peer_id: None };
+    let Reply::Index(epoch) = apply(store, begin) else { panic!("no epoch") };
+    ImportWriter::new(ImportWriterOptions {
+        id: "id".into(),
+        epoch,
+        partition: "default".into(),
+        peer_name: "east".into(),
+        max_entry_bytes: MAX_IMPORT_BYTES,
+        check_roots: |pems| match pems {
+            [] => Err("no roots".into()),
+            _ => Ok(()),
+        },
+    })
 }
 
 fn apply(store: &mut Store, command: Command) -> Reply {
@@ -128,6 +162,9 @@ fn service(name: &str, nodes: &[&str]) -> ImportedService {
 fn service_names(command: &Command) -> Vec<String> {
     match command {
         Command::ReplaceImported { services, .. } => {
+            services.iter().map(|service| service.name.to_string()).collect()
+        }
+        Command::PatchImported { services, .. } => {
             services.iter().map(|service| service.name.to_string()).collect()
         }
         other => vec![other.name().to_owned()],
@@ -205,7 +242,7 @@ fn rejected_import_is_reported_without_ending_stream() {
 
 #[test]
 fn rejects_only_the_oversized_service_of_a_batch() {
-    let mut fixture = Fixture::new();
+    let mut fixture = Fixture::at_version(IMPORT_PATCHES_VERSION - 1);
     for name in ["web", "huge", "api"] {
         fixture.enqueue_service(name, &["a"]);
     }
@@ -221,48 +258,6 @@ fn rejects_only_the_oversized_service_of_a_batch() {
     );
     fixture.on_write_result(Ok(()));
     assert_eq!((fixture.step(), fixture.step()), (expected_success(2), None));
-}
-
-#[test]
-fn falls_back_to_full_write_when_narrowed_is_too_large() {
-    let nodes = ["a", "b", "c", "d", "e", "f"];
-    let mut fixture = Fixture::new();
-    fixture.enqueue_service("web", &nodes);
-    fixture.commit_all();
-    fixture.enqueue_service("web", &nodes[1..]);
-    let instances = |fixture: &mut Fixture| {
-        let Some(ImportStep::Write(attempt)) = fixture.writer.next_step(&fixture.store) else {
-            panic!("nothing to write")
-        };
-        let Command::ReplaceImported { services, .. } = attempt.command else {
-            panic!("{:?}", attempt.command)
-        };
-        services.iter().map(|service| service.instances.len()).sum::<usize>()
-    };
-    assert_eq!(instances(&mut fixture), 0, "only the removed instance's node is written");
-    fixture.on_write_result(Err(too_large_error()));
-    assert_eq!(instances(&mut fixture), 5);
-    fixture.on_write_result(Ok(()));
-    assert_eq!(fixture.step(), expected_success(1));
-}
-
-#[test]
-fn writes_service_in_full_after_a_rejection() {
-    let nodes = ["a", "b", "c", "d", "e", "f"];
-    let mut fixture = Fixture::new();
-    fixture.enqueue_service("web", &nodes);
-    fixture.commit_all();
-    fixture.enqueue_service("api", &["a"]);
-    assert_eq!(fixture.step(), expected_write(&["api"]));
-    fixture.on_write_result(Err(too_large_error()));
-    assert_eq!(fixture.step(), expected_rejection(1, &too_large_error()));
-    // The service is unchanged, so its diff would be empty.
-    fixture.enqueue_service("web", &nodes);
-    assert_eq!(fixture.step(), expected_write(&["web"]));
-    fixture.on_write_result(Ok(()));
-    assert_eq!(fixture.step(), expected_success(2));
-    fixture.enqueue_service("web", &nodes);
-    assert_eq!(fixture.step(), expected_write(&[]));
 }
 
 #[test]

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 
 use model::Str;
+use model::import_quota::{ImportLimits, ImportUsage};
+use state::imports::Withheld;
 use wire::peerstream::ReplicationMessage;
 
 use crate::{Code, ImportRequest};
@@ -27,6 +29,11 @@ pub enum Event {
         /// secrets.
         result: Result<(), String>,
     },
+    /// A service was imported without the instances that exceed the quota. Replaces
+    /// [`Self::Imported`].
+    OverQuota { ticket: Ticket, withheld: Withheld },
+    /// The peering's quota or its use has changed.
+    QuotaChanged(LocalQuota),
     /// Asks the peer for an immediate freshness proof, which confirms that the imported data is
     /// current.
     RequestProof {
@@ -48,6 +55,18 @@ pub enum Event {
     PeerEof,
     /// The deadline from `next_timeout` was reached.
     Timer,
+}
+
+/// The state of this cluster's import quota for one peering.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LocalQuota {
+    pub usage: ImportUsage,
+    pub limits: ImportLimits,
+    /// Capacity left under both the peering's limits and the total. Zero until the stream first
+    /// exceeds the quota.
+    pub available: ImportUsage,
+    /// `true` while the rate limit delays imports.
+    pub throttled: bool,
 }
 
 /// Describes which exported resources may have changed and must be re-read. False positives only

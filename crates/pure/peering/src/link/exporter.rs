@@ -4,9 +4,9 @@
 //! it can be sent, so a service that changes a hundred times within a round trip costs one frame. A
 //! digest of the last payload sent for each key suppresses duplicates and feeds the proofs.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use model::{CheckServiceNode, ServiceName, Str, catalog::SIDECAR_SUFFIX};
+use model::{CheckServiceNode, QualifiedName, ServiceName, Str, catalog::SIDECAR_SUFFIX};
 use wire::Message;
 use wire::peering::PeeringServerAddresses;
 use wire::peerstream::ExportedService;
@@ -20,6 +20,7 @@ use super::queue::{Queue, ResourceKey};
 use super::status::LinkStatus;
 use super::window::Window;
 use crate::export::{ProxyPlan, flatten_namespace, is_same_export, proxy_payload, service_payload};
+use crate::import::imported_name;
 use crate::proof::{self, Digest, DigestSet, digest};
 use crate::{ExportSource, Resource, StoredServices};
 
@@ -61,6 +62,8 @@ pub(super) struct Exporter {
     /// Services for which the peer rejected the removal of the synthetic proxy. The removal is
     /// retried when the export list is next refreshed.
     rejected_withdrawals: BTreeSet<Str>,
+    /// Resources whose last payload exceeded the peer's import quota, by resource ID.
+    over_quota: BTreeMap<String, ResourceKey>,
     gateways_are_stale: bool,
     proxies_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
@@ -141,10 +144,13 @@ impl Exporter {
 
     /// Handles a NACK. The resource is not retried automatically, but its next change is sent even
     /// if the payload is identical.
-    pub(super) fn on_nack(&mut self, nonce: &str) {
+    pub(super) fn on_nack(&mut self, nonce: &str, is_over_quota: bool) {
         let Some(key) = self.take_in_flight(nonce) else { return };
         if self.sent.contains(&key) {
             self.sent.put(key.clone(), None);
+            if is_over_quota {
+                self.over_quota.insert(resource_id(&key), key.clone());
+            }
         } else if let ResourceKey::Proxy(name) = &key
             && !self.window.contains(&key)
         {
@@ -157,9 +163,25 @@ impl Exporter {
         }
     }
 
+    /// Queues a service for which the peer now has capacity. Any other ID is ignored, so a request
+    /// reveals nothing that is not exported.
+    pub(super) fn on_resend_request(&mut self, id: &str) {
+        if let Some(key) = self.over_quota.get(id) {
+            self.queue.push(key.clone());
+        }
+    }
+
+    pub(super) fn over_quota(&self) -> impl Iterator<Item = QualifiedName> {
+        self.over_quota.keys().map(|id| imported_name(id))
+    }
+
     fn take_in_flight(&mut self, nonce: &str) -> Option<ResourceKey> {
         let nonce = u64::from_str_radix(nonce, 16).ok()?;
-        self.window.remove(nonce)
+        let key = self.window.remove(nonce)?;
+        if !self.over_quota.is_empty() {
+            self.over_quota.remove(&resource_id(&key));
+        }
+        Some(key)
     }
 
     /// Returns the freshness proof to include in a heartbeat. Returns `None` if the peer does not
@@ -398,6 +420,7 @@ impl Exporter {
     /// Stops tracking a service that is no longer exported. No update is sent for the service
     /// itself, because the next service list removes it from the peer.
     fn unlist(&mut self, name: &Str) {
+        self.over_quota.remove(&**name);
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
             self.stored_at_peer = StoredServices::default();
             // The service may have been sent after the last service list. The next list could then

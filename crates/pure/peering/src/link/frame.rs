@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use wire::peering::RemoteInfo;
 use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{
-    Abilities, Heartbeat, Open, Oversized, Payload, Proof, Request, Response, Terminated,
+    Abilities, Heartbeat, Open, Oversized, Payload, Proof, Quota, Request, Response, Terminated,
 };
 
 use super::Role;
@@ -43,7 +43,12 @@ pub(super) fn initial_frames(
         request(Request {
             peer_id: peer_id.clone(),
             resource_url: resource.url().to_owned(),
-            abilities: Some(Abilities { namespaces: true, proofs: true, inquiries: true }),
+            abilities: Some(Abilities {
+                namespaces: true,
+                proofs: true,
+                inquiries: true,
+                quotas: true,
+            }),
             stored: if resource == Resource::ExportedService {
                 stored.encode()
             } else {
@@ -59,8 +64,9 @@ pub(super) const fn heartbeat(
     proof: Option<Proof>,
     oversized: Vec<Oversized>,
     cannot_write: bool,
+    quota: Option<Quota>,
 ) -> ReplicationMessage {
-    frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized, cannot_write }))
+    frame(Payload::Heartbeat(Heartbeat { proof, ask: 0, oversized, cannot_write, quota }))
 }
 
 /// Builds a heartbeat that asks the peer for an immediate freshness proof.
@@ -70,6 +76,7 @@ pub(super) const fn proof_request(number: u64) -> ReplicationMessage {
         ask: number,
         oversized: Vec::new(),
         cannot_write: false,
+        quota: None,
     }))
 }
 

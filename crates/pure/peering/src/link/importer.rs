@@ -5,14 +5,17 @@ use std::collections::{BTreeSet, VecDeque};
 
 use model::QualifiedName;
 use model::catalog::SIDECAR_SUFFIX;
-use state::ImportedService;
+use model::import_quota::ImportLimits;
+use state::{ImportedService, imports::Withheld};
 use wire::Message;
 use wire::peerstream::Operation;
 use wire::peerstream::replication_message::{Proof, Request, Response};
 use wire::status::Status;
 
 use super::event::{Effect, Ticket};
+use super::over_quota::OverQuotaServices;
 use super::status::{LinkStatus, NackRecord};
+use super::window::MAX_IN_FLIGHT_FRAMES;
 use crate::identity::qualified_proxy_name;
 use crate::import::{self, ListReader, LocalNames, instance_cost, qualified_name};
 use crate::proof::{self, Digest, ImportedDigests, ProofKey};
@@ -31,7 +34,7 @@ const PAUSE_THRESHOLD_ACKS: usize = 16 * 1024;
 
 /// Total size of pending imports and acknowledgements at which the stream is failed, in bytes. The
 /// limit exceeds the pause threshold by more than the largest frame, so it is reached only if the
-/// caller ignores backpressure.
+/// caller ignores backpressure, or the peer its send window.
 const MAX_BACKLOG_BYTES: usize = 256 * 1024 * 1024;
 /// Maximum number of pending imports and acknowledgements before the stream fails.
 const MAX_PENDING: usize = 64 * 1024;
@@ -71,8 +74,12 @@ pub(super) struct Importer {
     /// The peer's latest service list. It is updated when the list is received, before the list is
     /// committed.
     listed: Option<PeerList>,
-    /// Resources that were rejected and have not been imported since.
+    /// Resources that were rejected, other than by a quota, and have not been imported since.
     rejected: BTreeSet<ProofKey>,
+    pub(super) over_quota: OverQuotaServices,
+    /// `true` while the rate limit delays the imports of a peer that has a send window. The window
+    /// bounds the backlog, so reading continues and the peer's probes are answered.
+    pub(super) reads_whole_window: bool,
     /// Services that the peer sent but that are missing from its latest service list.
     unlisted: BTreeSet<QualifiedName>,
     pending: VecDeque<PendingResponse>,
@@ -92,7 +99,7 @@ pub(super) struct Rejection {
 struct PendingResponse {
     ticket: Ticket,
     resource: Option<Resource>,
-    /// Resource URL from the peer's response. Like `id`, it is truncated to a bounded length.
+    /// Resource URL from the peer's response, truncated to a bounded length.
     url: String,
     id: String,
     nonce: String,
@@ -102,6 +109,8 @@ struct PendingResponse {
     /// The resource's key and digest, used to verify the peer's freshness proofs.
     proof_entry: Option<(ProofKey, Digest)>,
     result: Option<Result<(), Rejection>>,
+    /// The instances that exceeded the quota, if that is the reason for the rejection.
+    withheld: Option<Withheld>,
 }
 
 impl Importer {
@@ -116,6 +125,8 @@ impl Importer {
             proxies_come_first: false,
             listed: None,
             rejected: BTreeSet::new(),
+            over_quota: OverQuotaServices::default(),
+            reads_whole_window: false,
             unlisted: BTreeSet::new(),
             pending: VecDeque::new(),
             acks: VecDeque::new(),
@@ -124,9 +135,10 @@ impl Importer {
     }
 
     pub(super) fn is_ready(&self) -> bool {
+        let is_in_window = self.reads_whole_window && self.pending.len() <= MAX_IN_FLIGHT_FRAMES;
         self.pending.len() < PAUSE_THRESHOLD_IMPORTS
             && self.acks.len() < PAUSE_THRESHOLD_ACKS
-            && self.backlog_bytes < PAUSE_THRESHOLD_BYTES
+            && (self.backlog_bytes < PAUSE_THRESHOLD_BYTES || is_in_window)
     }
 
     pub(super) const fn backlog_bytes(&self) -> usize {
@@ -170,12 +182,13 @@ impl Importer {
             ticket,
             resource: Resource::from_url(&response.resource_url),
             url: truncate_untrusted(&response.resource_url).to_owned(),
-            id: truncate_untrusted(&response.resource_id).to_owned(),
+            id: response.resource_id.clone(),
             nonce: response.nonce.clone(),
             bytes,
             list: None,
             proof_entry: proof_entry(&response),
             result: None,
+            withheld: None,
         };
         let mut effects = Vec::new();
         match decoded {
@@ -343,78 +356,117 @@ impl Importer {
         self.ack_completed(now, status);
     }
 
+    /// Records that a service was imported without some of its instances. It is NACKed, so that the
+    /// peer sends no proof until the service is complete.
+    pub(super) fn on_over_quota(
+        &mut self,
+        ticket: Ticket,
+        withheld: Withheld,
+        limits: ImportLimits,
+    ) {
+        let found = self.pending.iter_mut().find(|pending| pending.ticket == ticket);
+        let Some(pending) = found.filter(|pending| pending.result.is_none()) else { return };
+        let limits: Vec<String> =
+            [(limits.max_instances, "instances"), (limits.max_bytes, "bytes")]
+                .into_iter()
+                .filter_map(|(limit, unit)| Some(format!("{} {unit}", limit?)))
+                .collect();
+        let message = format!(
+            "service {:?} exceeds the import quota (for this peering: {}), so {} of its instances \
+             are missing or outdated; export less, or raise the quota in the importing cluster",
+            truncate_untrusted(&pending.id),
+            limits.join(", "),
+            withheld.instances
+        );
+        pending.result = Some(Err(Rejection { code: Code::ResourceExhausted, message }));
+        pending.withheld = Some(withheld);
+    }
+
     /// Queues an ACK or NACK for each completed import. Stops at the first unfinished import, so
     /// that acknowledgements keep the order of the peer's responses.
     pub(super) fn ack_completed(&mut self, now: u64, status: &mut LinkStatus) {
         while self.pending.front().is_some_and(|first| first.result.is_some()) {
-            let Some(PendingResponse {
-                resource,
-                url,
-                nonce,
-                bytes,
-                list,
-                proof_entry,
-                result,
-                ..
-            }) = self.pending.pop_front()
-            else {
-                return;
-            };
-            self.backlog_bytes = self.backlog_bytes.saturating_sub(bytes);
-            let error = match result {
-                Some(Err(rejection)) => {
-                    let Rejection { code, message } = rejection;
-                    status.last_rejection = Some(NackRecord { at: now, message: message.clone() });
-                    if let Some((key, _)) = proof_entry {
-                        self.imported.invalidate(&key);
-                        if self.rejected.len() < MAX_TRACKED_REJECTED {
-                            self.rejected.insert(key);
-                        }
-                    }
-                    Some(Status { code: code.number(), message })
-                }
-                _ => {
-                    status.last_receive = Some(now);
-                    if let Some((key, digest)) = proof_entry {
-                        if self.rejected.remove(&key) && self.rejected.is_empty() {
-                            status.last_rejection = None;
-                        }
-                        self.imported.put(key, digest);
-                    }
-                    if let Some(list) = list {
-                        self.on_list_imported(list, status);
-                    }
-                    None
-                }
-            };
-            let resource_url = resource.map_or(url, |resource| resource.url().to_owned());
-            let ack = Request { response_nonce: nonce, resource_url, error, ..Request::default() };
+            let Some(response) = self.pending.pop_front() else { return };
+            self.backlog_bytes = self.backlog_bytes.saturating_sub(response.bytes);
+            let had_rejections = !self.rejected.is_empty();
+            let ack = self.acknowledge(response, now, status);
+            if had_rejections && self.rejected.is_empty() {
+                status.last_rejection = None;
+            }
+            status.over_quota = self.over_quota.status();
             self.backlog_bytes = self.backlog_bytes.saturating_add(ack_cost(&ack));
             self.acks.push_back(ack);
         }
         status.importing = !self.pending.is_empty();
-        status.received_all = self.imported.is_complete();
+        status.received_all = self.imported.is_complete() && self.over_quota.is_empty();
+    }
+
+    /// Records the result of a completed response, and returns its ACK or NACK.
+    fn acknowledge(
+        &mut self,
+        response: PendingResponse,
+        now: u64,
+        status: &mut LinkStatus,
+    ) -> Request {
+        let PendingResponse {
+            resource, url, id, nonce, list, proof_entry, result, withheld, ..
+        } = response;
+        if let Some((ProofKey::Service(name), _)) = &proof_entry {
+            match withheld {
+                Some(withheld) => self.over_quota.insert(name.clone(), id, withheld, now),
+                None => self.over_quota.remove(name),
+            }
+        }
+        let error = if let Some(Err(Rejection { code, message })) = result {
+            if withheld.is_some() {
+                status.proof_withheld = true;
+            } else {
+                status.last_rejection = Some(NackRecord { at: now, message: message.clone() });
+            }
+            if let Some((key, _)) = proof_entry {
+                self.imported.invalidate(&key);
+                if withheld.is_some() {
+                    self.rejected.remove(&key);
+                } else if self.rejected.len() < MAX_TRACKED_REJECTED {
+                    self.rejected.insert(key);
+                }
+            }
+            Some(Status { code: code.number(), message })
+        } else {
+            status.last_receive = Some(now);
+            if let Some((key, digest)) = proof_entry {
+                self.rejected.remove(&key);
+                self.imported.put(key, digest);
+            }
+            if let Some(list) = list {
+                self.on_list_imported(list, status);
+            }
+            None
+        };
+        let resource_url = resource.map_or(url, |resource| resource.url().to_owned());
+        Request { response_nonce: nonce, resource_url, error, ..Request::default() }
     }
 
     /// Records a committed service list, and clears the rejections of services that are no longer
     /// listed.
     fn on_list_imported(&mut self, list: PeerList, status: &mut LinkStatus) {
-        let had_rejections = !self.rejected.is_empty();
         self.rejected.retain(|key| match key {
             ProofKey::Service(name) => list.contains(name),
             ProofKey::Singleton(_) => true,
         });
-        if had_rejections && self.rejected.is_empty() {
-            status.last_rejection = None;
-        }
+        self.over_quota.retain_listed(&list);
         self.imported.apply_list(&list);
         status.imported = list;
     }
 
     /// Returns `true` if the digest in the peer's freshness proof matches the digest of the
-    /// imported resources.
-    pub(super) fn matches_proof(&self, proof: &Proof) -> bool {
-        self.imported.matches_proof(proof)
+    /// imported resources, and no service is known to be incomplete.
+    pub(super) fn verify_proof(&mut self, proof: &Proof) -> bool {
+        if !self.imported.matches_proof(proof) {
+            return false;
+        }
+        self.over_quota.clear_untracked();
+        self.over_quota.is_empty()
     }
 
     pub(super) fn next_ack(&mut self) -> Option<Request> {
@@ -454,122 +506,10 @@ fn ack_cost(ack: &Request) -> usize {
 
 /// Builds the rejection of an upsert, using Consul's wording.
 fn upsert_error(url: &str, id: &str, cause: &str) -> Rejection {
+    let id = truncate_untrusted(id);
     let message = format!("upsert error, ResourceURL: {url:?}, ResourceID: {id:?}: {cause}");
     Rejection { code: Code::Internal, message }
 }
 
 #[cfg(test)]
-mod tests {
-    use wire::Any;
-    use wire::peerstream::{ExportedService, ExportedServiceList};
-    use wire::service::{CheckServiceNode, Node, NodeService};
-
-    use super::*;
-
-    fn response(resource: Resource, id: &str, payload: &impl Message) -> Response {
-        let url = resource.url().to_owned();
-        Response {
-            nonce: "1".into(),
-            resource_url: url.clone(),
-            resource_id: id.into(),
-            resource: Some(Any { type_url: url, value: payload.encode_to_vec() }),
-            operation: Operation::Upsert as i32,
-            unchanged: None,
-        }
-    }
-
-    #[test]
-    fn rejected_update_marks_import_incomplete() {
-        let (mut importer, mut status) = (importer(), LinkStatus::default());
-        let mut import_response = |response: Response, result: Result<(), String>| {
-            let imports = importer.on_response(response).unwrap();
-            for import in imports {
-                let Effect::Import(ticket, _) = import else { continue };
-                importer.on_import_result(ticket, result.clone(), 1, &mut status);
-            }
-            importer.ack_completed(1, &mut status);
-            status.received_all
-        };
-        let web = || response(Resource::ExportedService, "web", &ExportedService::default());
-        let list = ExportedServiceList { services: vec!["web".into()] };
-        let list = || response(Resource::ExportedServiceList, "exported-service-list", &list);
-        assert!(!import_response(web(), Ok(())));
-        assert!(import_response(list(), Ok(())));
-        assert!(!import_response(web(), Err("full".into())));
-        assert!(import_response(web(), Ok(())));
-        // An undecodable payload also marks the import as incomplete.
-        let mut undecodable = web();
-        undecodable.resource.as_mut().unwrap().value = vec![0xff];
-        assert!(!import_response(undecodable, Ok(())));
-        assert!(import_response(web(), Ok(())));
-        assert!(!import_response(list(), Err("full".into())));
-    }
-
-    fn importer() -> Importer {
-        let local = LocalNames { peer_name: "west".into(), partition: "default".into() };
-        Importer::new(local, true)
-    }
-
-    /// Consul may send a final update for a service after a service list that omits the service.
-    #[test]
-    fn unlisted_service_from_consul_imports_no_instances() {
-        let instance = CheckServiceNode {
-            node: Some(Node { node: "n".into(), ..Node::default() }),
-            service: Some(NodeService {
-                id: "x".into(),
-                service: "db".into(),
-                ..NodeService::default()
-            }),
-            ..CheckServiceNode::default()
-        };
-        let service = ExportedService { nodes: vec![instance] };
-        let late_update = || response(Resource::ExportedService, "db", &service);
-        let list = ExportedServiceList { services: vec!["web".into()] };
-        let list = || response(Resource::ExportedServiceList, "exported-service-list", &list);
-        let imported =
-            |importer: &mut Importer| match importer.on_response(late_update()).unwrap().pop() {
-                Some(Effect::Import(_, ImportRequest::Service(service))) => service.instances.len(),
-                other => panic!("{other:?}"),
-            };
-        let (mut consul, mut proconsul) = (importer(), importer());
-        proconsul.expect_proxies_first();
-        assert_eq!(imported(&mut consul), 1, "no list yet");
-        consul.on_response(list()).unwrap();
-        proconsul.on_response(list()).unwrap();
-        assert_eq!((imported(&mut consul), imported(&mut proconsul)), (0, 1));
-        let list = ExportedServiceList { services: vec!["web".into(), "db".into()] };
-        let relisted = response(Resource::ExportedServiceList, "exported-service-list", &list);
-        assert!(proconsul.on_response(relisted.clone()).is_ok());
-        assert!(consul.on_response(relisted).is_err(), "Consul would not resend the service");
-    }
-
-    #[test]
-    fn case_variants_are_tracked_as_one_service() {
-        let (mut importer, mut status) = (importer(), LinkStatus::default());
-        for name in ["web", "Web", "WEB"] {
-            let with_instances = ExportedService { nodes: vec![CheckServiceNode::default()] };
-            let mut response = response(Resource::ExportedService, name, &with_instances);
-            response.nonce = name.to_owned();
-            importer.on_response(response).unwrap();
-            let pending = importer.pending.back_mut().unwrap();
-            // Simulate a successful import.
-            pending.result = Some(Ok(()));
-            importer.ack_completed(1, &mut status);
-        }
-        assert_eq!(importer.imported.tracked_count(), 1);
-    }
-
-    #[test]
-    fn proxy_tracking_before_first_list_is_bounded() {
-        let (mut importer, mut status) = (importer(), LinkStatus::default());
-        for number in 0..=MAX_TRACKED_PROXIES {
-            let name = format!("{number}{SIDECAR_SUFFIX}");
-            let response = response(Resource::ExportedService, &name, &ExportedService::default());
-            importer.on_response(response).unwrap();
-            importer.pending.clear();
-            importer.backlog_bytes = 0;
-            importer.ack_completed(1, &mut status);
-        }
-        assert!(importer.proxies.is_none());
-    }
-}
+mod tests;

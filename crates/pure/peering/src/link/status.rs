@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use imbl::OrdSet;
 use model::Str;
+use model::import_quota::{OverQuota, QuotaStatus};
 use serde::{Deserialize, Serialize};
 
 use crate::PeerList;
@@ -63,7 +64,8 @@ pub struct LinkStatus {
     pub notified_index: u64,
     /// The last NACK from the peer. It is cleared when the peer has acknowledged all exports.
     pub last_nack: Option<NackRecord>,
-    /// The last NACK sent to the peer; cleared once no rejected resource is outstanding.
+    /// The last NACK sent to the peer, except for a quota. It is cleared once no rejected resource
+    /// is outstanding.
     pub last_rejection: Option<NackRecord>,
     /// The peer's service list, as last imported.
     #[serde(skip)]
@@ -87,6 +89,15 @@ pub struct LinkStatus {
     /// `true` if the peer's last heartbeat said that its store accepts no writes.
     #[serde(default)]
     pub peer_cannot_write: bool,
+    /// The peer's services that are incomplete here because they exceed the import quota.
+    #[serde(default)]
+    pub over_quota: Option<OverQuota>,
+    /// `true` while the rate limit delays imports.
+    #[serde(default)]
+    pub throttled: bool,
+    /// The peer's import quota for the local exports, if the peer reports it.
+    #[serde(default)]
+    pub quota_at_peer: Option<QuotaStatus>,
 }
 
 impl LinkStatus {

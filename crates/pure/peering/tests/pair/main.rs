@@ -13,6 +13,7 @@ mod limits;
 mod operator;
 mod process;
 mod pump;
+mod quotas;
 mod resume;
 mod rng;
 mod scenario;

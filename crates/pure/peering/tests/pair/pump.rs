@@ -3,8 +3,10 @@
 use std::collections::VecDeque;
 
 use model::Str;
-use peering::{ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link, WriteError};
-use state::{Command, Reply, Store};
+use peering::{
+    ExportsChanged, ImportStep, ImportWriter, ImportWriterOptions, Link, WriteAttempt, WriteError,
+};
+use state::{Reply, Store};
 
 /// Control message from the server to a running stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +63,8 @@ impl Pump {
             epoch,
             partition,
             peer_name,
+            // About two instances, so that many updates are staged.
+            max_entry_bytes: 3_000,
             check_roots: |_| Ok(()),
         };
         Self {
@@ -93,12 +97,12 @@ impl Pump {
         &mut self,
         store: &Store,
         now: u64,
-    ) -> Result<(Option<Command>, bool), StreamEnd> {
+    ) -> Result<(Option<WriteAttempt>, bool), StreamEnd> {
         let (mut command, mut progressed) = (None, false);
-        while let Some(step) = self.writer.next_step(store) {
+        while let Some(step) = self.writer.next_step(store, now) {
             progressed = true;
             match step {
-                ImportStep::Write(attempt) => command = Some(attempt.command),
+                ImportStep::Write(attempt) => command = Some(*attempt),
                 ImportStep::Notify(event) => self.link.handle(event, now),
                 ImportStep::End { code, message } => {
                     return Err(StreamEnd::broken(code.number(), &message));
@@ -112,8 +116,7 @@ impl Pump {
     pub(crate) fn on_write_result(&mut self, reply: Option<&Reply>, store: &Store) {
         let result = match reply {
             None => Err(WriteError::Transient("no quorum".to_owned())),
-            Some(Reply::Rejected(error)) => Err(error.clone().into()),
-            Some(_) => Ok(()),
+            Some(reply) => reply.clone().into_result().map_err(Into::into),
         };
         self.writer.on_write_result(result, store);
     }

@@ -23,6 +23,8 @@ pub(crate) struct Side {
     pub(crate) starts_at: u64,
     /// Commands from local clients, replayed to check that imports leave local rows untouched.
     pub(crate) local_write: Vec<Command>,
+    /// Invariant that is checked after every log entry.
+    pub(crate) after_apply: fn(&Self),
     request_count: u64,
     /// If `true`, injects a defect: the exporter keeps exporting the first service that is
     /// unexported.
@@ -41,6 +43,7 @@ impl Side {
             process: Some(Process::default()),
             starts_at: 0,
             local_write: Vec::new(),
+            after_apply: |_| (),
             request_count: 0,
             skip_unexport: false,
             stale_export: None,
@@ -71,21 +74,34 @@ impl Side {
     /// Applies a committed log entry and notifies the running streams.
     pub(crate) fn apply(&mut self, command: Command, now: u64) -> Reply {
         self.request_count += 1;
-        let is_import = matches!(command, Command::ReplaceImported { .. });
+        let is_import = matches!(
+            command,
+            Command::ReplaceImported { .. }
+                | Command::StageImported { .. }
+                | Command::PatchImported { .. }
+        );
         let before = if self.skip_unexport { self.exported_names() } else { Vec::new() };
         let envelope =
             Envelope { format: FORMAT, now, request_id: RequestId(self.request_count, 1), command };
         let store = Arc::make_mut(&mut self.store);
         let index = store.index().max(1) + 1;
         let Applied { reply, touched } = store.apply(index, &envelope);
+        (self.after_apply)(self);
         if touched.is_empty() {
             return reply;
         }
         let is_peering_table = |table| matches!(table, TableId::Peerings | TableId::Secrets);
         if is_import {
-            // Skip the accounting tables in this check, because they are keyed by peering ID and
-            // not by peer name.
-            let is_accounting = |table| matches!(table, TableId::Imports | TableId::ImportBytes);
+            // Skip the accounting tables in this check, because they are not keyed by peer name.
+            let is_accounting = |table| {
+                matches!(
+                    table,
+                    TableId::Imports
+                        | TableId::ImportBytes
+                        | TableId::FreeVirtualAddresses
+                        | TableId::LastVirtualAddress
+                )
+            };
             for row in touched.iter().filter(|row| !is_accounting(row.table)) {
                 let peer = row.key.parts().get(1).cloned().unwrap_or_default();
                 assert_eq!(

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 
 use peering::reported_state;
+use state::{APPLY_VERSION, Command, IMPORT_PATCHES_VERSION};
 use wire::peerstream::ReplicationMessage;
-use wire::peerstream::replication_message::{Heartbeat, Payload, Request};
+use wire::peerstream::replication_message::{Abilities, Heartbeat, Payload, Request};
 use wire::type_url;
 
 use crate::operator::Operator;
@@ -46,6 +47,8 @@ pub(crate) struct Simulation {
     pub(crate) defect: Option<Defect>,
     /// If `false`, freshness proofs are stripped from heartbeats to mimic Consul.
     pub(crate) with_proofs: bool,
+    /// Replaces the abilities in subscriptions, to mimic Consul or an earlier release.
+    pub(crate) abilities: Option<Abilities>,
     /// If `Some(n)`, each import fails with probability 1/n, simulating a loss of quorum.
     pub(crate) import_failure_odds: Option<u64>,
     /// Largest backlog of resources that a heartbeat was queued behind, as (frames, bytes).
@@ -56,11 +59,22 @@ pub(crate) struct Simulation {
 }
 
 impl Simulation {
+    /// Creates two clusters. For every fifth seed, they cannot apply patches yet.
     pub(crate) fn new(seed: u64) -> Self {
+        Self::at_version(
+            seed,
+            if seed % 5 == 4 { IMPORT_PATCHES_VERSION - 1 } else { APPLY_VERSION },
+        )
+    }
+
+    pub(crate) fn at_version(seed: u64, version: u32) -> Self {
         let mut rng = SplitMix64::new(seed);
         let partition = if rng.one_in(4) { "ops" } else { "default" };
         let mut east = Side::new("east", "default", "to-west");
-        let west = Side::new("west", partition, "to-east");
+        let mut west = Side::new("west", partition, "to-east");
+        for side in [&mut east, &mut west] {
+            side.local_write(Command::RaiseApplyVersion { version }, 0);
+        }
         east.connect = !rng.one_in(8);
         let latency = [rng.between(1, 80), rng.between(1, 80)];
         let dialer = rng.pick_side();
@@ -76,6 +90,7 @@ impl Simulation {
             last_activity: 0,
             defect: None,
             with_proofs: true,
+            abilities: None,
             import_failure_odds: None,
             peak_heartbeat_backlog: (0, 0),
             service_payloads: 0,
@@ -194,6 +209,11 @@ impl Simulation {
     }
 
     pub(crate) fn send(&mut self, wire: u32, to: usize, mut packet: Packet) {
+        if let Packet::Frame(ReplicationMessage { payload: Some(Payload::Request(request)) }) =
+            &mut packet
+        {
+            request.abilities = request.abilities.map(|own| self.abilities.unwrap_or(own));
+        }
         if let Packet::Frame(ReplicationMessage { payload: Some(Payload::Heartbeat(heartbeat)) }) =
             &mut packet
             && !self.with_proofs

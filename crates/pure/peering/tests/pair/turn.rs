@@ -124,9 +124,12 @@ impl Simulation {
         if pump.terminating {
             return Ok(flushed);
         }
-        let (command, imported) = pump.drain_import_steps(&self.sides[side].store, self.now)?;
-        if let Some(command) = command {
-            self.propose(side, command, Waiter::Import(wire));
+        let (attempt, imported) = pump.drain_import_steps(&self.sides[side].store, self.now)?;
+        if let Some(attempt) = attempt {
+            let due = self.now + attempt.wait.as_millis() as u64 + self.rng.between(1, 25);
+            if let Some(process) = self.process(side) {
+                process.propose(due, attempt.command, Waiter::Import(wire));
+            }
         }
         let Some(event) = self.next_stream_event(side, wire, pump)? else {
             return Ok(flushed || imported);
@@ -192,7 +195,9 @@ impl Simulation {
             while let Some(effect) = pump.link.poll_effect() {
                 progressed = true;
                 match effect {
-                    Effect::Import(ticket, request) => pump.writer.enqueue(ticket, request),
+                    Effect::Import(ticket, request) => {
+                        pump.writer.enqueue(ticket, request, self.now)
+                    }
                     Effect::Terminated => {
                         let command = Command::PeeringTerminate {
                             id: pump.id.clone(),

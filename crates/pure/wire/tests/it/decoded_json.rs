@@ -87,7 +87,10 @@ pub(crate) fn frame(frame: &ReplicationMessage) -> Value {
         Payload::Response(message) => json!({ "response": response(message) }),
         Payload::Terminated(_) => json!({ "terminated": {} }),
         Payload::Heartbeat(_) => json!({ "heartbeat": {} }),
-        Payload::Inquiry(_) | Payload::InquiryReply(_) | Payload::Progress(_) => {
+        Payload::Inquiry(_)
+        | Payload::InquiryReply(_)
+        | Payload::Progress(_)
+        | Payload::Resend(_) => {
             panic!("Consul has no such frame")
         }
     }

@@ -16,7 +16,7 @@ use raft::{
         channel::mpsc::{self, error::TrySendError},
     },
 };
-use state::exports::Affected;
+use state::{Accepted, MAX_IMPORT_BYTES, exports::Affected};
 use tonic::{Code, Status};
 use wire::peerstream::ReplicationMessage;
 
@@ -56,7 +56,7 @@ pub(crate) type Outbound = mpsc::Sender<Result<ReplicationMessage, Status>>;
 pub(crate) type Inbound = BoxStream<'static, Result<ReplicationMessage, Status>>;
 
 /// An in-flight commit.
-type PendingCommit = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
+type PendingCommit = Pin<Box<dyn Future<Output = Result<Accepted, WriteError>> + Send>>;
 
 /// The I/O driver of one running peering stream.
 pub(crate) struct Pump {
@@ -188,6 +188,7 @@ impl Pump {
             epoch: self.epoch,
             partition: self.partition.clone(),
             peer_name: self.peer_name.clone().into(),
+            max_entry_bytes: MAX_IMPORT_BYTES,
             check_roots: |pems| {
                 pki::canonical_roots(pems).map(drop).map_err(|error| error.to_string())
             },
@@ -223,7 +224,9 @@ impl Pump {
     ) -> Result<bool, StreamEnd> {
         let mut has_notified = false;
         let store = self.peerings.replica.store();
-        while let Some(step) = writer.next_step(&store) {
+        let now = self.peerings.replica.clock().millis();
+        let was_over_quota = self.link.status().over_quota.is_some();
+        while let Some(step) = writer.next_step(&store, now) {
             match step {
                 ImportStep::Write(attempt) => {
                     *commit = Some(Box::pin(commit_after_delay(self.peerings.clone(), *attempt)));
@@ -240,6 +243,17 @@ impl Pump {
                     return Err(Self::broken(status));
                 }
             }
+        }
+        let peer = &self.peer_name;
+        match &self.link.status().over_quota {
+            Some(services) if !was_over_quota => tracing::warn!(
+                "peer {peer} exceeds the import quota, so instances of {services} are missing; \
+                 run `consul peering doctor`"
+            ),
+            None if was_over_quota => {
+                tracing::info!("peer {peer} is within the import quota again")
+            }
+            _ => {}
         }
         Ok(has_notified)
     }
@@ -310,7 +324,7 @@ impl Pump {
                 {
                     bundle.root_pems = roots;
                 }
-                writer.enqueue(ticket, request);
+                writer.enqueue(ticket, request, self.peerings.replica.clock().millis());
             }
             Effect::Terminated => {
                 tracing::info!(peer_name = %self.peer_name, "peer deleted the peering");
@@ -334,7 +348,7 @@ impl Pump {
                 () = self.peerings.tasks.stopping() => return Err(StreamEnd::Replaced),
             };
             let error = result.as_ref().err().map(ToString::to_string);
-            match termination.on_write_result(result) {
+            match termination.on_write_result(result.map(drop)) {
                 Ok(true) => return Ok(()),
                 Ok(false) if termination.next_write().wait.is_zero() => {
                     tracing::warn!(
@@ -408,19 +422,19 @@ pub(super) fn leadership_lost() -> Status {
 async fn commit_after_delay(
     peerings: PeeringManager,
     attempt: WriteAttempt,
-) -> Result<(), WriteError> {
+) -> Result<Accepted, WriteError> {
     if !attempt.wait.is_zero() {
         rt::sleep(attempt.wait).await;
     }
     match peerings.replica.command(attempt.command).await {
-        Ok(_) => Ok(()),
+        Ok(reply) => Ok(reply),
         Err(RpcError::Rejected(rejection)) => Err(WriteError::Rejected(rejection)),
         Err(RpcError::TooLarge(text)) => Err(WriteError::TooLarge(text)),
         Err(error) => Err(WriteError::Transient(error.to_string())),
     }
 }
 
-async fn await_commit(commit: &mut Option<PendingCommit>) -> Result<(), WriteError> {
+async fn await_commit(commit: &mut Option<PendingCommit>) -> Result<Accepted, WriteError> {
     match commit {
         Some(commit) => commit.await,
         None => std::future::pending().await,

@@ -1,0 +1,65 @@
+//! Plans log entries that hold only the difference between received services and the store.
+
+use state::{
+    Command, ImportedService,
+    imports::{ImportPlanner, PlannedImport},
+};
+
+use super::{ImportWriterOptions, batch::Batch};
+
+/// Plans as many of `services` as fit in one entry, and at least one. A larger difference is staged
+/// in parts, which its last entry publishes. `sequence` is the stream's last sequence number.
+pub(super) fn plan<'a>(
+    services: impl Iterator<Item = &'a ImportedService>,
+    mut planner: ImportPlanner,
+    options: &ImportWriterOptions,
+    sequence: &mut u64,
+) -> Batch {
+    let ImportWriterOptions { ref id, epoch, max_entry_bytes, .. } = *options;
+    let mut batch = Batch::new(0, []);
+    let mut patches = Vec::new();
+    let mut bytes = 0;
+    let mut staged_parts = 0;
+    for service in services {
+        let PlannedImport { patch, withheld } = planner.plan(service);
+        if patch.is_empty() {
+            batch.withheld.push(withheld);
+            continue;
+        }
+        bytes += patch.approximate_bytes();
+        if bytes <= max_entry_bytes {
+            batch.withheld.push(withheld);
+            patches.push(patch);
+            continue;
+        }
+        // Only the first service of an entry can be staged. Any other starts the next batch.
+        if patches.is_empty() {
+            batch.withheld.push(withheld);
+            let mut parts = patch.split(max_entry_bytes);
+            patches.extend(parts.pop());
+            for patch in parts {
+                *sequence += 1;
+                batch.commands.push_back(Command::StageImported {
+                    id: id.clone(),
+                    epoch,
+                    sequence: *sequence,
+                    part: staged_parts,
+                    patch,
+                });
+                staged_parts += 1;
+            }
+        }
+        break;
+    }
+    if !patches.is_empty() {
+        *sequence += 1;
+        batch.commands.push_back(Command::PatchImported {
+            id: id.clone(),
+            epoch,
+            sequence: *sequence,
+            staged_parts,
+            services: patches,
+        });
+    }
+    batch
+}

@@ -1,0 +1,85 @@
+//! Plans imports while some server cannot apply patches, during an upgrade. Services are logged in
+//! full, and one that exceeds an entry becomes visible in parts.
+
+use model::{CheckServiceNode, Str};
+use state::{Command, ImportedService};
+
+use super::{ImportWriterOptions, batch::Batch, entries::pack};
+
+/// Plans one service of any size, or several that fit in one entry.
+pub(super) fn plan(services: Vec<ImportedService>, options: &ImportWriterOptions) -> Batch {
+    let ImportWriterOptions { ref id, epoch, .. } = *options;
+    let command = |services| Command::ReplaceImported { id: id.clone(), epoch, services };
+    match <[ImportedService; 1]>::try_from(services) {
+        Ok([service]) if service.instances.is_empty() => Batch::new(1, [command(vec![service])]),
+        Ok([service]) => Batch::new(1, split_into_parts(service).map(|part| command(vec![part]))),
+        Err(services) => Batch::new(services.len(), [command(services)]),
+    }
+}
+
+/// Splits a service into parts with adjacent key ranges that cover every instance exactly once.
+/// Instances must be sorted by lowercase node name and service ID, as the link delivers them.
+fn split_into_parts(service: ImportedService) -> impl Iterator<Item = ImportedService> {
+    let ImportedService { namespace, name, instances, .. } = service;
+    let parts = pack(instances, CheckServiceNode::approximate_bytes);
+    let starts: Vec<Option<(Str, Str)>> =
+        parts.iter().skip(1).map(|part| part.first().map(instance_key)).chain([None]).collect();
+    let mut from = None;
+    parts.into_iter().zip(starts).map(move |(instances, until)| {
+        let from = std::mem::replace(&mut from, until.clone());
+        ImportedService { namespace: namespace.clone(), name: name.clone(), instances, from, until }
+    })
+}
+
+fn instance_key(instance: &CheckServiceNode) -> (Str, Str) {
+    (instance.node.node.folded().into(), instance.service.id.to_lowercase().into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use model::{Node, NodeService};
+
+    use super::*;
+
+    fn instance(number: u32, bytes: usize) -> CheckServiceNode {
+        let mut service = NodeService::new("Web".into(), "web".into());
+        service.tags = vec!["x".repeat(bytes).into()];
+        let node = Node {
+            id: "".into(),
+            node: format!("Node-{number}").into(),
+            address: "".into(),
+            datacenter: "".into(),
+            partition: "".into(),
+            peer_name: "".into(),
+            tagged_addresses: Default::default(),
+            meta: Default::default(),
+            locality: None,
+            create_index: 0,
+            modify_index: 0,
+        };
+        CheckServiceNode { node: Arc::new(node), service: Arc::new(service), checks: Vec::new() }
+    }
+
+    #[test]
+    fn splits_large_service_into_adjacent_ranges() {
+        let instances = (1..=5).map(|number| instance(number, 100 * 1024)).collect();
+        let service = ImportedService {
+            namespace: "default".into(),
+            name: "web".into(),
+            instances,
+            from: None,
+            until: None,
+        };
+        let parts: Vec<ImportedService> = split_into_parts(service).collect();
+        let key = |node: &str| Some((Str::from(node), Str::from("web")));
+        let ranges: Vec<_> = parts
+            .iter()
+            .map(|part| (part.from.clone(), part.until.clone(), part.instances.len()))
+            .collect();
+        let third = key("node-3");
+        let fifth = key("node-5");
+        assert_eq!(ranges, [(None, third.clone(), 2), (third, fifth.clone(), 2), (fifth, None, 1)]);
+    }
+}
