@@ -9,7 +9,10 @@ use model::{
 use peering::Export;
 use state::{Reader, exports::is_mesh_service, query};
 
-use super::{DiagnosisInput, Findings, services::display_name};
+use super::{
+    DiagnosisInput, Findings,
+    services::{display_name, is_critical},
+};
 use crate::{health::Availability, report::Status};
 
 pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Findings) {
@@ -96,7 +99,7 @@ fn add_imports(reader: &Reader<'_>, input: &DiagnosisInput<'_>, found: &mut Find
         rows.push(row);
     }
     by_service.retain(|_, (instances, proxies)| {
-        !proxies.is_empty() && (instances.is_empty() || !is_down(instances))
+        !proxies.is_empty() && (instances.is_empty() || !instances.iter().all(is_critical))
     });
     let with_status = |status: Status| {
         let services: Vec<Str> = by_service

@@ -40,6 +40,7 @@ pub fn label(diagnosis: &Diagnosis) -> String {
 }
 
 /// Returns the status that a trace gives to the calls which a connected peering's finding is about.
+/// A risk that affects no call yet is a warning.
 pub const fn effect_on_calls(finding: &Finding) -> Status {
     match finding {
         Finding::ExportsUnregistered { .. }

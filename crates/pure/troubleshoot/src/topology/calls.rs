@@ -240,15 +240,14 @@ impl<'l> Calls<'l> {
         let to = &link.destination;
         let ServiceRef { partition, peer, .. } =
             [&link.source, to].into_iter().find(|end| !end.peer.is_local())?;
-        if !to.is_in_catalog() || !to.is_readable(reader) {
+        // Every reader of imports sees this cluster's quota. The peer's needs `peering:read`.
+        let is_hidden = to.peer.is_local() && self.may_hide_peering;
+        if is_hidden || !to.is_in_catalog() || !to.is_readable(reader) {
             return None;
         }
         let read = || {
-            let tenancy = Tenancy::of_partition(partition);
-            let required = Permission::unnamed(Resource::Peering, Access::Read, &tenancy);
             let query = query::PeeringGet { partition: partition.clone(), name: peer.clone() };
-            let is_readable = reader.missing_permission(&required).is_none();
-            let row = is_readable.then(|| reader.query_unfiltered(&query)).flatten()?;
+            let row = reader.query_unfiltered(&query)?;
             self.leader.with_live_state(&row).live
         };
         let live =
