@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 use model::{
     CheckServiceNode, CheckStatus, NodeName, PeerName, PeeringState, PreparedQuery, Scope, Secret,
     ServiceName, Str,
-    acl::Required,
+    acl::{Authorizer, Required},
     config_entry::{Entries, GroupMember},
     coordinate::Distances,
     prepared_query::{NEAR_AGENT, NEAR_IP, PreparedQueryService},
@@ -37,6 +37,68 @@ pub struct ExecuteRequest {
     pub address: Option<IpAddr>,
     /// Seed for shuffling equally ranked instances.
     pub seed: u64,
+    /// If `true`, the result's index also covers the targets that were not tried, so that it can be
+    /// passed to an [`ExecutionWatch`].
+    #[serde(default)]
+    pub tracks_all_targets: bool,
+}
+
+impl ExecuteRequest {
+    /// Returns the query on which a blocking execution waits.
+    pub fn watch(&self) -> ExecutionWatch {
+        ExecutionWatch {
+            partition: self.partition.clone(),
+            query: self.query.clone(),
+            connect: self.connect,
+        }
+    }
+}
+
+/// Query without a result, whose index rises when a prepared query may select other instances.
+/// Unlike an execution it has no seed, so all blocked readers of a prepared query share it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct ExecutionWatch {
+    partition: Str,
+    query: Str,
+    connect: bool,
+}
+
+impl Query for ExecutionWatch {
+    type Output = ();
+
+    /// Reads every target, because the one that an execution selects depends on the caller's ACLs.
+    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) {
+        let Ok(query) = reader.resolve_prepared_query(&self.partition, &self.query) else { return };
+        for target in query_targets(reader, &query) {
+            reader.is_disconnected(&target.scope);
+            reader.query_unfiltered(&target.lookup(&query.service, self.connect));
+        }
+    }
+
+    fn required_permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    /// Returns `true`, so that a change of permissions ends the wait.
+    fn is_filtered(&self) -> bool {
+        true
+    }
+
+    fn is_cacheable(&self) -> bool {
+        true
+    }
+
+    fn row_count((): &()) -> usize {
+        0
+    }
+
+    fn is_fully_visible(&self, (): &(), _: &Authorizer) -> bool {
+        true
+    }
+
+    fn token_override(&self, store: &Store) -> Option<Secret<String>> {
+        store.prepared_query_token(&self.partition, &self.query)
+    }
 }
 
 /// Result of executing a prepared query.
@@ -66,6 +128,9 @@ impl Query for ExecuteRequest {
     type Output = Result<Executed, QueryLookupError>;
 
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output {
+        if self.tracks_all_targets {
+            self.watch().run(reader, leader);
+        }
         // Read the peering without ACL filtering, because reading imported services does not
         // require `peering:read`.
         let is_active = |scope: &Scope| {
@@ -74,7 +139,8 @@ impl Query for ExecuteRequest {
                 leader.with_live_state(&row).peering.state == PeeringState::Active
             })
         };
-        reader.execute(self, &is_active)
+        // A follower can apply an outage, which wakes blocked readers, before it has the status.
+        reader.execute(self, &|scope| is_active(scope) && !reader.is_disconnected(scope))
     }
 
     fn required_permissions(&self, _: KeyListPolicy) -> Required {
@@ -106,6 +172,18 @@ struct Target {
     scope: Scope,
     namespace: Str,
     is_primary: bool,
+}
+
+impl Target {
+    fn lookup(&self, criteria: &PreparedQueryService, connect: bool) -> ServiceQuery {
+        ServiceQuery {
+            scope: self.scope.clone(),
+            namespace: self.namespace.clone(),
+            name: criteria.service.clone(),
+            connect: connect || criteria.connect,
+            tags: Vec::new(),
+        }
+    }
 }
 
 impl Reader<'_> {
@@ -159,13 +237,7 @@ impl Reader<'_> {
         name: &str,
     ) -> Result<Vec<ServiceQuery>, QueryLookupError> {
         let query = self.resolve_prepared_query(partition, name)?;
-        let lookup = |Target { scope, namespace, .. }| ServiceQuery {
-            scope,
-            namespace,
-            name: query.service.service.clone(),
-            connect: true,
-            tags: Vec::new(),
-        };
+        let lookup = |target: Target| target.lookup(&query.service, true);
         Ok(query_targets(self, &query).into_iter().map(lookup).collect())
     }
 
@@ -191,14 +263,7 @@ fn matching_instances(
     criteria: &PreparedQueryService,
     connect: bool,
 ) -> Vec<CheckServiceNode> {
-    let query = ServiceQuery {
-        scope: target.scope.clone(),
-        namespace: target.namespace.clone(),
-        name: criteria.service.clone(),
-        connect: connect || criteria.connect,
-        tags: Vec::new(),
-    };
-    let mut instances = reader.query(&query);
+    let mut instances = reader.query(&target.lookup(criteria, connect));
     instances.retain(|instance| matches_criteria(instance, criteria));
     instances
 }

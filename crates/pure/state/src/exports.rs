@@ -211,6 +211,26 @@ impl PartitionExports<'_, '_> {
         })
     }
 
+    /// Returns `true` if a service is exported to the partition `consumer`, by name or by `*`.
+    pub(crate) fn is_exported_to(
+        &self,
+        consumer: &Str,
+        namespace: &str,
+        name: &ServiceName,
+    ) -> bool {
+        let mut resolver = ConsumerResolver::new(self.reader, self.partition);
+        let consumer = GroupMember::partition(consumer);
+        let covers = |export: &&ExportedService| {
+            let is_in_namespace = export.namespace.eq_ignore_ascii_case(namespace);
+            match &*export.name {
+                "*" => is_in_namespace || &*export.namespace == ALL_NAMESPACES,
+                _ => is_in_namespace && export.name.matches(name),
+            }
+        };
+        let mut exports = self.services().iter().filter(covers);
+        !name.is_consul() && exports.any(|export| resolver.members(export).contains(&consumer))
+    }
+
     /// Returns every exported service with its consumers, with `*` expanded.
     pub(crate) fn resolved(&self) -> Vec<ResolvedExport> {
         let mut all: BTreeMap<QualifiedName, Consumers> = BTreeMap::new();

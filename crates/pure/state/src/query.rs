@@ -27,12 +27,14 @@ mod config;
 mod coordinate;
 mod filter;
 mod gateway;
+mod import_quota;
 mod intention;
 mod kv;
 mod mesh;
 mod multi_catalog;
 mod peering;
 mod prepared_query;
+mod sameness_group;
 mod session;
 pub mod shared_ca;
 mod tenancy;
@@ -56,12 +58,14 @@ pub use self::{
     coordinate::*,
     filter::{AclFilter, Filter},
     gateway::*,
+    import_quota::*,
     intention::*,
     kv::*,
     mesh::*,
     multi_catalog::*,
     peering::*,
     prepared_query::*,
+    sameness_group::*,
     session::*,
     tenancy::*,
     visibility::AclVisible,

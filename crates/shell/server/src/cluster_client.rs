@@ -241,7 +241,15 @@ impl ClusterClient {
         self.query_stale_any(caller, query.erased())?.into_value()
     }
 
-    fn query_stale_any(&self, caller: &Caller, query: AnyQuery<'_>) -> Result<AnyResult, RpcError> {
+    /// Like [`Self::query_stale`], but shares the result instead of copying it.
+    ///
+    /// # Errors
+    /// See [`Self::query_stale`].
+    pub fn query_stale_any(
+        &self,
+        caller: &Caller,
+        query: AnyQuery<'_>,
+    ) -> Result<AnyResult, RpcError> {
         match &self.backend {
             Backend::Local(local) => local.query_stale(caller, query.0),
             Backend::Remote(remote) => remote.query_stale(caller, query.0),

@@ -35,6 +35,7 @@ pub(crate) mod grpc;
 mod inquiries;
 mod mirror;
 pub(crate) mod operations;
+mod outages;
 mod overlay;
 mod pending_routes;
 mod probe;
@@ -178,9 +179,11 @@ impl PeeringManager {
         }
     }
 
-    /// Leader task: dials peers and cleans up deleted peerings until the term ends.
+    /// Leader task: dials peers, records outages and cleans up deleted peerings until the term ends.
     pub(crate) async fn reconcile(&self, term: &Term) {
-        reconcile::reconcile_peerings(self, term).await;
+        let streams = self.overlay();
+        let outages = term.run(outages::record_outages(&self.replica, &streams, term));
+        tokio::join!(biased; reconcile::reconcile_peerings(self, term), outages);
     }
 
     /// Closes all peering streams and discards their freshness proofs (confirmations that imported

@@ -46,6 +46,7 @@ fn execution(name: &str) -> ExecuteRequest {
         agent: "a".into(),
         address: None,
         seed: 1,
+        tracks_all_targets: false,
     }
 }
 

@@ -293,9 +293,18 @@ impl QueryEngine {
         query: &dyn ErasedQuery,
         authorizer: Option<&Arc<Authorizer>>,
     ) -> AnyResult {
+        if query.is_cacheable() {
+            let all = self.cached_result(query);
+            let filtered = authorizer.and_then(|authorizer| {
+                all.state().filtered_results.get_or_retain(authorizer, || {
+                    let restricted = || all.filtered(self.run_restricted(query, authorizer).0);
+                    (!query.is_fully_visible(all.output(), authorizer)).then(restricted)
+                })
+            });
+            return filtered.unwrap_or(all);
+        }
         let value = match authorizer {
             Some(authorizer) => self.run_restricted(query, authorizer).0,
-            None if query.is_cacheable() => return self.cached_result(query),
             None => query.run(&Reader::new(&self.replica.store()), &*self.overlay),
         };
         value.into_result(ResultState::unshared(0))

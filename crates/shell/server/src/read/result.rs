@@ -6,7 +6,7 @@ use std::{
     any::Any,
     fmt,
     hash::{DefaultHasher, Hasher},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 use bytes::Bytes;
@@ -68,6 +68,12 @@ impl<T> CachedResult<T> {
     /// Returns the cache behind [`Self::encoded`], for derived encodings such as a compressed body.
     pub const fn encodings(&self) -> &Encodings {
         &self.state.encodings
+    }
+
+    /// Returns a cache for data that readers derive from the value, which is dropped with the
+    /// result. Returns `None` if another reader has attached a cache of a different type.
+    pub fn derived<D: Any + Default + Send + Sync>(&self) -> Option<&D> {
+        self.state.derived.get_or_init(|| Box::new(D::default())).downcast_ref()
     }
 
     /// Waits until the result may be outdated. Never completes for a result that bypassed the
@@ -179,6 +185,7 @@ pub(crate) struct ResultState {
     pub(crate) watch: Option<Arc<ResultWatch>>,
     pub(crate) encodings: Encodings,
     pub(super) filtered_results: FilteredResults,
+    derived: OnceLock<Box<dyn Any + Send + Sync>>,
 }
 
 impl ResultState {
@@ -189,6 +196,7 @@ impl ResultState {
             index,
             watch: None,
             encodings: Encodings(None),
+            derived: OnceLock::new(),
             filtered_results: FilteredResults::default(),
         }
     }
@@ -199,6 +207,7 @@ impl ResultState {
             index: watch.index,
             watch: Some(Arc::new(watch)),
             encodings: Encodings(Some(Arc::new(cache))),
+            derived: OnceLock::new(),
             filtered_results: FilteredResults::default(),
         }
     }

@@ -155,6 +155,7 @@ rpc_queries! {
     NodeServicesByNameOrId: query::NodeServicesByNameOrId,
     InstanceList: query::InstanceList,
     ServiceInstances: state::ServiceQuery,
+    GroupInstances: query::GroupInstances,
     InstancesOfKind: query::InstancesOfKind,
     ImportedInstances: query::ImportedInstances,
     NodeChecks: query::NodeChecks,
@@ -186,6 +187,7 @@ rpc_queries! {
     PeeringList: query::PeeringList,
     PeerState: query::PeerState,
     ImportSources: query::ImportSources,
+    ImportQuotaGet: query::ImportQuotaGet,
     TrustBundleGet: query::TrustBundleGet,
     CaRootsGet: query::CaRootsGet,
     CaConfigurationGet: query::CaConfigurationGet,
@@ -200,6 +202,7 @@ rpc_queries! {
     NamespaceGet: query::NamespaceGet,
     NamespaceList: query::NamespaceList,
     PreparedQueryExecute: state::ExecuteRequest,
+    PreparedQueryWatch: state::ExecutionWatch,
     ProxyPlan: mesh::planner::PlanQuery,
     ProxyEndpoints: mesh::plan::EndpointsQuery,
     ReleasedProxyPlan: mesh::released::ReleasedPlanQuery,
@@ -207,6 +210,7 @@ rpc_queries! {
     ServiceCallers: mesh::CallersQuery,
     CallDestination: troubleshoot::destination::DestinationQuery,
     MergedServiceInstances: query::MergeCentralConfig<state::ServiceQuery>,
+    MergedGroupInstances: query::MergeCentralConfig<query::GroupInstances>,
     MergedIngressInstances: query::MergeCentralConfig<query::IngressInstances>,
     MergedNodeServices: query::MergeCentralConfig<query::NodeServicesByNameOrId>,
     ConfigEntryLists: Vec<query::ConfigEntryList>,
@@ -221,6 +225,19 @@ rpc_queries! {
 }
 
 impl QueryRequest {
+    /// Returns the error to report if a server cannot decode this query, for the queries that
+    /// servers of the previous release lack.
+    pub(crate) fn unsupported_error(&self) -> Option<RpcError> {
+        let feature = match self {
+            Self::GroupInstances(_) | Self::MergedGroupInstances(_) => "lookups by sameness group",
+            Self::PreparedQueryWatch(_) => "blocking on the execution of a prepared query",
+            _ => return None,
+        };
+        Some(RpcError::InvalidRequest(format!(
+            "a server does not support {feature}; upgrade all servers to Proconsul 0.4.0 or later"
+        )))
+    }
+
     /// Rejects a batch of more than [`MAX_BATCH_QUERIES`], because each query adds to the result.
     pub(crate) fn check_batch_size(&self) -> Result<(), RpcError> {
         let count = match self {

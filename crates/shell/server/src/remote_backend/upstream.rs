@@ -299,7 +299,9 @@ impl Upstream {
         let sent = self.servers.position();
         let floor = if accepts_lag { 0 } else { sent.seen };
         let request = ReadRequest { target, consistency, floor, known, wait };
-        let ReadReply { mut meta, body } = self.forwarder.call(server, READ, &request).await?;
+        let reply = self.forwarder.call(server, READ, &request).await;
+        let ReadReply { mut meta, body } =
+            reply.map_err(|failure| explain_unsupported(failure, &target.subject))?;
         let is_current = consistency != Consistency::Stale || !accepts_lag;
         let epoch = self.servers.observe_read(sent, meta.applied, is_current);
         if is_current {
@@ -310,6 +312,19 @@ impl Upstream {
     }
 }
 
+/// Replaces the decoding error with which an older server rejects a newer query. Released servers
+/// identify that error only by its text.
+fn explain_unsupported(failure: Failure, subject: &Subject) -> Failure {
+    match (&failure, subject) {
+        (Failure::Failed(RpcError::InvalidRequest(text)), Subject::Query(query))
+            if text.contains("failed to decode an RPC message") =>
+        {
+            query.unsupported_error().map_or(failure, Failure::Failed)
+        }
+        _ => failure,
+    }
+}
+
 fn local_time() -> Timestamp {
     Timestamp::from_millis(rt::unix_millis())
 }
@@ -317,4 +332,20 @@ fn local_time() -> Timestamp {
 /// Returns a random duration of at most `whole`.
 pub(super) fn random_part(whole: Duration) -> Duration {
     whole * u32::try_from(random_below(1_000)).unwrap_or(0) / 1_000
+}
+
+#[test]
+fn names_the_feature_that_an_older_server_lacks() {
+    use crate::{forward::decode, read::rpc_query::QueryRequest};
+
+    let watch = serde_json::json!({"partition": "default", "query": "db", "connect": false});
+    let query = QueryRequest::PreparedQueryWatch(serde_json::from_value(watch).unwrap());
+    let subject = Subject::Query(query);
+    let explain = |error: RpcError| match explain_unsupported(error.into(), &subject) {
+        Failure::Failed(error) => error.to_string(),
+        _ => panic!("the failure has become transient"),
+    };
+    let text = explain(decode::<QueryRequest>(b"\x81\xa7Unknown\xc0").unwrap_err());
+    assert!(text.starts_with("a server does not support blocking on the execution"), "{text}");
+    assert_eq!(explain(RpcError::InvalidRequest("other".into())), "other");
 }

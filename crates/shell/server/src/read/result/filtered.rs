@@ -16,6 +16,7 @@ type Slot = Mutex<Option<(Weak<dyn ErasedResult>, bool)>>;
 #[derive(Debug, Default)]
 pub(crate) struct FilteredResults {
     slots: Mutex<Vec<Entry>>,
+    retained: Mutex<Option<(Arc<Authorizer>, Option<AnyResult>)>>,
 }
 
 #[derive(Debug)]
@@ -43,6 +44,19 @@ impl FilteredResults {
         let (result, is_filtered) = filter();
         *cached = Some((Arc::downgrade(&result.0), is_filtered));
         (result, is_filtered)
+    }
+
+    /// Like [`Self::get_or_compute`], but retains the version for the most recent permissions even
+    /// while no reader holds it. One version suffices for DNS, which uses a single token. `None`
+    /// stands for the unfiltered result, which must not refer to itself.
+    pub(crate) fn get_or_retain(
+        &self,
+        permissions: &Arc<Authorizer>,
+        filter: impl FnOnce() -> Option<AnyResult>,
+    ) -> Option<AnyResult> {
+        let mut retained = self.retained.lock();
+        retained.take_if(|(previous, _)| *previous != *permissions);
+        retained.get_or_insert_with(|| (Arc::clone(permissions), filter())).1.clone()
     }
 
     fn slot(&self, permissions: &Arc<Authorizer>) -> Arc<Slot> {

@@ -118,6 +118,14 @@ fn check_catalog(checker: &mut RoundTripChecker) {
     checker.check(CatalogOverview { scope: scope(), namespace: default_name() });
     checker.check(CoordinateList { partition: default_name() });
     checker.check(NodeCoordinates { partition: default_name(), node: node() });
+    let group = checker.check(GroupInstances {
+        tenancy: tenancy(),
+        group: "regions".into(),
+        service: web(),
+        connect: false,
+        tags: Vec::new(),
+    });
+    checker.check(MergeCentralConfig(group));
     checker.check(MergeCentralConfig(instances));
     checker.check(MergeCentralConfig(ingress));
     checker.check(MergeCentralConfig(by_id));
@@ -145,6 +153,7 @@ fn check_mesh(checker: &mut RoundTripChecker) {
     checker.check(IntentionGet::ById { partition: default_name(), id: "1".into() });
     let nodes = BTreeSet::from(["node-1".into()]);
     checker.check(NodesByDistance { tenancy: tenancy(), from: "node-1".into(), nodes });
+    checker.check(ImportQuotaGet);
     checker.check(CaRootsGet);
     checker.check(CaConfigurationGet);
     checker.check(VirtualAddressGet {
@@ -223,7 +232,7 @@ fn check_remaining_queries(checker: &mut RoundTripChecker) {
     });
     let name = || Str::from("4f3e2d1c-0b9a-x887-9665-544332211000");
     checker.check(PreparedQueryResolve { partition: default_name(), name: name() });
-    checker.check(ExecuteRequest {
+    let execution = checker.check(ExecuteRequest {
         partition: default_name(),
         query: name(),
         limit: 1,
@@ -232,7 +241,9 @@ fn check_remaining_queries(checker: &mut RoundTripChecker) {
         agent: "node-1".into(),
         address: Some([10, 0, 0, 1].into()),
         seed: 7,
+        tracks_all_targets: true,
     });
+    checker.check(execution.watch());
 }
 
 #[test]

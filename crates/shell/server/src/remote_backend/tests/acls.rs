@@ -9,23 +9,34 @@ use state::AclCommand;
 use super::*;
 use crate::{AclObject, SetAclObject, SetToken};
 
-fn settings(down_policy: &str) -> AclSettings {
+pub(super) fn settings(down_policy: &str) -> AclSettings {
     let (default_policy, down_policy) = (DefaultPolicy::Deny, down_policy.to_owned());
     AclSettings { enabled: true, default_policy, down_policy, ..AclSettings::default() }
 }
 
-async fn start() -> TestCluster {
+pub(super) async fn start() -> TestCluster {
     TestCluster::start_with(3, |options| options.acl = settings("deny")).await
 }
 
 /// Creates a token that may read the keys below `prefix`.
 async fn create_token(cluster: &TestCluster, prefix: &str) -> (Caller, Command) {
-    let (leader, tenancy) = (cluster.client(cluster.leader().await), Tenancy::default());
-    let rules = format!("key_prefix \"{prefix}\" {{ policy = \"read\" }}").into();
-    let policy = Arc::new(Policy { name: prefix.into(), rules, ..Policy::new(&tenancy) });
+    token_with_rules(cluster, prefix, &format!("key_prefix \"{prefix}\" {{ policy = \"read\" }}"))
+        .await
+}
+
+/// Creates a token with the policy `name`, and also returns the command that deletes the token.
+pub(super) async fn token_with_rules(
+    cluster: &TestCluster,
+    name: &str,
+    rules: &str,
+) -> (Caller, Command) {
+    let leader = cluster.client(cluster.leader().await);
+    let tenancy = Tenancy::default();
+    let policy =
+        Arc::new(Policy { name: name.into(), rules: rules.into(), ..Policy::new(&tenancy) });
     leader.operate(&Caller::Server, SetAclObject(AclObject::Policy(policy))).await.unwrap();
     let mut token = Token::new(&tenancy, "".into(), Secret::default());
-    token.grants = from_json(json!({"Policies": [{"Name": prefix}]}));
+    token.grants = from_json(json!({"Policies": [{"Name": name}]}));
     let token = leader.operate(&Caller::Server, SetToken::Create { token, ttl: 0 }).await.unwrap();
     let accessor = token.accessor_id.clone();
     let delete = AclCommand::TokenDelete { tenancy, accessor, caller_fingerprint: None };

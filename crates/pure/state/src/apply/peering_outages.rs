@@ -1,0 +1,38 @@
+//! Records the peerings whose stream is down.
+//!
+//! Stream status is otherwise not replicated. Lookups that fail over need this part of it in the
+//! store, because only a write raises their index and wakes their blocking queries.
+
+use std::collections::BTreeSet;
+
+use model::{
+    Str,
+    config_entry::{Entries, EntryKind, SamenessGroup},
+};
+
+use super::transaction::Transaction;
+use crate::{Key, Reader, Reply, Store};
+
+pub(super) fn replace(tx: &mut Transaction<'_>, ids: &BTreeSet<Str>) -> Reply {
+    let previous = recorded(tx.store);
+    for id in previous.difference(ids) {
+        tx.remove(|store| &mut store.peering_outages, &Key::of(&[id]));
+    }
+    for id in ids.difference(&previous) {
+        tx.put(|store| &mut store.peering_outages, Key::of(&[id]), ());
+    }
+    Reply::Done
+}
+
+/// Returns the IDs of the last [`crate::Command::PeeringOutages`].
+pub fn recorded(store: &Store) -> BTreeSet<Str> {
+    let keys = store.peering_outages.rows.keys().filter_map(Key::parts_exact::<1>);
+    keys.map(|[id]| id.into()).collect()
+}
+
+/// Returns `true` if a sameness group or a prepared query could fail over to a peer.
+pub fn affect_lookups(store: &Store) -> bool {
+    store.has_peerings()
+        && (!store.prepared_queries.rows.is_empty()
+            || !Reader::new(store).entries(SamenessGroup::KIND).is_empty())
+}

@@ -1,0 +1,155 @@
+//! Service lookups across the members of a sameness group.
+//!
+//! The query returns the instances of every member. The caller applies its own filters and then
+//! calls [`GroupMode::select`], so that a member whose instances are all filtered out is skipped,
+//! and lookups with different filters share one cached result.
+
+use std::sync::Arc;
+
+use model::{
+    CheckServiceNode, NodeService, Scope, ServiceName, Str, Tenancy,
+    acl::Required,
+    config_entry::{Entries, GroupMember},
+};
+use serde::{Deserialize, Serialize};
+
+use super::{AclFilter, Filter, KeyListPolicy, ServiceRows, StoreQuery};
+use crate::{Key, Reader, ServiceQuery};
+
+/// Query for a service's instances at the members of a sameness group, in failover order. Returns
+/// `None` if the group does not exist. Members without a readable instance are omitted.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GroupInstances {
+    /// The partition of the group, and the namespace of the service.
+    pub tenancy: Tenancy,
+    pub group: Str,
+    pub service: ServiceName,
+    /// See [`ServiceQuery::connect`].
+    pub connect: bool,
+    /// See [`ServiceQuery::tags`].
+    pub tags: Vec<Str>,
+}
+
+/// The instances of a service at one member of a sameness group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberInstances {
+    pub scope: Scope,
+    /// `true` for a peer whose stream is down, so that the health of its instances may be outdated.
+    pub is_disconnected: bool,
+    pub instances: Vec<CheckServiceNode>,
+}
+
+/// The members of a group from which a lookup takes its instances.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupMode {
+    /// The first member that has a healthy instance.
+    Failover,
+    /// Every member that has a healthy instance.
+    AllMembers,
+}
+
+impl GroupMode {
+    /// Returns the positions of the members to use. Disconnected peers are used only if no other
+    /// member has an instance for which `is_healthy` holds.
+    pub fn select(
+        self,
+        members: &[MemberInstances],
+        is_healthy: impl Fn(&CheckServiceNode) -> bool,
+    ) -> Vec<usize> {
+        let max = if self == Self::Failover { 1 } else { members.len() };
+        let among = |is_disconnected: bool| -> Vec<usize> {
+            let usable = members.iter().enumerate().filter(|(_, member)| {
+                member.is_disconnected == is_disconnected
+                    && member.instances.iter().any(&is_healthy)
+            });
+            usable.map(|(position, _)| position).take(max).collect()
+        };
+        let connected = among(false);
+        if connected.is_empty() { among(true) } else { connected }
+    }
+}
+
+impl GroupInstances {
+    fn member_query(&self, scope: &Scope) -> ServiceQuery {
+        ServiceQuery {
+            scope: scope.clone(),
+            namespace: self.tenancy.namespace.clone(),
+            name: self.service.clone(),
+            connect: self.connect,
+            tags: self.tags.clone(),
+        }
+    }
+
+    fn read_member(&self, reader: &Reader<'_>, member: &GroupMember) -> Option<MemberInstances> {
+        let Tenancy { partition: home, namespace } = &self.tenancy;
+        let scope = if member.peer.is_local() {
+            Scope::local(&member.partition)
+        } else {
+            Scope::peer(home, &member.peer)
+        };
+        if scope.partition != *home
+            && !reader.exports(&scope.partition).is_exported_to(home, namespace, &self.service)
+        {
+            return None;
+        }
+        let instances = self.member_query(&scope).read(reader);
+        (!instances.is_empty()).then(|| {
+            let is_disconnected = reader.is_disconnected(&scope);
+            MemberInstances { scope, is_disconnected, instances }
+        })
+    }
+
+    /// Applies the ACL rules of a direct lookup at the member.
+    fn filter_member(
+        &self,
+        member: MemberInstances,
+        acl: &AclFilter<'_>,
+    ) -> Option<MemberInstances> {
+        let required = self.member_query(&member.scope).permissions(KeyListPolicy::Disabled);
+        let mut member = acl.retain_one(Some(member), |_| acl.allows(&required))?;
+        member.instances = acl.retain_visible(member.instances);
+        (!member.instances.is_empty()).then_some(member)
+    }
+}
+
+impl StoreQuery for GroupInstances {
+    type Rows = Option<Vec<MemberInstances>>;
+
+    const CACHEABLE: bool = true;
+
+    fn read(&self, reader: &Reader<'_>) -> Self::Rows {
+        let members = reader.sameness_group(&self.tenancy.partition, &self.group)?.all_members();
+        Some(members.iter().filter_map(|member| self.read_member(reader, member)).collect())
+    }
+
+    fn permissions(&self, _: KeyListPolicy) -> Required {
+        Required::Nothing
+    }
+
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|query, rows, acl| {
+            Some(rows?.into_iter().filter_map(|member| query.filter_member(member, acl)).collect())
+        })
+    }
+
+    fn size(rows: &Self::Rows) -> usize {
+        rows.iter().flatten().map(|member| member.instances.len()).sum()
+    }
+}
+
+impl ServiceRows for Option<Vec<MemberInstances>> {
+    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>> {
+        self.iter_mut().flatten().flat_map(|member| member.instances.services_mut())
+    }
+}
+
+impl Reader<'_> {
+    /// Returns `true` if `scope` is that of a peering that has ended or has a recorded outage.
+    pub(crate) fn is_disconnected(&self, scope: &Scope) -> bool {
+        !scope.is_local()
+            && self.peering(&scope.partition, &scope.peer).is_some_and(|row| {
+                let outage = self.get(&self.store.peering_outages, &Key::of(&[&row.peering.id]));
+                outage.is_some() || !row.peering.state.is_live()
+            })
+    }
+}

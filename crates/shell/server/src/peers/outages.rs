@@ -1,0 +1,64 @@
+//! Leader task that commits the set of disconnected peers, for lookups that fail over.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use model::{PeeringState, Str};
+use raft::rt;
+use state::{Command, Store, TableId, peering_outages, query::LeaderView};
+
+use crate::{replica::Replica, tasks::Term};
+
+/// Interval between two checks. It also limits the writes that a flapping stream can cause.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time that peers have to connect to a new leader before they count as disconnected.
+const RECONNECT_GRACE: Duration = Duration::from_secs(10);
+/// Tables that [`peering_outages::affect_lookups`] reads.
+const WATCHED_TABLES: [TableId; 3] = [TableId::Peerings, TableId::Config, TableId::PreparedQueries];
+
+pub(super) async fn record_outages(replica: &Replica, streams: &impl LeaderView, term: &Term) {
+    let grace_ends_at = rt::now() + RECONNECT_GRACE;
+    // The streams are polled, because a silent peer becomes `FAILING` without an event.
+    while wait_until_needed(replica, term).await && term.sleep(CHECK_INTERVAL).await {
+        let is_in_grace = rt::now() < grace_ends_at;
+        let command = next_command(&replica.store(), streams, is_in_grace);
+        if let Some(command) = command
+            && let Err(error) = Box::pin(replica.command(command)).await
+        {
+            tracing::debug!(%error, "failed to record the disconnected peers; retrying");
+        }
+    }
+}
+
+/// Waits until there are outages to detect or to remove. Returns `false` if the term ends first.
+async fn wait_until_needed(replica: &Replica, term: &Term) -> bool {
+    let is_needed = || {
+        let store = replica.store();
+        peering_outages::affect_lookups(&store) || !peering_outages::recorded(&store).is_empty()
+    };
+    if is_needed() {
+        return true;
+    }
+    let mut changes = replica.consensus().subscribe_to(&WATCHED_TABLES);
+    is_needed() || term.next_change(&mut changes, false).await
+}
+
+/// Returns the command that brings the store up to date, if one is needed and every server knows
+/// it. During the grace period, outages only end.
+fn next_command(store: &Store, streams: &impl LeaderView, is_in_grace: bool) -> Option<Command> {
+    let recorded = peering_outages::recorded(store);
+    let mut ids = disconnected(store, streams);
+    ids.retain(|id| !is_in_grace || recorded.contains(id));
+    let command = (ids != recorded).then_some(Command::PeeringOutages { ids })?;
+    (command.since() <= store.apply_version()).then_some(command)
+}
+
+fn disconnected(store: &Store, streams: &impl LeaderView) -> BTreeSet<Str> {
+    if !peering_outages::affect_lookups(store) {
+        return BTreeSet::new();
+    }
+    let down = store.all_peerings().into_iter().filter(|row| {
+        state::peering::has_ever_connected(store, &row.peering)
+            && streams.with_live_state(row).peering.state != PeeringState::Active
+    });
+    down.map(|row| row.peering.id.clone()).collect()
+}
