@@ -1,10 +1,13 @@
 //! `/v1/health/…`. Every read honours `?peer=`, even where Consul ignores it.
 
+mod sameness_group;
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{CheckServiceNode, CheckStatus, HealthCheck, PeerName, ServiceName, Str, Tenancy};
 use state::{ServiceQuery, query};
 
+use self::sameness_group::GroupLookup;
 use crate::{
     call::{Call, near::DistanceSorter, peer_meta::PeeringLookup, read::ReadResult},
     error::HttpError,
@@ -17,7 +20,9 @@ const MISSING_SERVICE: &str = "Missing service name";
 /// `/v1/health/service/NAME`. A request with `?peer=` and no name is a health check of the peering:
 /// it returns all instances imported from the peer, or 503 if the peering is not active.
 pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
-    reject_sameness_groups(&call)?;
+    if let Some(group) = GroupLookup::requested(&call)? {
+        return Box::pin(group.reply(false)).await;
+    }
     if call.path_suffix.is_empty() && !call.peer().is_empty() {
         return list_imported_instances(&call).await;
     }
@@ -27,7 +32,9 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
 
 /// `/v1/health/connect/NAME`
 pub(super) async fn connect(call: Call) -> Result<Reply, HttpError> {
-    reject_sameness_groups(&call)?;
+    if let Some(group) = GroupLookup::requested(&call)? {
+        return Box::pin(group.reply(true)).await;
+    }
     let name = call.required_suffix(MISSING_SERVICE)?.into();
     list_instances(&call, name, true).await
 }
@@ -57,7 +64,11 @@ async fn list_imported_instances(call: &Call) -> Result<Reply, HttpError> {
 
 /// `/v1/health/ingress/NAME`: the ingress gateways that expose a service.
 pub(super) async fn ingress(call: Call) -> Result<Reply, HttpError> {
-    reject_sameness_groups(&call)?;
+    if GroupLookup::requested(&call)?.is_some() {
+        return Err(HttpError::bad_request(
+            "ingress gateways cannot be looked up by sameness group; remove ?sameness-group=",
+        ));
+    }
     let service = call.required_suffix(MISSING_SERVICE)?.into();
     let query = query::IngressInstances { tenancy: call.tenancy()?, service };
     instances_reply(
@@ -99,13 +110,21 @@ async fn serialize_instances(
     if let Some(near) = near {
         near.sort(&mut instances, |instance| &instance.node.node).await?;
     }
-    let (passing_only, meta_filter) = (call.flag_param("passing")?, call.node_meta_filter());
+    call.serialize_json(&filter_instances(call, instances).await?)
+}
+
+/// Applies `?passing`, `?node-meta=` and `?filter=`.
+async fn filter_instances(
+    call: &Call,
+    mut instances: Vec<CheckServiceNode>,
+) -> Result<Vec<CheckServiceNode>, HttpError> {
+    let passing_only = call.flag_param("passing")?;
+    let meta_filter = call.node_meta_filter();
     instances.retain(|instance| {
         meta_filter.matches(&instance.node.meta)
             && (!passing_only || instance.status() == CheckStatus::Passing)
     });
-    let instances = call.apply_filter(instances, CHECK_SERVICE_NODE).await?;
-    call.serialize_json(&instances)
+    call.apply_filter(instances, CHECK_SERVICE_NODE).await
 }
 
 /// `/v1/health/node/NAME`
@@ -184,20 +203,4 @@ async fn serialize_checks(
 
 fn sort_key(check: &Arc<HealthCheck>) -> (&str, &str) {
     (&check.node, &check.check_id)
-}
-
-/// Rejects `?sameness-group=`, which is not supported. If the parameter were ignored, the result
-/// could be mistaken for a service without instances.
-fn reject_sameness_groups(call: &Call) -> Result<(), HttpError> {
-    let group = call.params.value("sg").or_else(|| call.params.value("sameness-group"));
-    match (group, call.peer()) {
-        (None, _) => Ok(()),
-        (Some(group), "") => Err(HttpError::internal(format!(
-            "health queries by sameness group are not supported; query each member of {group:?} \
-             with ?peer= or ?partition="
-        ))),
-        (Some(_), _) => {
-            Err(HttpError::bad_request("peer-name and sameness-group are mutually exclusive"))
-        }
-    }
 }

@@ -115,6 +115,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         agent: call.api.agent().local().node().node.clone().into(),
         address: call.client_address(),
         seed: rand::random(),
+        tracks_all_targets: true,
     };
     let mut request = call.read_options()?;
     let cached = request.cached.then(|| {
@@ -128,6 +129,10 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         execution.seed = execution.agent.bytes().fold(0, mix);
         call.cluster().keep_cached(&call.caller, execution.erased());
         request = request.stale();
+    }
+    if request.min_index > 0 {
+        // The execution follows the wait, so it uses the token that the query has by then.
+        Box::pin(call.query(&execution.watch(), request)).await?;
     }
     let (executed, meta) = call.query(&execution, request.non_blocking()).await?.into_parts();
     let (executed, mut meta) =

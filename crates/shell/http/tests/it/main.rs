@@ -31,6 +31,7 @@ mod profiles;
 mod queries;
 mod reads;
 mod restore_warnings;
+mod sameness_groups;
 mod service_exports;
 mod services;
 mod sessions;
