@@ -1,9 +1,10 @@
-//! Builds the full set of records for a name in one of the served zones. External names that must
+//! Builds the records for a name in one of the served zones. External names that must
 //! first be resolved by a recursor are collected for the caller.
 
 mod alias;
 mod authority;
 mod hint;
+mod instances;
 mod locality;
 mod node;
 mod prepared_query;
@@ -21,6 +22,7 @@ use crate::{
     location::Location,
     lookup::Catalog,
     name::{self, ParsedName},
+    truncate::Capacity,
     ttl,
 };
 
@@ -83,15 +85,17 @@ pub(crate) struct Question<'a> {
     pub(crate) zone: &'a DomainName,
     /// Number of CNAMEs that may still be followed.
     pub(crate) remaining_cnames: u8,
+    pub(crate) capacity: Capacity,
 }
 
 impl Answerer<'_> {
-    /// Returns all records for a question.
+    /// Returns the records for a question. Those of a service end after the first that cannot fit.
     pub(crate) fn answer(&self, question: &Question<'_>) -> Draft {
         let mut draft = self.lookup_records(question);
         // Add a hint only for the original question, not for a CNAME target. The hint is sent as an
         // EDNS option, so the client must support EDNS.
         if draft.rcode == Rcode::NxDomain
+            && draft.hint.is_none()
             && self.supports_edns
             && question.remaining_cnames == MAX_CNAME_DEPTH
         {

@@ -1,4 +1,4 @@
-//! A complete answer, before truncation to the transport's size limit.
+//! An answer before truncation to the transport's size limit.
 
 use crate::Record;
 

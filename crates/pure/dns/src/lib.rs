@@ -7,7 +7,7 @@
 //! 3. [`parse`] turns the labels into a lookup: service, node, prepared query, virtual IP and so
 //!    on, with its partition, namespace and peer or datacenter.
 //! 4. The lookup becomes queries to the state store, and their results become the records of a
-//!    [`Draft`].
+//!    [`Draft`]. Instances are drawn at random until the response is full.
 //! 5. The draft is truncated to the transport's size limit and encoded.
 //!
 //! Names outside the zones, including CNAME targets, need a recursor. The responder returns such
@@ -25,6 +25,7 @@ mod reverse;
 mod zone;
 
 mod address;
+mod candidates;
 mod lookup;
 mod source;
 mod text;
@@ -40,12 +41,13 @@ pub mod recurse;
 mod respond;
 
 pub use answer::{AnswerContext, ExecuteQuery, PreparedQueryCall, Resolved};
+pub use candidates::CandidateCache;
 pub use domain_name::DomainName;
 pub use draft::{Draft, Rcode};
-pub use location::{Cluster, Location};
+pub use location::{Cluster, Group, Location};
 pub use name::{ParsedName, parse};
 pub use record::{Authority, Record, RecordData, RecordType, Service};
 pub use request::{Edns, Request, Subnet, Transport};
 pub use respond::{PendingAnswer, Responder, Step};
-pub use source::{Lookup, Source};
+pub use source::{Lookup, ReadFailure, SharedRows, Source, unshared};
 pub use zone::{InvalidDomain, Zone};

@@ -1,4 +1,7 @@
-//! Parses the suffix after the lookup keyword: namespace, partition, and datacenter or peer.
+//! Parses the suffix after the lookup keyword: namespace, partition, sameness group, and
+//! datacenter or peer.
+
+use state::query::GroupMode;
 
 /// Keyword that follows a port name.
 const PORT_KEYWORD: &str = "port";
@@ -11,6 +14,15 @@ pub struct Location {
     /// Namespace named in the query, or `None` to use the default namespace.
     pub namespace: Option<String>,
     pub cluster: Cluster,
+    /// Set only in a `service` lookup that names no peer.
+    pub group: Option<Group>,
+}
+
+/// The sameness group that a name refers to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    pub name: String,
+    pub mode: GroupMode,
 }
 
 /// The cluster that a name refers to.
@@ -32,15 +44,18 @@ enum SuffixKeyword {
     Partition,
     Datacenter,
     Peer,
+    Group(GroupMode),
 }
 
 impl SuffixKeyword {
     fn parse(label: &str) -> Option<Self> {
-        const KEYWORDS: [(&str, SuffixKeyword); 4] = [
+        const KEYWORDS: [(&str, SuffixKeyword); 6] = [
             ("ns", SuffixKeyword::Namespace),
             ("ap", SuffixKeyword::Partition),
             ("dc", SuffixKeyword::Datacenter),
             ("peer", SuffixKeyword::Peer),
+            ("sg", SuffixKeyword::Group(GroupMode::Failover)),
+            ("sg-all", SuffixKeyword::Group(GroupMode::AllMembers)),
         ];
         KEYWORDS
             .iter()
@@ -55,6 +70,10 @@ impl Location {
     /// The suffix is empty, a bare `<datacenter>`, or a sequence of these pairs in any order:
     /// `<namespace>.ns`, `<partition>.ap`, and either `<datacenter>.dc` or `<peer>.peer`.
     pub(crate) fn parse(suffix: &[&str]) -> Option<Self> {
+        Self::parse_with_group(suffix).filter(|location| location.group.is_none())
+    }
+
+    fn parse_with_group(suffix: &[&str]) -> Option<Self> {
         let mut location = Self::default();
         if let [datacenter] = suffix {
             location.cluster = Cluster::Datacenter((*datacenter).to_owned());
@@ -66,16 +85,19 @@ impl Location {
             match SuffixKeyword::parse(keyword)? {
                 SuffixKeyword::Namespace => set_once(&mut location.namespace, name)?,
                 SuffixKeyword::Partition => set_once(&mut location.partition, name)?,
+                SuffixKeyword::Group(mode) => set_once(&mut location.group, Group { name, mode })?,
                 _ if location.cluster != Cluster::Local => return None,
                 SuffixKeyword::Datacenter => location.cluster = Cluster::Datacenter(name),
                 SuffixKeyword::Peer => location.cluster = Cluster::Peer(name),
             }
         }
-        Some(location)
+        let names_peer = matches!(location.cluster, Cluster::Peer(_));
+        (!names_peer || location.group.is_none()).then_some(location)
     }
 
-    /// Like [`Self::parse`], but also accepts a `<port>.port` pair and returns the port name.
-    pub(crate) fn parse_with_port(suffix: &[&str]) -> Option<(Option<String>, Self)> {
+    /// Parses the suffix of a `service` lookup, which may also have `<group>.sg` or
+    /// `<group>.sg-all`, and `<port>.port`. Returns the port name with the location.
+    pub(crate) fn parse_service(suffix: &[&str]) -> Option<(Option<String>, Self)> {
         let mut port = None;
         let mut rest = Vec::new();
         for pair in suffix.chunks(2) {
@@ -86,7 +108,7 @@ impl Location {
                 other => rest.extend_from_slice(other),
             }
         }
-        Some((port, Self::parse(&rest)?))
+        Some((port, Self::parse_with_group(&rest)?))
     }
 
     /// Returns `true` if the suffix consists of a single keyword, such as `peer` or `port`. Such a
@@ -117,8 +139,8 @@ impl Location {
 }
 
 /// Sets `field`, returning `None` if it was already set.
-fn set_once(field: &mut Option<String>, name: String) -> Option<()> {
-    field.replace(name).is_none().then_some(())
+fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
+    field.replace(value).is_none().then_some(())
 }
 
 #[cfg(test)]
@@ -137,7 +159,7 @@ mod tests {
         let full = |cluster| {
             let partition = Some("team".to_owned());
             let namespace = Some("dev".to_owned());
-            Some(Location { partition, namespace, cluster })
+            Some(Location { partition, namespace, cluster, group: None })
         };
         let dc = Cluster::Datacenter("dc1".into());
         let peer = Cluster::Peer("east".into());
@@ -164,7 +186,7 @@ mod tests {
         #[test]
         fn parsed_parts_come_from_the_input(labels in prop::collection::vec("[a-z]{1,3}|ns|ap|dc|peer", 0..10)) {
             let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
-            if let Some(Location { partition, namespace, cluster }) = Location::parse(&labels) {
+            if let Some(Location { partition, namespace, cluster, .. }) = Location::parse(&labels) {
                 let other = match cluster {
                     Cluster::Local => None,
                     Cluster::Datacenter(name) | Cluster::Peer(name) => Some(name),

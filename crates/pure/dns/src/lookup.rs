@@ -8,10 +8,10 @@ use model::{
 };
 use state::{
     ServiceQuery,
-    query::{self, StoreQuery},
+    query::{self, MemberInstances, StoreQuery},
 };
 
-use crate::source::{Lookup, Source};
+use crate::source::{Lookup, SharedRows, Source};
 
 /// Read-only view of the catalog, backed by a [`Source`].
 #[derive(Clone, Copy)]
@@ -32,6 +32,12 @@ pub(crate) struct InstanceSelector<'a> {
     pub(crate) ingress: bool,
 }
 
+impl InstanceSelector<'_> {
+    fn tags(&self) -> Vec<Str> {
+        self.tag.iter().map(|tag| tag.to_ascii_lowercase().into()).collect()
+    }
+}
+
 /// The node or service that an IP address belongs to.
 pub(crate) enum AddressOwner {
     Node(NodeName),
@@ -43,38 +49,36 @@ impl<'a> Catalog<'a> {
         Self { source, only_passing }
     }
 
-    fn query<Q: StoreQuery>(&self, query: &Q) -> Q::Rows
+    fn query<Q: StoreQuery>(&self, query: &Q) -> Arc<dyn SharedRows<Q::Rows>>
     where
         dyn Source + 'a: Lookup<Q>,
     {
         self.source.lookup(query)
     }
 
-    /// Returns the matching instances that are neither critical nor in maintenance. If
-    /// `only_passing` is set, instances with warnings are excluded too.
-    pub(crate) fn healthy_instances(
-        &self,
-        selector: &InstanceSelector<'_>,
-    ) -> Vec<CheckServiceNode> {
-        let mut instances = self.instances(selector);
+    /// Returns `true` if the instance is neither critical nor in maintenance. If `only_passing` is
+    /// set, it must have no warning either.
+    pub(crate) fn is_healthy(&self, instance: &CheckServiceNode) -> bool {
         // External monitors may report custom statuses, which are treated like warnings.
         let is_acceptable = |check: &Arc<HealthCheck>| match check.status.known() {
             Some(CheckStatus::Passing) => true,
             Some(CheckStatus::Critical | CheckStatus::Maintenance) => false,
             Some(CheckStatus::Warning) | None => !self.only_passing,
         };
-        instances.retain(|instance| instance.checks.iter().all(is_acceptable));
-        instances
+        instance.checks.iter().all(is_acceptable)
     }
 
     /// Returns `true` if any instance matches, regardless of health.
     pub(crate) fn has_instances(&self, selector: &InstanceSelector<'_>) -> bool {
-        !self.instances(selector).is_empty()
+        !self.instances(selector).rows().is_empty()
     }
 
     /// Returns the matching instances. Names are lowercased in the store query, so that questions
     /// differing only in case share a result.
-    fn instances(&self, selector: &InstanceSelector<'_>) -> Vec<CheckServiceNode> {
+    pub(crate) fn instances(
+        &self,
+        selector: &InstanceSelector<'_>,
+    ) -> Arc<dyn SharedRows<Vec<CheckServiceNode>>> {
         let scope = selector.scope.clone();
         let namespace = selector.namespace.into();
         let service = ServiceName::of(selector.service).folded();
@@ -87,7 +91,23 @@ impl<'a> Catalog<'a> {
             namespace,
             name: service,
             connect: selector.connect,
-            tags: selector.tag.iter().map(|tag| tag.to_ascii_lowercase().into()).collect(),
+            tags: selector.tags(),
+        })
+    }
+
+    /// Returns the matching instances at each member of a sameness group.
+    pub(crate) fn group_members(
+        &self,
+        selector: &InstanceSelector<'_>,
+        group: &str,
+    ) -> Arc<dyn SharedRows<Option<Vec<MemberInstances>>>> {
+        let partition = selector.scope.partition.clone();
+        self.query(&query::GroupInstances {
+            tenancy: Tenancy { partition, namespace: selector.namespace.into() },
+            group: group.to_ascii_lowercase().into(),
+            service: ServiceName::of(selector.service).folded(),
+            connect: selector.connect,
+            tags: selector.tags(),
         })
     }
 
@@ -97,7 +117,7 @@ impl<'a> Catalog<'a> {
             namespace: ALL_NAMESPACES.into(),
             node: name.into(),
         };
-        self.query(&query).map(|(node, _)| node)
+        self.query(&query).rows().as_ref().map(|(node, _)| Arc::clone(node))
     }
 
     /// Returns the virtual IP of a service, even if it has no instances.
@@ -107,12 +127,12 @@ impl<'a> Catalog<'a> {
             namespace: selector.namespace.into(),
             service: ServiceName::of(selector.service).folded(),
         };
-        self.query(&query).map(|row| row.address().into())
+        self.query(&query).rows().as_ref().map(|row| row.address().into())
     }
 
     /// Returns `true` if the namespace and its partition exist.
     pub(crate) fn has_namespace(&self, tenancy: Tenancy) -> bool {
-        self.query(&query::NamespaceGet { tenancy }).is_some()
+        self.query(&query::NamespaceGet { tenancy }).rows().is_some()
     }
 
     /// Returns the first node that has the address `ip`. If no node has it, returns the first
@@ -120,16 +140,17 @@ impl<'a> Catalog<'a> {
     pub(crate) fn address_owner(&self, scope: &Scope, ip: IpAddr) -> Option<AddressOwner> {
         let matches_ip = |text: &str| text.parse() == Ok(ip);
         let nodes = self.query(&query::NodeList { scope: scope.clone() });
-        if let Some(node) = nodes.iter().find(|node| matches_ip(&node.address)) {
+        if let Some(node) = nodes.rows().iter().find(|node| matches_ip(&node.address)) {
             return Some(AddressOwner::Node(node.node.clone()));
         }
-        nodes.iter().find_map(|node| {
+        nodes.rows().iter().find_map(|node| {
             let query = query::NodeServices {
                 scope: scope.clone(),
                 namespace: ALL_NAMESPACES.into(),
                 node: node.node.clone(),
             };
-            let (_, services) = self.query(&query)?;
+            let result = self.query(&query);
+            let (_, services) = result.rows().as_ref()?;
             let found = services.iter().find(|service| matches_ip(&service.address))?;
             let name = found.service.clone();
             let namespace = found.namespace.clone();
@@ -150,9 +171,9 @@ mod tests {
     struct RecordingSource(RefCell<Vec<String>>);
 
     impl<Q: StoreQuery> Lookup<Q> for RecordingSource {
-        fn lookup(&self, query: &Q) -> Q::Rows {
+        fn lookup(&self, query: &Q) -> Arc<dyn SharedRows<Q::Rows>> {
             self.0.borrow_mut().push(format!("{query:?}"));
-            Store::default().query(query)
+            Store::default().lookup(query)
         }
     }
 
@@ -164,7 +185,7 @@ mod tests {
         for (service, tag) in [("web", "v1"), ("wEb", "V1")] {
             let scope = &Scope::default();
             let tag = Some(tag);
-            catalog.healthy_instances(&InstanceSelector {
+            catalog.instances(&InstanceSelector {
                 scope,
                 namespace: "default",
                 service,

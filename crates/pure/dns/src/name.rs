@@ -179,7 +179,7 @@ fn parse_node(parts: &[&str], location: Location) -> Option<ParsedName> {
 
 /// Parses `_web._tcp`, `_web._tag` (RFC 2782), `web` or `tag.web`. The tag may contain dots.
 fn parse_service(parts: &[&str], suffix: &[&str]) -> Option<ParsedName> {
-    let (port, location) = Location::parse_with_port(suffix)?;
+    let (port, location) = Location::parse_service(suffix)?;
     if let [name, tag] = parts
         && let (Some(name), Some(tag)) = (name.strip_prefix('_'), tag.strip_prefix('_'))
     {

@@ -1,6 +1,6 @@
 //! Entry point that turns a query packet into a reply or a request for recursion.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{OnceCell, RefCell};
 
 use crate::{
     AnswerContext, DomainName, Draft, ExecuteQuery, Rcode, RecordType, Request, Resolved,
@@ -10,8 +10,8 @@ use crate::{
     lookup::Catalog,
     request::{CLASS_ANY, CLASS_IN},
     reverse,
-    source::Source,
-    truncate,
+    source::{ReadFailure, Source},
+    truncate::{self, Capacity},
     zone::NameClass,
 };
 
@@ -53,8 +53,8 @@ pub struct Responder<'a> {
     source: &'a dyn Source,
     execute: &'a ExecuteQuery<'a>,
     context: AnswerContext,
-    /// Set to `false` by the [`Source`] if the agent's ACL token cannot be resolved.
-    token_is_valid: Option<&'a Cell<bool>>,
+    /// Set by the [`Source`] if a read fails.
+    failure: Option<&'a OnceCell<ReadFailure>>,
 }
 
 impl std::fmt::Debug for Responder<'_> {
@@ -66,7 +66,7 @@ impl std::fmt::Debug for Responder<'_> {
 impl<'a> Responder<'a> {
     /// Creates a responder that does not support prepared queries.
     pub fn new(zone: &'a Zone, source: &'a dyn Source, context: AnswerContext) -> Self {
-        Self { zone, source, execute: &|_| None, context, token_is_valid: None }
+        Self { zone, source, execute: &|_| None, context, failure: None }
     }
 
     /// Enables prepared query lookups.
@@ -75,12 +75,11 @@ impl<'a> Responder<'a> {
         Self { execute, ..self }
     }
 
-    /// Sets the flag through which the source reports an invalid ACL token. If the source sets
-    /// `token_is_valid` to `false` during a lookup, the responder replies with SERVFAIL, except to
-    /// NS and SOA questions.
+    /// Sets the cell through which the source reports a failed read. The responder then replies
+    /// with SERVFAIL, except to NS and SOA questions.
     #[must_use]
-    pub const fn with_token_validity(self, token_is_valid: &'a Cell<bool>) -> Self {
-        Self { token_is_valid: Some(token_is_valid), ..self }
+    pub const fn with_read_failure(self, failure: &'a OnceCell<ReadFailure>) -> Self {
+        Self { failure: Some(failure), ..self }
     }
 
     /// Handles one packet and returns the next step.
@@ -105,7 +104,8 @@ impl<'a> Responder<'a> {
     ) -> Option<Vec<u8>> {
         let draft = match self.zone.classify(&request.name) {
             NameClass::Zone { labels, client_zone, zone } => {
-                let question = question(request, &labels, &client_zone, zone);
+                let capacity = Capacity::new(request, transport, &self.zone.config);
+                let question = question(request, &labels, &client_zone, zone, capacity);
                 self.answerer(request, Some(resolved)).answer(&question)
             }
             NameClass::Reverse(_) | NameClass::External => {
@@ -143,18 +143,19 @@ impl<'a> Responder<'a> {
             }
             NameClass::Zone { labels, client_zone, zone } => {
                 let answerer = self.answerer(&request, None);
-                let draft = answerer.answer(&question(&request, &labels, &client_zone, zone));
+                let capacity = Capacity::new(&request, transport, &self.zone.config);
+                let draft =
+                    answerer.answer(&question(&request, &labels, &client_zone, zone, capacity));
                 // NS and SOA questions are answered even without a valid ACL token. The answer then
                 // omits the list of servers.
                 let is_zone_query = matches!(request.kind, RecordType::Ns | RecordType::Soa);
-                if !is_zone_query
-                    && self.token_is_valid.is_some_and(|token_is_valid| !token_is_valid.get())
-                {
-                    return self.reply(
-                        &request,
-                        &Draft::non_authoritative(Rcode::ServFail),
-                        transport,
-                    );
+                if !is_zone_query && let Some(failure) = self.failure.and_then(OnceCell::get) {
+                    let hint = match failure {
+                        ReadFailure::Unavailable => None,
+                        ReadFailure::Rejected(message) => Some(message.clone()),
+                    };
+                    let draft = Draft { hint, ..Draft::non_authoritative(Rcode::ServFail) };
+                    return self.reply(&request, &draft, transport);
                 }
                 let names = answerer.unresolved.into_inner();
                 if !names.is_empty() {
@@ -208,6 +209,7 @@ fn question<'q>(
     labels: &'q [&'q [u8]],
     client_zone: &'q DomainName,
     zone: &'q DomainName,
+    capacity: Capacity,
 ) -> Question<'q> {
     Question {
         name: &request.name,
@@ -216,5 +218,6 @@ fn question<'q>(
         client_zone,
         zone,
         remaining_cnames: MAX_CNAME_DEPTH,
+        capacity,
     }
 }

@@ -1,23 +1,63 @@
 //! The catalog queries that DNS resolution needs, as an object-safe trait.
 
+use std::sync::Arc;
+
 use state::{
     ServiceQuery, Store,
     query::{
-        IngressInstances, NamespaceGet, NodeList, NodeServices, NodeServicesByNameOrId, StoreQuery,
-        VirtualAddressGet,
+        GroupInstances, IngressInstances, NamespaceGet, NodeList, NodeServices,
+        NodeServicesByNameOrId, StoreQuery, VirtualAddressGet,
     },
 };
+
+use crate::CandidateCache;
+
+/// A query result that answers read without copying it.
+pub trait SharedRows<R>: Send + Sync {
+    fn rows(&self) -> &R;
+
+    /// Returns a cache that belongs to exactly these rows, if they serve more than one answer.
+    fn candidates(&self) -> Option<&CandidateCache>;
+}
+
+struct Unshared<R>(R);
+
+impl<R: Send + Sync> SharedRows<R> for Unshared<R> {
+    fn rows(&self) -> &R {
+        &self.0
+    }
+
+    fn candidates(&self) -> Option<&CandidateCache> {
+        None
+    }
+}
+
+/// Wraps rows that serve a single answer.
+pub fn unshared<R: Send + Sync + 'static>(rows: R) -> Arc<dyn SharedRows<R>> {
+    Arc::new(Unshared(rows))
+}
+
+/// The reason why a [`Source`] has no result. The response is SERVFAIL, because a resolver would
+/// cache NXDOMAIN.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ReadFailure {
+    /// No server answered, a rate limit applies, or the agent's token is unknown.
+    Unavailable,
+    /// A server rejected the query. EDNS clients receive this message.
+    Rejected(String),
+}
 
 /// Runs catalog queries of type `Q`. A type that implements this trait for every `Q` is
 /// automatically a [`Source`].
 pub trait Lookup<Q: StoreQuery> {
     /// Runs `query`. Returns an empty result if it is denied or fails.
-    fn lookup(&self, query: &Q) -> Q::Rows;
+    fn lookup(&self, query: &Q) -> Arc<dyn SharedRows<Q::Rows>>;
 }
 
 /// Source of catalog data for a [`crate::Responder`]: a [`Store`] or a cluster client.
 pub trait Source:
     Lookup<ServiceQuery>
+    + Lookup<GroupInstances>
     + Lookup<IngressInstances>
     + Lookup<NodeList>
     + Lookup<NodeServices>
@@ -29,6 +69,7 @@ pub trait Source:
 
 impl<T> Source for T where
     T: Lookup<ServiceQuery>
+        + Lookup<GroupInstances>
         + Lookup<IngressInstances>
         + Lookup<NodeList>
         + Lookup<NodeServices>
@@ -39,7 +80,7 @@ impl<T> Source for T where
 }
 
 impl<Q: StoreQuery> Lookup<Q> for Store {
-    fn lookup(&self, query: &Q) -> Q::Rows {
-        self.query(query)
+    fn lookup(&self, query: &Q) -> Arc<dyn SharedRows<Q::Rows>> {
+        unshared(self.query(query))
     }
 }

@@ -1,6 +1,6 @@
 //! Truncates answers to the transport's size limit.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use config::DnsConfig;
 
@@ -25,6 +25,8 @@ const MAX_UDP_ANSWERS: usize = 8;
 const MAX_TCP_ANSWERS: usize = 4_096;
 /// Maximum number of SRV records over TCP.
 const MAX_TCP_SRV_ANSWERS: usize = 1_024;
+/// Size of a compressed owner name, and a record's type, class, TTL and length, in bytes.
+const MIN_RECORD_HEADER_SIZE: usize = 12;
 
 /// Size and record count limits of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +54,42 @@ impl Limits {
         } else {
             Self { bytes, answers, measure_uncompressed: false }
         }
+    }
+}
+
+/// Upper bound on the answer records of a response. A draft that exceeds it is truncated in the same
+/// way whatever records follow, so those need not be built.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Capacity {
+    bytes: usize,
+    answers: usize,
+}
+
+impl Capacity {
+    pub(crate) fn new(request: &Request, transport: Transport, config: &DnsConfig) -> Self {
+        let Limits { bytes, answers, .. } = Limits::new(request, usize::MAX, transport, config);
+        Self { bytes, answers }
+    }
+
+    /// Returns the capacity for the records of a CNAME or SRV target. These can become glue, which
+    /// the limit on answer records does not cover.
+    pub(crate) const fn for_target(self) -> Self {
+        Self { answers: usize::MAX, ..self }
+    }
+
+    /// Deducts the minimum size of a record. Returns `false` if the record cannot fit.
+    pub(crate) fn take(&mut self, data: &RecordData) -> bool {
+        let data_bytes = match data {
+            RecordData::Address(IpAddr::V4(_)) => 4,
+            RecordData::Address(IpAddr::V6(_)) => 16,
+            // Priority, weight and port precede the target, which is never compressed.
+            RecordData::Srv(service) => 6 + service.target.wire_len(),
+            _ => 0,
+        };
+        let bytes = self.bytes.checked_sub(MIN_RECORD_HEADER_SIZE + data_bytes);
+        let Some((bytes, answers)) = bytes.zip(self.answers.checked_sub(1)) else { return false };
+        *self = Self { bytes, answers };
+        true
     }
 }
 

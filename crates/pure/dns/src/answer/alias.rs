@@ -29,6 +29,7 @@ impl Answerer<'_> {
             client_zone: &client_zone,
             zone,
             remaining_cnames,
+            capacity: question.capacity.for_target(),
         };
         self.answer(&next).answers
     }

@@ -43,11 +43,10 @@ impl Answerer<'_> {
         // Servers are always registered in the default partition, even if this agent is in another
         // partition.
         let locality = Locality::local(DEFAULT);
-        let mut servers = self.catalog.healthy_instances(&locality.selector(
-            model::catalog::CONSUL_SERVICE_NAME,
-            None,
-            false,
-        ));
+        let selector = locality.selector(model::catalog::CONSUL_SERVICE_NAME, None, false);
+        let all = self.catalog.instances(&selector);
+        let mut servers: Vec<_> =
+            all.rows().iter().filter(|server| self.catalog.is_healthy(server)).collect();
         SplitMix64::new(self.context.seed).shuffle(&mut servers);
         let mut records = Vec::new();
         let mut glue = Vec::new();
@@ -56,7 +55,7 @@ impl Answerer<'_> {
             let node = &server.node;
             let is_valid_label = node.node.bytes().all(|c| c.is_ascii_alphanumeric() || c == b'-');
             let name = self
-                .node_name(&node.node, &locality, question.client_zone)
+                .node_name(&node.node, &locality.scope, question.client_zone)
                 .filter(|_| is_valid_label)?;
             Some((node, name.to_lowercase()))
         });

@@ -89,10 +89,10 @@ impl Answerer<'_> {
     pub(super) fn node_name(
         &self,
         node: &str,
-        locality: &Locality,
+        scope: &Scope,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        zone.prepend(&format!("{node}.node.{}", self.format_suffix(locality, false)))
+        zone.prepend(&format!("{node}.node.{}", self.format_suffix(scope, DEFAULT)))
     }
 
     /// Returns a service's DNS name, or `None` if it would not be a valid domain name.
@@ -102,22 +102,23 @@ impl Answerer<'_> {
         locality: &Locality,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        zone.prepend(&format!("{service}.service.{}", self.format_suffix(locality, true)))
+        let suffix = self.format_suffix(&locality.scope, &locality.namespace);
+        zone.prepend(&format!("{service}.service.{suffix}"))
     }
 
     /// Formats the locality suffix of a DNS name, such as `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`
     /// or `east.peer`. An agent in a non-default partition always includes the partition, because a
     /// name without a partition refers to the agent's partition.
-    fn format_suffix(&self, locality: &Locality, include_namespace: bool) -> String {
+    fn format_suffix(&self, scope: &Scope, namespace: &str) -> String {
         let mut parts = String::new();
-        if include_namespace && *locality.namespace != *DEFAULT {
-            parts += &format!("{}.ns.", locality.namespace);
+        if namespace != DEFAULT {
+            parts += &format!("{namespace}.ns.");
         }
-        if *locality.scope.partition != *DEFAULT || self.zone.partition != DEFAULT {
-            parts += &format!("{}.ap.", locality.scope.partition);
+        if *scope.partition != *DEFAULT || self.zone.partition != DEFAULT {
+            parts += &format!("{}.ap.", scope.partition);
         }
         let datacenter = &self.zone.datacenter;
-        match (&*locality.scope.peer, parts.as_str()) {
+        match (&*scope.peer, parts.as_str()) {
             ("", "") => datacenter.clone(),
             ("", parts) => format!("{parts}{datacenter}.dc"),
             (peer, parts) => format!("{parts}{peer}.peer"),
@@ -129,14 +130,14 @@ impl Answerer<'_> {
     pub(super) fn address_name(
         &self,
         ip: IpAddr,
-        locality: &Locality,
+        scope: &Scope,
         zone: &DomainName,
     ) -> Option<DomainName> {
         let hex = to_hex(ip);
-        if locality.is_imported() {
-            zone.prepend(&format!("{hex}.addr"))
-        } else {
+        if scope.is_local() {
             zone.prepend(&format!("{hex}.addr.{}", self.zone.datacenter))
+        } else {
+            zone.prepend(&format!("{hex}.addr"))
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Prepared query lookups (`<name>.query…`).
 
-use super::{Answerer, PreparedQueryCall, Question, locality::Locality};
+use super::{Answerer, PreparedQueryCall, Question, instances::Instance};
 use crate::{
     Draft, Rcode,
     location::{Cluster, Location},
@@ -28,8 +28,9 @@ impl Answerer<'_> {
         }
         let service_ttl = || ttl::service_ttl(&self.zone.config, &result.service);
         let ttl = result.ttl().map_or_else(service_ttl, ttl::seconds);
-        let locality = Locality { scope: result.scope, namespace: result.namespace };
-        let draft = self.instance_records(question, &locality, &result.nodes, ttl);
+        let instances =
+            result.nodes.iter().map(|row| Instance { scope: &result.scope, row, port: None });
+        let draft = self.instance_records(question, instances, result.nodes.len(), ttl);
         Some(Draft { client_specific: draft.rcode == Rcode::NoError, ..draft })
     }
 }

@@ -17,7 +17,7 @@ impl Answerer<'_> {
         let domain = self.zone.domain();
         let locality = Locality::local(&self.zone.partition);
         let pointer = match self.catalog.address_owner(&locality.scope, ip?)? {
-            AddressOwner::Node(node) => self.node_name(&node, &locality, domain)?,
+            AddressOwner::Node(node) => self.node_name(&node, &locality.scope, domain)?,
             AddressOwner::Service { name, namespace } => {
                 self.service_name(&name, &Locality { namespace, ..locality }, domain)?
             }

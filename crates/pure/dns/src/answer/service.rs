@@ -1,17 +1,42 @@
 //! Service lookups (`<service>.service…`, `<service>.connect…` and `<service>.ingress…`).
 
-use std::{collections::BTreeSet, net::IpAddr, sync::Arc};
+use std::{borrow::Cow, collections::BTreeSet};
 
-use model::{CheckServiceNode, CheckStatus, shuffle::SplitMix64};
+use model::{CheckServiceNode, Scope};
+use state::query::{GroupMode, MemberInstances};
 
-use super::{Answerer, Question, alias::limit_addresses, locality::Locality};
+use super::{
+    Answerer, Question,
+    instances::{Instance, matches_type},
+};
 use crate::{
-    DomainName, Draft, Rcode, RecordData, RecordType, Service,
-    address::{self, Endpoint, Host},
+    CandidateCache, Draft, RecordType,
+    address::Host,
+    candidates::{Candidates, Criteria, Position},
     location::Location,
     lookup::InstanceSelector,
-    text, ttl,
+    ttl,
 };
+
+/// The result of a lookup, regardless of health.
+#[derive(Clone, Copy)]
+enum LookupRows<'r> {
+    Catalog(&'r Scope, &'r [CheckServiceNode]),
+    Group(GroupMode, &'r [MemberInstances]),
+}
+
+impl<'r> LookupRows<'r> {
+    fn get(self, position: Position, port: Option<&'r str>) -> Option<Instance<'r>> {
+        let (scope, rows) = match self {
+            Self::Catalog(scope, rows) => (scope, rows),
+            Self::Group(_, members) => {
+                let member = members.get(position.member)?;
+                (&member.scope, member.instances.as_slice())
+            }
+        };
+        Some(Instance { scope, row: rows.get(position.instance)?, port })
+    }
+}
 
 impl Answerer<'_> {
     /// Answers a `service` lookup with records for the healthy instances. Returns `None` if there
@@ -25,7 +50,22 @@ impl Answerer<'_> {
         location: &Location,
     ) -> Option<Draft> {
         let locality = self.resolve_locality(location)?;
-        self.answer_instances(question, &locality, &locality.selector(name, tag, false), port)
+        let selector = locality.selector(name, tag, false);
+        let Some(group) = &location.group else {
+            return self.answer_instances(question, &selector, port);
+        };
+        let result = self.catalog.group_members(&selector, &group.name);
+        let Some(members) = result.rows() else {
+            let hint = Some("the sameness group does not exist in this partition".to_owned());
+            return Some(Draft { hint, ..self.nxdomain(question.zone) });
+        };
+        self.sample(
+            question,
+            name,
+            LookupRows::Group(group.mode, members),
+            port,
+            result.candidates(),
+        )
     }
 
     /// Answers a `connect` lookup with records for the healthy instances that accept mesh
@@ -37,7 +77,7 @@ impl Answerer<'_> {
         location: &Location,
     ) -> Option<Draft> {
         let locality = self.resolve_locality(location)?;
-        self.answer_instances(question, &locality, &locality.selector(name, None, true), None)
+        self.answer_instances(question, &locality.selector(name, None, true), None)
     }
 
     /// Answers an `ingress` lookup with records for the healthy ingress gateways that expose the
@@ -50,189 +90,92 @@ impl Answerer<'_> {
     ) -> Option<Draft> {
         let locality = self.resolve_locality(location)?;
         let selector = InstanceSelector { ingress: true, ..locality.selector(name, None, false) };
-        self.answer_instances(question, &locality, &selector, None)
+        self.answer_instances(question, &selector, None)
     }
 
     fn answer_instances(
         &self,
         question: &Question<'_>,
-        locality: &Locality,
         selector: &InstanceSelector<'_>,
         port: Option<&str>,
     ) -> Option<Draft> {
-        let mut instances = self.catalog.healthy_instances(selector);
-        if let Some(name) = port {
-            instances =
-                instances.into_iter().filter_map(|row| with_named_port(row, name)).collect();
-        }
-        if instances.is_empty() {
-            return None;
-        }
-        SplitMix64::new(self.context.seed).shuffle(&mut instances);
-        let ttl = ttl::service_ttl(&self.zone.config, selector.service);
-        Some(self.instance_records(question, locality, &instances, ttl))
+        let result = self.catalog.instances(selector);
+        let rows = LookupRows::Catalog(selector.scope, result.rows());
+        self.sample(question, selector.service, rows, port, result.candidates())
     }
 
-    /// Builds the records for `instances`, preserving their order.
-    pub(super) fn instance_records(
+    /// Answers with healthy instances in random order. Returns `None` if there are none.
+    fn sample(
         &self,
         question: &Question<'_>,
-        locality: &Locality,
-        instances: &[CheckServiceNode],
-        ttl: u32,
-    ) -> Draft {
-        let draft = match question.kind {
-            RecordType::Srv => self.srv_records(question, locality, instances, ttl),
-            _ => self.address_records(question, locality, instances, ttl),
+        service: &str,
+        rows: LookupRows<'_>,
+        port: Option<&str>,
+        cache: Option<&CandidateCache>,
+    ) -> Option<Draft> {
+        let criteria = Criteria {
+            kind: question.kind,
+            only_passing: self.zone.config.only_passing,
+            translate_wan: self.zone.translate_wan,
         };
-        self.add_soa_if_empty(draft, question.zone)
+        let scan = || self.scan(question, rows, port);
+        let candidates = match cache {
+            Some(cache) => cache.get_or_scan(question.name, criteria, scan)?,
+            None => Cow::Owned(scan()?),
+        };
+        let draws = if candidates.are_aliases { 1 } else { usize::MAX };
+        let drawn = candidates.shuffled(self.context.seed).take(draws);
+        let instances = drawn.filter_map(|position| rows.get(position, port));
+        let ttl = ttl::service_ttl(&self.zone.config, service);
+        Some(self.instance_records(question, instances, candidates.distinct_records, ttl))
     }
 
-    /// Builds one record per distinct instance address. A host name is returned, as a CNAME, only
-    /// if no instance has a matching IP address, because a CNAME must be the only record for its
-    /// name.
-    fn address_records(
+    /// Finds the instances that yield a record. Returns `None` if no instance is healthy.
+    fn scan(
         &self,
         question: &Question<'_>,
-        locality: &Locality,
-        instances: &[CheckServiceNode],
-        ttl: u32,
-    ) -> Draft {
-        let mut draft = Draft::new(Rcode::NoError);
-        let limit = match self.zone.config.a_record_limit {
-            0 => usize::MAX,
-            limit => limit,
+        rows: LookupRows<'_>,
+        port: Option<&str>,
+    ) -> Option<Candidates> {
+        let is_usable = |row: &CheckServiceNode| {
+            self.catalog.is_healthy(row)
+                && port.is_none_or(|name| row.service.port_named(name).is_some())
         };
-        let mut seen = BTreeSet::new();
-        let mut first_name = None;
-        for instance in instances {
-            let endpoint = self.endpoint(question, locality, instance);
-            match endpoint.map(|endpoint| endpoint.host) {
-                Some(Host::Ip(ip)) if matches_type(question.kind, ip) && seen.insert(ip) => {
-                    draft.answers.push(self.build_record(
-                        question.name,
-                        ttl,
-                        RecordData::Address(ip),
-                    ));
+        // The record type has no part in this choice, so that A and AAAA name the same member.
+        let members = match rows {
+            LookupRows::Catalog(..) => vec![0],
+            LookupRows::Group(mode, members) => mode.select(members, is_usable),
+        };
+        let all = members.into_iter().flat_map(|member| {
+            let positions = (0..).map(move |instance| Position { member, instance });
+            positions.map_while(move |position| Some((position, rows.get(position, port)?)))
+        });
+        let mut usable = all.filter(|(_, instance)| is_usable(instance.row)).peekable();
+        usable.peek()?;
+        let mut positions = Vec::new();
+        let mut aliases = Vec::new();
+        let mut addresses = BTreeSet::new();
+        let mut srv_keys = BTreeSet::new();
+        for (position, instance) in usable {
+            let Some(endpoint) = self.endpoint(question, instance) else { continue };
+            match endpoint.host {
+                _ if question.kind == RecordType::Srv => {
+                    srv_keys.insert(instance.srv_key(endpoint.port));
+                    positions.push(position);
                 }
-                Some(Host::Name(host)) if first_name.is_none() => first_name = Some(host),
-                _ => {}
-            }
-            if draft.answers.len() == limit {
-                break;
-            }
-        }
-        if let (true, Some(host)) = (draft.answers.is_empty(), first_name) {
-            let mut records = self.follow_service_cname(&host, question, ttl);
-            limit_addresses(&mut records, limit);
-            draft.answers = self.prepend_cname(question, &host, ttl, records);
-        }
-        draft
-    }
-
-    /// Builds one SRV record per distinct endpoint, with the targets' addresses in the additional
-    /// section.
-    fn srv_records(
-        &self,
-        question: &Question<'_>,
-        locality: &Locality,
-        instances: &[CheckServiceNode],
-        ttl: u32,
-    ) -> Draft {
-        let mut draft = Draft::new(Rcode::NoError);
-        let mut seen = BTreeSet::new();
-        let mut resolved_targets = BTreeSet::new();
-        let mut nodes_with_txt = BTreeSet::new();
-        for instance in instances {
-            let node = &instance.node;
-            let Some(endpoint) = self.endpoint(question, locality, instance) else { continue };
-            if !seen.insert((&*node.node, &*instance.service.address, endpoint.port)) {
-                continue;
-            }
-            let node_name = self.node_name(&node.node, locality, question.client_zone);
-            let Some(target) = self.srv_target(&endpoint, node_name.as_ref(), locality, question)
-            else {
-                continue;
-            };
-            if resolved_targets.insert(target.clone()) {
-                draft.additionals.extend(match &endpoint.host {
-                    Host::Ip(ip) => vec![self.build_record(&target, ttl, RecordData::Address(*ip))],
-                    Host::Name(host) => self.follow_service_cname(host, question, ttl),
-                });
-            }
-            let service = Service { weight: srv_weight(instance), port: endpoint.port, target };
-            draft.answers.push(self.build_record(question.name, ttl, RecordData::Srv(service)));
-            let owner = node_name.filter(|_| self.zone.config.node_meta_txt);
-            if let Some(owner) = owner.filter(|name| nodes_with_txt.insert(name.clone())) {
-                let texts = text::node_txt(node).map(RecordData::Txt);
-                draft.additionals.extend(texts.map(|text| self.build_record(&owner, ttl, text)));
+                Host::Ip(ip) if matches_type(question.kind, ip) => {
+                    addresses.insert(ip);
+                    positions.push(position);
+                }
+                Host::Ip(_) => {}
+                Host::Name(_) => aliases.push(position),
             }
         }
-        draft
-    }
-
-    fn endpoint(
-        &self,
-        question: &Question<'_>,
-        locality: &Locality,
-        instance: &CheckServiceNode,
-    ) -> Option<Endpoint> {
-        address::instance_endpoint(
-            self.zone,
-            instance,
-            locality.is_imported(),
-            question.kind,
-            question.name,
-        )
-    }
-
-    /// Returns the SRV target for an endpoint. Falls back to an `addr` name if the node's name is
-    /// not a valid domain name or resolves to another address.
-    fn srv_target(
-        &self,
-        endpoint: &Endpoint,
-        node_name: Option<&DomainName>,
-        locality: &Locality,
-        question: &Question<'_>,
-    ) -> Option<DomainName> {
-        match (&endpoint.host, node_name) {
-            (Host::Name(host), _) => Some(host.clone()),
-            (Host::Ip(_), Some(name)) if endpoint.is_node_address => Some(name.clone()),
-            (Host::Ip(ip), _) => self.address_name(*ip, locality, question.client_zone),
-        }
-    }
-}
-
-/// Replaces the instance's port with the named port `name`. Returns `None` if the instance has no
-/// such port.
-fn with_named_port(mut instance: CheckServiceNode, name: &str) -> Option<CheckServiceNode> {
-    let named = instance.service.port_named(name)?.clone();
-    if !named.default {
-        let service = Arc::make_mut(&mut instance.service);
-        service.port = named.port;
-        // A tagged address only translates the default port. For any other named port, overwrite
-        // the port in the tagged addresses as well.
-        for address in service.tagged_addresses.values_mut() {
-            address.port = named.port;
-        }
-    }
-    Some(instance)
-}
-
-/// Returns `true` if `ip` answers a question of this type. Services have no TXT records, so TXT
-/// questions get the addresses, as in Consul.
-const fn matches_type(kind: RecordType, ip: IpAddr) -> bool {
-    matches!(kind, RecordType::Txt) || kind.accepts_address(ip)
-}
-
-/// Returns the instance's SRV weight for its health status.
-fn srv_weight(instance: &CheckServiceNode) -> u16 {
-    let weights = instance.service.weights;
-    match instance.status() {
-        CheckStatus::Passing => weights.passing,
-        CheckStatus::Warning => weights.warning,
-        // Critical instances are normally filtered out earlier, so this is reached mainly for an
-        // unrecognized status.
-        CheckStatus::Critical | CheckStatus::Maintenance => 1,
+        Some(if positions.is_empty() {
+            Candidates { positions: aliases, distinct_records: 1, are_aliases: true }
+        } else {
+            let distinct_records = addresses.len() + srv_keys.len();
+            Candidates { positions, distinct_records, are_aliases: false }
+        })
     }
 }

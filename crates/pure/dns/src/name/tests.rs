@@ -191,8 +191,12 @@ fn rejects_invalid_names() {
         "node.dc1",
         "query",
         "virtual",
-        "web.service.x.sg",
-        "web.service.x.sg.dev.ns",
+        "web.service.x.sg.east.peer",
+        "web.service.x.sg.y.sg-all",
+        "web.connect.x.sg",
+        "web.virtual.x.sg",
+        "n1.node.x.sg",
+        "geo.query.x.sg-all",
         "web.service.a.dc.b.peer",
         "web.service.a.ns.b.ns",
         "web.service.dev.ns.dc1",
@@ -207,7 +211,7 @@ proptest! {
     #[test]
     fn parsing_never_panics(
         labels in prop::collection::vec(
-            prop_oneof!["[a-zA-Z0-9_.é-]{0,5}", "service|node|addr|query|virtual|_tcp|peer|dc|ns|ap"], 0..9),
+            prop_oneof!["[a-zA-Z0-9_.é-]{0,5}", "service|node|addr|query|virtual|_tcp|peer|dc|ns|ap|sg|sg-all"], 0..9),
         srv: bool,
     ) {
         let labels: Vec<&str> = labels.iter().map(String::as_str).collect();

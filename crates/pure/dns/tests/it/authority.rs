@@ -1,6 +1,6 @@
 //! SOA and NS records, and zone configuration.
 
-use std::{cell::Cell, time::Duration};
+use std::{cell::OnceCell, time::Duration};
 
 use dns::RecordType::{A, Any, Axfr, Ixfr, Ns, Soa};
 use dns::{Step, Transport};
@@ -99,11 +99,12 @@ fn invalid_domain_error_names_the_setting() {
 
 #[test]
 fn serves_ns_and_soa_when_agent_token_is_unknown() {
-    let (fixture, token_is_valid) = (Fixture::new(), Cell::new(false));
+    let fixture = Fixture::new();
+    let failure = OnceCell::from(dns::ReadFailure::Unavailable);
     for (kind, status) in [(Ns, "NOERROR"), (Soa, "NOERROR"), (A, "SERVFAIL")] {
         let packet = encode_query("consul", kind, Edns::Size(1232));
         let step = fixture.with_responder(|responder| {
-            responder.with_token_validity(&token_is_valid).respond(&packet, Transport::Udp)
+            responder.with_read_failure(&failure).respond(&packet, Transport::Udp)
         });
         let Step::Reply(bytes) = step else { panic!("{step:?}") };
         assert_eq!(Reply::decode(&bytes).status(), status, "{kind:?}");

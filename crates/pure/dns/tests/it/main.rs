@@ -12,6 +12,8 @@ mod packets;
 mod queries;
 mod recursion;
 mod reply;
+mod sameness_groups;
+mod sampling;
 mod services;
 mod size;
 mod tenancy;

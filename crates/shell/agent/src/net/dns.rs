@@ -271,11 +271,12 @@ impl Shared {
                 agent: self.node.clone(),
                 address: Some(request.subnet.unwrap_or(origin.address)),
                 seed: context.seed,
+                tracks_all_targets: false,
             };
             reads.execute(&execution)?.ok()
         };
         let responder = Responder::new(&zone, &reads, context).with_prepared_queries(&execute);
-        (respond(&responder.with_token_validity(&reads.succeeded)), reads.take_misses())
+        (respond(&responder.with_read_failure(&reads.failure)), reads.take_misses())
     }
 
     fn answer_context() -> AnswerContext {

@@ -6,16 +6,16 @@
 
 use std::{
     any::Any,
-    cell::{Cell, OnceCell, RefCell},
+    cell::{OnceCell, RefCell},
     sync::Arc,
     time::Duration,
 };
 
-use dns::Lookup;
+use dns::{CandidateCache, Lookup, ReadFailure, SharedRows, unshared};
 use futures_util::future::{BoxFuture, join_all};
 use metrics::Metrics;
 use model::Caller;
-use server::{AnyQuery, AnyResult, ClusterClient, ReadOptions, RpcError, RpcQuery};
+use server::{AnyQuery, AnyResult, CachedResult, ClusterClient, ReadOptions, RpcError, RpcQuery};
 use state::{
     ExecuteRequest, Executed, ServiceQuery,
     query::{self, QueryLookupError, Rows, StoreQuery},
@@ -25,10 +25,23 @@ use crate::{AgentTokens, RateLimiter, Rpc};
 
 pub(super) type Execution = Result<Executed, QueryLookupError>;
 
-/// The outcome of a synchronous read. `None` is a failure, which is answered with SERVFAIL.
+/// The outcome of a synchronous read.
 pub(super) enum Read<T> {
-    Done(Option<T>),
-    Pending(BoxFuture<'static, Option<T>>),
+    Done(Result<T, ReadFailure>),
+    Pending(BoxFuture<'static, Result<T, ReadFailure>>),
+}
+
+/// A result from the cache of a server or a client agent.
+struct CachedRows<R>(Arc<CachedResult<R>>);
+
+impl<R: Rows> SharedRows<R> for CachedRows<R> {
+    fn rows(&self) -> &R {
+        self.0.value()
+    }
+
+    fn candidates(&self) -> Option<&CandidateCache> {
+        self.0.derived()
+    }
 }
 
 /// Dependencies of the DNS server. DNS requests carry no ACL token, so the agent's DNS token is
@@ -46,6 +59,7 @@ pub(crate) struct DnsContext {
 /// Data source for DNS answers. `max_stale` limits the age of the data; `None` is unlimited.
 pub(super) trait DnsSource:
     TryLookup<ServiceQuery>
+    + TryLookup<query::GroupInstances>
     + TryLookup<query::IngressInstances>
     + TryLookup<query::NodeList>
     + TryLookup<query::NodeServices>
@@ -70,7 +84,11 @@ pub(super) trait DnsSource:
 
 /// Runs store queries of one type for a [`DnsSource`].
 pub(super) trait TryLookup<Q: StoreQuery> {
-    fn try_lookup(&self, query: &Q, max_stale: Option<Duration>) -> Read<Q::Rows>;
+    fn try_lookup(
+        &self,
+        query: &Q,
+        max_stale: Option<Duration>,
+    ) -> Read<Arc<dyn SharedRows<Q::Rows>>>;
 }
 
 impl DnsContext {
@@ -80,10 +98,14 @@ impl DnsContext {
 }
 
 impl<Q: StoreQuery + RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q> for DnsContext {
-    fn try_lookup(&self, query: &Q, max_stale: Option<Duration>) -> Read<Q::Rows> {
+    fn try_lookup(
+        &self,
+        query: &Q,
+        max_stale: Option<Duration>,
+    ) -> Read<Arc<dyn SharedRows<Q::Rows>>> {
         let caller = self.caller();
         if max_stale.is_none() {
-            match self.cluster.query_stale(&caller, query) {
+            match self.cluster.query_stale_any(&caller, query.erased()) {
                 Err(error) if error.is_retry_safe() => {}
                 read => return Read::Done(rows_or_denied(read)),
             }
@@ -92,10 +114,10 @@ impl<Q: StoreQuery + RpcQuery<Output = <Q as StoreQuery>::Rows>> TryLookup<Q> fo
         let query = query.clone();
         Read::Pending(Box::pin(async move {
             cluster.prepare(&caller).await;
-            rows_or_denied(into_value(match max_stale {
+            rows_or_denied(match max_stale {
                 None => cluster.fetch_stale_any(&caller, query.erased()).await,
                 Some(limit) => read_within(&cluster, &caller, query.erased(), limit).await,
-            }))
+            })
         }))
     }
 }
@@ -110,18 +132,19 @@ impl DnsSource for DnsContext {
         if max_stale.is_none() {
             match self.cluster.execute_stale(&caller, request) {
                 Err(error) if error.is_retry_safe() && !self.is_server => {}
-                read => return Read::Done(read.ok()),
+                read => return Read::Done(read.map_err(read_failure)),
             }
         }
         let cluster = self.cluster.clone();
         let request = request.clone();
         Read::Pending(Box::pin(async move {
-            match max_stale {
-                None => cluster.fetch_execution(&caller, &request).await.ok(),
+            let execution = match max_stale {
+                None => cluster.fetch_execution(&caller, &request).await,
                 Some(limit) => {
-                    into_value(read_within(&cluster, &caller, request.erased(), limit).await).ok()
+                    into_value(read_within(&cluster, &caller, request.erased(), limit).await)
                 }
-            }
+            };
+            execution.map_err(read_failure)
         }))
     }
 
@@ -130,16 +153,22 @@ impl DnsSource for DnsContext {
     }
 }
 
-/// Treats data that the token may not read as nonexistent. Any other error is a failure, because a
-/// resolver would cache NXDOMAIN.
-fn rows_or_denied<R: Rows>(read: Result<R, RpcError>) -> Option<R> {
-    match read {
-        Ok(rows) => Some(rows),
-        Err(RpcError::PermissionDenied(_)) => Some(R::denied()),
-        Err(error) => {
-            tracing::debug!(%error, "failed to read the data for a DNS answer");
-            None
-        }
+/// Treats data that the token may not read as nonexistent.
+fn rows_or_denied<R: Rows>(
+    read: Result<AnyResult, RpcError>,
+) -> Result<Arc<dyn SharedRows<R>>, ReadFailure> {
+    match read.and_then(AnyResult::downcast::<R>) {
+        Ok(result) => Ok(Arc::new(CachedRows(result))),
+        Err(RpcError::PermissionDenied(_)) => Ok(unshared(R::denied())),
+        Err(error) => Err(read_failure(error)),
+    }
+}
+
+fn read_failure(error: RpcError) -> ReadFailure {
+    tracing::debug!(%error, "failed to read the data for a DNS answer");
+    match error {
+        RpcError::InvalidRequest(message) => ReadFailure::Rejected(message),
+        _ => ReadFailure::Unavailable,
     }
 }
 
@@ -180,12 +209,13 @@ impl DnsQuery for query::NodeList {
 }
 
 impl DnsQuery for ServiceQuery {}
+impl DnsQuery for query::GroupInstances {}
 impl DnsQuery for query::IngressInstances {}
 impl DnsQuery for query::NodeServicesByNameOrId {}
 impl DnsQuery for query::VirtualAddressGet {}
 impl DnsQuery for query::NamespaceGet {}
 
-/// A query with its result, as `(Q, Option<T>)`.
+/// A query with its result, as `(Q, Result<T, ReadFailure>)`.
 type FetchedResult = Box<dyn Any + Send + Sync>;
 
 /// The reads that a response lacks.
@@ -209,9 +239,9 @@ pub(super) struct RequestReads<'s> {
     fetched: &'s Fetched,
     admitted: OnceCell<bool>,
     misses: RefCell<Misses>,
-    /// `false` once a read has failed or is pending, so that the response is an error rather than
+    /// Set once a read has failed or is pending, so that the response is an error rather than
     /// NXDOMAIN.
-    pub(super) succeeded: Cell<bool>,
+    pub(super) failure: OnceCell<ReadFailure>,
 }
 
 impl<'s> RequestReads<'s> {
@@ -222,8 +252,7 @@ impl<'s> RequestReads<'s> {
     ) -> Self {
         let admitted = if fetched.0.is_empty() { OnceCell::new() } else { OnceCell::from(true) };
         let misses = RefCell::default();
-        let succeeded = Cell::new(true);
-        Self { source, max_stale, fetched, admitted, misses, succeeded }
+        Self { source, max_stale, fetched, admitted, misses, failure: OnceCell::new() }
     }
 
     pub(super) fn execute(&self, request: &ExecuteRequest) -> Option<Execution> {
@@ -240,22 +269,23 @@ impl<'s> RequestReads<'s> {
         T: Clone + Send + Sync + 'static,
     {
         let mut fetched =
-            self.fetched.0.iter().filter_map(|it| it.downcast_ref::<(Q, Option<T>)>());
+            self.fetched.0.iter().filter_map(|it| it.downcast_ref::<(Q, Result<T, ReadFailure>)>());
         let result = match fetched.find(|(other, _)| other == query) {
             Some((_, result)) => result.clone(),
-            None if !self.admitted.get_or_init(|| self.source.admit_read(rpc)) => None,
+            None if !self.admitted.get_or_init(|| self.source.admit_read(rpc)) => {
+                Err(ReadFailure::Unavailable)
+            }
             None => match read() {
                 Read::Done(result) => result,
                 Read::Pending(result) => {
                     let query = query.clone();
                     let miss = async move { Box::new((query, result.await)) as FetchedResult };
                     self.misses.borrow_mut().push(Box::pin(miss));
-                    None
+                    Err(ReadFailure::Unavailable)
                 }
             },
         };
-        self.succeeded.set(self.succeeded.get() && result.is_some());
-        result
+        result.map_err(|failure| self.failure.set(failure)).ok()
     }
 }
 
@@ -263,8 +293,8 @@ impl<Q: DnsQuery> Lookup<Q> for RequestReads<'_>
 where
     dyn DnsSource: TryLookup<Q>,
 {
-    fn lookup(&self, query: &Q) -> Q::Rows {
+    fn lookup(&self, query: &Q) -> Arc<dyn SharedRows<Q::Rows>> {
         let read = || self.source.try_lookup(query, self.max_stale);
-        self.read(Q::RPC, query, read).unwrap_or_else(Q::Rows::denied)
+        self.read(Q::RPC, query, read).unwrap_or_else(|| unshared(Q::Rows::denied()))
     }
 }

@@ -75,8 +75,12 @@ fn store() -> Arc<Store> {
 struct StoreSource(Arc<Store>);
 
 impl<Q: StoreQuery> TryLookup<Q> for StoreSource {
-    fn try_lookup(&self, query: &Q, max_stale: Option<Duration>) -> Read<Q::Rows> {
-        let rows = Some(self.0.query(query));
+    fn try_lookup(
+        &self,
+        query: &Q,
+        max_stale: Option<Duration>,
+    ) -> Read<Arc<dyn dns::SharedRows<Q::Rows>>> {
+        let rows = Ok(dns::unshared(self.0.query(query)));
         match max_stale {
             None => Read::Done(rows),
             Some(_) => Read::Pending(Box::pin(async { rows })),
@@ -86,7 +90,7 @@ impl<Q: StoreQuery> TryLookup<Q> for StoreSource {
 
 impl DnsSource for StoreSource {
     fn execute(&self, execution: &ExecuteRequest, _: Option<Duration>) -> Read<Execution> {
-        Read::Done(Some(state::Reader::new(&self.0).execute(execution, &|_| true)))
+        Read::Done(Ok(state::Reader::new(&self.0).execute(execution, &|_| true)))
     }
 }
 
