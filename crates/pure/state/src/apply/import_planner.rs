@@ -106,17 +106,29 @@ impl ImportPlanner {
         PlannedImport { patch, withheld: None }
     }
 
-    /// Returns `false` for a new service, as in a first sync. All of its instances are upserted,
-    /// so only the node-level checks that it removes can depend on other services.
     fn may_depend_on_deferred(&self, service: &ImportedService) -> bool {
+        if self.deferred.is_empty() {
+            return false;
+        }
         let prefix = name_prefix(&self.target.scope, &service.namespace, &service.name);
         let is_stored = self.store.services_by_name.range(&prefix).next().is_some();
-        is_stored
-            || self.deferred.iter().any(|patch| {
-                let mut checks = patch.upserts.iter().flat_map(|instance| &instance.checks);
-                patch.is_for(&service.namespace, &service.name)
-                    || checks.any(|check| check.service_id.is_empty())
-            })
+        let nodes: BTreeSet<_> = service.instances.iter().map(|row| row.node.node.key()).collect();
+        self.deferred.iter().any(|patch| {
+            if patch.is_for(&service.namespace, &service.name) {
+                return true;
+            }
+            if is_stored {
+                // Other services affect this one only through the rows of a shared node.
+                let upserted = patch.upserts.iter().map(|row| &row.node.node);
+                let mut changed =
+                    upserted.chain(patch.removed_node_checks.iter().map(|key| &key.0));
+                return changed.any(|node| nodes.contains(&*node.key()));
+            }
+            // Every instance of a new service is upserted, so only the node-level checks that it
+            // removes can depend on other services.
+            let mut checks = patch.upserts.iter().flat_map(|row| &row.checks);
+            checks.any(|check| check.service_id.is_empty())
+        })
     }
 
     fn apply_deferred(&mut self) {
