@@ -3,11 +3,18 @@
 //!
 //! The derived code for all kinds is large. Both directions pass through an intermediate value, so
 //! that it is compiled once, in this crate, instead of for each format in each dependent crate.
+//! The kinds that can list thousands of services skip that copy in the log and between agents.
 
-use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::Error};
+use std::fmt;
+
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{MapAccess, Visitor, value::MapAccessDeserializer},
+    ser::Error,
+};
 use serde_json::{Value, value};
 
-use super::ConfigEntry;
+use super::{ConfigEntry, EntryKind, ExportedServices, ServiceIntentions};
 use crate::buffered::Buffered;
 
 const INDEX_FIELDS: [&str; 2] = ["CreateIndex", "ModifyIndex"];
@@ -30,20 +37,67 @@ impl ConfigEntry {
     }
 }
 
+/// Has the encoding of [`ConfigEntry`], for the kinds that are encoded directly.
+#[derive(Serialize)]
+#[serde(tag = "Kind", rename_all = "kebab-case")]
+enum LargeEntry<'e> {
+    ServiceIntentions(&'e ServiceIntentions),
+    ExportedServices(&'e ExportedServices),
+}
+
 /// Includes `Hash` in human-readable formats, but not in the Raft log or snapshots.
 impl Serialize for ConfigEntry {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut entry = self.to_json_value().map_err(S::Error::custom)?;
         if serializer.is_human_readable() {
+            let mut entry = self.to_json_value().map_err(S::Error::custom)?;
             insert_hash(&mut entry);
+            return entry.serialize(serializer);
         }
-        entry.serialize(serializer)
+        let large = match self {
+            Self::ServiceIntentions(entry) => LargeEntry::ServiceIntentions(entry),
+            Self::ExportedServices(entry) => LargeEntry::ExportedServices(entry),
+            _ => return self.to_json_value().map_err(S::Error::custom)?.serialize(serializer),
+        };
+        large.serialize(serializer)
     }
 }
 
 impl<'de> Deserialize<'de> for ConfigEntry {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if !deserializer.is_human_readable() {
+            return deserializer.deserialize_any(BinaryVisitor);
+        }
         Self::from_buffered(Buffered::deserialize(deserializer)?).map_err(serde::de::Error::custom)
+    }
+}
+
+/// Decodes a large kind directly if `Kind` is the first key, as every release writes it.
+struct BinaryVisitor;
+
+impl<'de> Visitor<'de> for BinaryVisitor {
+    type Value = ConfigEntry;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a config entry")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<ConfigEntry, A::Error> {
+        let mut fields = Vec::new();
+        while let Some(field) = access.next_entry()? {
+            fields.push(field);
+            let [(Buffered::Borrowed("Kind"), Buffered::Borrowed(kind))] = fields[..] else {
+                continue;
+            };
+            if kind == ServiceIntentions::KIND {
+                let rest = MapAccessDeserializer::new(access);
+                return Deserialize::deserialize(rest).map(ConfigEntry::ServiceIntentions);
+            }
+            if kind == ExportedServices::KIND {
+                let rest = MapAccessDeserializer::new(access);
+                return Deserialize::deserialize(rest).map(ConfigEntry::ExportedServices);
+            }
+        }
+        ConfigEntry::from_buffered(Buffered::Map(fields)).map_err(serde::de::Error::custom)
     }
 }
 
