@@ -112,7 +112,7 @@ impl Key {
         Some(Self(self.0.get(..offset)?.into()))
     }
 
-    /// Returns `true` if the second part is empty, as is the peer in the key of a local catalog row.
+    /// Returns `true` if the second part is empty, as is the peer in the key of a local node.
     pub(crate) fn has_empty_second_part(&self) -> bool {
         let first_end = self.0.windows(2).position(|pair| pair == PART_TERMINATOR);
         let rest = first_end.and_then(|end| self.0.get(end + PART_TERMINATOR.len()..));

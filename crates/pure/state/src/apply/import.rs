@@ -1,5 +1,5 @@
-//! Starts import epochs, and replaces whole imported services, as leaders do until the apply version
-//! has patches. All writes use the peer's scope and cannot affect local rows.
+//! Starts import epochs, and replaces whole imported services, as leaders do until the apply
+//! version has patches. All writes use the peer's scope and cannot affect local rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
