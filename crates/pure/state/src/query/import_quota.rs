@@ -7,7 +7,7 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Filter, KeyListPolicy, StoreQuery};
+use super::{Filter, KeyListPolicy, Rows, StoreQuery};
 use crate::{Key, Reader, imports::total_usage};
 
 /// Query for the configured limits and the total usage. Its index does not cover the usage, so the
@@ -36,5 +36,15 @@ impl StoreQuery for ImportQuotaGet {
 
     fn filter(&self) -> Filter<Self> {
         Filter::none()
+    }
+}
+
+impl Rows for QuotaOverview {
+    fn denied() -> Self {
+        Self::default()
+    }
+
+    fn size(&self) -> usize {
+        1
     }
 }
