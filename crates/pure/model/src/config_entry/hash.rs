@@ -82,12 +82,11 @@ impl<'de> Visitor<'de> for BinaryVisitor {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<ConfigEntry, A::Error> {
-        let mut fields = Vec::new();
+        let mut fields: Vec<(Buffered<'de>, Buffered<'de>)> = Vec::new();
         while let Some(field) = access.next_entry()? {
             fields.push(field);
-            let [(Buffered::Borrowed("Kind"), Buffered::Borrowed(kind))] = fields[..] else {
-                continue;
-            };
+            let [(key, value)] = &fields[..] else { continue };
+            let (Some("Kind"), Some(kind)) = (key.as_str(), value.as_str()) else { continue };
             if kind == ServiceIntentions::KIND {
                 let rest = MapAccessDeserializer::new(access);
                 return Deserialize::deserialize(rest).map(ConfigEntry::ServiceIntentions);
