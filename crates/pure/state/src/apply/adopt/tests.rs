@@ -25,7 +25,7 @@ fn imports_archives_of_several_consul_releases() {
         assert!(ca.active_root().is_some() && !ca.private_key.expose().is_empty());
         let imported = store.services.rows.values().filter(|row| !row.value.peer_name.is_local());
         assert_eq!(store.import_usage.total.instances, imported.count() as u64);
-        assert_eq!(store.import_usage, crate::backfill::count_imports(&store));
+        assert_eq!(store.import_usage, crate::backfill::count_imports(store));
         assert!(!store.all_peerings().is_empty());
         for row in store.all_peerings() {
             assert!(store.peering_secrets(&row.peering.id).is_some());
