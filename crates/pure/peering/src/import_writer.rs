@@ -46,7 +46,7 @@ use rate_limit::RateLimit;
 /// Maximum number of times that the same requests are planned again before the stream ends.
 const MAX_REPLANS: usize = 8;
 
-/// Maximum size of a service in the log, in bytes. Every instance repeats its node there, so a small
+/// Maximum size of a service in the log, in bytes. Each instance repeats its node there, so a small
 /// payload could otherwise fill the store's staging capacity and still not be published.
 const MAX_SERVICE_BYTES: usize = 256 * 1024 * 1024;
 
