@@ -40,6 +40,9 @@ const SLOW_SUITES: &[&str] = &[
 /// other processes.
 const THREADS_PER_CORE: usize = 2;
 
+/// Fixed unless the caller sets it, so that a commit gets the same inputs on every machine.
+const PROPTEST_SEED_ENV: &str = "PROPTEST_RNG_SEED";
+
 fn core_count() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
@@ -107,6 +110,9 @@ fn suite_job(root: &Path, Suite { package, target, executable }: &Suite) -> Job 
     command.arg(format!("--test-threads={}", core_count() * THREADS_PER_CORE));
     command.current_dir(&folder).env("CARGO_MANIFEST_DIR", &folder);
     command.env(notice::COUNTS_SKIPS_ENV, "1");
+    if std::env::var_os(PROPTEST_SEED_ENV).is_none() {
+        command.env(PROPTEST_SEED_ENV, "1");
+    }
     let package = package.rsplit('/').next().unwrap_or(package);
     Job { name: format!("{package} {target}"), command }
 }
