@@ -8,7 +8,6 @@ use syntax::decoder::Fields;
 use crate::{
     PeerName, Str,
     label::is_dns_label,
-    peering::{InvalidPeerName, validate_name},
     sanitize_name,
     tenancy::{DEFAULT, default_name},
 };
@@ -73,8 +72,8 @@ pub enum InvalidImportQuota {
     Duplicate(String),
     #[error("an override has no Peer; name the peering that it applies to")]
     MissingPeer,
-    #[error(transparent)]
-    Peer(#[from] InvalidPeerName),
+    #[error("{} is not a valid peer name; use lowercase letters, digits and '-'", sanitize_name(.0))]
+    Peer(String),
     #[error("{} is not a valid partition name; use lowercase letters, digits and '-'", sanitize_name(.0))]
     Partition(String),
 }
@@ -114,7 +113,9 @@ impl PeerOverride {
         if self.peer.is_empty() {
             return Err(InvalidImportQuota::MissingPeer);
         }
-        validate_name(&self.peer)?;
+        if !is_dns_label(&self.peer) {
+            return Err(InvalidImportQuota::Peer(self.peer.to_string()));
+        }
         if !is_dns_label(&self.partition) {
             return Err(InvalidImportQuota::Partition(self.partition.to_string()));
         }
