@@ -133,7 +133,11 @@ impl OverQuotaServices {
     fn request_fitting(&mut self) -> Vec<String> {
         let mut available = self.available;
         let mut requested = Vec::new();
-        for service in self.services.values_mut().filter(|service| !service.is_requested) {
+        let mut waiting: Vec<_> =
+            self.services.values_mut().filter(|service| !service.is_requested).collect();
+        // Smallest shortfall first, or a service far over the quota could take all freed capacity.
+        waiting.sort_by_key(|service| service.withheld.instances);
+        for service in waiting {
             if requested.len() < MAX_REQUESTED && service.withheld.fits(available) {
                 let missing = service.withheld.missing;
                 available.instances = available.instances.saturating_sub(missing.instances);

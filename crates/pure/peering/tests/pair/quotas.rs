@@ -167,6 +167,18 @@ fn unexporting_a_rejected_service_clears_the_error() {
 }
 
 #[test]
+fn freed_capacity_goes_to_the_smallest_shortfall() {
+    let mut sim = peered(1, APPLY_VERSION, None);
+    deploy(&mut sim, "api", 8, 1, 1);
+    deploy(&mut sim, "db", 1, 1, 1);
+    for limit in [0, 1] {
+        limit_instances(&mut sim, Some(limit));
+        run_for(&mut sim, 5_000);
+    }
+    assert_eq!(imported_ports(&sim.sides[1], "db"), [1]);
+}
+
+#[test]
 fn small_gains_in_capacity_rarely_restart_a_stream() {
     let mut sim = peered(1, APPLY_VERSION, Some(WITHOUT_QUOTAS));
     let dials = sim.dialed_at.len();
