@@ -34,6 +34,14 @@ impl Limits {
         }
     }
 
+    /// Raises each limit that is already exceeded to the current usage.
+    pub(crate) fn at_least_usage(self, store: &Store, scope: &Scope) -> Self {
+        Self {
+            peering: self.peering.combine(usage(store, scope), u64::max),
+            total: self.total.combine(total_usage(store), u64::max),
+        }
+    }
+
     pub(crate) fn available(self, store: &Store, scope: &Scope) -> ImportUsage {
         let own = self.peering.minus(usage(store, scope));
         own.combine(self.total.minus(total_usage(store)), u64::min)

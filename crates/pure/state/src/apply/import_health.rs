@@ -26,14 +26,16 @@ pub(super) fn reduce(store: &Store, received: &ImportedInstance<'_>) -> Option<C
         tagged_addresses: received.node.tagged_addresses.clone(),
         ..Node::clone(node)
     };
-    let moved_service = NodeService {
+    let mut moved_service = NodeService {
         address: received.service.address.clone(),
         tagged_addresses: received.service.tagged_addresses.clone(),
         socket_path: received.service.socket_path.clone(),
         port: received.service.port,
         ports: received.service.ports.clone(),
+        weights: received.service.weights,
         ..NodeService::clone(service)
     };
+    moved_service.connect.peer_meta.clone_from(&received.service.connect.peer_meta);
     let moved = CheckServiceNode {
         node: Arc::new(moved_node),
         service: Arc::new(moved_service),
@@ -48,7 +50,7 @@ pub(super) fn reduce(store: &Store, received: &ImportedInstance<'_>) -> Option<C
 
     let statuses = received.checks.values().map(|check| check.status.or_critical());
     let mut status = statuses.max().unwrap_or(CheckStatus::Passing);
-    // An instance must not stay healthy at an address that it has left.
+    // An instance must not stay healthy with an address or a mesh identity that it no longer has.
     if !is_reachable_at(&moved, &reduced) {
         status = status.max(CheckStatus::Critical);
     }
@@ -72,6 +74,7 @@ fn unless_larger<V: Charged>(key: &Key, updated: &Arc<V>, stored: &Arc<V>) -> Ar
 
 fn is_reachable_at(actual: &CheckServiceNode, stored: &CheckServiceNode) -> bool {
     [false, true].into_iter().all(|wan| actual.dial_address(wan) == stored.dial_address(wan))
+        && actual.service.connect.peer_meta == stored.service.connect.peer_meta
         && actual.service.socket_path == stored.service.socket_path
         && stored.service.ports.iter().all(|port| actual.service.ports.contains(port))
 }

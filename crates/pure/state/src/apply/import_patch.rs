@@ -93,7 +93,9 @@ pub(super) fn patch_service(
     patch: &ServicePatch,
 ) -> Result<Vec<OverQuota>, ApplyError> {
     let scope = &target.scope;
-    // Remove first, so that a peering at its quota can replace instances.
+    // A patch removes first and may reuse what it frees, even above a quota. Otherwise a redeploy
+    // after the quota was lowered would leave the service without instances.
+    let limits = limits.at_least_usage(tx.store, scope);
     let removed = apply_removals(tx, scope, patch);
     let mut over_quota = Vec::new();
     for (position, received) in patch.upserts.iter().enumerate() {

@@ -43,6 +43,31 @@ fn full_peering_replaces_instances_and_recovers_when_the_quota_rises() {
 }
 
 #[test]
+fn redeploy_above_a_lowered_quota_keeps_the_size_of_the_service() {
+    let (mut store, mut stream) = peered();
+    stream.sync(&mut store, &["a", "b"].map(|id| web(id, "passing")));
+    set_quota(&mut store, Some(1), Some(1));
+    let withheld = stream.sync(&mut store, &["c", "d", "e"].map(|id| web(id, "passing")));
+    assert_eq!(withheld.unwrap().instances, 1);
+    assert_eq!(stream.health(&store), ["c passing", "d passing"]);
+}
+
+#[test]
+fn instance_is_critical_while_its_new_mesh_identity_does_not_fit() {
+    let (mut store, mut stream) = peered();
+    stream.sync(&mut store, &[web("a", "passing")]);
+    set_quota(&mut store, None, Some(0));
+    let mut rows = [web("a", "passing")];
+    let identity = serde_json::from_value(json!({"SNI": ["web.example"]})).unwrap();
+    Arc::make_mut(&mut rows[0].service).connect.peer_meta = Some(identity);
+    stream.sync(&mut store, &rows);
+    assert_eq!(stream.health(&store), ["a critical"]);
+    set_quota(&mut store, None, None);
+    stream.sync(&mut store, &rows);
+    assert_eq!(stream.health(&store), ["a passing"]);
+}
+
+#[test]
 fn health_and_address_change_under_a_quota_of_zero() {
     let (mut store, mut stream) = peered();
     stream.sync(&mut store, &[CheckServiceNode { checks: Vec::new(), ..web("a", "passing") }]);
