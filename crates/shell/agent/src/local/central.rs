@@ -50,6 +50,7 @@ pub(super) async fn with_central_config<T>(
     let shared = &local.shared;
     loop {
         let partitions = partitions(local);
+        shared.with_registry(|state| state.is_central_outdated = false);
         let entries = if partitions.is_empty() {
             None
         } else {
@@ -93,16 +94,19 @@ pub(super) async fn watch_central_config(local: &Local, catalog: &impl Catalog) 
             }
         };
         tokio::select! {
-            update = update => match update {
-                Ok((index, _)) if index > last_index => {
-                    last_index = index;
-                    local.shared.with_registry(Registry::bump_version);
+                    update = update => match update {
+                        Ok((index, _)) if index > last_index => {
+                            last_index = index;
+                            local.shared.with_registry(|state| {
+        state.is_central_outdated = true;
+        state.bump_version();
+        });
+                        }
+                        Ok(_) => {}
+                        Err(_) => sleep(RETRY_DELAY).await,
+                    },
+                    _ = changes.changed() => {}
                 }
-                Ok(_) => {}
-                Err(_) => sleep(RETRY_DELAY).await,
-            },
-            _ = changes.changed() => {}
-        }
     }
 }
 

@@ -13,12 +13,13 @@ use super::{
     reserved::has_server_id,
 };
 
-/// Returns `true` if a changed instance is or was a proxy, which central configuration applies to.
-pub(super) fn has_changed_proxy(state: &Registry) -> bool {
-    state.changes.services.iter().any(|(id, before)| {
-        let current = state.services.get(id).map(|entry| &entry.row);
-        before.iter().chain(current).any(|row| is_proxy(row))
-    })
+/// Returns `true` if central configuration has changed, or a changed instance is or was a proxy.
+pub(super) fn needs_central_config(state: &Registry) -> bool {
+    state.is_central_outdated
+        || state.changes.services.iter().any(|(id, before)| {
+            let current = state.services.get(id).map(|entry| &entry.row);
+            before.iter().chain(current).any(|row| is_proxy(row))
+        })
 }
 
 /// Takes the recorded changes and returns their commands, or `None` if all rows must be compared.

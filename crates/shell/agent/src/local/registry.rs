@@ -98,6 +98,9 @@ pub(super) struct Registry {
     pub(super) alias_count: usize,
     /// Central config entries to merge into proxies, if any.
     pub(super) central: Option<CachedEntries>,
+    /// `true` if the entries have changed since their last read began. A comparison that is under
+    /// way consumes `changes`, although it may have read the old entries.
+    pub(super) is_central_outdated: bool,
     pub(super) tag_overrides: TagOverrides,
     /// Exposed checks, by check ID.
     pub(super) exposed: BTreeMap<ScopedId, Exposure>,
@@ -136,6 +139,7 @@ impl Registry {
             aliases: BTreeMap::new(),
             alias_count: 0,
             central: None,
+            is_central_outdated: false,
             tag_overrides: TagOverrides::default(),
             exposed: BTreeMap::new(),
             is_restoring: false,

@@ -23,7 +23,7 @@ use super::{
     central::with_central_config,
     changes::Changes,
     diff::{diff, node_command},
-    partial::{has_changed_proxy, take_commands, writes_only_service_checks},
+    partial::{needs_central_config, take_commands, writes_only_service_checks},
     registry::Registry,
     reserved::has_server_id,
     tag_override::TagOverrides,
@@ -246,8 +246,9 @@ async fn sync_changes(
             commands.flat_map(|command| with_authors(command, state, written, has_acls)).collect();
         Some((state.version(), commands, has_services))
     };
-    let plan =
-        local.shared.with_registry(|state| (!has_changed_proxy(state)).then(|| take_plan(state)));
+    let plan = local
+        .shared
+        .with_registry(|state| (!needs_central_config(state)).then(|| take_plan(state)));
     let plan = match plan {
         Some(plan) => plan,
         None => with_central_config(local, catalog, take_plan).await?,

@@ -118,7 +118,8 @@ async fn merges_central_config_into_proxies() {
     fixture.register(body).await;
     assert!(fixture.flush(5).await);
     assert_eq!(read_config(), "one");
-    let mut changes = fixture.local.subscribe();
+    // The sidecar's check reports at a random time, which must not end the wait.
+    let mut changes = fixture.local.subscribe_to_registrations();
     changes.mark_unchanged();
     set_config("two");
     changes.changed().await.unwrap();

@@ -270,3 +270,21 @@ async fn overridden_tags_survive_a_result_and_are_adopted_by_a_full_sync() {
     assert_eq!(driver.rows().services[1].tags, web.tags);
     assert_eq!(driver.local.service(DEFAULT, "web").unwrap().tags, web.tags);
 }
+
+#[tokio::test(start_paused = true)]
+async fn central_config_that_changed_during_a_comparison_is_synced_next() {
+    let mut driver = Driver::new(TestCatalog::default());
+    let mut body = service("web");
+    body["Connect"] = sidecar("web");
+    driver.register(body).await;
+    driver.sync().await;
+    let entry = json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"key": "new"}});
+    let mut entry = ConfigEntry::decode(&entry).unwrap();
+    entry.normalize().unwrap();
+    driver.catalog.write(Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None });
+    // Only this part of the watcher's notification outlasts the comparison.
+    driver.local.shared.with_registry(|state| state.is_central_outdated = true);
+    driver.sync().await;
+    assert_eq!(driver.rows().services[1].proxy.config["key"], "new");
+    assert_eq!(driver.sync().await.other_reads, 0);
+}
