@@ -54,16 +54,21 @@ pub fn import_hop(
     has_instances: bool,
 ) -> Option<Finding> {
     let subject = format!("the import quota for {peer}");
-    let finding = hop(live.import_quota.as_deref()?, &subject, service, has_instances)?;
-    Some(refer_to_doctor(finding, peer, service))
+    let finding = hop(live.import_quota.as_deref()?, &subject, service, Some(has_instances))?;
+    let mut finding = refer_to_doctor(finding, peer, service);
+    // This hop replaces that of the peering, and must not hide another problem of the stream.
+    if live.trouble != live.quota_trouble() {
+        finding.details.extend(live.trouble.iter().map(|error| format!("Last error: {error}")));
+    }
+    Some(finding)
 }
 
 /// Returns the hop of a call from `peer` to the local `service`, if the peer's quota may affect it.
 pub fn export_hop(live: &LiveStatus, peer: &str, service: &Service) -> Option<Finding> {
     let quota = live.export_quota.as_deref()?;
     // The peer does not report which instances it has, unless it has none at all.
-    let may_have_instances = quota.usage.instances > 0;
-    let finding = hop(quota, &format!("the import quota of {peer}"), service, may_have_instances)?;
+    let has_instances = (quota.usage.instances == 0).then_some(false);
+    let finding = hop(quota, &format!("the import quota of {peer}"), service, has_instances)?;
     Some(refer_to_doctor(finding, peer, service))
 }
 
@@ -71,17 +76,18 @@ fn hop(
     quota: &QuotaStatus,
     subject: &str,
     service: &Service,
-    has_instances: bool,
+    has_instances: Option<bool>,
 ) -> Option<Finding> {
     let name = &service.name;
     match &quota.rejected {
         Some(rejected) if is_named(rejected, service) => {
             let summary = format!("{subject} rejects instances of {name}");
-            Some(if has_instances {
-                Finding::warning("peering.quota-partial", summary)
-                    .detail("Calls reach only the instances that were imported.")
-            } else {
-                Finding::broken("peering.quota-exceeded", summary)
+            Some(match has_instances {
+                Some(true) => Finding::warning("peering.quota-partial", summary)
+                    .detail("Calls reach only the instances that were imported."),
+                Some(false) => Finding::broken("peering.quota-exceeded", summary),
+                None => Finding::unknown("peering.quota-unknown", summary)
+                    .detail("Calls fail unless the peer has imported other instances of it."),
             })
         }
         Some(rejected) if rejected.is_truncated() => {
@@ -160,6 +166,14 @@ mod tests {
     }
 
     #[test]
+    fn exporter_cannot_tell_whether_a_rejected_service_is_callable() {
+        let web = Service { name: "web".into(), tenancy: Tenancy::default() };
+        let export_quota = Some(Box::new(rejecting("web", 1)));
+        let live = LiveStatus { export_quota, ..LiveStatus::default() };
+        assert_eq!(export_hop(&live, "east", &web).unwrap().status, Status::Unknown);
+    }
+
+    #[test]
     fn call_is_unaffected_only_if_its_service_is_known_to_be_complete() {
         let web = Service { name: "web".into(), tenancy: Tenancy::default() };
         for (quota, has_instances, expected) in [
@@ -169,7 +183,7 @@ mod tests {
             (rejecting("db", 1), false, None),
             (QuotaStatus { throttled: true, ..using(1) }, true, Some(Status::Warning)),
         ] {
-            let status = hop(&quota, "the quota", &web, has_instances).map(|it| it.status);
+            let status = hop(&quota, "the quota", &web, Some(has_instances)).map(|it| it.status);
             assert_eq!(status, expected, "{quota:?}");
         }
     }
