@@ -57,8 +57,8 @@ impl Limits {
     }
 }
 
-/// Upper bound on the answer records of a response. A draft that exceeds it is truncated in the same
-/// way whatever records follow, so those need not be built.
+/// Upper bound on the answer records of a response. A draft that exceeds it is truncated in the
+/// same way whatever records follow, so those need not be built.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Capacity {
     bytes: usize,
