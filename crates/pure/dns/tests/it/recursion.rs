@@ -222,9 +222,11 @@ fn limits_number_of_external_lookups() {
         fixture.register(&Instance::new(&format!("n{n}"), "10.0.0.1", "ext", &host));
     }
     assert_eq!(
-        expect_pending_answer(&fixture, "ext.service.consul", Srv, Edns::None).names.len(),
+        expect_pending_answer(&fixture, "ext.service.consul", Srv, Edns::Size(4_096)).names.len(),
         16
     );
+    let limited = expect_pending_answer(&fixture, "ext.service.consul", Srv, Edns::None);
+    assert_eq!(limited.names.len(), 4, "the three records that fit, and the first that does not");
     assert_eq!(expect_pending_answer(&fixture, "ext.service.consul", A, Edns::None).names.len(), 1);
 }
 
