@@ -181,8 +181,7 @@ impl PeeringManager {
 
     /// Leader task: dials peers, records outages and cleans up deleted peerings.
     pub(crate) async fn reconcile(&self, term: &Term) {
-        let streams = self.overlay();
-        let outages = term.run(outages::record_outages(&self.replica, &streams, term));
+        let outages = term.run(outages::record_outages(self, term));
         tokio::join!(biased; reconcile::reconcile_peerings(self, term), outages);
     }
 

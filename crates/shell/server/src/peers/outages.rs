@@ -3,9 +3,11 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use model::{PeeringState, Str};
+use peering::LinkStatus;
 use raft::rt;
 use state::{Command, Store, TableId, peering_outages, query::LeaderView};
 
+use super::PeeringManager;
 use crate::{replica::Replica, tasks::Term};
 
 /// Interval between two checks. It also limits the writes that a flapping stream can cause.
@@ -15,12 +17,13 @@ const RECONNECT_GRACE: Duration = Duration::from_secs(10);
 /// Tables that [`peering_outages::affect_lookups`] reads.
 const WATCHED_TABLES: [TableId; 3] = [TableId::Peerings, TableId::Config, TableId::PreparedQueries];
 
-pub(super) async fn record_outages(replica: &Replica, streams: &impl LeaderView, term: &Term) {
+pub(super) async fn record_outages(peerings: &PeeringManager, term: &Term) {
+    let replica = &peerings.replica;
     let grace_ends_at = rt::now() + RECONNECT_GRACE;
     // The streams are polled, because a silent peer becomes `FAILING` without an event.
     while wait_until_needed(replica, term).await && term.sleep(CHECK_INTERVAL).await {
         let is_in_grace = rt::now() < grace_ends_at;
-        let command = next_command(&replica.store(), streams, is_in_grace);
+        let command = next_command(&replica.store(), peerings, is_in_grace);
         if let Some(command) = command
             && let Err(error) = Box::pin(replica.command(command)).await
         {
@@ -44,21 +47,53 @@ async fn wait_until_needed(replica: &Replica, term: &Term) -> bool {
 
 /// Returns the command that brings the store up to date, if one is needed and every server knows
 /// it. During the grace period, outages only end.
-fn next_command(store: &Store, streams: &impl LeaderView, is_in_grace: bool) -> Option<Command> {
+fn next_command(store: &Store, peerings: &PeeringManager, is_in_grace: bool) -> Option<Command> {
     let recorded = peering_outages::recorded(store);
-    let mut ids = disconnected(store, streams);
+    let mut ids = disconnected(store, peerings, &recorded);
     ids.retain(|id| !is_in_grace || recorded.contains(id));
     let command = (ids != recorded).then_some(Command::PeeringOutages { ids })?;
     (command.since() <= store.apply_version()).then_some(command)
 }
 
-fn disconnected(store: &Store, streams: &impl LeaderView) -> BTreeSet<Str> {
+fn disconnected(
+    store: &Store,
+    peerings: &PeeringManager,
+    recorded: &BTreeSet<Str>,
+) -> BTreeSet<Str> {
     if !peering_outages::affect_lookups(store) {
         return BTreeSet::new();
     }
+    let overlay = peerings.overlay();
     let down = store.all_peerings().into_iter().filter(|row| {
-        state::peering::has_ever_connected(store, &row.peering)
-            && streams.with_live_state(row).peering.state != PeeringState::Active
+        let id = &row.peering.id;
+        let link = peerings.streams.record(id).and_then(|record| record.link);
+        let is_up = overlay.with_live_state(row).peering.state == PeeringState::Active
+            && link.is_some_and(|link| has_current_health(&link, recorded.contains(id)));
+        !is_up && state::peering::has_ever_connected(store, &row.peering)
     });
     down.map(|row| row.peering.id.clone()).collect()
+}
+
+/// Returns `true` if the health imported through an active stream is current. A stream is active
+/// from its first frame, when the store still has the rows from before an outage.
+fn has_current_health(link: &LinkStatus, had_outage: bool) -> bool {
+    // A service that can never arrive in full must not prolong the outage of all the others.
+    let is_incomplete = link.over_quota.is_some()
+        || link.last_rejection.is_some()
+        || !link.too_large_at_peer.is_empty();
+    let has_caught_up =
+        link.received_all || link.verified.is_some() || (is_incomplete && !link.importing);
+    !link.peer_cannot_write && (!had_outage || has_caught_up)
+}
+
+#[test]
+fn an_outage_lasts_until_the_stream_has_caught_up() {
+    let connected = LinkStatus::default();
+    assert!(has_current_health(&connected, false) && !has_current_health(&connected, true));
+    let complete = LinkStatus { received_all: true, ..LinkStatus::default() };
+    assert!(has_current_health(&complete, true));
+    assert!(!has_current_health(&LinkStatus { peer_cannot_write: true, ..complete }, false));
+    let partial = LinkStatus { too_large_at_peer: [("db".into(), 1)].into(), ..connected };
+    assert!(has_current_health(&partial, true));
+    assert!(!has_current_health(&LinkStatus { importing: true, ..partial }, true));
 }
