@@ -231,6 +231,7 @@ impl QueryRequest {
         let feature = match self {
             Self::GroupInstances(_) | Self::MergedGroupInstances(_) => "lookups by sameness group",
             Self::PreparedQueryWatch(_) => "blocking on the execution of a prepared query",
+            Self::ImportQuotaGet(_) => "import quotas",
             _ => return None,
         };
         Some(RpcError::InvalidRequest(format!(
