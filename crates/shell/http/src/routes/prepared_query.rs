@@ -1,10 +1,10 @@
 //! `/v1/query…`: prepared queries.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Once};
 
 use http::{Method, StatusCode};
 use model::{Caller, PreparedQuery};
-use server::{RpcError, RpcQuery, SetPreparedQuery};
+use server::{ReadOptions, RpcError, RpcQuery, SetPreparedQuery};
 use state::{
     Command, ExecuteRequest,
     query::{self, QueryLookupError},
@@ -130,20 +130,48 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         call.cluster().keep_cached(&call.caller, execution.erased());
         request = request.stale();
     }
-    if request.min_index > 0 {
-        // The execution follows the wait, so it uses the token that the query has by then.
-        Box::pin(call.query(&execution.watch(), request)).await?;
-    }
+    // The execution follows the wait, so it uses the token that the query has by then.
+    let warning = if request.min_index > 0 {
+        let options = request.to_read_options(rand::random());
+        Box::pin(wait_for_change(call, &execution, options)).await?
+    } else {
+        None
+    };
     let (executed, meta) = call.query(&execution, request.non_blocking()).await?.into_parts();
     let (executed, mut meta) =
         (executed.map_err(lookup_error)?, with_effective_consistency(meta, request));
     meta.cached = cached;
-    let reply =
+    let mut reply =
         call.json(&ExecuteResponse::new(&executed, call.datacenter(), &meta))?.with_meta(&meta);
+    if let Some(warning) = warning {
+        static LOGGED: Once = Once::new();
+        LOGGED
+            .call_once(|| tracing::warn!(cause = %warning, "ignoring ?index= on a prepared query"));
+        reply = reply.with_warning(&warning);
+    }
     if executed.scope.is_local() {
         Ok(reply)
     } else {
         PeeringLookup::new(call, executed.scope).add_headers(reply, &meta).await
+    }
+}
+
+/// Waits until the result of an execution may have changed. If a server rejects the wait, returns
+/// its reason at once: earlier releases ignore `?index=`, and their clients must keep working.
+async fn wait_for_change(
+    call: &Call,
+    execution: &ExecuteRequest,
+    options: ReadOptions,
+) -> Result<Option<String>, HttpError> {
+    let watch = execution.watch();
+    tokio::select! {
+        biased;
+        result = call.cluster().query_any(&call.caller, watch.erased(), options) => match result {
+            Ok(_) => Ok(None),
+            Err(RpcError::InvalidRequest(reason)) => Ok(Some(reason)),
+            Err(error) => Err(error.into()),
+        },
+        () = call.api.stopping() => Err(HttpError::shutting_down()),
     }
 }
 
