@@ -249,6 +249,13 @@ fn gossip_faults() -> Vec<ClusterFault> {
             name: "a client agent missed a new gossip key",
             plant: |cluster| {
                 run(cluster.agent(), &format!("keyring -install {OTHER_KEY}"));
+                // A server that still gossips the query would install the key again.
+                for server in cluster.datacenter.servers() {
+                    mesh::wait_eq("the query is no longer gossiped", json!("0"), || {
+                        let own = server.request_json("GET", "/v1/agent/self", "")?;
+                        Ok(own["Stats"]["serf_lan"]["query_queue"].clone())
+                    });
+                }
                 cluster.datacenter.kill(CLIENT);
                 let keyring = cluster.datacenter.data_dir(CLIENT).join("serf/local.keyring");
                 fs::remove_file(keyring).unwrap();
