@@ -47,6 +47,9 @@ pub struct Call {
     /// The effect of the import quota of the source's cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota_fault: Option<DeliveryFault>,
+    /// `true` if a quota is the stream's only problem, so that `quota_fault` is its whole effect.
+    #[serde(default)]
+    pub has_only_quota_trouble: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -195,6 +198,11 @@ impl<'l> Calls<'l> {
         let may_have_endpoints =
             destination.endpoints.is_some() || to.absence(reader) == Presence::Hidden;
         let quota_fault = self.quota_hop(reader, &link, may_have_endpoints).map(Into::into);
+        let far = if link.source.peer.is_local() { to } else { &link.source };
+        let live = self.streams.get(&(far.partition.clone(), far.peer.clone()));
+        let has_only_quota_trouble = live
+            .and_then(Option::as_ref)
+            .is_some_and(|it| it.trouble.is_some() && it.trouble == it.quota_trouble());
         let mut empty_subsets = Vec::new();
         for (name, subset) in &link.subsets {
             let is_down = || to.subset_presence(reader, subset).is_none_or(Presence::is_down);
@@ -228,6 +236,7 @@ impl<'l> Calls<'l> {
             may_hide_peering: self.may_hide_peering,
             delivery_faults,
             quota_fault,
+            has_only_quota_trouble,
         }
     }
 

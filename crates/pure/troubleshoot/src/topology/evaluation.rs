@@ -207,7 +207,8 @@ fn peering(call: &Call, context: &CallContext<'_>) -> Option<Reason> {
         _ => state == PeeringState::Failing,
     };
     let text = format!("The peering with {peer} is {}", state.as_str().to_ascii_lowercase());
-    match Condition::of(state, has_instances, context.is_peering_degraded) {
+    let has_trouble = context.is_peering_degraded && !call.has_only_quota_trouble;
+    match Condition::of(state, has_instances, has_trouble) {
         Condition::Active => None,
         Condition::Degraded => {
             let text = format!("The peering with {peer} is degraded: a resource was rejected.");

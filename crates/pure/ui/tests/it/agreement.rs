@@ -438,6 +438,7 @@ fn all_three_name_the_import_quota() {
         sample.set_peering(&row);
 
         assert_eq!([hop.status, topology(&sample, OUTBOUND, false)], [status; 2], "{hop:?}");
+        assert_eq!(topology(&sample, INBOUND, false), Status::Ok, "the exports are unaffected");
         assert!(call(&sample.html("fra1/topology"), OUTBOUND).contains("import quota"), "{hop:?}");
         let diagnosis = diagnose(&sample, &row, false);
         assert_eq!(peerings::label(&diagnosis), label, "{diagnosis:?}");
