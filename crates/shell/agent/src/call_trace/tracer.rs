@@ -161,7 +161,9 @@ impl<'t> Tracer<'t> {
             PeeringFacts { is_visible: self.may_read(target), has_instances, ..Default::default() };
         if let Some(stored) = &stored {
             facts.state = Some(stored.peering.state);
-            facts.trouble = stored.live.as_ref().and_then(|live| live.trouble.clone());
+            // A quota has its own hop, and affects only some calls.
+            let live = stored.live.as_ref().filter(|live| live.trouble != live.quota_trouble());
+            facts.trouble = live.and_then(|live| live.trouble.clone());
         } else {
             let list = query::PeeringList { partition: target.service.tenancy.partition.clone() };
             if let Ok(peerings) = self.try_read(&list).await {
@@ -176,7 +178,9 @@ impl<'t> Tracer<'t> {
         let live = stored.as_ref().and_then(|stored| stored.live.as_ref());
         let hop =
             live.and_then(|it| quota::import_hop(it, &target.peer, &target.service, has_instances));
-        Ok(hop.unwrap_or(finding))
+        let Some(mut hop) = hop else { return Ok(finding) };
+        hop.details.extend(facts.trouble.map(|trouble| format!("Last error: {trouble}")));
+        Ok(hop)
     }
 
     /// Adds a hop if the import quota of the source's cluster affects the local destination.
