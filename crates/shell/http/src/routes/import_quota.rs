@@ -18,6 +18,13 @@ pub(super) async fn configuration(call: Call) -> Result<Reply, HttpError> {
 
 async fn replace(call: &Call) -> Result<Reply, HttpError> {
     let config = call.decode_body("Error parsing import quota: ", ImportQuotaConfig::read)?;
+    // The decoder reads `null` as an empty object, which would remove every limit.
+    if call.body_bytes()?.trim_ascii_start().starts_with(b"null") {
+        return Err(HttpError::bad_request(
+            "the import quota is null; send {} to restore the defaults",
+        ));
+    }
+    config.validate().map_err(|error| HttpError::bad_request(error.to_string()))?;
     let invalid = |_| HttpError::bad_request("invalid ?cas: expected the quota's ModifyIndex");
     let cas = call.number_param("cas").map_err(invalid)?;
     let is_written =

@@ -147,3 +147,15 @@ async fn restore_applies_autopilot_config_from_consul_snapshot() {
     assert_ne!(after["CreateIndex"], Value::Null);
     cluster.agent.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn invalid_import_quota_is_a_bad_request() {
+    let cluster = Cluster::with_config("").await;
+    for (body, cause) in
+        [("null", "is null"), (r#"{"Default": {"MaxBytesPerSecond": 1}}"#, "use at least 65536")]
+    {
+        let response = cluster.put("/v1/operator/import-quota", body).await;
+        assert_eq!(response.status, 400, "{body}");
+        assert!(response.body.contains(cause), "{}", response.body);
+    }
+}
