@@ -52,6 +52,7 @@ async fn imported_names_are_scoped_to_their_peer() {
 async fn accepts_export_list_with_100k_names() {
     let guarded = GuardedCluster::start("long-list");
     let mut mallory = guarded.dial_as_mallory().await;
+    let _heartbeats = mallory.keep_alive();
     let services = ["service-7", "service-7-sidecar-proxy", "gone", "gone-sidecar-proxy"];
     for service in services {
         mallory.upsert(EXPORTED_SERVICE, service, service, &single_instance_service(service)).await;
@@ -76,6 +77,7 @@ async fn accepts_export_list_with_100k_names() {
 async fn imports_100k_services_and_removes_them_with_peering() {
     let guarded = GuardedCluster::start("many");
     let mut mallory = guarded.dial_as_mallory().await;
+    let _heartbeats = mallory.keep_alive();
     let make_resource = |number: usize| {
         let name = format!("service-{number}");
         let node = format!("node-{}", number % 1_000);
@@ -95,6 +97,7 @@ async fn imports_100k_services_and_removes_them_with_peering() {
 async fn rejects_only_the_resource_with_oversized_instance() {
     let guarded = GuardedCluster::start("heavy");
     let mut mallory = guarded.dial_as_mallory().await;
+    let _heartbeats = mallory.keep_alive();
     let text = || "x".repeat(700 * 1024);
     let check = |id: String| HealthCheck { check_id: id, ..HealthCheck::default() };
     let large = "Nodes[1] is larger than 524288 bytes";
@@ -146,6 +149,7 @@ async fn rejects_imports_beyond_per_peer_quota() {
     const SERVICE_COUNT: usize = 1_200;
     let guarded = GuardedCluster::start("share");
     let mut mallory = guarded.dial_as_mallory().await;
+    let _heartbeats = mallory.keep_alive();
     let rejections = mallory
         .upsert_all(EXPORTED_SERVICE, SERVICE_COUNT, |number| {
             let name = format!("service-{number}");

@@ -4,19 +4,19 @@ use std::time::{Duration, Instant};
 
 use product_tests::poll::WAIT_TIMEOUT;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
+use tokio::task::JoinSet;
+use tokio::time::{interval, timeout};
 use tonic::{Code, Status, Streaming};
 use wire::peerstream::replication_message::{Heartbeat, Payload, Request, Response};
 use wire::peerstream::{Operation, ReplicationMessage};
 use wire::{Any, Message};
 
-/// Heartbeat interval during bulk sends.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(crate) type Frame = Result<ReplicationMessage, Status>;
 
 /// A peer stream driven manually by a test. It sends no ACKs on its own, and sends heartbeats only
-/// along with upserts.
+/// along with upserts, or with [`Self::keep_alive`].
 #[derive(Debug)]
 pub(crate) struct PeerStreamSession {
     pub(crate) outbound: mpsc::Sender<Frame>,
@@ -47,6 +47,22 @@ impl PeerStreamSession {
     /// test on a slow machine can take that long.
     pub(crate) async fn send_heartbeat(&self) {
         self.send(Payload::Heartbeat(Heartbeat::default())).await;
+    }
+
+    /// Sends periodic heartbeats until the result is dropped. The server reports a silent peer as
+    /// failing after 45 s, and a large import can take that long on a slow machine.
+    pub(crate) fn keep_alive(&self) -> JoinSet<()> {
+        let outbound = self.outbound.clone();
+        let heartbeat =
+            ReplicationMessage { payload: Some(Payload::Heartbeat(Heartbeat::default())) };
+        let mut tasks = JoinSet::new();
+        tasks.spawn(async move {
+            let mut ticks = interval(HEARTBEAT_INTERVAL);
+            while outbound.send(Ok(heartbeat.clone())).await.is_ok() {
+                ticks.tick().await;
+            }
+        });
+        tasks
     }
 
     /// Sends a heartbeat followed by an upsert with a raw payload.

@@ -135,6 +135,7 @@ async fn applies_backpressure_to_peer_that_never_reads() {
     let last = format!("{:08x}", sent - 1);
     let rejection = mallory.wait_for_ack(&last).await.expect("refused");
     assert!(rejection.message.contains("unsupported operation"), "{rejection:?}");
+    mallory.send_heartbeat().await;
     guarded.wait_for_peering_error("mallory", "ACTIVE", "unsupported operation");
     guarded.assert_unaffected(64);
 }

@@ -127,6 +127,7 @@ async fn rejects_decoding_bomb_before_expanding_it() {
             guarded.memory_growth()
         );
         assert!(rejection.contains(expected), "{nonce}: {rejection}");
+        mallory.send_heartbeat().await;
         guarded.wait_for_peering_error("mallory", "ACTIVE", expected);
     }
     assert_eq!(guarded.imported_instances("mallory", "web"), Vec::<String>::new());
