@@ -94,19 +94,19 @@ pub(super) async fn watch_central_config(local: &Local, catalog: &impl Catalog) 
             }
         };
         tokio::select! {
-                    update = update => match update {
-                        Ok((index, _)) if index > last_index => {
-                            last_index = index;
-                            local.shared.with_registry(|state| {
-        state.is_central_outdated = true;
-        state.bump_version();
-        });
-                        }
-                        Ok(_) => {}
-                        Err(_) => sleep(RETRY_DELAY).await,
-                    },
-                    _ = changes.changed() => {}
+            update = update => match update {
+                Ok((index, _)) if index > last_index => {
+                    last_index = index;
+                    local.shared.with_registry(|state| {
+                        state.is_central_outdated = true;
+                        state.bump_version();
+                    });
                 }
+                Ok(_) => {}
+                Err(_) => sleep(RETRY_DELAY).await,
+            },
+            _ = changes.changed() => {}
+        }
     }
 }
 
