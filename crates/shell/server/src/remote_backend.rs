@@ -9,6 +9,7 @@ mod servers;
 mod tokens;
 mod upstream;
 mod view;
+mod write_rate;
 pub(crate) mod writes;
 
 use std::{sync::Arc, time::Duration};
@@ -86,7 +87,7 @@ impl RemoteBackend {
         tokio::select! {
             biased;
             () = self.tasks.stopping() => {}
-            () = self.upstream.maintain() => {}
+            () = self.upstream.maintain(|| self.view.leader()?.parse().ok()) => {}
             () = self.view.follow() => {}
             () = self.tokens.maintain() => {}
             () = sweep => {}
@@ -227,6 +228,7 @@ impl RemoteBackend {
                 | Command::NamespacePut { .. }
                 | Command::NamespaceDelete { .. }
         );
+        self.upstream.write_rate.record();
         let accepted = self.upstream.supervise(self.writes.command(caller, command)).await?;
         if changes_acls || changes_tenancies {
             self.tokens.expire_all();

@@ -31,6 +31,11 @@ pub(crate) trait Route: Sync {
         None
     }
 
+    /// Returns `true` if `target` is no longer preferred, but may finish its current attempts.
+    fn is_draining(&self, _target: &Self::Target) -> bool {
+        false
+    }
+
     /// Reports that `target` did not respond or knows no leader.
     fn failed(&self, _target: &Self::Target) {}
 
@@ -251,7 +256,7 @@ impl Hold {
             let changed = route.changed();
             let is_overdue = rt::now() >= self.deadline;
             match route.target() {
-                Some(current) if current == *target => {}
+                Some(current) if current == *target || route.is_draining(target) => {}
                 // A leadership transfer changes the leader before it responds.
                 Some(_) if self.effect != Effect::Unrepeatable => return,
                 _ if is_overdue && (self.retries || self.effect != Effect::Unrepeatable) => return,

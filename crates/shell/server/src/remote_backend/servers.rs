@@ -7,6 +7,7 @@ use std::{
     collections::{BTreeSet, VecDeque},
     net::SocketAddr,
     sync::Arc,
+    time::Duration,
 };
 
 use model::{
@@ -14,12 +15,15 @@ use model::{
     member::{MemberStatus, Members, tag},
 };
 use parking_lot::{Mutex, MutexGuard};
-use raft::rt::{self, channel::watch};
+use raft::rt::{self, Instant, channel::watch};
 
 use crate::{
     RpcError,
     forward::{Route, ServerRoute},
 };
+
+/// Time for which a healthy server may finish its requests after the agent has chosen another.
+const DRAIN_TIME: Duration = Duration::from_secs(1);
 
 /// Clones share the queue and the position.
 #[derive(Clone, Debug)]
@@ -37,6 +41,8 @@ struct Shared {
 struct Queue {
     members: watch::Receiver<Members>,
     addresses: VecDeque<SocketAddr>,
+    /// The last server that was replaced although it was healthy, and the end of its drain time.
+    draining: Option<(SocketAddr, Instant)>,
 }
 
 /// The progress of the cluster's log, as far as this agent knows it.
@@ -56,7 +62,7 @@ impl Servers {
         members.mark_changed();
         Self(Arc::new(Shared {
             datacenter,
-            queue: Mutex::new(Queue { members, addresses: VecDeque::new() }),
+            queue: Mutex::new(Queue { members, addresses: VecDeque::new(), draining: None }),
             in_use: watch::Sender::default(),
             position: Mutex::default(),
         }))
@@ -87,6 +93,13 @@ impl Servers {
             queue.addresses.rotate_left(position);
             self.publish(&queue);
         }
+    }
+
+    /// Like [`Self::prefer`], but does not resend the requests in flight at once.
+    pub(super) fn drain_to(&self, server: SocketAddr) {
+        let replaced = self.target().filter(|in_use| *in_use != server);
+        self.queue().draining = replaced.map(|replaced| (replaced, rt::now() + DRAIN_TIME));
+        self.prefer(server);
     }
 
     /// Resolves when the server in use is not `server`.
@@ -155,6 +168,10 @@ impl Route for Servers {
 
     fn address(&self, server: &SocketAddr) -> Option<SocketAddr> {
         Some(*server)
+    }
+
+    fn is_draining(&self, server: &SocketAddr) -> bool {
+        self.queue().draining.is_some_and(|(draining, end)| draining == *server && rt::now() < end)
     }
 
     fn failed(&self, server: &SocketAddr) {
@@ -249,6 +266,21 @@ mod tests {
         assert_eq!(servers.all(), [order[1], order[2], order[0]]);
         members.send_replace(alive(50));
         assert_eq!(servers.require(), Ok(order[1]), "new servers do not displace the one in use");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_healthy_server_drains_and_only_briefly() {
+        let alive = (1..=3).map(|n| server(n, MemberStatus::Alive, &[])).collect();
+        let members = watch::Sender::<Members>::new(Arc::new(alive));
+        let servers = Servers::new("dc1".into(), members.subscribe());
+        let order = servers.all();
+        servers.failed(&order[0]);
+        assert!(!servers.is_draining(&order[0]));
+        servers.drain_to(order[2]);
+        assert_eq!(servers.require(), Ok(order[2]));
+        assert!(servers.is_draining(&order[1]));
+        rt::sleep(DRAIN_TIME).await;
+        assert!(!servers.is_draining(&order[1]));
     }
 
     #[test]

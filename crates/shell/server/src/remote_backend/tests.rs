@@ -1,6 +1,7 @@
 //! Tests of a client agent with three servers, on virtual time.
 
 mod acls;
+mod busy_writer;
 mod discovery;
 mod limits;
 

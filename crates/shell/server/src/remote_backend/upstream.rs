@@ -21,6 +21,7 @@ use throttle::TokenBucket;
 use super::{
     options::{ClientOptions, RpcLimits},
     servers::{Servers, random_below},
+    write_rate::WriteRate,
 };
 use crate::{
     ClusterLinks, Consistency, RpcError,
@@ -44,6 +45,7 @@ pub(super) struct Upstream {
     pub(super) servers: Servers,
     pub(super) forwarder: Forwarder,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) write_rate: WriteRate,
     links: ClusterLinks,
     limiter: Mutex<Limiter>,
     /// The servers' wall clock minus this agent's, in nanoseconds.
@@ -82,6 +84,7 @@ impl Upstream {
             servers: Servers::new(options.datacenter.clone(), links.gossip.members()),
             forwarder: Forwarder::new(links.clone(), options.rpc_hold_timeout, metrics.clone()),
             metrics,
+            write_rate: WriteRate::new(),
             links,
             limiter: Mutex::new(Limiter::new(options.limits)),
             clock_offset: AtomicI64::new(0),
@@ -205,8 +208,10 @@ impl Upstream {
     }
 
     /// Keeps a connection to a second server ready, and periodically chooses the server anew, so
-    /// that the load spreads to servers that have joined or returned.
-    pub(super) async fn maintain(&self) {
+    /// that the load spreads to servers that have joined or returned. An agent that writes often
+    /// uses the leader instead, which saves a follower from relaying each write.
+    pub(super) async fn maintain(&self, leader: impl Fn() -> Option<SocketAddr>) {
+        let mut busy = self.write_rate.watch_busy();
         let mut members = self.links.gossip.members();
         let next_choice = || rt::now() + REBALANCE_INTERVAL + random_part(REBALANCE_INTERVAL / 2);
         let (mut choose_at, mut warmed) = (next_choice(), Vec::new());
@@ -225,9 +230,24 @@ impl Upstream {
                     choose_at = next_choice();
                 }
                 () = self.servers.replaced(in_use) => {}
+                Ok(()) = busy.changed() => {
+                    if let Some(leader) = leader() {
+                        self.try_server(leader).await;
+                    }
+                    choose_at = next_choice();
+                    warmed.clear();
+                }
                 Ok(()) = members.changed() => {}
                 () = rt::sleep(WARM_INTERVAL) => warmed.clear(),
             }
+        }
+    }
+
+    /// Moves to `server` if it is a live alternative and responds.
+    async fn try_server(&self, server: SocketAddr) {
+        let is_alternative = self.servers.all().into_iter().skip(1).any(|other| other == server);
+        if is_alternative && self.round_trip(server).await.is_some() {
+            self.servers.drain_to(server);
         }
     }
 
@@ -242,7 +262,7 @@ impl Upstream {
         let (one_time, other_time) = tokio::join!(self.round_trip(one), self.round_trip(other));
         let timed = [one_time.zip(Some(one)), other_time.zip(Some(other))];
         if let Some((_, server)) = timed.into_iter().flatten().min_by_key(|(time, _)| *time) {
-            self.servers.prefer(server);
+            self.servers.drain_to(server);
         }
     }
 
