@@ -1,6 +1,8 @@
 //! Cache of recent replies by request ID, so that a retried write is applied once and gets its
 //! original reply.
 
+use std::sync::Arc;
+
 use imbl::OrdMap;
 use model::{
     Str, TxnResult,
@@ -34,8 +36,9 @@ pub(crate) struct CachedReply {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ReplyCache {
-    /// Replies ordered by log index, oldest first.
-    by_index: OrdMap<u64, CachedReply>,
+    /// Replies ordered by log index, oldest first. Each command copies two nodes of the map, so the
+    /// replies are shared.
+    by_index: OrdMap<u64, Arc<CachedReply>>,
     index_of: OrdMap<RequestId, u64>,
     bytes: usize,
     /// Store index of the last reply that was evicted before it expired. Expired replies do not
@@ -85,13 +88,13 @@ impl ReplyCache {
 
     /// Iterates over the replies, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &CachedReply> {
-        self.by_index.values()
+        self.by_index.values().map(Arc::as_ref)
     }
 
     fn insert(&mut self, cached: CachedReply) {
         self.bytes += reply_bytes(&cached.reply);
         self.index_of.insert(cached.request, cached.index);
-        if let Some(replaced) = self.by_index.insert(cached.index, cached) {
+        if let Some(replaced) = self.by_index.insert(cached.index, Arc::new(cached)) {
             self.bytes -= reply_bytes(&replaced.reply);
         }
     }

@@ -85,15 +85,16 @@ impl Executor {
         submission: Submission,
         request: LeaderRequest,
     ) -> Result<LeaderResponse, RpcError> {
+        // The rarer requests are boxed, because this future is copied for each forwarded command.
         Ok(match request {
             LeaderRequest::Command(command) => {
                 LeaderResponse::Command(self.commit_command(caller, submission, &command).await?)
             }
             LeaderRequest::Txn(operations) => {
-                LeaderResponse::Txn(self.run_txn(caller, submission, operations).await?)
+                LeaderResponse::Txn(Box::pin(self.run_txn(caller, submission, operations)).await?)
             }
             LeaderRequest::Operation(operation) => LeaderResponse::Operation(
-                self.run_operation(caller, submission.id, operation).await?,
+                Box::pin(self.run_operation(caller, submission.id, operation)).await?,
             ),
             LeaderRequest::RaftConfiguration => {
                 self.require_operator_read(caller)?;

@@ -121,7 +121,9 @@ impl LocalBackend {
                     (Leader::Local, request) => {
                         Ok(self.executor.lead(caller, submission, request).await?)
                     }
-                    (_, request) => self.attempt(leader, caller, submission, &request).await,
+                    (_, request) => {
+                        Box::pin(self.attempt(leader, caller, submission, &request)).await
+                    }
                 }
             }
         };
