@@ -85,7 +85,8 @@ fn parse_profile(args: &[String]) -> Result<BenchPlan, String> {
 fn parse_plan(args: &[String]) -> Result<BenchPlan, String> {
     let mut plan = BenchPlan {
         subjects: Vec::new(),
-        cases: Case::ALL.to_vec(),
+        // One round of `slow-sync` takes minutes, so it runs only on request.
+        cases: Case::ALL.into_iter().filter(|case| *case != Case::SlowSync).collect(),
         rounds: 5,
         window: Duration::from_secs(3),
         size: 1,

@@ -50,6 +50,20 @@ pub enum Case {
     Exports,
     /// Fan-out of one change to many peers.
     Hub,
+    /// Cost of one change of a large exported service.
+    Deltas,
+    /// Replacing every instance of a large exported service.
+    Deploy,
+    /// First sync of a service of 100,000 instances.
+    Sync,
+    /// The same sync at 1 Mbit/s.
+    SlowSync,
+    /// Fan-out of one change to 1,000 peers, for which partitions stand in.
+    Peers,
+    /// Cost of one change of a large service to a client agent, DNS and a proxy.
+    Subscribers,
+    /// Cost of one change on a client agent with many services.
+    Local,
     /// Writes and reads on three servers and a client agent.
     Cluster,
     /// Time from killing the leader to the next acknowledged write.
@@ -59,7 +73,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 33] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -83,14 +97,29 @@ impl Case {
         Self::ConfigEntries,
         Self::Exports,
         Self::Hub,
+        Self::Deltas,
+        Self::Deploy,
+        Self::Sync,
+        Self::SlowSync,
+        Self::Peers,
+        Self::Subscribers,
+        Self::Local,
         Self::Cluster,
         Self::Failover,
         Self::Connections,
     ];
 
-    /// Returns `true` if the case runs three servers and a client agent.
+    /// Returns `true` if the case runs a cluster of several agents.
     pub const fn needs_cluster(self) -> bool {
-        matches!(self, Self::Cluster | Self::Failover | Self::Connections)
+        matches!(
+            self,
+            Self::Cluster | Self::Failover | Self::Connections | Self::Subscribers | Self::Local
+        )
+    }
+
+    /// Returns `true` if the case replicates a large catalog, which the baseline server cannot do.
+    pub const fn needs_large_import(self) -> bool {
+        matches!(self, Self::Deltas | Self::Deploy | Self::Sync | Self::SlowSync | Self::Peers)
     }
 
     /// Returns the name used on the command line.
@@ -119,6 +148,13 @@ impl Case {
             Self::ConfigEntries => "entries",
             Self::Exports => "exports",
             Self::Hub => "hub",
+            Self::Deltas => "deltas",
+            Self::Deploy => "deploy",
+            Self::Sync => "sync",
+            Self::SlowSync => "slow-sync",
+            Self::Peers => "peers",
+            Self::Subscribers => "subscribers",
+            Self::Local => "local",
             Self::Cluster => "cluster",
             Self::Failover => "failover",
             Self::Connections => "connections",

@@ -1,10 +1,12 @@
-//! The benchmark cases, one per module, plus the shared `cost` helpers. Each case reports values
+//! The benchmark cases, one per module, plus the shared `cost` and `pair`. Each case reports values
 //! under the IDs in [`crate::metric::METRICS`].
 
 mod calls;
 mod cluster;
 mod connections;
 mod cost;
+mod deltas;
+mod deploy;
 mod dns;
 mod entries;
 mod expiry;
@@ -17,14 +19,19 @@ mod hub;
 mod idle;
 mod keys;
 mod kv;
+mod local;
 mod lock;
+mod pair;
 mod peering;
+mod peers;
 mod readers;
 mod register;
 mod session;
 mod single_writer;
 mod snapshots;
 mod start;
+mod subscribers;
+mod sync;
 mod tokens;
 mod txn;
 mod xds;
@@ -69,6 +76,15 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::Keys => keys::run(harness, target).await,
             Case::ConfigEntries => entries::run(harness, target).await,
             Case::Hub => hub::run(harness, target).await,
+            Case::Deltas => Box::pin(deltas::run(harness, target)).await,
+            Case::Deploy => Box::pin(deploy::run(harness, target)).await,
+            Case::Sync => Box::pin(sync::run(harness, target, None)).await,
+            Case::SlowSync => {
+                Box::pin(sync::run(harness, target, Some(sync::SLOW_BYTES_PER_SECOND))).await
+            }
+            Case::Peers => Box::pin(peers::run(harness, target)).await,
+            Case::Subscribers => Box::pin(subscribers::run(harness, target)).await,
+            Case::Local => Box::pin(local::run(harness, target)).await,
             Case::Cluster => cluster::run(harness, target).await,
             Case::Failover => failover::run(harness, target).await,
             Case::Connections => connections::run(harness, target).await,
@@ -76,7 +92,8 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
     });
     // Each wait within a case has a separate timeout. This overall timeout catches a case that
     // hangs for another reason.
-    let timeout = 2 * WAIT_TIMEOUT + 7 * harness.window;
+    let waits = if case == Case::SlowSync { 4 } else { 2 };
+    let timeout = waits * WAIT_TIMEOUT + 12 * harness.window;
     let outcome = tokio::time::timeout(timeout, work).await;
     outcome.unwrap_or_else(|_| Err(format!("timed out after {timeout:?}")))
 }

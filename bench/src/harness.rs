@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use product_tests::agent::{AgentSpec, consul_command};
+use product_tests::agent::{AgentSpec, Role, consul_command};
 use product_tests::ports;
 use product_tests::process::Process;
 use product_tests::reaper::Reaper;
@@ -58,7 +58,11 @@ impl Target {
         match self {
             Self::Consul(..) => true,
             Self::Envoy(..) => matches!(case, Case::SidecarCalls | Case::Gateways),
-            Self::Baseline => !case.needs_cluster() && !matches!(case, Case::Gateways | Case::Xds),
+            Self::Baseline => {
+                !case.needs_cluster()
+                    && !case.needs_large_import()
+                    && !matches!(case, Case::Gateways | Case::Xds)
+            }
         }
     }
 }
@@ -247,6 +251,25 @@ impl Harness {
         }
         server.wait_until_idle().await?;
         Ok(server)
+    }
+
+    /// Starts a client agent with additional `settings`, and waits until it can write to `server`.
+    pub(crate) async fn start_client(
+        &self,
+        target: &Target,
+        server: &Server,
+        settings: &str,
+    ) -> Result<Server, String> {
+        let server = server.agent_spec()?;
+        let (_, mut client) = self.spawn_agent(AgentSpec {
+            role: Role::Client,
+            datacenter: server.datacenter.clone(),
+            join_ports: vec![server.serf_lan_port],
+            ..self.define_agent(target, settings)?
+        })?;
+        client.wait_for_first_write().await?;
+        self.attach_profiler(&mut client)?;
+        Ok(client)
     }
 
     /// Starts an empty server with additional `settings` and waits until it is idle.

@@ -16,6 +16,8 @@ pub mod case;
 pub mod metric;
 
 pub mod load;
+mod raft_log;
+mod tcp_relay;
 pub mod usage;
 
 pub mod sampler;
@@ -27,6 +29,8 @@ pub mod harness;
 pub mod sidecars;
 
 pub mod cluster;
+mod fleet;
+mod meter;
 
 pub mod baseline;
 pub mod cases;

@@ -23,7 +23,7 @@ impl Metric {
             Case::Peering => self.id == "change",
             Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
-            case => !case.needs_cluster(),
+            case => !case.needs_cluster() && !case.needs_large_import(),
         }
     }
 }
@@ -112,6 +112,15 @@ const fn metric(case: Case, id: &'static str, label: &'static str, goal: Goal) -
 /// binary's at every size.
 const fn scaling_metric(case: Case, id: &'static str, label: &'static str) -> Metric {
     metric(case, id, label, Goal::AtMost(1.0))
+}
+
+/// Defines a metric whose goal is an absolute maximum.
+const fn bounded(case: Case, id: &'static str, label: &'static str, max: f64) -> Metric {
+    metric(case, id, label, Goal::AtMostAbsolute(max))
+}
+
+const fn informational(case: Case, id: &'static str, label: &'static str) -> Metric {
+    metric(case, id, label, Goal::None)
 }
 
 /// All metrics, in table order.
@@ -349,6 +358,52 @@ pub const METRICS: &[Metric] = &[
     scaling_metric(Case::Exports, "read", "exports, health of an imported service, CPU, µs"),
     scaling_metric(Case::Hub, "cpu", "hub, add an instance, CPU, µs"),
     scaling_metric(Case::Hub, "all", "hub, replication to all peers, ms"),
+    bounded(Case::Deltas, "sent", "check of 10,000, to a peer, bytes", 2048.0),
+    bounded(Case::Deltas, "logged", "check of 10,000, importer's log, bytes", 2048.0),
+    informational(Case::Deltas, "small_cpu", "check of 100, exporter and importer, CPU, µs"),
+    informational(Case::Deltas, "out_cpu", "check of 10,000, exporter, CPU, µs"),
+    informational(Case::Deltas, "in_cpu", "check of 10,000, importer, CPU, µs"),
+    bounded(Case::Deltas, "out_growth", "check of 10,000, exporter, CPU relative to 100", 2.0),
+    bounded(Case::Deltas, "in_growth", "check of 10,000, importer, CPU relative to 100", 2.0),
+    bounded(Case::Deltas, "replace_sent", "replace 1 of 10,000, to a peer, bytes", 4096.0),
+    bounded(Case::Deltas, "replace_logged", "replace 1 of 10,000, importer's log, bytes", 4096.0),
+    bounded(Case::Deltas, "reconnect_sent", "reconnect after a change, sent, bytes", 131_072.0),
+    bounded(Case::Deltas, "reconnect_logged", "reconnect after a change, logged, bytes", 16_384.0),
+    informational(Case::Deploy, "time", "deploy of 10,000, until the catalogs are equal, s"),
+    informational(Case::Deploy, "out_cpu", "deploy of 10,000, exporter, CPU, s"),
+    informational(Case::Deploy, "in_cpu", "deploy of 10,000, importer, CPU, s"),
+    bounded(Case::Deploy, "sent", "deploy of 10,000, to a peer, bytes each", 4096.0),
+    bounded(Case::Deploy, "logged", "deploy of 10,000, importer's log, bytes each", 4096.0),
+    informational(Case::Sync, "time", "sync of 100,000, s"),
+    informational(Case::Sync, "sent", "sync of 100,000, sent, MB"),
+    informational(Case::Sync, "cpu", "sync of 100,000, CPU of both sides, s"),
+    informational(Case::Sync, "out_rss", "sync of 100,000, exporter's memory, MB"),
+    informational(Case::Sync, "in_rss", "sync of 100,000, importer's memory, MB"),
+    informational(Case::Sync, "delay", "sync of 100,000, max delay of another service, ms"),
+    informational(Case::SlowSync, "time", "sync of 100,000 at 1 Mbit/s, s"),
+    informational(Case::SlowSync, "sent", "sync at 1 Mbit/s, sent, MB"),
+    informational(Case::SlowSync, "delay", "sync at 1 Mbit/s, max delay of another service, ms"),
+    bounded(Case::Peers, "cpu", "1,000 peers, exported check, hub CPU, ms", 300.0),
+    bounded(Case::Peers, "share", "1,000 peers, hub CPU per peer relative to a local write", 0.2),
+    informational(Case::Peers, "all", "1,000 peers, until the check is read at all, ms"),
+    bounded(Case::Peers, "unexported", "1,000 peers, unexported check, CPU relative to none", 1.5),
+    bounded(Case::Peers, "memory", "1,000 idle peers, hub memory, kB each", 100.0),
+    bounded(Case::Subscribers, "sent", "check of 10,000, to a client agent, bytes", 2048.0),
+    informational(Case::Subscribers, "small_cpu", "check of 100, server and client agent, CPU, µs"),
+    informational(Case::Subscribers, "cpu", "check of 10,000, server and client agent, CPU, µs"),
+    bounded(Case::Subscribers, "server", "check of 10,000, server, CPU relative to 100", 2.0),
+    bounded(Case::Subscribers, "client", "check of 10,000, client agent, CPU relative to 100", 2.0),
+    bounded(Case::Subscribers, "other", "check beside 10,000 watched, CPU relative to 100", 2.0),
+    bounded(Case::Subscribers, "a", "DNS A of 10,000, CPU relative to 100", 2.0),
+    bounded(Case::Subscribers, "srv", "DNS SRV of 10,000, CPU relative to 100", 2.0),
+    bounded(Case::Subscribers, "fresh", "check of 10,000 and DNS A, CPU relative to 100", 2.0),
+    bounded(Case::Subscribers, "proxy_sent", "check of 10,000, to a built-in proxy, bytes", 2048.0),
+    bounded(Case::Subscribers, "proxy", "check of 10,000 to a proxy, CPU relative to 100", 2.0),
+    bounded(Case::Local, "sent", "2,000 local services, check, bytes", 2048.0),
+    informational(Case::Local, "cpu", "2,000 local services, check, CPU, µs"),
+    bounded(Case::Local, "growth", "2,000 local services, check, CPU relative to 20", 2.0),
+    informational(Case::Local, "add_cpu", "2,000 local services, register, CPU, µs"),
+    bounded(Case::Local, "add_growth", "2,000 local services, register, CPU relative to 20", 2.0),
     metric(Case::Cluster, "leader_put_rate", "KV put at the leader, per s", Goal::AtLeast(2.0)),
     metric(Case::Cluster, "leader_put_p99", "KV put at the leader, p99, ms", Goal::AtMost(0.5)),
     metric(

@@ -68,6 +68,19 @@ impl Server {
         self.spec.is_none()
     }
 
+    /// Returns `true` for a Proconsul server, by a file that Consul does not have.
+    pub(crate) fn is_proconsul(&self) -> bool {
+        self.data_dir.join("raft/raft.db.watermark").exists()
+    }
+
+    pub(crate) fn agent_spec(&self) -> Result<&AgentSpec, String> {
+        self.spec.as_ref().ok_or_else(|| "the baseline server is not an agent".to_owned())
+    }
+
+    pub(crate) async fn connect(&self) -> Result<Connection, String> {
+        Connection::open(self.ports.http).await
+    }
+
     pub fn pid(&self) -> u32 {
         self.process.id()
     }

@@ -23,6 +23,38 @@ pub fn precise_cpu_time(pid: u32) -> Result<Duration, String> {
     Ok(Duration::from_nanos(nanoseconds))
 }
 
+/// A stopwatch for a process's CPU time, with nanosecond resolution. Unlike a difference of
+/// [`precise_cpu_time`], it stays correct when a thread exits.
+#[derive(Debug)]
+pub(crate) struct CpuTimer {
+    pid: u32,
+    coarse: Duration,
+    /// Nanoseconds by thread ID.
+    threads: BTreeMap<String, u64>,
+}
+
+impl CpuTimer {
+    pub(crate) fn start(pid: u32) -> Result<Self, String> {
+        let mut threads = BTreeMap::new();
+        for_each_thread(pid, "schedstat", |thread, text| {
+            threads.insert(thread.to_owned(), parse_first_number(text).unwrap_or(0));
+        })?;
+        Ok(Self { pid, coarse: cpu_time(pid)?, threads })
+    }
+
+    pub(crate) fn elapsed(&self) -> Result<Duration, String> {
+        let now = Self::start(self.pid)?;
+        let used = |(thread, total): (&String, &u64)| {
+            total.saturating_sub(self.threads.get(thread).copied().unwrap_or(0))
+        };
+        let live = Duration::from_nanos(now.threads.iter().map(used).sum());
+        // Only the clock ticks include exited threads. User and system time can each be one too high.
+        let rounding =
+            Duration::from_secs(2) / rustix::param::clock_ticks_per_second().max(1) as u32;
+        Ok(live.max(now.coarse.saturating_sub(self.coarse + rounding)))
+    }
+}
+
 /// Returns the CPU time by thread name, largest first.
 pub fn cpu_time_by_thread(pid: u32) -> Result<Vec<(String, Duration)>, String> {
     let mut names = BTreeMap::new();

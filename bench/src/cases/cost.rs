@@ -5,7 +5,10 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::median_micros;
+use crate::fleet::{Fleet, alternating_status};
+use crate::harness::Harness;
 use crate::load::{Connection, encode_request};
+use crate::meter::{Meter, Traffic};
 use crate::server::Server;
 use crate::usage::precise_cpu_time;
 
@@ -71,4 +74,20 @@ pub(super) async fn measure_query_cost(
         }
     }
     Ok(median_micros(&costs))
+}
+
+/// Returns the mean CPU time of a change to the check of a passing instance, in microseconds.
+pub(super) async fn measure_local_check(
+    harness: &Harness,
+    server: &Server,
+    fleet: Fleet,
+    instance: usize,
+) -> Result<f64, String> {
+    let meter = Meter { pids: vec![server.pid()], traffic: Traffic::None, log: None };
+    let mut writer = server.connect().await?;
+    let change = async |number| {
+        fleet.set_status(&mut writer, instance, alternating_status(number)).await?;
+        meter.wait_until_idle().await
+    };
+    Ok(meter.measure(harness, change).await?.total_cpu())
 }

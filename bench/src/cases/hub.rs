@@ -7,7 +7,7 @@ use futures_util::future::try_join_all;
 use tokio::time::sleep;
 
 use super::cost::{REPETITIONS, SETTLE_DELAY};
-use super::peering::{establish_named_peering, export_all_services_to};
+use super::peering::{establish_named_peering, export_services_to};
 use super::{Measurements, median_micros};
 use crate::catalog::{expect_rows, register_all, registration_body, row_count};
 use crate::harness::{Harness, Target};
@@ -73,7 +73,7 @@ async fn connect_peers(
         establish_named_peering(name, hub, &peer).await?;
         peers.push(peer);
     }
-    export_all_services_to(&names, hub).await?;
+    export_services_to(&["*"], &names, hub).await?;
     Ok(peers)
 }
 

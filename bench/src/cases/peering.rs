@@ -109,7 +109,17 @@ pub(super) async fn establish_named_peering(
     exporting: &Server,
     importing: &Server,
 ) -> Result<Duration, String> {
-    let body = json!({ "PeerName": name }).to_string();
+    establish_with_token_request(&json!({ "PeerName": name }), exporting, importing).await
+}
+
+/// Peers the servers like [`establish_peering`], with the token that `request` generates.
+pub(super) async fn establish_with_token_request(
+    request: &Value,
+    exporting: &Server,
+    importing: &Server,
+) -> Result<Duration, String> {
+    let name = request["PeerName"].as_str().unwrap_or_default();
+    let body = request.to_string();
     let token = exporting.request_with_retry("POST", "/v1/peering/token", &body).await?.json;
     let token = token["PeeringToken"].as_str().ok_or("the response contains no peering token")?;
     let body = json!({ "PeerName": "exporting", "PeeringToken": token }).to_string();
@@ -126,18 +136,21 @@ pub(super) async fn establish_named_peering(
 }
 
 pub(super) async fn export_all_services(exporting: &Server) -> Result<(), String> {
-    export_all_services_to(&["importing".to_owned()], exporting).await
+    export_services_to(&["*"], &["importing".to_owned()], exporting).await
 }
 
-pub(super) async fn export_all_services_to(
+pub(super) async fn export_services_to(
+    services: &[&str],
     peers: &[String],
     exporting: &Server,
 ) -> Result<(), String> {
     let consumers: Vec<Value> = peers.iter().map(|peer| json!({ "Peer": peer })).collect();
+    let export = |name| json!({ "Name": name, "Consumers": consumers });
+    let services: Vec<Value> = services.iter().map(export).collect();
     let entry = json!({
         "Kind": "exported-services",
         "Name": "default",
-        "Services": [{ "Name": "*", "Consumers": consumers }],
+        "Services": services,
     });
     exporting.request_json("PUT", "/v1/config", &entry.to_string()).await.map(drop)
 }

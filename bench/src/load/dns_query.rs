@@ -1,5 +1,8 @@
 //! Builds DNS query packets and validates their responses.
 
+/// The record that announces EDNS (RFC 6891).
+const OPT_RECORD: [u8; 11] = [0, 0, 41, 0x10, 0, 0, 0, 0, 0, 0, 0];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecordType {
     A,
@@ -36,9 +39,23 @@ impl DnsQuery {
         packet.push(0);
         packet.extend_from_slice(&kind.code().to_be_bytes());
         packet.extend_from_slice(&[0, 1]);
-        // The OPT record (RFC 6891).
-        packet.extend_from_slice(&[0, 0, 41, 0x10, 0, 0, 0, 0, 0, 0, 0]);
+        packet.extend_from_slice(&OPT_RECORD);
         Self { packet, kind, answer_count }
+    }
+
+    /// Removes the OPT record, which limits the response to 512 bytes.
+    pub(crate) fn without_edns(mut self) -> Self {
+        self.packet.truncate(self.packet.len() - OPT_RECORD.len());
+        self.packet[11] = 0;
+        self
+    }
+
+    /// Checks that `response` has at least one answer record.
+    pub(crate) fn check_not_empty(response: &[u8]) -> Result<(), String> {
+        match response.get(6..8) {
+            None | Some([0, 0]) => Err("the DNS response has no answer".to_owned()),
+            Some(_) => Ok(()),
+        }
     }
 
     /// Sets the message ID and returns the packet.
