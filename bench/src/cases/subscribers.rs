@@ -1,9 +1,12 @@
 //! Measures what one changed check costs a client agent that subscribes to the service, its DNS
 //! clients and a built-in proxy, with 100 instances and with 10,000.
 
+use std::time::Duration;
+
 use product_tests::agent::consul_command;
 use product_tests::ports;
 use serde_json::json;
+use tokio::time::sleep;
 
 use super::Measurements;
 use super::cost::measure_local_check;
@@ -18,6 +21,8 @@ use crate::tcp_relay::TcpRelay;
 const CLIENT_SETTINGS: &str = "dns_config { use_cache = true }";
 /// Traffic that shows that a change was sent. Keep-alive pings are smaller.
 const MIN_CHANGE_BYTES: u64 = 200;
+/// Time within which the agent coalesces changes of a proxy's endpoints.
+const PROXY_PAUSE: Duration = Duration::from_millis(10);
 
 struct Agents<'a> {
     harness: &'a Harness,
@@ -153,12 +158,17 @@ impl Agents<'_> {
         meter.pids.push(proxy.id());
         let mut writer = self.server.connect().await?;
         let change = async |number| {
-            let expected = relay.bytes() + MIN_CHANGE_BYTES;
+            let before = relay.bytes();
             fleet.set_status(&mut writer, instance, alternating_status(number)).await?;
             meter.wait_until_idle().await?;
-            let is_applied = async || Ok(relay.bytes() >= expected && is_current().await?);
-            wait_until("the proxy acknowledges the change", is_applied).await
+            wait_until("the change is sent to the proxy", async || Ok(relay.bytes() > before))
+                .await?;
+            sleep(PROXY_PAUSE).await;
+            Ok(())
         };
-        meter.measure(self.harness, change).await.map(Some)
+        let cost = meter.measure(self.harness, change).await?;
+        // The proxy acknowledges once per second, so waiting after each change would measure idle time.
+        wait_until("the proxy acknowledges the changes", &is_current).await?;
+        Ok(Some(cost))
     }
 }
