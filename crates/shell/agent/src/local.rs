@@ -18,6 +18,7 @@ mod status_log;
 
 mod aliases;
 mod changes;
+mod deadlines;
 mod desired;
 mod exposed;
 mod id_index;

@@ -18,7 +18,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 impl Registry {
     /// Returns the partitions of local proxies and their upstreams, whose config entries apply.
     fn proxy_partitions(&self) -> BTreeSet<Str> {
-        let proxies = self.services.values().map(|entry| &*entry.row).filter(|row| is_proxy(row));
+        let proxies =
+            self.services_with_kind().map(|(_, entry)| &*entry.row).filter(|row| is_proxy(row));
         let partitions = proxies.flat_map(|row| {
             let upstream_partitions =
                 row.proxy.upstreams.iter().map(|upstream| &upstream.destination_partition);

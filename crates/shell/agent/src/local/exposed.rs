@@ -52,7 +52,7 @@ impl Registry {
         // Until central configuration has been read, it may be the reason for an exposure.
         let is_undecided = settings.central_config && self.central.is_none();
         let mut wanted = BTreeMap::new();
-        for (proxy, entry) in &self.services {
+        for (proxy, entry) in self.services_with_kind() {
             if entry.row.kind != ServiceKind::ConnectProxy
                 || entry.row.proxy.destination_service_id.is_empty()
             {

@@ -39,7 +39,7 @@ impl Local {
 impl LocalProxies {
     pub(crate) fn ids(&self) -> Vec<ScopedId> {
         self.shared.with_registry(|state| {
-            let proxies = state.services.iter().filter(|(_, entry)| is_proxy(&entry.row));
+            let proxies = state.services_with_kind().filter(|(_, entry)| is_proxy(&entry.row));
             proxies.map(|(id, _)| id.clone()).collect()
         })
     }
@@ -48,7 +48,7 @@ impl LocalProxies {
     pub(crate) fn registrants(&self) -> Vec<Registrant> {
         self.shared.with_registry(|state| {
             let mut registrants = Vec::new();
-            for entry in state.services.values().filter(|entry| !entry.row.kind.is_typical()) {
+            for (_, entry) in state.services_with_kind() {
                 let registrant = Registrant { source: entry.source, token: entry.token.clone() };
                 if !registrants.contains(&registrant) {
                     registrants.push(registrant);

@@ -16,7 +16,10 @@ use model::{
 };
 use tokio::{sync::watch, time::Instant};
 
-use super::{Source, changes::Changes, id_index::IdIndex, status_log, tag_override::TagOverrides};
+use super::{
+    Source, changes::Changes, deadlines::Deadlines, id_index::IdIndex, status_log,
+    tag_override::TagOverrides,
+};
 
 /// Prefix of the ID of the check that exists while a proxy's configuration is broken.
 pub(super) const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
@@ -65,6 +68,14 @@ pub(super) struct CheckEntry {
     pub(super) output_deferred_until: Option<Instant>,
 }
 
+impl CheckEntry {
+    /// Returns the time at which the TTL expires or the deferred output is due, whichever is first.
+    fn deadline(&self) -> Option<Instant> {
+        let ttl = self.ttl.as_ref().and_then(TtlClock::deadline);
+        ttl.into_iter().chain(self.output_deferred_until).min()
+    }
+}
+
 /// A check to insert or replace.
 #[derive(Clone, Debug)]
 pub(super) struct NewCheck {
@@ -91,6 +102,8 @@ pub(super) struct Registry {
     pub(super) checks: BTreeMap<ScopedId, CheckEntry>,
     pub(super) service_ids: IdIndex,
     pub(super) check_ids: IdIndex,
+    /// Instances that have a `Kind`, such as sidecars and gateways.
+    ids_with_kind: BTreeSet<ScopedId>,
     /// Check IDs by service ID. Node-level checks are under an empty ID in the default namespace.
     pub(super) by_service: BTreeMap<ScopedId, BTreeSet<ScopedId>>,
     /// Alias check IDs by target service.
@@ -115,15 +128,15 @@ pub(super) struct Registry {
     /// Instances that are out of the catalog, because a failure of theirs could not be synced.
     pub(super) withdrawn: BTreeSet<ScopedId>,
     pub(super) changes: Changes,
-    /// Checks whose status has changed or been confirmed since it was saved for a restart.
+    /// Checks whose status is new, changed or confirmed since it was saved for a restart.
     pub(super) unsaved_statuses: BTreeSet<ScopedId>,
+    /// `true` if a check has been removed since the statuses were saved.
+    pub(super) has_unsaved_removal: bool,
     /// Incremented on every change that must be synced to the catalog.
     version: u64,
     /// The version of the last change other than a check's result.
     registration_version: u64,
-    /// `true` if a TTL or deferred-output deadline may have become earlier since the last call to
-    /// [`Self::take_deadlines_moved`].
-    deadlines_moved: bool,
+    deadlines: Deadlines,
     last_generation: Generation,
 }
 
@@ -135,6 +148,7 @@ impl Registry {
             checks: BTreeMap::new(),
             service_ids: IdIndex::default(),
             check_ids: IdIndex::default(),
+            ids_with_kind: BTreeSet::new(),
             by_service: BTreeMap::new(),
             aliases: BTreeMap::new(),
             alias_count: 0,
@@ -149,9 +163,10 @@ impl Registry {
             withdrawn: BTreeSet::new(),
             changes: Changes::default(),
             unsaved_statuses: BTreeSet::new(),
+            has_unsaved_removal: false,
             version: 1,
             registration_version: 1,
-            deadlines_moved: false,
+            deadlines: Deadlines::default(),
             last_generation: 0,
         }
     }
@@ -167,7 +182,7 @@ impl Registry {
     /// Returns `true` if a TTL or deferred-output deadline may have become earlier since the last
     /// call, and resets the flag.
     pub(super) fn take_deadlines_moved(&mut self) -> bool {
-        std::mem::take(&mut self.deadlines_moved)
+        std::mem::take(&mut self.deadlines.moved)
     }
 
     /// Announces a change that may affect any row, so that the next sync compares them all.
@@ -182,6 +197,11 @@ impl Registry {
         self.registration_version = self.version;
     }
 
+    /// Returns the instances that have a `Kind`, without visiting the typical ones.
+    pub(super) fn services_with_kind(&self) -> impl Iterator<Item = (&ScopedId, &ServiceEntry)> {
+        self.ids_with_kind.iter().filter_map(|id| self.services.get_key_value(id))
+    }
+
     /// Inserts or replaces an instance, and copies its name and tags to its checks.
     pub(super) fn put_service(&mut self, entry: ServiceEntry, change_time: ChangeTime) {
         let id = ScopedId::from_service(&entry.row);
@@ -191,6 +211,11 @@ impl Registry {
         self.changes.needs_comparison |= before == Some(&entry.row);
         self.changes.record_service(&id, before);
         self.service_ids.insert(&id);
+        if entry.row.kind.is_typical() {
+            self.ids_with_kind.remove(&id);
+        } else {
+            self.ids_with_kind.insert(id.clone());
+        }
         self.services.insert(id.clone(), entry);
         self.proxy_watchers.remove(&id);
         self.withdrawn.remove(&id);
@@ -238,6 +263,7 @@ impl Registry {
             let before = self.services.remove(service).map(|entry| entry.row);
             self.changes.record_service(service, before.as_ref());
             self.service_ids.remove(service);
+            self.ids_with_kind.remove(service);
             self.proxy_watchers.remove(service);
             self.proxy_tokens.remove(service);
             self.withdrawn.remove(service);
@@ -332,7 +358,8 @@ impl Registry {
         let service = ScopedId::from_check_service(&entry.row);
         self.by_service.entry(service.clone()).or_default().insert(id.clone());
         let target = alias_target(&entry);
-        self.deadlines_moved |= entry.ttl.is_some();
+        self.deadlines.set(&id, entry.deadline());
+        self.unsaved_statuses.insert(id.clone());
         self.checks.insert(id.clone(), entry);
         self.check_ids.insert(&id);
         self.changes.record_check(&id, None);
@@ -350,6 +377,7 @@ impl Registry {
         let entry = self.checks.remove(id)?;
         self.changes.record_check(id, Some(&entry.row));
         self.check_ids.remove(id);
+        self.deadlines.set(id, None);
         self.unsaved_statuses.remove(id);
         remove_from_index(&mut self.by_service, &ScopedId::from_check_service(&entry.row), id);
         if let Some(target) = alias_target(&entry) {
@@ -374,6 +402,7 @@ impl Registry {
     /// Removes a check. Returns `false` if it did not exist.
     pub(super) fn remove_check(&mut self, id: &ScopedId, change_time: ChangeTime) -> bool {
         let Some(entry) = self.unlink_check(id) else { return false };
+        self.has_unsaved_removal = true;
         self.bump_registration_version();
         self.refresh_aliases(&ScopedId::from_check_service(&entry.row), change_time);
         true
@@ -438,13 +467,13 @@ impl Registry {
         if same_status && !is_first_failure_output && !change_time.defer_output.is_zero() {
             if entry.output_deferred_until.is_none() {
                 entry.output_deferred_until = change_time.now.checked_add(change_time.defer_output);
-                self.deadlines_moved = true;
             }
         } else {
             entry.output_deferred_until = None;
             self.changes.record_check(id, Some(&entry.row));
             self.version += 1;
         }
+        self.deadlines.set(id, entry.deadline());
         Some(ScopedId::from_check_service(&entry.row))
     }
 
@@ -456,12 +485,11 @@ impl Registry {
         outcome: Outcome,
         change_time: ChangeTime,
     ) -> Option<Duration> {
-        let ttl_clock = self.checks.get_mut(id)?.ttl.as_mut()?;
-        // Renewing an expired check adds a new deadline, so the timer must be woken. For any other
-        // check the deadline only moves later.
-        self.deadlines_moved |= ttl_clock.deadline().is_none();
+        let entry = self.checks.get_mut(id)?;
+        let ttl_clock = entry.ttl.as_mut()?;
         ttl_clock.renew(change_time.now, &outcome.output);
         let ttl = ttl_clock.ttl();
+        self.deadlines.set(id, entry.deadline());
         self.set_status(id, outcome, change_time);
         Some(ttl)
     }
@@ -470,7 +498,8 @@ impl Registry {
     /// syncing. Returns the next deadline.
     pub(super) fn tick(&mut self, change_time: ChangeTime) -> Option<Instant> {
         let mut expired = Vec::new();
-        for (id, entry) in &mut self.checks {
+        for id in &self.deadlines.due(change_time.now) {
+            let Some(entry) = self.checks.get_mut(id) else { continue };
             if let Some(outcome) = entry.ttl.as_mut().and_then(|ttl| ttl.expire(change_time.now)) {
                 expired.push((id.clone(), outcome));
             }
@@ -479,15 +508,12 @@ impl Registry {
                 self.changes.record_check(id, Some(&entry.row));
                 self.version += 1;
             }
+            self.deadlines.set(id, entry.deadline());
         }
         for (id, outcome) in expired {
             self.set_status(&id, outcome, change_time);
         }
-        let deadlines = |entry: &CheckEntry| {
-            let ttl = entry.ttl.as_ref().and_then(TtlClock::deadline);
-            ttl.into_iter().chain(entry.output_deferred_until).min()
-        };
-        self.checks.values().filter_map(deadlines).min()
+        self.deadlines.first()
     }
 
     /// Returns the services to deregister because of `DeregisterCriticalServiceAfter`, each mapped

@@ -5,7 +5,7 @@
 //! their status over a short restart, and run at once.
 //!
 //! The file holds the whole state as one JSON value, followed by a line for each later batch of
-//! check results, so that saving a result costs the same for any number of checks.
+//! results and new checks, so that saving one costs the same for any number of checks.
 
 use std::{
     collections::BTreeMap,
@@ -112,17 +112,21 @@ struct Saved {
     registration_version: Option<u64>,
     /// The file's content, unless results have been appended to it.
     state: Option<RestartState>,
+    /// The part of the file's content that appended results cannot change.
+    proxies: RestartState,
     is_failing: bool,
 }
 
 impl Saved {
-    /// Brings the file up to date, by appending to it if only results have changed.
+    /// Brings the file up to date, by appending to it if only statuses have changed or been added.
     async fn update(&mut self, local: &Local, needs_refresh: bool) {
         if !needs_refresh && self.append_results(local).await {
             return;
         }
         let (version, state) = local.shared.with_registry(|state| {
             state.unsaved_statuses.clear();
+            state.has_unsaved_removal = false;
+            self.proxies = RestartState::capture_proxies(state);
             (state.registration_version(), RestartState::capture(state))
         });
         let is_current = !self.is_failing && self.state.as_ref() == Some(&state);
@@ -140,8 +144,10 @@ impl Saved {
     /// Returns `false` if the whole file must be written.
     async fn append_results(&mut self, local: &Local) -> bool {
         let results = local.shared.with_registry(|state| {
-            let has_same_checks = self.registration_version == Some(state.registration_version());
-            has_same_checks.then(|| take_results(state))
+            let version = state.registration_version();
+            let has_same_proxies = self.registration_version.replace(version)? == version
+                || self.proxies == RestartState::capture_proxies(state);
+            if has_same_proxies && !state.has_unsaved_removal { take_results(state) } else { None }
         });
         let Some((results, data_dir)) = results.zip(local.shared.settings.data_dir.clone()) else {
             return false;
@@ -155,14 +161,21 @@ impl Saved {
     }
 }
 
-/// Takes the results that have yet to be saved.
-fn take_results(state: &mut Registry) -> Results {
+/// Takes the results that have yet to be saved. Returns `None` if one is unconfirmed, which an
+/// appended line cannot express.
+fn take_results(state: &mut Registry) -> Option<Results> {
     let unsaved = std::mem::take(&mut state.unsaved_statuses);
     let result = |id: &ScopedId| {
-        let entry = state.checks.get(id).filter(|entry| entry.definition.is_some())?;
-        Some((to_id(id), entry.row.status.clone()))
+        let entry = state.checks.get(id).filter(|entry| entry.unconfirmed_since.is_none())?;
+        // The agent's own checks have no definition, and their status is never restored.
+        let status = if entry.definition.is_some() {
+            entry.row.status.clone()
+        } else {
+            CheckStatus::Critical.into()
+        };
+        Some((to_id(id), status))
     };
-    unsaved.iter().filter_map(result).collect()
+    unsaved.iter().map(result).collect()
 }
 
 /// Returns `true` if a check may keep a status that is unconfirmed `since` then. Without a limit,
@@ -226,17 +239,23 @@ impl RestartState {
     }
 
     fn capture(state: &Registry) -> Self {
-        let mut this = Self::default();
-        for (id, _) in state.services.iter().filter(|(_, entry)| is_proxy(&entry.row)) {
-            this.tokens.extend(state.proxy_tokens.get(id).map(|token| (to_id(id), token.clone())));
-            if let Some(check) = state.problem_check(id) {
-                this.problems.push((to_id(id), check.row.status.clone(), check.row.output.clone()));
-            }
-        }
+        let mut this = Self::capture_proxies(state);
         for (id, entry) in &state.checks {
             if entry.definition.is_some() && entry.row.status != CheckStatus::Critical {
                 this.statuses.push((to_id(id), entry.row.status.clone()));
                 this.unconfirmed.extend(entry.unconfirmed_since.map(|since| (to_id(id), since)));
+            }
+        }
+        this
+    }
+
+    /// Captures everything but the statuses.
+    fn capture_proxies(state: &Registry) -> Self {
+        let mut this = Self::default();
+        for (id, _) in state.services_with_kind().filter(|(_, entry)| is_proxy(&entry.row)) {
+            this.tokens.extend(state.proxy_tokens.get(id).map(|token| (to_id(id), token.clone())));
+            if let Some(check) = state.problem_check(id) {
+                this.problems.push((to_id(id), check.row.status.clone(), check.row.output.clone()));
             }
         }
         let exposed = state.exposed.iter().map(|(check, Exposure { proxy, host, path })| {
@@ -349,7 +368,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn results_are_appended_until_a_registration_changes_or_the_file_is_lost() {
+    async fn results_are_appended_until_a_check_is_removed_or_the_file_is_lost() {
         let dir = TestDir::new();
         let (local, mut saved) = open(&dir).await;
         let first = save(&local, &mut saved, &dir).await;
@@ -366,6 +385,18 @@ mod tests {
         fs::remove_file(dir.path().join(FILE_NAME)).unwrap();
         local.update_check(DEFAULT, "b", Outcome::warning("slow"));
         assert_eq!(save(&local, &mut saved, &dir).await.lines().count(), 1);
+    }
+
+    #[tokio::test]
+    async fn registered_checks_are_appended() {
+        let dir = TestDir::new();
+        let (local, mut saved) = open(&dir).await;
+        for (name, lines) in [("new", 2), ("a", 3)] {
+            let body = json!({"Name": name, "TTL": "2h", "Status": "passing"});
+            let check = CheckDefinition::decode(&body).unwrap();
+            local.register_check(check, Source::Api).await.unwrap();
+            assert_eq!(save(&local, &mut saved, &dir).await.lines().count(), lines);
+        }
     }
 
     #[tokio::test]
