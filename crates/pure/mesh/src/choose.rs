@@ -1,17 +1,23 @@
 //! Weighted load balancing over the healthy endpoints of a cluster.
 
-use crate::plan::{Endpoint, Health};
+use crate::plan::{Endpoint, EndpointList, Health, mix};
 
 /// Picks a random healthy endpoint among those for which `usable` returns `true`, with probability
 /// proportional to its weight. `random` must be a fresh random number for each connection.
 pub fn choose(
-    endpoints: &[Endpoint],
+    endpoints: &EndpointList,
     random: u64,
     usable: impl Fn(&Endpoint) -> bool,
 ) -> Option<&Endpoint> {
+    // Fast path: most endpoints are usable. A second, independent choice among only those keeps
+    // the proportions.
+    let picked = endpoints.pick(random)?;
+    if usable(picked) {
+        return Some(picked);
+    }
     let candidates = || healthy(endpoints).filter(|endpoint| usable(endpoint));
     let sum: u64 = candidates().map(|endpoint| u64::from(endpoint.weight)).sum();
-    let mut remaining = random.checked_rem(sum)?;
+    let mut remaining = mix(random).checked_rem(sum)?;
     candidates().find(|endpoint| {
         let weight = u64::from(endpoint.weight);
         let is_selected = remaining < weight;
@@ -23,13 +29,12 @@ pub fn choose(
 /// Like [`choose`], but by weighted rendezvous hashing: equal hashes pick the same endpoint in
 /// every proxy, and the loss of an endpoint moves only the hashes that picked it.
 pub fn choose_by_hash(
-    endpoints: &[Endpoint],
+    endpoints: &EndpointList,
     hash: u64,
     usable: impl Fn(&Endpoint) -> bool,
 ) -> Option<&Endpoint> {
     let score = |endpoint: &Endpoint| {
-        let bytes = endpoint.address.bytes().chain(endpoint.port.to_be_bytes());
-        let mixed = bytes.fold(mix(hash), |state, byte| mix(state ^ u64::from(byte)));
+        let mixed = endpoint.hash_key(hash);
         let uniform = (f64::from((mixed >> 32) as u32) + 0.5) / (f64::from(u32::MAX) + 1.0);
         -f64::from(endpoint.weight) / uniform.ln()
     };
@@ -38,15 +43,8 @@ pub fn choose_by_hash(
     scored.max_by(|(a, _), (b, _)| a.total_cmp(b)).map(|(_, endpoint)| endpoint)
 }
 
-fn healthy(endpoints: &[Endpoint]) -> impl Iterator<Item = &Endpoint> {
+fn healthy(endpoints: &EndpointList) -> impl Iterator<Item = &Endpoint> {
     endpoints.iter().filter(|endpoint| endpoint.health == Health::Healthy)
-}
-
-/// Applies the finalizer of SplitMix64. The standard library's hashes may change between releases.
-const fn mix(value: u64) -> u64 {
-    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ (value >> 31)
 }
 
 #[cfg(test)]
@@ -65,7 +63,7 @@ mod tests {
 
     #[test]
     fn picks_endpoints_in_proportion_to_weight() {
-        let endpoints = endpoints(&[1, 2, 3, 4]);
+        let endpoints = EndpointList::from(endpoints(&[1, 2, 3, 4]));
         let chosen = |random| choose(&endpoints, random, |_| true).unwrap().port;
         let ports: Vec<u16> = (20..30).map(chosen).collect();
         assert_eq!(ports, [0, 1, 1, 2, 2, 2, 3, 3, 3, 3]);
@@ -75,6 +73,7 @@ mod tests {
     fn picks_only_healthy_and_usable_endpoints() {
         let mut endpoints = endpoints(&[1, 2, 3, 4]);
         endpoints[3].health = Health::Unhealthy;
+        let endpoints = EndpointList::from(endpoints);
         for random in [0, 7, u64::MAX] {
             let is_usable = |endpoint: &Endpoint| endpoint.port >= 2;
             assert_eq!(choose(&endpoints, random, is_usable).unwrap().port, 2);
@@ -85,11 +84,12 @@ mod tests {
 
     #[test]
     fn hashes_follow_weights_and_survive_the_loss_of_another_endpoint() {
-        let endpoints = endpoints(&[1, 1, 2]);
+        let endpoints = EndpointList::from(endpoints(&[1, 1, 2]));
+        let rest: EndpointList = endpoints.iter().skip(1).cloned().collect();
         let mut counts = [0; 3];
         for hash in 0..4_000 {
             let before = choose_by_hash(&endpoints, hash, |_| true).unwrap().port;
-            let after = choose_by_hash(&endpoints[1..], hash, |_| true).unwrap().port;
+            let after = choose_by_hash(&rest, hash, |_| true).unwrap().port;
             assert!(before == 0 || before == after);
             counts[usize::from(before)] += 1;
         }

@@ -5,6 +5,7 @@
 //! they arrive separately in an [`Update`], so that a change of health recomputes no plan.
 
 mod cluster;
+mod endpoint_list;
 mod endpoints;
 mod http;
 mod listener;
@@ -22,12 +23,14 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 pub use cluster::{Cluster, Discovery, Protocol, UpstreamTls};
-pub use endpoints::{Endpoint, Endpoints, EndpointsQuery, Health, UpstreamError};
+pub(crate) use endpoint_list::mix;
+pub use endpoint_list::{Endpoint, EndpointList, Health};
+pub use endpoints::{Endpoints, EndpointsDelta, EndpointsQuery, UpstreamError};
 pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
 pub use listener::{
     Authorization, ChainMatch, Direction, DownstreamTls, FilterChain, Forwarding, Listener,
 };
-pub use update::{Acknowledgement, DecodeError, Leaf, Message, StreamError, Update};
+pub use update::{Acknowledgement, DecodeError, DeltaCodec, Leaf, Message, StreamError, Update};
 
 use crate::trust::Trust;
 

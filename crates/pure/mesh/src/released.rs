@@ -245,9 +245,9 @@ fn healthy_endpoints(
         Discovery::Static(endpoints) => endpoints.clone(),
         _ => return Err(UpstreamError::NoInstance),
     };
-    let healthy = found.endpoints.into_iter().filter(|one| one.health == Health::Healthy);
+    let healthy = found.endpoints.iter().filter(|one| one.health == Health::Healthy);
     let endpoints: Vec<Endpoint> = healthy
-        .map(|one| Endpoint { address: one.address, port: one.port, weight: one.weight })
+        .map(|one| Endpoint { address: one.address.clone(), port: one.port, weight: one.weight })
         .collect();
     match &cluster.tls {
         Some(UpstreamTls::Mutual { peer, sni, spiffe_ids, .. }) if !endpoints.is_empty() => {

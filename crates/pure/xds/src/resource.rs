@@ -108,7 +108,10 @@ pub struct Resource {
 
 impl Resource {
     pub fn new(name: Str, message: &impl Message, children: Vec<Str>) -> Self {
-        let encoded = Bytes::from(message.encode_to_vec());
+        Self::from_encoded(name, message.encode_to_vec().into(), children)
+    }
+
+    pub(crate) fn from_encoded(name: Str, encoded: Bytes, children: Vec<Str>) -> Self {
         Self { name, version: Version::of(&encoded), encoded, children, is_aggregate: false }
     }
 

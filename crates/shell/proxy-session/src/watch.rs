@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
-use mesh::plan::{Message, StreamError, Update};
+use mesh::plan::{DeltaCodec, Message, StreamError, Update};
 use proxy::Counters;
 use serde_json::Value;
 use throttle::{Backoff, jitter};
@@ -36,6 +36,7 @@ pub(crate) struct ConfigWatch<'c> {
     /// Request body. If set, the stream is opened with `POST` instead of `GET`.
     body: Option<Value>,
     stream: Option<Box<dyn Lines>>,
+    codec: DeltaCodec,
     /// The random number that names the latest stream, and the number of updates read from it.
     position: (u64, u64),
     /// `true` if the token was accepted until the last stream ended.
@@ -59,6 +60,7 @@ impl<'c> ConfigWatch<'c> {
             path,
             body,
             stream: None,
+            codec: DeltaCodec::default(),
             position,
             has_update: false,
             backoff,
@@ -145,12 +147,14 @@ impl<'c> ConfigWatch<'c> {
         };
         let line = line.map_err(|_| self.interrupted("timed out"))??;
         let line = line.ok_or_else(|| self.interrupted("the agent closed the stream"))?;
-        Message::decode(&line).map_err(|error| ApiError::Decode(error.to_string()))
+        // After a delta that does not fit, the stream is replaced and its update is not counted.
+        self.codec.decode(&line).map_err(|error| ApiError::Decode(error.to_string()))
     }
 
     async fn open(&mut self) -> Result<(), ApiError> {
         let key = rand::random::<u64>();
         self.position = (key, 0);
+        self.codec = DeltaCodec::default();
         let key = key.to_string();
         let request = match &self.body {
             None => ApiRequest::new(Method::GET, &self.path)
@@ -158,6 +162,8 @@ impl<'c> ConfigWatch<'c> {
                 .query("stream", &key),
             Some(body) => ApiRequest::new(Method::POST, &self.path).json(body),
         };
+        // An agent of 0.3.0 ignores the parameter, and sends whole lists.
+        let request = request.query("deltas", "1");
         let opening = self.client.with_current_token(|client| client.open_stream(&request));
         let stream = timeout(SILENCE_TIMEOUT, opening).await;
         self.stream = Some(stream.map_err(|_| self.interrupted("timed out"))??);
@@ -167,5 +173,73 @@ impl<'c> ConfigWatch<'c> {
     fn interrupted(&self, reason: &str) -> ApiError {
         let method = if self.body.is_some() { "Post" } else { "Get" }.to_owned();
         ApiError::Transport { method, url: self.path.clone(), reason: reason.to_owned() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+    use std::future::ready;
+    use std::vec::IntoIter;
+
+    use bytes::Bytes;
+    use mesh::plan::{Endpoint, Endpoints, EndpointsQuery, Health};
+
+    use super::*;
+    use crate::errors::SessionError;
+    use crate::transport::{Pending, Transport};
+
+    /// An agent that responds with prepared streams.
+    struct FakeAgent(RefCell<Vec<FakeStream>>);
+
+    struct FakeStream(IntoIter<Vec<u8>>);
+
+    impl Transport for FakeAgent {
+        fn send(&self, _: &ApiRequest<'_>) -> Pending<'_, Bytes> {
+            unreachable!("a watch only opens streams")
+        }
+
+        fn open_stream(&self, request: &ApiRequest<'_>) -> Pending<'_, Box<dyn Lines>> {
+            assert!(request.query.contains(&("deltas", "1")));
+            let stream: Box<dyn Lines> = Box::new(self.0.borrow_mut().remove(0));
+            Box::pin(ready(Ok(stream)))
+        }
+
+        fn close_idle_connection(&self) {}
+    }
+
+    impl Lines for FakeStream {
+        fn next_line(&mut self, _: usize) -> Pending<'_, Option<Vec<u8>>> {
+            Box::pin(ready(Ok(self.0.next())))
+        }
+    }
+
+    fn update(count: u16) -> Update {
+        let health = Health::Healthy;
+        let endpoint = |port| Endpoint { address: "h".into(), port, weight: 1, health };
+        let found = Endpoints { endpoints: (0..count).map(endpoint).collect(), error: None };
+        Update { endpoints: vec![(EndpointsQuery::Servers, Arc::new(found))], ..Update::default() }
+    }
+
+    /// The first stream loses a delta. The second has whole lists, as from an agent of 0.3.0.
+    fn connect() -> Result<Box<dyn Transport>, SessionError> {
+        let message = |count| Message::Update(update(count));
+        let mut codec = DeltaCodec::default();
+        let mut lossy =
+            Vec::from_iter((5..9).map(|it| codec.encode_with_keys(&message(it)).unwrap()));
+        lossy.remove(2);
+        let whole = Vec::from_iter((8..10).map(|it| message(it).encode_with_keys().unwrap()));
+        let streams = vec![FakeStream(lossy.into_iter()), FakeStream(whole.into_iter())];
+        Ok(Box::new(FakeAgent(RefCell::new(streams))))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn lost_delta_opens_a_new_stream_and_is_never_acknowledged() {
+        let client = AgentClient::new(&connect).unwrap();
+        let mut watch = ConfigWatch::new(client, String::new(), None, Arc::default());
+        for (count, position) in [(5, 1), (6, 2), (8, 1), (9, 2)] {
+            let Event::Update(received) = watch.next().await else { panic!("no update") };
+            assert_eq!((received, watch.position().1), (update(count), position));
+        }
     }
 }

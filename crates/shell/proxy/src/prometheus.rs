@@ -3,7 +3,7 @@
 
 use std::fmt::Write;
 
-use mesh::plan::Health;
+use mesh::plan::EndpointList;
 
 use crate::stats::{ClusterEntry, Counters, ListenerEntry, Responses};
 
@@ -66,9 +66,11 @@ const CLUSTER_METRICS: &[Metric<ClusterEntry>] = &[
 ];
 
 const MEMBERSHIP_METRICS: &[Metric<ClusterEntry>] = &[
-    ("envoy_cluster_membership_total", GAUGE, "Endpoints.", |c| count_endpoints(c, |_| true)),
+    ("envoy_cluster_membership_total", GAUGE, "Endpoints.", |c| {
+        count_endpoints(c, EndpointList::len)
+    }),
     ("envoy_cluster_membership_healthy", GAUGE, "Healthy endpoints.", |c| {
-        count_endpoints(c, |health| health == Health::Healthy)
+        count_endpoints(c, EndpointList::healthy_count)
     }),
 ];
 
@@ -151,9 +153,9 @@ fn label(name: &str, value: &str) -> String {
     format!("{name}=\"{value}\"")
 }
 
-fn count_endpoints(cluster: &ClusterEntry, is_counted: fn(Health) -> bool) -> u64 {
+fn count_endpoints(cluster: &ClusterEntry, count: fn(&EndpointList) -> usize) -> u64 {
     let Some(slot) = &cluster.endpoints else { return 0 };
-    slot.get().endpoints.iter().filter(|endpoint| is_counted(endpoint.health)).count() as u64
+    count(&slot.get().endpoints) as u64
 }
 
 #[cfg(test)]

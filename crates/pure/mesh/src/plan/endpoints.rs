@@ -3,6 +3,8 @@
 use model::{Scope, ServiceName, Str, Tenancy};
 use serde::{Deserialize, Serialize};
 
+use super::endpoint_list::{Change, Endpoint, EndpointList};
+
 /// A query for endpoints. Proxies that call the same service share its result.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum EndpointsQuery {
@@ -25,31 +27,55 @@ pub enum EndpointsQuery {
 #[serde(rename_all = "PascalCase")]
 pub struct Endpoints {
     /// Sorted, and including the unhealthy ones.
-    pub endpoints: Vec<Endpoint>,
+    pub endpoints: EndpointList,
     /// Set if no endpoint is healthy.
     pub error: Option<UpstreamError>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+/// The difference between two versions of [`Endpoints`]. Servers send it to client agents, and
+/// agents to the built-in proxy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct Endpoint {
-    /// IP address or host name.
-    pub address: Str,
-    pub port: u16,
-    /// Relative load balancing weight. Never 0.
-    pub weight: u16,
-    pub health: Health,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Health {
-    Healthy,
-    Unhealthy,
+pub struct EndpointsDelta {
+    upserts: Vec<Endpoint>,
+    /// Addresses and ports.
+    removals: Vec<(Str, u16)>,
+    error: Option<UpstreamError>,
+    /// Digest of the list after the change.
+    digest: u64,
 }
 
 impl Endpoints {
-    pub const fn unavailable(error: UpstreamError) -> Self {
-        Self { endpoints: Vec::new(), error: Some(error) }
+    pub fn unavailable(error: UpstreamError) -> Self {
+        Self { endpoints: EndpointList::default(), error: Some(error) }
+    }
+
+    /// Returns the changes since `old`, or `None` if the whole list is no longer than they are.
+    pub fn delta_since(&self, old: &Self) -> Option<EndpointsDelta> {
+        let mut upserts = Vec::new();
+        let mut removals = Vec::new();
+        let limit = self.endpoints.len();
+        for change in self.endpoints.changes_since(&old.endpoints).take(limit) {
+            match change {
+                Change::Upsert(new) => upserts.push(new.clone()),
+                Change::Removal(gone) => removals.push((gone.address.clone(), gone.port)),
+            }
+        }
+        let is_shorter = upserts.len() + removals.len() < limit;
+        let digest = self.endpoints.digest();
+        is_shorter.then_some(EndpointsDelta { upserts, removals, error: self.error, digest })
+    }
+
+    /// Applies a delta. Returns `None` unless the result is the list that the sender has.
+    pub fn patched(&self, delta: &EndpointsDelta) -> Option<Self> {
+        let mut endpoints = self.endpoints.clone();
+        for (address, port) in &delta.removals {
+            endpoints.set((&**address, *port), None);
+        }
+        for endpoint in &delta.upserts {
+            endpoints.set(endpoint.key(), Some(endpoint.clone()));
+        }
+        (endpoints.digest() == delta.digest).then_some(Self { endpoints, error: delta.error })
     }
 }
 

@@ -1,11 +1,11 @@
 //! The messages that keep a proxy's configuration current, and their wire format.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use model::Secret;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::{Endpoints, EndpointsQuery, Identity, Plan};
+use super::{Endpoints, EndpointsDelta, EndpointsQuery, Identity, Plan};
 
 /// The parts of a proxy's configuration that changed since the previous update.
 ///
@@ -31,7 +31,7 @@ pub struct Leaf {
 /// One line of the stream at `/v1/agent/connect/proxy-config`.
 ///
 /// A message can hold private keys, so it does not implement `Serialize`. Only
-/// [`Self::encode_with_keys`] reveals them.
+/// [`Self::encode_with_keys`] and [`DeltaCodec::encode_with_keys`] reveal them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message {
     Update(Update),
@@ -70,14 +70,58 @@ pub enum StreamError {
     NotRegistered(String),
 }
 
-/// A line that is not a [`Message`]. The error omits the line's content, which may be a key.
+/// A line that yields no [`Message`]. The error omits the line's content, which may be a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the agent sent an invalid configuration message (at byte {offset}); run the proxy and the \
-     agent from the same release"
-)]
-pub struct DecodeError {
-    offset: usize,
+pub enum DecodeError {
+    #[error(
+        "the agent sent an invalid configuration message (at byte {offset}); run the proxy and \
+         the agent from the same release"
+    )]
+    Invalid { offset: usize },
+    #[error("a change of endpoints does not fit the proxy's copy, so all are read again")]
+    DeltaMismatch,
+}
+
+/// One end of a stream on which changed endpoints are sent as deltas.
+///
+/// Both ends hold the last version of each list of the current plan, which shares its memory with
+/// the version in use. Deltas exist only on the wire: an [`Update`] always has whole lists.
+#[derive(Debug, Default)]
+pub struct DeltaCodec {
+    bases: Bases,
+}
+
+type Bases = BTreeMap<EndpointsQuery, Arc<Endpoints>>;
+
+impl DeltaCodec {
+    /// Like [`Message::encode_with_keys`], with deltas for the lists that were sent before.
+    ///
+    /// # Errors
+    /// Fails if the plan has no JSON representation, which is a bug.
+    pub fn encode_with_keys(&mut self, message: &Message) -> serde_json::Result<Vec<u8>> {
+        let line = message.clone().encode_against(&self.bases)?;
+        self.record(message);
+        Ok(line)
+    }
+
+    /// Like [`Message::decode`], and applies the deltas.
+    ///
+    /// # Errors
+    /// Fails if the line is not a message, or a delta does not fit. The stream must then be closed.
+    pub fn decode(&mut self, line: &[u8]) -> Result<Message, DecodeError> {
+        let message = Message::decode_against(line, &self.bases)?;
+        self.record(&message);
+        Ok(message)
+    }
+
+    fn record(&mut self, message: &Message) {
+        let Message::Update(update) = message else { return };
+        if let Some(plan) = &update.plan {
+            let queries = plan.endpoints_queries();
+            self.bases.retain(|query, _| queries.contains(query));
+        }
+        self.bases.extend(update.endpoints.iter().cloned());
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -88,6 +132,8 @@ enum WireMessage {
         plan: Option<Arc<Plan>>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         endpoints: Vec<(EndpointsQuery, Arc<Endpoints>)>,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        endpoint_deltas: Vec<(EndpointsQuery, EndpointsDelta)>,
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         leaves: Vec<(Identity, Option<WireLeaf>)>,
     },
@@ -117,14 +163,26 @@ impl Message {
     /// # Errors
     /// Fails if the plan has no JSON representation, which is a bug.
     pub fn encode_with_keys(self) -> serde_json::Result<Vec<u8>> {
+        self.encode_against(&Bases::new())
+    }
+
+    fn encode_against(self, bases: &Bases) -> serde_json::Result<Vec<u8>> {
         let to_wire = |leaf: Arc<Leaf>| {
             let Leaf { chain_pem, key_pem } = Arc::unwrap_or_clone(leaf);
             WireLeaf { chain_pem, key_pem }
         };
         let mut line = serde_json::to_vec(&match self {
-            Self::Update(Update { plan, endpoints, leaves }) => {
+            Self::Update(Update { plan, endpoints: changed, leaves }) => {
+                let mut endpoints = Vec::new();
+                let mut endpoint_deltas = Vec::new();
+                for (query, new) in changed {
+                    match bases.get(&query).and_then(|old| new.delta_since(old)) {
+                        Some(delta) => endpoint_deltas.push((query, delta)),
+                        None => endpoints.push((query, new)),
+                    }
+                }
                 let leaves = leaves.into_iter().map(|(id, leaf)| (id, leaf.map(to_wire))).collect();
-                WireMessage::Update { plan, endpoints, leaves }
+                WireMessage::Update { plan, endpoints, endpoint_deltas, leaves }
             }
             Self::Heartbeat => WireMessage::Heartbeat,
             Self::Error(error) => WireMessage::Error(error),
@@ -138,10 +196,18 @@ impl Message {
     /// # Errors
     /// Fails if the line is not a message.
     pub fn decode(line: &[u8]) -> Result<Self, DecodeError> {
+        Self::decode_against(line, &Bases::new())
+    }
+
+    fn decode_against(line: &[u8], bases: &Bases) -> Result<Self, DecodeError> {
         let from_wire = |WireLeaf { chain_pem, key_pem }| Arc::new(Leaf { chain_pem, key_pem });
         let decoded = serde_json::from_slice(line);
-        Ok(match decoded.map_err(|error| DecodeError { offset: error.column() })? {
-            WireMessage::Update { plan, endpoints, leaves } => {
+        Ok(match decoded.map_err(|error| DecodeError::Invalid { offset: error.column() })? {
+            WireMessage::Update { plan, mut endpoints, endpoint_deltas, leaves } => {
+                for (query, delta) in endpoint_deltas {
+                    let new = bases.get(&query).and_then(|old| old.patched(&delta));
+                    endpoints.push((query, Arc::new(new.ok_or(DecodeError::DeltaMismatch)?)));
+                }
                 let leaves = leaves.into_iter().map(|(id, leaf)| (id, leaf.map(from_wire)));
                 Self::Update(Update { plan, endpoints, leaves: leaves.collect() })
             }
@@ -156,7 +222,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::plan::UpstreamError;
+    use crate::plan::{Endpoint, Health, UpstreamError};
 
     fn update() -> Message {
         let leaf = Leaf { chain_pem: "a\nb\n".into(), key_pem: Secret::new("hunter2".into()) };
@@ -183,6 +249,57 @@ mod tests {
     fn keys_stay_out_of_debug_output_and_errors() {
         let error = Message::decode(br#"{"Update":{"Leaves":"hunter2"}}"#).unwrap_err();
         assert!(!format!("{:?} {error} {error:?}", update()).contains("hunter2"));
+    }
+
+    fn with_ports(ports: &[u16]) -> Message {
+        let health = Health::Healthy;
+        let endpoint = |&port: &u16| Endpoint { address: "h".into(), port, weight: 1, health };
+        let found = Endpoints { endpoints: ports.iter().map(endpoint).collect(), error: None };
+        let endpoints = vec![(EndpointsQuery::Servers, Arc::new(found))];
+        Message::Update(Update { endpoints, ..Update::default() })
+    }
+
+    /// Returns a line with a whole list, and two with deltas.
+    fn lines() -> [Vec<u8>; 3] {
+        let mut sender = DeltaCodec::default();
+        [[1, 2, 3], [2, 3, 4], [3, 4, 5]]
+            .map(|ports| sender.encode_with_keys(&with_ports(&ports)).unwrap())
+    }
+
+    #[test]
+    fn delta_keeps_its_format_and_digest() {
+        let expected = concat!(
+            r#"{"Update":{"EndpointDeltas":[["Servers",{"Upserts":[{"Address":"h","Port":4,"#,
+            r#""Weight":1,"Health":"Healthy"}],"Removals":[["h",1]],"Error":null,"#,
+            r#""Digest":9359553339100089416}]]}}"#,
+        );
+        assert_eq!(String::from_utf8_lossy(&lines()[1]).trim_end(), expected);
+    }
+
+    #[test]
+    fn delta_without_its_base_is_rejected() {
+        let [whole, first, second] = lines();
+        let mut receiver = DeltaCodec::default();
+        assert_eq!(receiver.decode(&first), Err(DecodeError::DeltaMismatch));
+        receiver.decode(&whole).unwrap();
+        assert_eq!(receiver.decode(&second), Err(DecodeError::DeltaMismatch));
+        assert_eq!(receiver.decode(&first), Ok(with_ports(&[2, 3, 4])));
+    }
+
+    #[test]
+    fn damaged_delta_never_yields_other_endpoints() {
+        let [whole, delta, _] = lines();
+        // A damaged field name makes the field unknown, which leaves an empty update.
+        let allowed = [with_ports(&[2, 3, 4]), Message::Update(Update::default())];
+        for position in 0..delta.len() {
+            for byte in *b"0123h\",]" {
+                let mut receiver = DeltaCodec::default();
+                receiver.decode(&whole).unwrap();
+                let mut line = delta.clone();
+                line[position] = byte;
+                assert!(receiver.decode(&line).ok().is_none_or(|it| allowed.contains(&it)));
+            }
+        }
     }
 
     proptest! {

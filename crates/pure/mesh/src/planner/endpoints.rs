@@ -221,7 +221,8 @@ fn local_gateways(
     state::exports::retain_verified_gateways(reader, &mut gateways);
     let mut gateways = endpoints(gateways, &local);
     if imported.error.is_some() {
-        gateways.endpoints.iter_mut().for_each(|gateway| gateway.health = Health::Unhealthy);
+        let unhealthy = |it: &Endpoint| Endpoint { health: Health::Unhealthy, ..it.clone() };
+        gateways.endpoints = gateways.endpoints.iter().map(unhealthy).collect();
     }
     gateways.error = gateways.error.map(|_| UpstreamError::NoLocalGateway).or(imported.error);
     gateways
@@ -278,5 +279,5 @@ fn collect(mut endpoints: Vec<Endpoint>) -> Endpoints {
         Some(Health::Unhealthy) => Some(UpstreamError::Unhealthy),
         None => Some(UpstreamError::NoInstance),
     };
-    Endpoints { endpoints, error }
+    Endpoints { endpoints: endpoints.into(), error }
 }

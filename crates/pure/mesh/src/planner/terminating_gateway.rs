@@ -126,7 +126,8 @@ impl Linked<'_> {
         for address in addresses {
             let only =
                 Endpoint { address: address.clone(), port, weight: 1, health: Health::Healthy };
-            let discovery = Discovery::Static(Endpoints { endpoints: vec![only], error: None });
+            let discovery =
+                Discovery::Static(Endpoints { endpoints: vec![only].into(), error: None });
             let server_name = names::destination(&id, address);
             let chain = self.chain(builder, &server_name, discovery, false);
             chains.add(builder, &server_name, chain);

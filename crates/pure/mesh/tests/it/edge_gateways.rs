@@ -123,7 +123,8 @@ fn terminating_gateway_represents_each_service_subset_and_destination() {
     assert_eq!(subset.discovery, Discovery::Query(query));
     assert!(matches!(&subset.tls, Some(UpstreamTls::Files { sni, .. }) if &**sni == "api.example"));
     let Discovery::Static(far) = &found.clusters[&*names[1]].discovery else { panic!() };
-    assert_eq!((&*far.endpoints[0].address, far.endpoints[0].port), ("a.example", 443));
+    let first = far.endpoints.first().unwrap();
+    assert_eq!((&*first.address, first.port), ("a.example", 443));
     assert!(warns(&found, "\"far\" may present any certificate"));
 }
 

@@ -157,7 +157,7 @@ fn forwards_imports_only_under_names_in_the_peers_trust_domain() {
     assert_eq!(clusters(chain(&found, good)), [good]);
     assert!(warns(&found, "2 of the services of peer east"));
     let Discovery::Query(query) = &found.clusters[good].discovery else { panic!("{found:?}") };
-    assert_eq!(&*query.read(&cluster.reader()).endpoints[0].address, "192.0.2.1");
+    assert_eq!(&*query.read(&cluster.reader()).endpoints.first().unwrap().address, "192.0.2.1");
     assert_eq!(found.clusters[good].tls, None);
 }
 

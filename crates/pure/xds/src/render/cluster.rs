@@ -4,18 +4,19 @@ use std::{net::IpAddr, time::Duration};
 
 use mesh::{
     ApplicationAddress,
-    plan::{Cluster, Discovery, Endpoint, Health, Plan, Protocol, UpstreamTls},
+    plan::{Cluster, Discovery, Endpoint, EndpointList, Health, Plan, Protocol, UpstreamTls},
 };
 use model::{
     Str,
     config_entry::{LoadBalancer, UpstreamLimits},
 };
+use prost::encoding::{WireType, encode_key, encode_varint};
 
 use super::{inputs::Inputs, output::Output, secrets::Secrets, tls};
 use crate::{
     proto::{
         self, Address, Any, ClusterLoadAssignment, ConfigSource, Empty, HealthStatus, HttpVersions,
-        LbEndpoint, UpstreamHttpOptions,
+        LbEndpoint, Message, UpstreamHttpOptions,
         cluster::{DiscoveryType, DnsLookupFamily, LbPolicy},
     },
     resource::{Resource, ResourceType},
@@ -28,6 +29,8 @@ const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Overprovisioning factor that delays failover, in percent. With Envoy's default of 140, a
 /// failover cluster would receive calls as soon as 29 % of the preferred endpoints are unhealthy.
 const OVERPROVISIONING_FACTOR: u32 = 100_000;
+/// Field number of `ClusterLoadAssignment.endpoints`.
+const LOCALITIES_FIELD: u32 = 2;
 /// Envoy's default for the minimum size of a hash ring.
 const DEFAULT_MIN_RING_SIZE: u64 = 1024;
 /// Envoy's limit on the size of a hash ring.
@@ -69,18 +72,19 @@ pub(super) fn render(
         message.typed_extension_protocol_options.insert(HTTP_OPTIONS.into(), options);
     }
     let mut children = Vec::new();
-    let mut balance = |endpoints: &[Endpoint]| {
+    let mut balance = |endpoints: &EndpointList| {
         let has_fallback = inputs.with_fallback.contains(name);
         message.outlier_detection = Some(outlier_detection(cluster, has_fallback));
         if let Some(assignment) = set_endpoints(&mut message, cluster, endpoints) {
-            output.add(ResourceType::Endpoints, name, &assignment);
+            let resource = Resource::from_encoded(name.clone(), assignment.into(), Vec::new());
+            output.resources.insert(ResourceType::Endpoints, resource);
             children = vec![name.clone()];
         }
     };
     match &cluster.discovery {
         Discovery::Query(query) => match inputs.endpoints.get(query) {
             Some(result) => balance(&result.endpoints),
-            None => balance(&[]),
+            None => balance(&EndpointList::default()),
         },
         Discovery::Static(result) => balance(&result.endpoints),
         Discovery::Application(address) => set_application(&mut message, address),
@@ -95,13 +99,13 @@ pub(super) fn render(
     output.resources.insert(ResourceType::Cluster, resource);
 }
 
-/// Configures balancing over `endpoints`, and returns them if they are to be sent by EDS. Envoy
+/// Configures balancing over `endpoints`, and encodes them if they are to be sent by EDS. Envoy
 /// resolves host names only in a DNS cluster, which has its endpoints inline.
 fn set_endpoints(
     message: &mut proto::Cluster,
     cluster: &Cluster,
-    endpoints: &[Endpoint],
-) -> Option<ClusterLoadAssignment> {
+    endpoints: &EndpointList,
+) -> Option<Vec<u8>> {
     if let Some(balancer) = &cluster.load_balancer {
         set_load_balancer(message, balancer);
     }
@@ -111,19 +115,41 @@ fn set_endpoints(
     message.upstream_connection_options =
         Some(proto::UpstreamConnectionOptions { tcp_keepalive: Some(KEEPALIVE) });
 
-    let endpoints = endpoints.iter().filter(|endpoint| !host(&endpoint.address).is_empty());
-    let mut assignment = assignment(&message.name, endpoints.clone().map(lb_endpoint).collect());
     let overprovisioning_factor = Some(OVERPROVISIONING_FACTOR);
-    assignment.policy = Some(proto::LoadAssignmentPolicy { overprovisioning_factor });
-    if endpoints.clone().any(|endpoint| is_host_name(&endpoint.address)) {
+    let policy = Some(proto::LoadAssignmentPolicy { overprovisioning_factor });
+    let Some(runs) = endpoints.encoded_runs(encode_run) else {
         set_dns(message);
-        message.load_assignment = Some(assignment);
+        let inline = endpoints.iter().filter(|it| has_host(it)).map(lb_endpoint).collect();
+        let inline = assignment(&message.name, inline);
+        message.load_assignment = Some(ClusterLoadAssignment { policy, ..inline });
         return None;
-    }
+    };
     message.set_type(DiscoveryType::Eds);
     let eds_config = Some(ConfigSource::aggregated());
     message.eds_cluster_config = Some(proto::EdsClusterConfig { eds_config });
-    Some(assignment)
+
+    // Protobuf merges concatenated messages, so the runs form one locality without being decoded.
+    let head = ClusterLoadAssignment { cluster_name: message.name.clone(), ..Default::default() };
+    let mut head = head.encode_to_vec();
+    encode_key(LOCALITIES_FIELD, WireType::LengthDelimited, &mut head);
+    encode_varint(runs.iter().map(|run| run.len() as u64).sum(), &mut head);
+    let tail = ClusterLoadAssignment { policy, ..Default::default() }.encode_to_vec();
+    let mut parts = vec![&head[..]];
+    parts.extend(runs);
+    parts.push(&tail);
+    Some(parts.concat())
+}
+
+/// Encodes endpoints as a part of a locality. Returns `None` if one has a host name.
+fn encode_run(endpoints: &[Endpoint]) -> Option<Vec<u8>> {
+    let usable = endpoints.iter().filter(|it| has_host(it));
+    let converted = usable.map(|it| (!is_host_name(&it.address)).then(|| lb_endpoint(it)));
+    let lb_endpoints = converted.collect::<Option<_>>()?;
+    Some(proto::LocalityLbEndpoints { lb_endpoints }.encode_to_vec())
+}
+
+fn has_host(endpoint: &Endpoint) -> bool {
+    !host(&endpoint.address).is_empty()
 }
 
 fn set_application(message: &mut proto::Cluster, address: &ApplicationAddress) {

@@ -85,6 +85,28 @@ fn endpoints_change_only_the_clusters_that_use_them() {
 }
 
 #[test]
+fn patched_endpoints_have_the_same_encoding_as_a_whole_list() {
+    let list = |numbers: std::ops::Range<u8>| {
+        let addresses: Vec<String> = numbers.map(|number| format!("10.0.0.{number}")).collect();
+        endpoints("db", &addresses.iter().map(String::as_str).collect::<Vec<_>>())
+    };
+    let mut renderer = render(&plan());
+    let mut apply =
+        |entry| describe(&renderer.apply(&Update { endpoints: vec![entry], ..Update::default() }));
+    let (query, old) = list(100..200);
+    apply((query.clone(), old.clone()));
+    let whole = list(101..240);
+    let patched = old.patched(&whole.1.delta_since(&old).unwrap()).unwrap();
+    assert_eq!(apply((query, patched.into())), ["Endpoints db"]);
+    assert_eq!(apply(whole), [""; 0]);
+
+    let decoded: proto::ClusterLoadAssignment = decode(&renderer, ResourceType::Endpoints, "db");
+    assert_eq!((decoded.endpoints.len(), decoded.endpoints[0].lb_endpoints.len()), (1, 139));
+    let resource = renderer.resources().get(ResourceType::Endpoints, "db").unwrap();
+    assert_eq!(resource.encoded, decoded.encode_to_vec());
+}
+
+#[test]
 fn new_plan_keeps_known_endpoints_and_removes_what_it_lacks() {
     let mut plan = plan();
     let mut renderer = render(&plan);

@@ -10,7 +10,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use mesh::{
     builtin::{self, Unsupported},
-    plan::{Acknowledgement, Message, StreamError, Update},
+    plan::{Acknowledgement, DeltaCodec, Message, StreamError, Update},
     planner::Implementation,
 };
 use model::{
@@ -42,6 +42,8 @@ struct ConfigStream {
     stopping: CancellationToken,
     /// The effect of the current plan on the built-in proxy.
     delivery: Delivery,
+    /// Set only if the proxy announced that it applies deltas. Any other would silently skip them.
+    codec: Option<DeltaCodec>,
 }
 
 /// `GET /v1/agent/connect/proxy-config/ID`: streams the configuration of a local proxy.
@@ -171,7 +173,8 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
         watch.expect_acknowledgements(key);
     }
     let stopping = agent.stopping().clone();
-    let mut stream = ConfigStream { watch, stopping, delivery: Delivery::Applied };
+    let codec = (call.params.get("deltas") == "1").then(DeltaCodec::default);
+    let mut stream = ConfigStream { watch, stopping, delivery: Delivery::Applied, codec };
     let first = match stream.next(FIRST_MESSAGE_TIMEOUT).await {
         None => return Err(HttpError::shutting_down()),
         Some(Message::Error(StreamError::NotRegistered(text))) => {
@@ -188,8 +191,13 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
             Some(first) => first,
             None => stream.next(Message::HEARTBEAT_INTERVAL).await?,
         };
-        let rest = (!matches!(message, Message::Error(_))).then_some((stream, None));
-        let line = message.encode_with_keys().inspect_err(|error| {
+        let has_more = !matches!(message, Message::Error(_));
+        let line = match &mut stream.codec {
+            Some(codec) => codec.encode_with_keys(&message),
+            None => message.encode_with_keys(),
+        };
+        let rest = has_more.then_some((stream, None));
+        let line = line.inspect_err(|error| {
             tracing::error!(%error, "cannot encode a proxy's configuration; please report this bug");
         });
         Some((Ok::<_, Infallible>(Frame::data(Bytes::from(line.ok()?))), rest))

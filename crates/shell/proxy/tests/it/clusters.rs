@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use mesh::{
     ApplicationAddress,
     plan::{
-        ChainMatch, Direction, Discovery, Endpoints, FilterChain, Forwarding, Health, Plan,
-        UpstreamError,
+        ChainMatch, Direction, Discovery, Endpoint, Endpoints, FilterChain, Forwarding, Health,
+        Plan, UpstreamError,
     },
 };
 use model::config_entry::{MeshDirectionalTls, UpstreamLimits};
@@ -52,12 +52,14 @@ async fn fails_over_while_the_primary_is_unhealthy_or_unreachable() {
     let members = vec!["primary".into(), "backup".into()];
     let mut plan = plain_plan(&home, local, Discovery::Failover(members));
     set_endpoints(&mut plan, "primary", endpoints(&[primary.port]));
-    let mut by_name = endpoints(&[backup.port]);
-    by_name.endpoints[0].address = "localhost".into();
+    let only = |address: &str, port, health| {
+        let endpoint = Endpoint { address: address.into(), port, weight: 1, health };
+        Endpoints { endpoints: vec![endpoint].into(), error: None }
+    };
+    let by_name = only("localhost", backup.port, Health::Healthy);
     set_endpoints(&mut plan, "backup", by_name);
     let web = Sidecar::start(plan, home.leaf("web"));
-    let mut unhealthy = endpoints(&[primary.port]);
-    unhealthy.endpoints[0].health = Health::Unhealthy;
+    let unhealthy = only("127.0.0.1", primary.port, Health::Unhealthy);
     for (primary, expected, failed_dials) in [
         (endpoints(&[primary.port]), "primary", 0),
         (unhealthy, "backup", 0),

@@ -97,7 +97,7 @@ impl Fixture {
 
     fn set_port(&self, service: &str, port: u16) {
         let endpoint = Endpoint { address: "h".into(), port, weight: 1, health: Health::Healthy };
-        let endpoints = Arc::new(Endpoints { endpoints: vec![endpoint], error: None });
+        let endpoints = Arc::new(Endpoints { endpoints: vec![endpoint].into(), error: None });
         self.publish(&Topic::Endpoints(query(service)), &Value::Endpoints(endpoints));
     }
 
@@ -109,7 +109,10 @@ impl Fixture {
     /// Summarizes the next update as its plan, ports and leaves.
     fn collect(&self, assembly: &mut Assembly) -> String {
         let Some(update) = assembly.collect(self.now).unwrap() else { return String::new() };
-        let ports = update.endpoints.iter().map(|(_, found)| found.endpoints[0].port.to_string());
+        let ports = update
+            .endpoints
+            .iter()
+            .map(|(_, found)| found.endpoints.first().unwrap().port.to_string());
         let leaves = update.leaves.iter().map(|(_, leaf)| match leaf {
             Some(leaf) => leaf.chain_pem.clone(),
             None => "unsigned".into(),
@@ -215,7 +218,7 @@ fn a_mesh_gateway_learns_of_the_outage_of_an_export_after_a_delay() {
         EndpointsQuery::Connect { scope, namespace, name, filter: "".into(), only_passing: false };
     let set_error = |fixture: &Fixture, port: u16, error: Option<UpstreamError>| {
         let endpoint = Endpoint { address: "h".into(), port, weight: 1, health: Health::Healthy };
-        let endpoints = Arc::new(Endpoints { endpoints: vec![endpoint], error });
+        let endpoints = Arc::new(Endpoints { endpoints: vec![endpoint].into(), error });
         fixture.publish(&Topic::Endpoints(query.clone()), &Value::Endpoints(endpoints));
     };
     for (kind, members, error, is_delayed) in [
