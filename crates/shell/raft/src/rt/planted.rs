@@ -15,6 +15,10 @@ pub enum PlantedBug {
     LostWatch,
     /// Autopilot keeps a dead voter whenever the number of voters is odd.
     DeadVoterStays,
+    /// A client agent accepts the version of a delta without applying its rows.
+    LostAgentDelta,
+    /// An importer acknowledges a delta without committing it.
+    LostPeerDelta,
 }
 
 impl PlantedBug {
