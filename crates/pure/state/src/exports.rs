@@ -211,6 +211,19 @@ impl PartitionExports<'_, '_> {
         })
     }
 
+    /// Returns the consuming peers of each name as the entry spells it, without expanding `*`.
+    pub fn peers_by_pattern(&self) -> BTreeMap<QualifiedName, BTreeSet<PeerName>> {
+        let mut resolver = ConsumerResolver::new(self.reader, self.partition);
+        let mut patterns: BTreeMap<QualifiedName, BTreeSet<PeerName>> = BTreeMap::new();
+        for export in self.services() {
+            let pattern =
+                QualifiedName { namespace: export.namespace.clone(), name: export.name.clone() };
+            let peers = resolver.members(export).into_iter().map(|member| member.peer);
+            patterns.entry(pattern).or_default().extend(peers.filter(|peer| !peer.is_local()));
+        }
+        patterns
+    }
+
     /// Returns `true` if a service is exported to the partition `consumer`, by name or by `*`.
     pub(crate) fn is_exported_to(
         &self,
@@ -267,9 +280,7 @@ impl PartitionExports<'_, '_> {
         // Consumer names are matched case-sensitively, as in Consul, although peerings are looked
         // up case-insensitively (peering/T-21 in `tests/inventory/peering.md`).
         let mut resolver = ConsumerResolver::new(self.reader, self.partition);
-        let is_for_peer = |service: &&ExportedService| {
-            resolver.members(service).iter().any(|member| &*member.peer == peer)
-        };
+        let is_for_peer = |service: &&ExportedService| resolver.has_peer(service, peer);
         let mut names: Vec<QualifiedName> =
             self.services().iter().filter(is_for_peer).flat_map(expand).collect();
         names.sort();

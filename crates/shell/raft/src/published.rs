@@ -55,6 +55,16 @@ impl Subscription {
             Err(broadcast::error::RecvError::Closed) => None,
         }
     }
+
+    /// Returns the next change if one is waiting. Unlike polling [`Self::next`], this does not
+    /// depend on the task's scheduling budget.
+    pub fn try_next(&mut self) -> Option<Change> {
+        match self.0.try_recv() {
+            Ok(change) => Some(change),
+            Err(broadcast::error::TryRecvError::Lagged(_)) => Some(Change::Rescan),
+            Err(_) => None,
+        }
+    }
 }
 
 /// A group of subscribers that share a table filter. Grouping lets a batch wake only the

@@ -32,18 +32,17 @@ pub(super) fn find_conflict(
     // Peers are scoped to a partition, so two local partitions may peer with the same cluster.
     let local_partition = store.peering_by_id(id).map(|row| row.peering.partition.clone());
     let local_partition = local_partition.unwrap_or_else(default_name);
-    let others = store.all_peerings();
-    let others = others
-        .iter()
-        .map(|row| &row.peering)
-        .filter(|peering| peering.partition == local_partition);
-    others.filter(|peering| &*peering.id != id && peering.state.is_live()).find_map(|peering| {
-        let (partition, peer) = (peering.partition.clone(), peering.name.clone());
-        let query = query::TrustBundleGet { partition, peer };
-        let other = Reader::new(store).query(&query)?;
-        let is_conflict = is_claimed(&other.trust_domain) && !has_common_root(bundle, &other);
-        let (peer, trust_domain) = (peering.name.clone(), trust_domain.clone());
-        is_conflict.then_some(TrustDomainConflict::Peer { peer: peer.into(), trust_domain })
+    let others = store.trust_bundles_where(&local_partition, |other| {
+        is_claimed(&other.trust_domain) && !has_common_root(bundle, other)
+    });
+    others.iter().find_map(|other| {
+        let name = other.peer_name.clone();
+        let query = query::PeeringGet { partition: local_partition.clone(), name };
+        let row = Reader::new(store).query(&query)?;
+        (&*row.peering.id != id && row.peering.state.is_live()).then(|| TrustDomainConflict::Peer {
+            peer: row.peering.name.clone().into(),
+            trust_domain: trust_domain.clone(),
+        })
     })
 }
 

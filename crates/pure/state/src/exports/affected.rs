@@ -74,6 +74,27 @@ impl Affected {
         }
         affected
     }
+
+    /// Returns the partitions for which [`Self::from_touched`] may find a change. The CA roots and
+    /// the server addresses are reported for the default partition, but affect all.
+    pub fn partitions(touched: &[Touched]) -> BTreeSet<String> {
+        let partition = |row: &Touched| match row.table {
+            TableId::Ca => Some(Key::of(&[DEFAULT])),
+            _ => row.key.head(1),
+        };
+        let keys: BTreeSet<Key> =
+            touched.iter().filter(|row| may_affect_exports(row)).filter_map(partition).collect();
+        keys.iter().flat_map(Key::parts).collect()
+    }
+}
+
+/// Rules out imported rows and unrelated tables without decoding the key.
+fn may_affect_exports(row: &Touched) -> bool {
+    match row.table {
+        TableId::Ca | TableId::Config => true,
+        TableId::Kv => false,
+        _ => row.key.has_empty_second_part(),
+    }
 }
 
 /// The direct effects of touched rows on one partition, before config entries are followed.
@@ -102,7 +123,7 @@ impl<'s> Changes<'s> {
     }
 
     fn add(&mut self, touched: &Touched) {
-        if touched.table == TableId::Kv {
+        if !may_affect_exports(touched) {
             return;
         }
         let parts = touched.key.parts();
@@ -118,9 +139,6 @@ impl<'s> Changes<'s> {
         }
         if touched.table == TableId::Config {
             return self.add_entry(part(2), folded(part(1), part(3)));
-        }
-        if !part(1).is_empty() {
-            return;
         }
         match touched.table {
             TableId::Nodes => self.add_node(part(2)),

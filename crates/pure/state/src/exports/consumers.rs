@@ -23,21 +23,35 @@ impl<'r, 's> ConsumerResolver<'r, 's> {
 
     /// Returns the peers and partitions that consume `export`, possibly with repetitions.
     pub(super) fn members(&mut self, export: &ExportedService) -> Vec<GroupMember> {
-        let reader = self.reader;
-        let home = self.partition;
         let mut members = Vec::new();
         for Consumer { peer, partition, sameness_group } in &export.consumers {
             if sameness_group.is_empty() {
                 members.push(GroupMember { peer: peer.clone(), partition: partition.clone() });
-                continue;
+            } else {
+                members.extend_from_slice(self.group(sameness_group));
             }
-            let group = self.groups.entry(sameness_group.clone()).or_insert_with(|| {
-                let group = reader.sameness_group(home, sameness_group);
-                let members = group.into_iter().flat_map(SamenessGroup::all_members);
-                members.filter(|member| *member.partition != *home).collect()
-            });
-            members.extend_from_slice(group);
         }
         members
+    }
+
+    /// Returns `true` if `peer` is among [`Self::members`], without copying them.
+    pub(super) fn has_peer(&mut self, export: &ExportedService, peer: &str) -> bool {
+        export.consumers.iter().any(|consumer| {
+            if consumer.sameness_group.is_empty() {
+                &*consumer.peer == peer
+            } else {
+                self.group(&consumer.sameness_group).iter().any(|member| &*member.peer == peer)
+            }
+        })
+    }
+
+    fn group(&mut self, name: &Str) -> &[GroupMember] {
+        let reader = self.reader;
+        let home = self.partition;
+        self.groups.entry(name.clone()).or_insert_with(|| {
+            let group = reader.sameness_group(home, name);
+            let members = group.into_iter().flat_map(SamenessGroup::all_members);
+            members.filter(|member| *member.partition != *home).collect()
+        })
     }
 }
