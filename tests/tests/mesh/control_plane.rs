@@ -4,7 +4,7 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpStream};
 
-use ::mesh::plan::{Message, Update};
+use ::mesh::plan::{DeltaCodec, Message, Update};
 use product_tests::cluster::WAIT_TIMEOUT;
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec,
@@ -284,16 +284,20 @@ fn calls_follow_a_change_of_the_exported_protocol() {
     proxies.iter().for_each(RunningProxy::assert_no_rejections);
 }
 
-/// Returns the updates that the agent streams to the built-in proxy `id`.
-fn proxy_updates(cluster: &MeshCluster, id: &str) -> impl Iterator<Item = Update> + use<> {
+/// Returns the lines that the agent streams to the built-in proxy `id`.
+fn proxy_lines(cluster: &MeshCluster, id: &str) -> impl Iterator<Item = String> + use<> {
     let port = cluster.agent().spec.http_port;
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
     // HTTP/1.0 avoids chunked encoding.
     write!(stream, "GET /v1/agent/connect/proxy-config/{id} HTTP/1.0\r\n\r\n").unwrap();
     let lines = BufReader::new(stream).lines().map(Result::unwrap);
     let max_lines = WAIT_TIMEOUT.as_secs() / Message::HEARTBEAT_INTERVAL.as_secs();
-    let body = lines.skip_while(|line| !line.is_empty()).skip(1).take(max_lines as usize);
-    body.filter_map(|line| match Message::decode(line.as_bytes()).unwrap() {
+    lines.skip_while(|line| !line.is_empty()).skip(1).take(max_lines as usize)
+}
+
+/// Returns the updates of a stream without deltas.
+fn proxy_updates(cluster: &MeshCluster, id: &str) -> impl Iterator<Item = Update> + use<> {
+    proxy_lines(cluster, id).filter_map(|line| match Message::decode(line.as_bytes()).unwrap() {
         Message::Update(update) => Some(update),
         Message::Heartbeat => None,
         Message::Error(error) => panic!("{error}"),
@@ -340,4 +344,42 @@ fn one_health_change_among_2000_exports_sends_one_set_of_endpoints() {
         assert_eq!((plan.is_some(), endpoints.len(), leaves.len()), (false, 1, 0));
         assert_eq!(endpoints[0].1.error.is_none(), status == "passing");
     }
+}
+
+#[test]
+fn only_a_proxy_that_announces_deltas_gets_them() {
+    let scratch = Scratch::new("mesh-endpoint-deltas").unwrap();
+    let east = ClusterSpec::new("east").with_client_agent().start(&scratch);
+    east.request("PUT", "/v1/catalog/register", &json!({"Node": "host", "Address": "127.0.0.1"}));
+    let register = |port: u16| {
+        let id = format!("db{port}");
+        let service = json!({"ID": id, "Service": "db", "Port": port, "Connect": {"Native": true}});
+        json!({"Service": {"Verb": "set", "Node": "host", "Service": service}})
+    };
+    east.request("PUT", "/v1/txn", &(1..=100).map(register).collect());
+    let upstreams = json!([{"DestinationName": "db", "LocalBindPort": 2}]);
+    let proxy =
+        json!({"DestinationServiceName": "web", "LocalServicePort": 3, "Upstreams": upstreams});
+    let proxy = json!({"Name": "proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": proxy});
+    east.request("PUT", "/v1/agent/service/register", &proxy);
+
+    let has_healthy = |update: &Update, count| {
+        update.endpoints.iter().any(|(_, found)| found.endpoints.healthy_count() == count)
+    };
+    let mut whole = proxy_updates(&east, "proxy");
+    let mut codec = DeltaCodec::default();
+    let mut patched = proxy_lines(&east, "proxy?deltas=1").filter_map(|line| {
+        let Message::Update(update) = codec.decode(line.as_bytes()).unwrap() else { return None };
+        Some((update, line))
+    });
+    whole.find(|update| has_healthy(update, 100)).unwrap();
+    patched.find(|(update, _)| has_healthy(update, 100)).unwrap();
+
+    let check = json!({"CheckID": "c", "Name": "c", "ServiceID": "db7", "Status": "critical"});
+    let request = json!({"Node": "host", "Address": "127.0.0.1", "Check": check});
+    east.request("PUT", "/v1/catalog/register", &request);
+    let (update, line) = patched.find(|(update, _)| has_healthy(update, 99)).unwrap();
+    assert_eq!(update.endpoints, whole.find(|update| has_healthy(update, 99)).unwrap().endpoints);
+    let sent = &serde_json::from_str::<serde_json::Value>(&line).unwrap()["Update"];
+    assert!(sent["Endpoints"].is_null() && sent["EndpointDeltas"].to_string().len() < 512);
 }

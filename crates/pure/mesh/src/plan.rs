@@ -9,6 +9,7 @@ mod endpoint_list;
 mod endpoints;
 mod http;
 mod listener;
+pub(crate) mod projection;
 mod update;
 
 use std::collections::{BTreeMap, BTreeSet};

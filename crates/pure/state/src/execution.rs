@@ -241,19 +241,16 @@ impl Reader<'_> {
         Ok(query_targets(self, &query).into_iter().map(lookup).collect())
     }
 
-    /// Removes the instances that a prepared query rejects for their health, tags or metadata.
+    /// Returns the criteria of a prepared query, for [`matches_criteria`].
     ///
     /// # Errors
     /// Returns [`QueryLookupError`] if the query cannot be resolved.
-    pub fn retain_prepared_query_matches(
+    pub fn prepared_query_criteria(
         &self,
         partition: &str,
         name: &str,
-        instances: &mut Vec<CheckServiceNode>,
-    ) -> Result<(), QueryLookupError> {
-        let query = self.resolve_prepared_query(partition, name)?;
-        instances.retain(|instance| matches_criteria(instance, &query.service));
-        Ok(())
+    ) -> Result<PreparedQueryService, QueryLookupError> {
+        Ok(self.resolve_prepared_query(partition, name)?.service.clone())
     }
 }
 
@@ -346,7 +343,7 @@ fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
 }
 
 /// Returns `true` if the instance is healthy and matches the query's tags and metadata.
-fn matches_criteria(instance: &CheckServiceNode, criteria: &PreparedQueryService) -> bool {
+pub fn matches_criteria(instance: &CheckServiceNode, criteria: &PreparedQueryService) -> bool {
     let relevant_checks =
         instance.checks.iter().filter(|check| !criteria.ignore_check_ids.contains(&check.check_id));
     let mut states = relevant_checks.map(|check| check.status.known());

@@ -106,15 +106,9 @@ fn source_spellings(store: &Store, tenancy: &Tenancy, name: &str) -> BTreeSet<St
     found
 }
 
-/// Removes the instances that spell `name` differently, if any spells it exactly. A proxy counts
-/// with the name of its destination, and a terminating gateway is always retained.
-pub fn prefer_exact_spelling(instances: &mut Vec<CheckServiceNode>, name: &str) {
-    fn spelling(instance: &CheckServiceNode) -> &ServiceName {
-        mesh_destination(&instance.service).unwrap_or(&instance.service.service)
-    }
-    if instances.iter().any(|instance| spelling(instance) == name) {
-        instances.retain(|it| spelling(it) == name || !spelling(it).matches(name));
-    }
+/// Returns an instance's spelling of its service. A proxy counts with the name of its destination.
+pub fn of_instance(instance: &CheckServiceNode) -> &ServiceName {
+    mesh_destination(&instance.service).unwrap_or(&instance.service.service)
 }
 
 /// Returns the spellings of each local service that is stored under several. Scans all instances.

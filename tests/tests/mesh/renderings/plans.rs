@@ -130,7 +130,7 @@ pub(super) fn endpoints(list: &[(&str, u16, Health)]) -> Endpoints {
         weight: 2,
         health,
     };
-    Endpoints { endpoints: list.iter().map(endpoint).collect(), error: None }
+    Endpoints::new(list.iter().map(endpoint).collect(), None)
 }
 
 pub(super) fn fixed(list: &[(&str, u16, Health)]) -> Cluster {

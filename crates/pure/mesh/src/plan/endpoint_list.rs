@@ -141,6 +141,14 @@ impl EndpointList {
         node.endpoints.iter().find(|endpoint| is_selected(endpoint.healthy_weight()))
     }
 
+    pub(super) fn get(&self, key: (&str, u16)) -> Option<&Endpoint> {
+        let mut node = &self.0;
+        while let Some(child) = node.children.get(node.child_position(key)) {
+            node = child;
+        }
+        node.endpoints.iter().find(|endpoint| endpoint.key() == key)
+    }
+
     /// Adds or replaces the endpoint with `key`, or removes it if `endpoint` is `None`.
     pub(crate) fn set(&mut self, key: (&str, u16), endpoint: Option<Endpoint>) {
         let root = Arc::make_mut(&mut self.0);
@@ -244,10 +252,14 @@ impl Node {
         self.endpoints.first().or_else(|| self.children.first()?.first())
     }
 
+    fn child_position(&self, key: (&str, u16)) -> usize {
+        let starts_before = |child: &Arc<Self>| child.first().is_some_and(|it| it.key() <= key);
+        self.children.partition_point(starts_before).saturating_sub(1)
+    }
+
     /// Sparse nodes are not merged. Empty ones are removed, which bounds memory by the length.
     fn set(&mut self, key: (&str, u16), endpoint: Option<Endpoint>) {
-        let starts_before = |child: &Arc<Self>| child.first().is_some_and(|it| it.key() <= key);
-        let position = self.children.partition_point(starts_before).saturating_sub(1);
+        let position = self.child_position(key);
         if let Some(child) = self.children.get_mut(position) {
             let child = Arc::make_mut(child);
             child.set(key, endpoint);

@@ -1,9 +1,14 @@
 //! The endpoints of a cluster, and the queries that name them.
 
+use std::sync::Arc;
+
 use model::{Scope, ServiceName, Str, Tenancy};
 use serde::{Deserialize, Serialize};
 
-use super::endpoint_list::{Change, Endpoint, EndpointList};
+use super::{
+    endpoint_list::{Change, Endpoint, EndpointList, mix},
+    projection::Basis,
+};
 
 /// A query for endpoints. Proxies that call the same service share its result.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -23,14 +28,24 @@ pub enum EndpointsQuery {
     Servers,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Endpoints {
     /// Sorted, and including the unhealthy ones.
     pub endpoints: EndpointList,
     /// Set if no endpoint is healthy.
     pub error: Option<UpstreamError>,
+    #[serde(skip)]
+    pub(crate) basis: Option<Arc<Basis>>,
 }
+
+impl PartialEq for Endpoints {
+    fn eq(&self, other: &Self) -> bool {
+        self.error == other.error && self.endpoints == other.endpoints
+    }
+}
+
+impl Eq for Endpoints {}
 
 /// The difference between two versions of [`Endpoints`]. Servers send it to client agents, and
 /// agents to the built-in proxy.
@@ -45,9 +60,24 @@ pub struct EndpointsDelta {
     digest: u64,
 }
 
+impl EndpointsDelta {
+    pub const fn row_count(&self) -> usize {
+        self.upserts.len() + self.removals.len()
+    }
+}
+
 impl Endpoints {
+    pub const fn new(endpoints: EndpointList, error: Option<UpstreamError>) -> Self {
+        Self { endpoints, error, basis: None }
+    }
+
     pub fn unavailable(error: UpstreamError) -> Self {
-        Self { endpoints: EndpointList::default(), error: Some(error) }
+        Self::new(EndpointList::default(), Some(error))
+    }
+
+    /// Returns a checksum of the endpoints and the error, in constant time.
+    pub fn digest(&self) -> u64 {
+        self.endpoints.digest() ^ self.error.map_or(0, |error| mix(error as u64 + 1))
     }
 
     /// Returns the changes since `old`, or `None` if the whole list is no longer than they are.
@@ -75,11 +105,11 @@ impl Endpoints {
         for endpoint in &delta.upserts {
             endpoints.set(endpoint.key(), Some(endpoint.clone()));
         }
-        (endpoints.digest() == delta.digest).then_some(Self { endpoints, error: delta.error })
+        (endpoints.digest() == delta.digest).then(|| Self::new(endpoints, delta.error))
     }
 }
 
-/// Reason that an upstream has no usable endpoint.
+/// Reason that an upstream has no usable endpoint. Add variants last: digests use their positions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(rename_all = "PascalCase")]
 pub enum UpstreamError {

@@ -254,7 +254,7 @@ mod tests {
     fn with_ports(ports: &[u16]) -> Message {
         let health = Health::Healthy;
         let endpoint = |&port: &u16| Endpoint { address: "h".into(), port, weight: 1, health };
-        let found = Endpoints { endpoints: ports.iter().map(endpoint).collect(), error: None };
+        let found = Endpoints::new(ports.iter().map(endpoint).collect(), None);
         let endpoints = vec![(EndpointsQuery::Servers, Arc::new(found))];
         Message::Update(Update { endpoints, ..Update::default() })
     }
@@ -274,6 +274,19 @@ mod tests {
             r#""Digest":9359553339100089416}]]}}"#,
         );
         assert_eq!(String::from_utf8_lossy(&lines()[1]).trim_end(), expected);
+    }
+
+    #[test]
+    fn replacing_one_of_10000_endpoints_takes_under_256_bytes() {
+        let ports: Vec<u16> = (0..=10_000).collect();
+        let mut sender = DeltaCodec::default();
+        let mut receiver = DeltaCodec::default();
+        let [whole, delta] = [&ports[..10_000], &ports[1..]].map(|ports| {
+            let line = sender.encode_with_keys(&with_ports(ports)).unwrap();
+            assert_eq!(receiver.decode(&line), Ok(with_ports(ports)));
+            line.len()
+        });
+        assert!(whole > 500_000 && delta < 256, "{whole}, {delta}");
     }
 
     #[test]

@@ -254,7 +254,7 @@ fn control_plane(
         let endpoints: BTreeSet<Endpoint> =
             addresses.iter().filter_map(|it| endpoint(it)).collect();
         if !endpoints.is_empty() {
-            let endpoints = Endpoints { endpoints: endpoints.into_iter().collect(), error: None };
+            let endpoints = Endpoints::new(endpoints.into_iter().collect(), None);
             let cluster = gateway::cluster(service, &server_name, Discovery::Static(endpoints));
             peer_servers.push(add_passthrough(builder, &server_name, cluster));
         }

@@ -126,8 +126,7 @@ impl Linked<'_> {
         for address in addresses {
             let only =
                 Endpoint { address: address.clone(), port, weight: 1, health: Health::Healthy };
-            let discovery =
-                Discovery::Static(Endpoints { endpoints: vec![only].into(), error: None });
+            let discovery = Discovery::Static(Endpoints::new(vec![only].into(), None));
             let server_name = names::destination(&id, address);
             let chain = self.chain(builder, &server_name, discovery, false);
             chains.add(builder, &server_name, chain);

@@ -6,6 +6,7 @@ mod chains;
 mod cluster;
 mod default_intention;
 mod edge_gateways;
+mod endpoint_deltas;
 mod gateway_fixture;
 mod ipv6;
 mod mesh_gateway;

@@ -185,7 +185,7 @@ pub(crate) fn ports_as(
     plan: &Plan,
     prefix: &str,
 ) -> Result<Vec<u16>, UpstreamError> {
-    let Endpoints { endpoints, error } =
+    let Endpoints { endpoints, error, .. } =
         endpoints(reader, plan, cluster_names(chain(plan, prefix))[0]);
     let healthy = endpoints.iter().filter(|endpoint| endpoint.health == Health::Healthy);
     let ports: Vec<u16> = healthy.map(|endpoint| endpoint.port).collect();

@@ -70,7 +70,7 @@ pub(crate) fn endpoints(name: &str, addresses: &[&str]) -> (EndpointsQuery, Arc<
         health: Health::Healthy,
     };
     let endpoints = addresses.iter().map(endpoint).collect();
-    (query(name), Arc::new(Endpoints { endpoints, error: None }))
+    (query(name), Arc::new(Endpoints::new(endpoints, None)))
 }
 
 pub(crate) fn upstream(name: &str) -> Cluster {

@@ -54,7 +54,7 @@ async fn fails_over_while_the_primary_is_unhealthy_or_unreachable() {
     set_endpoints(&mut plan, "primary", endpoints(&[primary.port]));
     let only = |address: &str, port, health| {
         let endpoint = Endpoint { address: address.into(), port, weight: 1, health };
-        Endpoints { endpoints: vec![endpoint].into(), error: None }
+        Endpoints::new(vec![endpoint].into(), None)
     };
     let by_name = only("localhost", backup.port, Health::Healthy);
     set_endpoints(&mut plan, "backup", by_name);

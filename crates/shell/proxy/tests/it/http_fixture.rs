@@ -50,7 +50,7 @@ pub(crate) fn static_cluster(ports: &[u16]) -> plan::Cluster {
         weight: 1,
         health: Health::Healthy,
     };
-    let endpoints = Endpoints { endpoints: ports.iter().map(endpoint).collect(), error: None };
+    let endpoints = Endpoints::new(ports.iter().map(endpoint).collect(), None);
     let cluster = plan::Cluster::new("app".into(), Discovery::Static(endpoints));
     plan::Cluster { protocol: Protocol::Http, ..cluster }
 }

@@ -166,7 +166,7 @@ pub(crate) fn endpoints(ports: &[u16]) -> Endpoints {
         weight: 1,
         health: Health::Healthy,
     };
-    Endpoints { endpoints: ports.iter().map(endpoint).collect(), error: None }
+    Endpoints::new(ports.iter().map(endpoint).collect(), None)
 }
 
 /// Returns a cluster without TLS.
