@@ -53,7 +53,7 @@ pub use import_budget::MAX_PEER_BYTES;
 use self::transaction::Transaction;
 use crate::{
     ApplyError, Command, Envelope, Reply, Store, apply_version::VIRTUAL_IPS_VERSION,
-    tracker::Touched,
+    feed::record_changes, tracker::Touched,
 };
 
 /// Outcome of applying a command.
@@ -61,7 +61,8 @@ use crate::{
 pub struct Applied {
     /// Reply for the client that proposed the command.
     pub reply: Reply,
-    /// Every row that was written or deleted, in order. Empty when nothing changed.
+    /// Every row that was written or deleted, in order, and then every changed group of instances.
+    /// Empty when nothing changed.
     pub touched: Vec<Touched>,
 }
 
@@ -91,9 +92,12 @@ impl Store {
         let before = (cfg!(debug_assertions) || !validates_before_writing).then(|| self.clone());
         let mut transaction = Transaction { wall_clock, ..Transaction::new(self) };
         let result = dispatch(&mut transaction, &envelope.command);
-        let touched = transaction.touched;
+        let mut touched = transaction.touched;
         let applied = match result {
-            Ok(reply) => Applied { reply, touched },
+            Ok(reply) => {
+                record_changes(self, &mut touched);
+                Applied { reply, touched }
+            }
             Err(error) => {
                 if let Some(before) = before {
                     debug_assert!(

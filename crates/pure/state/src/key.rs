@@ -112,6 +112,18 @@ impl Key {
         Some(Self(self.0.get(..offset)?.into()))
     }
 
+    /// Returns the key with `parts` appended.
+    pub(crate) fn extended(&self, parts: &[&str]) -> Self {
+        let added: usize = parts.iter().map(|part| part.len() + PART_TERMINATOR.len()).sum();
+        let mut bytes = Vec::with_capacity(self.0.len() + added);
+        bytes.extend_from_slice(&self.0);
+        for part in parts {
+            push_escaped(&mut bytes, part);
+            bytes.extend(PART_TERMINATOR);
+        }
+        Self(bytes.into())
+    }
+
     /// Returns `true` if the second part is empty, as is the peer in the key of a local node.
     pub(crate) fn has_empty_second_part(&self) -> bool {
         let first_end = self.0.windows(2).position(|pair| pair == PART_TERMINATOR);

@@ -15,6 +15,7 @@
 //!
 //! The queries in [`query`] run through a [`Reader`], which records each [`Dependency`] and the
 //! result's index. A blocking query reruns when a touched row matches one of its dependencies.
+//! The [`feed`] names the instances of a service that have changed, so that only those are reread.
 //!
 //! # Persistence
 //!
@@ -30,6 +31,7 @@
 //!   old logs replay identically.
 
 mod config_index;
+mod feed_history;
 mod import_state;
 mod import_usage;
 mod key;
@@ -47,6 +49,8 @@ mod apply_error;
 mod envelope;
 mod reply_cache;
 mod store;
+
+pub mod feed;
 
 mod apply;
 mod backfill;

@@ -35,6 +35,7 @@ mod multi_catalog;
 mod peering;
 mod prepared_query;
 mod sameness_group;
+mod service_instances;
 mod session;
 pub mod shared_ca;
 mod tenancy;
@@ -66,6 +67,7 @@ pub use self::{
     peering::*,
     prepared_query::*,
     sameness_group::*,
+    service_instances::ServiceInstances,
     session::*,
     tenancy::*,
     visibility::AclVisible,
@@ -84,8 +86,22 @@ pub trait Query: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// with the caller's permissions, so a restricted caller never receives the unfiltered result.
     const SHARES_FILTERED_RESULTS: bool = false;
 
+    /// `true` if [`Self::refresh`] is cheaper than [`Self::run`].
+    const IS_INCREMENTAL: bool = false;
+
     /// Computes the result, which must hold only data that the reader's permissions allow.
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Self::Output;
+
+    /// Computes the same result, index and dependencies as [`Self::run`]. `previous` must be a
+    /// result of an equal query with equal permissions, and may be of any age.
+    fn refresh(
+        &self,
+        _previous: &Self::Output,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+    ) -> Self::Output {
+        self.run(reader, leader)
+    }
 
     /// Returns the permissions required to run the query.
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required;

@@ -1,7 +1,9 @@
 //! Query for the instances of a service.
 
-use model::{Scope, ServiceName, Str};
+use model::{NodeService, Scope, ServiceName, Str};
 use serde::{Deserialize, Serialize};
+
+use crate::feed::InstanceGroup;
 
 /// Query for the instances of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -18,4 +20,20 @@ pub struct ServiceQuery {
     /// Ignored if `connect` is set.
     #[serde(default)]
     pub tags: Vec<Str>,
+}
+
+impl ServiceQuery {
+    pub(crate) fn group(&self) -> InstanceGroup {
+        if self.connect {
+            InstanceGroup::mesh(&self.scope, &self.namespace, &self.name)
+        } else {
+            InstanceGroup::named(&self.scope, &self.namespace, &self.name)
+        }
+    }
+
+    pub(crate) fn matches_tags(&self, service: &NodeService) -> bool {
+        let has = |wanted: &Str| service.tags.iter().any(|tag| tag.eq_ignore_ascii_case(wanted));
+        // Tags are ignored for mesh lookups, because a proxy need not have the tags of its service.
+        self.connect || self.tags.iter().all(has)
+    }
 }

@@ -10,7 +10,9 @@ use rmp_serde::decode::Error as DecodeError;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    FORMAT, Key, Store, TableId, msgpack,
+    FORMAT, Key, Store, TableId,
+    feed_history::Histories,
+    msgpack,
     reply_cache::CachedReply,
     table::{Row, Table},
     tables::tables,
@@ -104,6 +106,7 @@ macro_rules! document {
                     replies: self.reply_cache.into_iter().collect(),
                     config_index: Default::default(),
                     import_usage: Default::default(),
+                    feed: Histories::starting_at(self.index),
                 };
                 store.replies.evicted_index = self.evicted_reply.unwrap_or_default();
                 crate::backfill::fill_derived_indexes(&mut store);

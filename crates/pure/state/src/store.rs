@@ -7,6 +7,7 @@
 use crate::{
     Reply, RequestId, TableId,
     config_index::ConfigIndex,
+    feed_history::Histories,
     import_usage::UsageIndex,
     reply_cache::ReplyCache,
     table::{AnyTable, Table},
@@ -38,6 +39,8 @@ macro_rules! store {
             /// Size of the imported catalog rows. It is recounted on load and is not part of
             /// snapshots.
             pub(crate) import_usage: UsageIndex,
+            /// Recent changes to instances. They are not part of snapshots.
+            pub(crate) feed: Histories,
         }
 
         impl Default for Store {
@@ -52,6 +55,7 @@ macro_rules! store {
                     replies: ReplyCache::default(),
                     config_index: ConfigIndex::default(),
                     import_usage: UsageIndex::default(),
+                    feed: Histories::default(),
                 }
             }
         }

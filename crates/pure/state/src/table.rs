@@ -27,6 +27,16 @@ macro_rules! table_ids {
         )]
         pub enum TableId {
             $($(#[$key])* $id,)*
+            /// Any change to the instances of a service. This and the following variants store no
+            /// rows; the change feed touches them. Key: (partition, peer, namespace, service name).
+            NamedGroups,
+            /// Any change to the proxies and Connect-native instances of a service. Key:
+            /// (partition, peer, namespace, destination).
+            MeshGroups,
+            /// Like `MeshGroups`, without the changes to checks.
+            MeshRegistrations,
+            /// Any change to the instances of a kind. Key: (partition, peer, kind).
+            KindGroups,
         }
     };
 }

@@ -48,6 +48,8 @@ impl Dependency {
 struct Tracker {
     /// Set if ACLs removed anything from the result.
     filtered_by_acls: bool,
+    /// Set if dependencies are discarded.
+    is_index_only: bool,
     index: u64,
     dependencies: Vec<Dependency>,
     /// Tables on which the query depends as a whole, because it read too many individual rows.
@@ -73,6 +75,12 @@ impl<'s> Reader<'s> {
     /// Creates a reader whose results are filtered by these permissions.
     pub fn with_authorizer(store: &'s Store, authorizer: &'s Authorizer) -> Self {
         Self { authorizer: Some(authorizer), ..Self::new(store) }
+    }
+
+    /// Creates an unrestricted reader that computes the index but records no dependencies.
+    pub(crate) fn index_only(store: &'s Store) -> Self {
+        let tracker = Tracker { is_index_only: true, ..Tracker::default() };
+        Self { store, authorizer: None, tracker: RefCell::new(tracker) }
     }
 
     /// Returns `true` if ACLs removed anything from a result.
@@ -115,10 +123,32 @@ impl<'s> Reader<'s> {
         self.record(table.id, prefix, false, table.max_index_below(prefix));
     }
 
+    /// Returns `true` if any key begins with `prefix`, and records the dependency.
+    pub(crate) fn has_rows<V>(&self, table: &Table<V>, prefix: &Key) -> bool {
+        self.watch(table, prefix);
+        table.range(prefix).next().is_some()
+    }
+
+    /// Runs `read` without ACL filtering, and records one dependency that must cover all its rows.
+    pub(crate) fn with_dependency<T>(
+        &self,
+        dependency: Dependency,
+        read: impl FnOnce(&Self) -> T,
+    ) -> T {
+        let inner = Self::index_only(self.store);
+        let result = read(&inner);
+        self.depend_on(dependency, inner.finish().0);
+        result
+    }
+
+    pub(crate) fn depend_on(&self, Dependency { table, key, exact }: Dependency, index: u64) {
+        self.record(table, &key, exact, index);
+    }
+
     fn record(&self, table: TableId, key: &Key, exact: bool, index: u64) {
         let mut tracker = self.tracker.borrow_mut();
         tracker.index = tracker.index.max(index);
-        if tracker.whole_tables.contains(&table) {
+        if tracker.is_index_only || tracker.whole_tables.contains(&table) {
             return;
         }
         tracker.dependencies.push(Dependency { table, key: key.clone(), exact });

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{
     Reader, ServiceQuery,
+    feed::InstanceGroup,
     keys::{name_prefix, namespace_prefix, scope_prefix, service_key_from_name_index},
 };
 
@@ -88,12 +89,9 @@ impl StoreQuery for IngressInstances {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        read_gateway_instances_for(
-            reader,
-            &ServiceKind::IngressGateway,
-            &self.tenancy,
-            &self.service,
-        )
+        let kind = ServiceKind::IngressGateway;
+        let gateways = gateways_for(reader, &kind, &self.tenancy, &self.service);
+        gateways.iter().flat_map(|gateway| gateway.read(reader)).collect()
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -135,18 +133,20 @@ impl Reader<'_> {
     /// terminating gateways that link to the service.
     pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
         let mut found = self.service_instances(query);
-        if query.connect && query.scope.is_local() {
-            let partition = query.scope.partition.clone();
-            let namespace = query.namespace.clone();
-            let tenancy = Tenancy { partition, namespace };
-            found.extend(read_gateway_instances_for(
-                self,
-                &ServiceKind::TerminatingGateway,
-                &tenancy,
-                &query.name,
-            ));
+        for gateway in self.terminating_gateways(query) {
+            found.extend(gateway.read(self));
         }
         found
+    }
+
+    /// Returns the terminating gateways whose instances are part of the result of `query`.
+    pub(super) fn terminating_gateways(&self, query: &ServiceQuery) -> Vec<InstanceGroup> {
+        if !query.connect || !query.scope.is_local() {
+            return Vec::new();
+        }
+        let partition = query.scope.partition.clone();
+        let tenancy = Tenancy { partition, namespace: query.namespace.clone() };
+        gateways_for(self, &ServiceKind::TerminatingGateway, &tenancy, &query.name)
     }
 }
 
@@ -197,19 +197,19 @@ fn read_all_gateway_services(reader: &Reader<'_>, partition: &str) -> Vec<Gatewa
 fn read_linked_service_kind(reader: &Reader<'_>, service: &ServiceId) -> &'static str {
     let ServiceId { tenancy, name } = service;
     let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
-    if !reader.range(&reader.store.services_by_name, &key).is_empty() {
+    if reader.has_rows(&reader.store.services_by_name, &key) {
         return SERVICE_KIND;
     }
     if is_external(reader, service) { DESTINATION_KIND } else { "" }
 }
 
-/// Returns the instances of all gateways of a kind that route to a service.
-fn read_gateway_instances_for(
+/// Returns the gateways of a kind that route to a service.
+fn gateways_for(
     reader: &Reader<'_>,
     kind: &ServiceKind,
     tenancy: &Tenancy,
     service: &ServiceName,
-) -> Vec<CheckServiceNode> {
+) -> Vec<InstanceGroup> {
     let service = ServiceId { tenancy: tenancy.clone(), name: service.clone() };
     let gateways = entries_in_partition(reader, &tenancy.partition, kind);
     let routes_to_service = |entry: &&Arc<ConfigEntry>| {
@@ -222,16 +222,9 @@ fn read_gateway_instances_for(
         })
     };
     let found = gateways.iter().filter(routes_to_service);
+    let scope = Scope::local(&tenancy.partition);
     found
-        .flat_map(|entry| {
-            reader.service_instances(&ServiceQuery {
-                scope: Scope::local(&tenancy.partition),
-                namespace: entry.tenancy().namespace().clone(),
-                name: entry.name().into(),
-                connect: false,
-                tags: Vec::new(),
-            })
-        })
+        .map(|entry| InstanceGroup::named(&scope, entry.tenancy().namespace(), entry.name()))
         .collect()
 }
 
@@ -284,9 +277,10 @@ fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &ServiceKind, service: &S
     }
     let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
     if *gateway_kind == ServiceKind::IngressGateway {
-        return !reader.range(&reader.store.services_by_destination, &key).is_empty();
+        return reader.has_rows(&reader.store.services_by_destination, &key);
     }
-    let instances = reader.range(&reader.store.services_by_name, &key).into_iter();
+    reader.watch(&reader.store.services_by_name, &key);
+    let instances = reader.store.services_by_name.range(&key);
     let mut instances = instances.filter_map(|(key, _)| service_key_from_name_index(key));
     instances.any(|key| {
         let service = reader.get(&reader.store.services, &key);

@@ -1,5 +1,5 @@
-//! Table access for catalog queries. Instances are found through the secondary index entries of
-//! their service, so a blocking query wakes only for changes to that service.
+//! Table access for catalog queries. A query for a service depends on its [`InstanceGroup`], so it
+//! wakes only for changes to that service.
 
 use std::{
     borrow::Cow,
@@ -14,11 +14,11 @@ use model::{
 };
 
 use crate::{
-    Key, Reader,
+    Dependency, Key, Reader, TableId,
+    feed::InstanceGroup,
     keys::{
-        check_key_from_instance_index, check_key_from_status_index, fold_case,
-        instance_checks_prefix, kind_prefix, name_prefix, namespace_prefix, node_id_prefix,
-        node_key, node_key_from_id_index, scope_prefix, service_key_from_kind_index,
+        check_key_from_instance_index, check_key_from_status_index, fold_case, name_prefix,
+        namespace_prefix, node_id_prefix, node_key, node_key_from_id_index, scope_prefix,
         service_key_from_name_index, status_prefix,
     },
     query::filter::AclFilter,
@@ -111,24 +111,21 @@ impl Reader<'_> {
 
     /// Returns the matching instances, ordered by node name and service ID.
     pub(crate) fn service_instances(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
-        let ServiceQuery { scope, namespace, name, connect, tags } = query;
-        let table = if *connect {
-            &self.store.services_by_destination
-        } else {
-            &self.store.services_by_name
-        };
-        // Tags are ignored for mesh lookups, because a proxy need not have the tags of its service.
-        let is_tagged = |service: &NodeService| {
-            let has = |tag: &Str| {
-                service.tags.iter().any(|service_tag| service_tag.eq_ignore_ascii_case(tag))
-            };
-            *connect || tags.iter().all(has)
-        };
-        self.range(table, &name_prefix(scope, namespace, name))
-            .into_iter()
-            .filter_map(|(key, _)| instance(self, scope, &service_key_from_name_index(key)?))
-            .filter(|instance| is_tagged(&instance.service))
-            .collect()
+        let mut instances = query.group().read(self);
+        instances.retain(|instance| query.matches_tags(&instance.service));
+        instances
+    }
+
+    /// Returns the instance with this key in `services`.
+    pub(crate) fn instance(&self, key: &Key) -> Option<CheckServiceNode> {
+        let service = self.get(&self.store.services, key)?.clone();
+        let node_key = node_key_from_instance(key)?;
+        let node = self.get(&self.store.nodes, &node_key)?.clone();
+        // In `checks_by_instance`, the keys of an instance's checks start with the instance's key,
+        // and node checks have an empty service ID.
+        let mut checks = checks_with_prefix(self, &node_key.extended(&[DEFAULT, ""]));
+        checks.extend(checks_with_prefix(self, key));
+        Some(CheckServiceNode { node, service, checks: sort_checks(checks) })
     }
 
     /// Returns the sidecars and Connect-native instances of a service that the reader may see,
@@ -139,15 +136,19 @@ impl Reader<'_> {
         namespace: &str,
         name: &str,
     ) -> Vec<CheckServiceNode> {
-        let registration = |key: &Key| {
-            let key = service_key_from_name_index(key)?;
-            let service = self.get(&self.store.services, &key)?.clone();
-            let node = self.get(&self.store.nodes, &node_key_from_instance(&key)?)?.clone();
-            Some(CheckServiceNode { node, service, checks: Vec::new() })
-        };
         let prefix = name_prefix(scope, namespace, name);
-        let keys = self.range(&self.store.services_by_destination, &prefix).into_iter();
-        let rows: Vec<CheckServiceNode> = keys.filter_map(|(key, _)| registration(key)).collect();
+        let dependency =
+            Dependency { table: TableId::MeshRegistrations, key: prefix.clone(), exact: true };
+        let rows: Vec<CheckServiceNode> = self.with_dependency(dependency, |reader| {
+            let registration = |key: &Key| {
+                let key = service_key_from_name_index(key)?;
+                let service = reader.get(&reader.store.services, &key)?.clone();
+                let node = reader.get(&reader.store.nodes, &node_key_from_instance(&key)?)?.clone();
+                Some(CheckServiceNode { node, service, checks: Vec::new() })
+            };
+            let keys = reader.range(&reader.store.services_by_destination, &prefix).into_iter();
+            keys.filter_map(|(key, _)| registration(key)).collect()
+        });
         match AclFilter::from_reader(self) {
             Some(acl) => acl.retain_visible(rows),
             None => rows,
@@ -161,10 +162,7 @@ impl Reader<'_> {
         scope: &Scope,
         kind: &ServiceKind,
     ) -> Vec<CheckServiceNode> {
-        self.range(&self.store.services_by_kind, &kind_prefix(scope, kind))
-            .into_iter()
-            .filter_map(|(key, _)| instance(self, scope, &service_key_from_kind_index(key)?))
-            .collect()
+        InstanceGroup::of_kind(scope, kind).read(self)
     }
 }
 
@@ -203,15 +201,18 @@ pub(super) fn checks_of_service(
     namespace: &str,
     service: &str,
 ) -> Vec<Arc<HealthCheck>> {
-    reader
-        .range(&reader.store.services_by_name, &name_prefix(scope, namespace, service))
-        .into_iter()
-        .filter_map(|(key, _)| service_key_from_name_index(key))
-        .flat_map(|key| reader.range(&reader.store.checks_by_instance, &key))
-        .filter_map(|(key, _)| {
-            reader.get(&reader.store.checks, &check_key_from_instance_index(key)?).cloned()
-        })
-        .collect()
+    let dependency = InstanceGroup::named(scope, namespace, service).dependency();
+    reader.with_dependency(dependency, |reader| {
+        reader
+            .range(&reader.store.services_by_name, &name_prefix(scope, namespace, service))
+            .into_iter()
+            .filter_map(|(key, _)| service_key_from_name_index(key))
+            .flat_map(|key| reader.range(&reader.store.checks_by_instance, &key))
+            .filter_map(|(key, _)| {
+                reader.get(&reader.store.checks, &check_key_from_instance_index(key)?).cloned()
+            })
+            .collect()
+    })
 }
 
 pub(super) fn checks_in_state(
@@ -245,35 +246,11 @@ pub(super) fn imported_instances(
     reader.peering(partition, peer)?;
     let scope = Scope::peer(partition, peer);
     let prefix = namespace_prefix(&scope, namespace);
-    Some(
-        reader
-            .range(&reader.store.services_by_name, &prefix)
-            .into_iter()
-            .filter_map(|(key, _)| instance(reader, &scope, &service_key_from_name_index(key)?))
-            .collect(),
-    )
-}
-
-fn instance(reader: &Reader<'_>, scope: &Scope, key: &Key) -> Option<CheckServiceNode> {
-    let service = reader.get(&reader.store.services, key)?;
-    let row = reader.get(&reader.store.nodes, &node_key_from_instance(key)?)?;
-    let mut checks = instance_checks(reader, scope, &row.node, DEFAULT, "");
-    // In `checks_by_instance`, the keys of an instance's checks start with the instance's key.
-    checks.extend(checks_with_prefix(reader, key));
-    let node = row.clone();
-    let service = service.clone();
-    Some(CheckServiceNode { node, service, checks: sort_checks(checks) })
-}
-
-/// Returns the checks of an instance, or the node-level checks if `service_id` is empty.
-fn instance_checks(
-    reader: &Reader<'_>,
-    scope: &Scope,
-    node: &str,
-    namespace: &str,
-    service_id: &str,
-) -> Vec<Arc<HealthCheck>> {
-    checks_with_prefix(reader, &instance_checks_prefix(scope, node, namespace, service_id))
+    let dependency = Dependency { table: TableId::NamedGroups, key: prefix.clone(), exact: false };
+    Some(reader.with_dependency(dependency, |reader| {
+        let keys = reader.range(&reader.store.services_by_name, &prefix).into_iter();
+        keys.filter_map(|(key, _)| reader.instance(&service_key_from_name_index(key)?)).collect()
+    }))
 }
 
 fn checks_with_prefix(reader: &Reader<'_>, prefix: &Key) -> Vec<Arc<HealthCheck>> {
