@@ -10,7 +10,11 @@ use std::{
     time::Duration,
 };
 
-use model::{AutopilotConfig, connect::CaSettings, peering::PeeringEnabled, tenancy::default_name};
+use metrics::Metrics;
+use model::{
+    AutopilotConfig, acl::AclSettings, connect::CaSettings, peering::PeeringEnabled,
+    tenancy::default_name,
+};
 use raft::{SimulatedDisk, rt};
 use server::{
     Bootstrap, ClientOptions, ClusterClient, ClusterLinks, RpcLimits, Server, ServerOptions,
@@ -39,6 +43,8 @@ pub(crate) struct Machine {
     pub(crate) id: AgentId,
     pub(crate) plan: Plan,
     pub(crate) bootstrap: Bootstrap,
+    pub(crate) acl: AclSettings,
+    pub(crate) metrics: Arc<Metrics>,
     /// Unix time at the start of the simulation.
     pub(crate) epoch: Duration,
     pub(crate) disk: SimulatedDisk,
@@ -68,7 +74,9 @@ impl Machine {
         };
         let dialer = self.network.dialer(id.ip());
         let rpc = rpc::Client::new(hello, dialer.clone(), rpc::Tls::disabled());
-        let links = ClusterLinks::new(rpc, self.gossip.clone()).with_peer_dial(dialer);
+        let mut links = ClusterLinks::new(rpc, self.gossip.clone()).with_peer_dial(dialer);
+        // The simulated disk has no file for the cluster secret.
+        links.admits_any_server = self.acl.enabled;
         let (server, cluster) = if id.is_server {
             let Some(server) = self.open_server(links).await else { return };
             self.listen(&server);
@@ -159,7 +167,7 @@ impl Machine {
             } else {
                 CaSettings::default()
             },
-            acl: Default::default(),
+            acl: self.acl.clone(),
             // Short, so that a server can be removed, added and promoted within one run.
             autopilot: AutopilotConfig {
                 server_stabilization_time: GoDuration::from_secs(2),
@@ -169,7 +177,7 @@ impl Machine {
             connect: is_peered,
             rpc_hold_timeout: RPC_HOLD_TIMEOUT,
             version: VERSION,
-            metrics: Default::default(),
+            metrics: self.metrics.clone(),
             links,
             bootstrap: self.bootstrap,
             raft_multiplier: 1,
@@ -184,11 +192,11 @@ impl Machine {
             links,
             node_name: self.id.name(),
             datacenter: self.id.datacenter(),
-            acl: Default::default(),
+            acl: self.acl.clone(),
             token_ttl: Duration::from_secs(30),
             rpc_hold_timeout: RPC_HOLD_TIMEOUT,
             limits: RpcLimits::default(),
-            metrics: Default::default(),
+            metrics: self.metrics.clone(),
         }
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     plan::{AgentId, below, millis, one_in, pick},
     process,
     register::CALLER,
-    world::{Agent, MAX_LATENCY, World, new_disk},
+    world::{MAX_LATENCY, World, new_disk},
 };
 
 /// Maximum wait for a disk write during which the power can fail.
@@ -191,7 +191,7 @@ impl Faults {
             .scheduled
             .iter()
             .any(|(_, it)| matches!(it, Action::CutPower(id, _) if *id == target));
-        let agent = agent_mut(world, target);
+        let agent = world.agent_mut(target);
         match fault {
             _ if !agent.is_running() || is_losing_power => return false,
             Fault::Pause | Fault::Suspend => {
@@ -271,7 +271,7 @@ impl Faults {
                 .into_iter()
                 .for_each(|(a, b)| world.kernels.set_link_max_message_latency(a, b, MAX_LATENCY)),
             Action::Resume(id, fault) => {
-                let agent = agent_mut(world, id);
+                let agent = world.agent_mut(id);
                 agent.is_paused = false;
                 if let (Fault::Suspend, Some(process)) = (fault, &mut agent.process) {
                     process.wake_from_suspend();
@@ -283,12 +283,12 @@ impl Faults {
                 } else {
                     world.agents[&id].machine.disk.crash()
                 }
-                agent_mut(world, id).kill();
+                world.agent_mut(id).kill();
                 world.network.reset(id.ip());
                 self.hold(world, links_of(world, id), duration);
                 self.schedule(duration, Action::Start(id));
             }
-            Action::Start(id) => agent_mut(world, id).start()?,
+            Action::Start(id) => world.agent_mut(id).start()?,
             Action::FreeSpace(id) => {
                 let machine = &world.agents[&id].machine;
                 machine.disk.free_space();
@@ -301,10 +301,6 @@ impl Faults {
         }
         Ok(())
     }
-}
-
-fn agent_mut(world: &mut World, id: AgentId) -> &mut Agent {
-    world.agents.get_mut(&id).unwrap_or_else(|| panic!("{id} is not part of the plan"))
 }
 
 fn all_links(world: &World) -> Vec<Link> {

@@ -39,6 +39,10 @@ pub enum Check {
     /// After an operator's actions there is one cluster, every running server votes in it, and no
     /// dead voter remains that could be removed.
     Membership,
+    /// Each patched result and import equals a full read and catches up, without a repair.
+    Delta,
+    /// After any disruption, a change travels as a delta again.
+    DeltaUse,
     /// Nothing panics, hangs or returns an error that the faults do not explain.
     Robustness,
 }

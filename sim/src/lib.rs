@@ -13,6 +13,7 @@
 //! | `history`, `checks`, `linearizability` | the record of requests, and its verification |
 //! | `scenario`, `runner` | the phases of one seed, and its thread |
 //! | `operator` | seeds with an operator's actions in place of faults |
+//! | `deltas` | seeds that compare patched results with full reads |
 #![allow(unexpected_cfgs, reason = "`cargo xtask sim` sets `tokio_unstable`")]
 
 mod gossip;
@@ -34,13 +35,14 @@ mod checks;
 mod history;
 mod linearizability;
 
+mod deltas;
 mod operator;
 mod runner;
 mod scenario;
 
 pub use history::{Check, Counts, Violation};
 pub use raft::rt::PlantedBug;
-pub use runner::{IS_REPLAYABLE, PLANTED_BUGS, Settings, catch, run};
+pub use runner::{IS_REPLAYABLE, PLANTED_BUGS, Scenario, Settings, catch, run};
 pub use scenario::Report;
 
 #[cfg(test)]

@@ -3,10 +3,9 @@
 
 use std::{process::ExitCode, time::Instant};
 
-use sim::{Check, Counts, IS_REPLAYABLE, PLANTED_BUGS, PlantedBug, Settings};
+use sim::{Counts, IS_REPLAYABLE, PLANTED_BUGS, PlantedBug, Scenario, Settings};
 
-const USAGE: &str =
-    "cargo xtask sim [--operator] [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
+const USAGE: &str = "cargo xtask sim [--operator | --deltas] [--seeds=N] [--seed=S] [--planted | --plant=BUG] [--log=FILTER]";
 const DEFAULT_SEEDS: u64 = 200;
 const REPLAY_LOG: &str = "info,turmoil=off,openraft=off";
 /// Number of seeds that run twice, to check that they replay. Five cover all topologies.
@@ -44,8 +43,12 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
             options.checks_planted = true;
             continue;
         }
-        if arg == "--operator" {
-            options.settings.has_operator = true;
+        if arg == "--operator" || arg == "--deltas" {
+            if options.settings.scenario != Scenario::Faults {
+                return Err(format!("choose only one scenario; usage: {USAGE}"));
+            }
+            options.settings.scenario =
+                if arg == "--deltas" { Scenario::Deltas } else { Scenario::Operator };
             continue;
         }
         let (name, value) = match arg.split_once('=') {
@@ -62,9 +65,12 @@ fn parse(mut args: impl Iterator<Item = String>) -> Result<Options, String> {
             _ => return Err(unexpected()),
         }
     }
-    let Settings { has_operator, planted, log } = &options.settings;
+    let Settings { scenario, planted, log } = &options.settings;
     if options.checks_planted
-        && (*has_operator || options.seeds.is_some() || planted.is_some() || log.is_some())
+        && (*scenario != Scenario::Faults
+            || options.seeds.is_some()
+            || planted.is_some()
+            || log.is_some())
     {
         return Err(format!("--planted can be combined only with --seed; usage: {USAGE}"));
     }
@@ -83,7 +89,7 @@ fn run_seeds(Options { seeds, seed, mut settings, .. }: Options) -> Result<(), S
         settings.log.get_or_insert_with(|| REPLAY_LOG.to_owned());
     }
     let plant = settings.planted.map(|bug| format!(" --plant={bug:?}")).unwrap_or_default();
-    let kind = if settings.has_operator { " --operator" } else { "" };
+    let command = settings.scenario.command();
     let (start, mut counts, mut failures) = (Instant::now(), Counts::default(), 0);
     for position in 0..count {
         let seed = seed.unwrap_or(1).wrapping_add(position);
@@ -91,9 +97,7 @@ fn run_seeds(Options { seeds, seed, mut settings, .. }: Options) -> Result<(), S
         counts += &report.counts;
         if let Some(violation) = &report.violation {
             failures += 1;
-            println!(
-                "seed {seed} failed: {violation}\n  replay: cargo xtask sim{kind} --seed={seed}{plant}"
-            );
+            println!("seed {seed} failed: {violation}\n  replay: {command} --seed={seed}{plant}");
         }
         if IS_REPLAYABLE && position < REPLAYED_SEEDS {
             let again = sim::run(seed, &Settings { log: None, ..settings.clone() });
@@ -118,8 +122,8 @@ fn catch_planted(first_seed: u64) -> Result<(), String> {
     for (bug, check) in PLANTED_BUGS {
         let (seed, violation) = sim::catch(bug, check, first_seed)?;
         println!("{bug:?} is caught by seed {seed}: {violation}");
-        let kind = if check == Check::Membership { " --operator" } else { "" };
-        println!("  replay: cargo xtask sim{kind} --seed={seed} --plant={bug:?}");
+        let command = Scenario::of(check).command();
+        println!("  replay: {command} --seed={seed} --plant={bug:?}");
     }
     Ok(())
 }

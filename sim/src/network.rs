@@ -2,22 +2,26 @@
 //!
 //! turmoil delays and drops segments, but never retransmits one. A partition that TCP survives is
 //! therefore simulated here: the receiving kernel holds the bytes back until the link is released.
-//! A host without a kernel connects directly, which is much cheaper and allows no network faults.
+//! A host without a kernel connects directly, which is much cheaper and allows only resets.
 
 use std::{
     collections::BTreeMap,
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr},
+    pin::Pin,
     sync::Arc,
+    task::{Context, Poll},
 };
 
 use futures_util::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex, split},
+    io::{
+        AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, duplex, split,
+    },
     sync::{mpsc, oneshot, watch},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use turmoil::net::{TcpListener, TcpStream};
 
 pub(crate) const RPC_PORT: u16 = 8300;
@@ -163,18 +167,59 @@ impl Network {
     }
 }
 
+/// The dialer's end of a direct connection. It fails once either host is reset.
+struct DirectSocket {
+    stream: DuplexStream,
+    resets: [Pin<Box<WaitForCancellationFutureOwned>>; 2],
+}
+
+impl AsyncRead for DirectSocket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.resets.iter_mut().any(|reset| reset.poll_unpin(context).is_ready()) {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for DirectSocket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(context, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}
+
 struct Dialer(Network, IpAddr);
 
 impl rpc::Dial for Dialer {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn rpc::Io>>> {
         let (reply, connected) = oneshot::channel();
-        let sockets = self.0.sockets.lock();
+        let mut sockets = self.0.sockets.lock();
         if let Some(kernel) = sockets.kernels.get(&self.1) {
             drop(kernel.try_send((address, reply)));
         } else if let Some(listener) = sockets.listeners.get(&address) {
             let (ours, theirs) = duplex(SOCKET_BUFFER_BYTES);
             if listener.try_send((theirs, SocketAddr::new(self.1, 0))).is_ok() {
-                drop(reply.send(Ok(ours)));
+                let resets = [self.1, address.ip()].map(|ip| {
+                    Box::pin(sockets.resets.entry(ip).or_default().clone().cancelled_owned())
+                });
+                let socket: Box<dyn rpc::Io> = Box::new(DirectSocket { stream: ours, resets });
+                return std::future::ready(Ok(socket)).boxed();
             }
         }
         async move {

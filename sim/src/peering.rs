@@ -14,7 +14,7 @@ use hyper_util::{
     service::TowerToHyperService,
 };
 use model::{ConfigEntry, Scope, Secret, Tenancy, connect::CaSettings, tenancy::default_name};
-use serde_json::json;
+use serde_json::{Value, json};
 use server::{ClusterClient, Establish, GenerateToken, RpcError, Server};
 use state::{Command, Store};
 use tokio_rustls::{TlsAcceptor, rustls};
@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// The name by which each cluster knows the other.
-const PEER: &str = "other";
+pub(crate) const PEER: &str = "other";
 const EXPORTED: [&str; 2] = ["web", "api"];
 const PRIVATE: &str = "private";
 
@@ -72,7 +72,7 @@ pub(crate) async fn serve(server: Server, mut listener: Listener) -> io::Result<
 }
 
 pub(crate) async fn generate_token(cluster: ClusterClient) -> Result<Secret<String>, RpcError> {
-    export(&cluster).await?;
+    cluster.command(CALLER, export(&EXPORTED)).await?;
     let request = GenerateToken {
         peer_name: PEER.into(),
         partition: default_name(),
@@ -86,20 +86,20 @@ pub(crate) async fn establish(
     cluster: ClusterClient,
     peering_token: Secret<String>,
 ) -> Result<(), RpcError> {
-    export(&cluster).await?;
+    cluster.command(CALLER, export(&EXPORTED)).await?;
     let (peer_name, partition, meta) = (PEER.into(), default_name(), Default::default());
     cluster.operate(CALLER, Establish { peer_name, partition, peering_token, meta }).await
 }
 
-async fn export(cluster: &ClusterClient) -> Result<(), RpcError> {
-    let services = EXPORTED.map(|name| json!({"Name": name, "Consumers": [{"Peer": PEER}]}));
+/// Returns the command that exports only `names`.
+pub(crate) fn export(names: &[&str]) -> Command {
+    let services: Value =
+        names.iter().map(|name| json!({"Name": name, "Consumers": [{"Peer": PEER}]})).collect();
     let entry = json!({"Kind": "exported-services", "Name": "default", "Services": services});
-    let invalid = |error: &dyn std::fmt::Display| RpcError::InvalidRequest(error.to_string());
-    let mut entry = ConfigEntry::decode(&entry).map_err(|error| invalid(&error))?;
+    let mut entry = ConfigEntry::decode(&entry).unwrap_or_else(|error| panic!("{error}"));
     entry.set_tenancy(&Tenancy::default());
-    entry.normalize().map_err(|error| invalid(&error))?;
-    let command = Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None };
-    cluster.command(CALLER, command).await.map(drop)
+    entry.normalize().unwrap_or_else(|error| panic!("{error}"));
+    Command::ConfigPut { tenancy: Tenancy::default(), entry, cas: None }
 }
 
 /// Registers, changes and removes instances and their nodes.

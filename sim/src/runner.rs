@@ -13,6 +13,7 @@ use raft::rt::PlantedBug;
 use tracing_subscriber::{EnvFilter, fmt::format::Writer};
 
 use crate::{
+    deltas,
     history::{Check, Violation},
     operator, process,
     scenario::{self, Report},
@@ -22,13 +23,15 @@ use crate::{
 pub const IS_REPLAYABLE: bool = cfg!(tokio_unstable);
 
 /// The planted bugs, each with the check that must catch it.
-pub const PLANTED_BUGS: [(PlantedBug, Check); 6] = [
+pub const PLANTED_BUGS: [(PlantedBug, Check); 8] = [
     (PlantedBug::MissingFsync, Check::Durability),
     (PlantedBug::StaleConsistentRead, Check::Linearizability),
     (PlantedBug::DoubleApply, Check::AtMostOnce),
     (PlantedBug::OldLeaderExpiresSessions, Check::Session),
     (PlantedBug::LostWatch, Check::Watch),
     (PlantedBug::DeadVoterStays, Check::Membership),
+    (PlantedBug::LostAgentDelta, Check::Delta),
+    (PlantedBug::LostPeerDelta, Check::Delta),
 ];
 /// Maximum number of seeds within which a planted bug must be caught.
 const MAX_PLANTED_SEEDS: u64 = 100;
@@ -37,10 +40,41 @@ const MAX_PLANTED_SEEDS: u64 = 100;
 const HANG_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 1_200 } else { 300 });
 const STACK_BYTES: usize = 32 << 20;
 
+/// A kind of seed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scenario {
+    /// Client load under faults.
+    #[default]
+    Faults,
+    /// An operator's actions in place of faults.
+    Operator,
+    /// Catalog changes, with a comparison of patched results and full reads.
+    Deltas,
+}
+
+impl Scenario {
+    /// Returns the scenario that makes `check`.
+    pub const fn of(check: Check) -> Self {
+        match check {
+            Check::Membership => Self::Operator,
+            Check::Delta | Check::DeltaUse => Self::Deltas,
+            _ => Self::Faults,
+        }
+    }
+
+    /// Returns the command that runs this scenario.
+    pub const fn command(self) -> &'static str {
+        match self {
+            Self::Faults => "cargo xtask sim",
+            Self::Operator => "cargo xtask sim --operator",
+            Self::Deltas => "cargo xtask sim --deltas",
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct Settings {
-    /// Runs an operator's actions in place of faults.
-    pub has_operator: bool,
+    pub scenario: Scenario,
     pub planted: Option<PlantedBug>,
     /// Filter for the log lines that are printed to stderr, in the syntax of `RUST_LOG`.
     pub log: Option<String>,
@@ -60,9 +94,13 @@ pub fn run(seed: u64, settings: &Settings) -> Report {
             previous(panic);
         }));
     });
-    let Settings { has_operator, planted, log } = settings.clone();
+    let Settings { scenario, planted, log } = settings.clone();
     let (sender, finished) = mpsc::sync_channel(1);
-    let run_seed = if has_operator { operator::run } else { scenario::run };
+    let run_seed = match scenario {
+        Scenario::Faults => scenario::run,
+        Scenario::Operator => operator::run,
+        Scenario::Deltas => deltas::run,
+    };
     let thread = thread::Builder::new().name(format!("seed {seed}")).stack_size(STACK_BYTES);
     let spawned = thread.spawn(move || {
         let _log = log.map(log_to_stderr);
@@ -89,8 +127,7 @@ pub fn run(seed: u64, settings: &Settings) -> Report {
 /// # Errors
 /// Fails if none of a bounded number of seeds does.
 pub fn catch(bug: PlantedBug, check: Check, first_seed: u64) -> Result<(u64, Violation), String> {
-    let settings =
-        Settings { has_operator: check == Check::Membership, planted: Some(bug), log: None };
+    let settings = Settings { scenario: Scenario::of(check), planted: Some(bug), log: None };
     let mut violations = (0..MAX_PLANTED_SEEDS)
         .map(|offset| first_seed.wrapping_add(offset))
         .filter_map(|seed| Some((seed, run(seed, &settings).violation?)));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use server::Consistency::{self, Consistent, Default as DefaultMode, Stale};
 
 use crate::{
-    Check, PLANTED_BUGS, Settings,
+    Check, PLANTED_BUGS, Scenario, Settings,
     checks::verify_register,
     history::{Moment, Outcome, Read, Write},
     plan::AgentId,
@@ -45,15 +45,26 @@ fn peered_clusters_survive_faults() {
 #[test]
 fn cluster_survives_operator_actions() {
     for seed in 1..=3 {
-        let report = crate::run(seed, &Settings { has_operator: true, ..Settings::default() });
+        let report =
+            crate::run(seed, &Settings { scenario: Scenario::Operator, ..Settings::default() });
         assert_eq!(report.violation, None, "replay with cargo xtask sim --operator --seed={seed}");
+    }
+}
+
+#[test]
+fn patched_results_equal_full_reads() {
+    // These seeds cover every topology, and the last has a staged import.
+    for seed in 14..=21 {
+        let report =
+            crate::run(seed, &Settings { scenario: Scenario::Deltas, ..Settings::default() });
+        assert_eq!(report.violation, None, "replay with cargo xtask sim --deltas --seed={seed}");
     }
 }
 
 #[test]
 fn planted_bugs_are_caught() {
     // The search starts at seeds whose faults are known to expose each bug.
-    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 2]) {
+    for ((bug, check), first_seed) in PLANTED_BUGS.into_iter().zip([3, 1, 1, 1, 2, 2, 1, 1]) {
         crate::catch(bug, check, first_seed).unwrap();
     }
 }

@@ -137,6 +137,8 @@ impl World {
             id,
             plan: self.plan,
             bootstrap: Bootstrap::Expect(self.plan.servers.into()),
+            acl: Default::default(),
+            metrics: Arc::default(),
             epoch: self.epoch,
             disk,
             is_disk_full: Arc::default(),
@@ -149,6 +151,10 @@ impl World {
             Agent { machine, started: Arc::default(), process: None, is_paused: false, crashes: 0 };
         self.agents.remove(&id);
         self.agents.entry(id).or_insert(agent)
+    }
+
+    pub(crate) fn agent_mut(&mut self, id: AgentId) -> &mut Agent {
+        self.agents.get_mut(&id).unwrap_or_else(|| panic!("{id} is not part of the plan"))
     }
 
     pub(crate) fn run_for(&mut self, duration: Duration) -> Result<(), Violation> {

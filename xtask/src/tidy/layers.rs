@@ -172,7 +172,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         ],
     ),
     ("fuzz-libfuzzer", &["fuzz"]),
-    ("sim", &["syntax", "model", "state", "pki", "raft", "rpc", "server"]),
+    ("sim", &["syntax", "model", "state", "mesh", "metrics", "pki", "raft", "rpc", "server"]),
     ("bench", &["model", "pki", "rpc", "xds", "product-tests"]),
     ("chaos", &["product-tests"]),
     ("xtask", &["product-tests"]),

@@ -209,6 +209,11 @@ impl Server {
         self.replica.store()
     }
 
+    /// Subscribes to the versions of the store that are published from now on.
+    pub fn commits(&self) -> raft::Subscription {
+        self.replica.consensus().subscribe()
+    }
+
     /// Returns `true` if no Raft log existed at startup and a new one was created.
     pub fn has_new_log(&self) -> bool {
         self.replica.consensus().has_new_log()
