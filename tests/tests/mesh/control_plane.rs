@@ -380,6 +380,6 @@ fn only_a_proxy_that_announces_deltas_gets_them() {
     east.request("PUT", "/v1/catalog/register", &request);
     let (update, line) = patched.find(|(update, _)| has_healthy(update, 99)).unwrap();
     assert_eq!(update.endpoints, whole.find(|update| has_healthy(update, 99)).unwrap().endpoints);
-    let sent = &serde_json::from_str::<serde_json::Value>(&line).unwrap()["Update"];
+    let sent = &serde_json::from_str::<Value>(&line).unwrap()["Update"];
     assert!(sent["Endpoints"].is_null() && sent["EndpointDeltas"].to_string().len() < 512);
 }
