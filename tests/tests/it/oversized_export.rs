@@ -1,6 +1,8 @@
-//! Tests that `consul peering doctor` on the importer reports an exported service that is too large
-//! to send.
+//! Tests a service above 8 MiB, the maximum for a peering without deltas.
 
+use std::path::{Path, PathBuf};
+
+use product_tests::binary::LAST_RELEASE_ENV;
 use product_tests::peers::{self, Cluster};
 use product_tests::poll::{self, WAIT_TIMEOUT};
 use product_tests::scratch::Scratch;
@@ -8,22 +10,57 @@ use serde_json::json;
 
 use crate::consul_binary;
 
-#[test]
-fn importer_doctor_reports_oversized_service() {
-    let scratch = Scratch::new("oversized").unwrap();
-    let alpha = Cluster::start(&scratch, &consul_binary(), "alpha", "west");
-    let beta = Cluster::start(&scratch, &consul_binary(), "beta", "east");
+const INSTANCES: usize = 20;
+const TAG_BYTES: usize = 450_000;
+
+/// Returns the exporter and the importer.
+fn export_huge_service(scratch: &Scratch, exporter: &Path, importer: &Path) -> (Cluster, Cluster) {
+    let alpha = Cluster::start(scratch, exporter, "alpha", "west");
+    let beta = Cluster::start(scratch, importer, "beta", "east");
     peers::connect(&alpha, &beta);
-    for node in 0..20 {
-        let service = json!({"Service": "huge", "Tags": ["x".repeat(450_000)]});
+    for node in 0..INSTANCES {
+        let service = json!({"Service": "huge", "Tags": ["x".repeat(TAG_BYTES)]});
         let row = json!({"Node": format!("n{node}"), "Address": "192.0.2.1", "Service": service});
         alpha.request_json("PUT", "/v1/catalog/register", &row.to_string());
     }
     alpha.export(&["huge"]);
-    let result = poll::until(WAIT_TIMEOUT, || {
-        let report = String::from_utf8(beta.agent.cli(&["peering", "doctor"])?.stdout).unwrap();
-        if report.contains("the peer cannot send \"huge\"") { Ok(report) } else { Err(report) }
-    });
-    let report = result.unwrap();
-    assert!(report.contains("8 MiB") && !report.contains("BROKEN"), "{report}");
+    (alpha, beta)
+}
+
+#[test]
+fn service_above_the_message_limit_is_imported_whole_and_stays_current() {
+    let scratch = Scratch::new("oversized").unwrap();
+    let (alpha, beta) = export_huge_service(&scratch, &consul_binary(), &consul_binary());
+    let wait_for_nodes = |before: usize, after: usize| {
+        beta.wait_for("/v1/catalog/nodes?peer=east", "the update is imported", |nodes| {
+            let count = nodes.as_array().unwrap().len();
+            assert!(count == before || count == after, "a partial update has {count} nodes");
+            count == after
+        });
+    };
+    wait_for_nodes(0, INSTANCES);
+    let node = beta.request_json("GET", "/v1/catalog/node/n0?peer=east", "");
+    assert_eq!(node["Services"]["huge"]["Tags"][0].as_str().map(str::len), Some(TAG_BYTES));
+
+    alpha.request_json("PUT", "/v1/catalog/deregister", r#"{"Node": "n0"}"#);
+    wait_for_nodes(INSTANCES, INSTANCES - 1);
+    beta.assert_synced();
+}
+
+#[test]
+#[ignore = "needs the last release; run cargo xtask test --upgrade"]
+fn importer_doctor_reports_oversized_service_if_either_side_lacks_deltas() {
+    let old = std::env::var_os(LAST_RELEASE_ENV).expect("run cargo xtask test --upgrade");
+    let old = PathBuf::from(old);
+    let new = consul_binary();
+    for (exporter, importer) in [(&old, &new), (&new, &old)] {
+        let scratch = Scratch::new("oversized-mixed").unwrap();
+        let (_alpha, beta) = export_huge_service(&scratch, exporter, importer);
+        let result = poll::until(WAIT_TIMEOUT, || {
+            let report = String::from_utf8(beta.agent.cli(&["peering", "doctor"])?.stdout).unwrap();
+            if report.contains("the peer cannot send \"huge\"") { Ok(report) } else { Err(report) }
+        });
+        let report = result.unwrap();
+        assert!(report.contains("8 MiB") && !report.contains("BROKEN"), "{report}");
+    }
 }

@@ -6,6 +6,7 @@
 //! servers are mixed, one of each release leads in turn.
 
 mod calls;
+mod pool;
 mod writes;
 
 use std::path::PathBuf;

@@ -20,7 +20,7 @@ pub(super) fn run() -> Result<(), String> {
     let mut suites = artifacts.suites.iter();
     let suite = suites.find(|suite| suite.package == "tests" && suite.target == "it");
     let mut test = Command::new(&suite.ok_or("the end-to-end tests were not built")?.executable);
-    test.args(["--ignored", "--test-threads=1", "upgrade::loses_nothing"]);
+    test.args(["--ignored", "--test-threads=1", "upgrade::loses_nothing", "oversized_export::"]);
     test.env(LAST_RELEASE_ENV, old);
     test.env(BINARY_ENV, binary::stash_binary(&artifacts.consul, "upgrade")?);
     step::run_timed("rolling upgrade", || execute(&mut test))

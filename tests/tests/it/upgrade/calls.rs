@@ -8,12 +8,16 @@ use product_tests::process::Process;
 use product_tests::{agent, http, ports, serve_http};
 use serde_json::{Value, json};
 
+use super::pool::{self, POOL, Pool};
+
 /// The services of each cluster, named after the release of their proxy.
 const SERVICES: [&str; 2] = ["old", "new"];
 
 pub(super) struct Calls {
     traffic: Traffic,
     routes: Vec<Route>,
+    pools: [Pool; 2],
+    pool_routes: Vec<Route>,
     /// Number of times that the intentions have changed.
     revision: usize,
     _proxies: Vec<Process>,
@@ -41,18 +45,25 @@ impl Calls {
         std::thread::spawn(move || serve_http::run(app_port));
         let mut routes = Vec::new();
         let mut proxies = Vec::new();
-        for (cluster, peer) in clusters.iter().zip(clusters.iter().rev()) {
+        let mut pool_routes = Vec::new();
+        let pools = clusters.each_ref().map(Pool::register);
+        for ((cluster, peer), pool) in clusters.iter().zip(clusters.iter().rev()).zip(&pools) {
+            cluster.set_protocol(POOL, "http");
+            cluster.allow(POOL, &["*", &format!("{}/*", peer.name)]);
+            proxies.push(start_proxy(cluster, &cluster.register(pool.backend(app_port)), new));
             for (name, binary) in SERVICES.into_iter().zip([old, new]) {
                 cluster.set_protocol(name, "http");
                 let mut spec = ServiceSpec::new(name, app_port);
-                for (target, peer) in SERVICES.iter().flat_map(|it| [(it, ""), (it, &*peer.name)]) {
+                let targets = SERVICES.into_iter().chain([POOL]);
+                for (target, peer) in targets.flat_map(|it| [(it, ""), (it, &*peer.name)]) {
                     let port = ports::free_port();
                     let name = format!("{}/{name} to {peer}/{target}", cluster.name);
                     let upstream = json!({
                         "DestinationName": target, "DestinationPeer": peer, "LocalBindPort": port,
                     });
                     spec = spec.upstream_with(&name, upstream);
-                    routes.push(Route { name, port });
+                    let list = if target == POOL { &mut pool_routes } else { &mut routes };
+                    list.push(Route { name, port });
                 }
                 proxies.push(start_proxy(cluster, &cluster.register(spec), binary));
             }
@@ -60,16 +71,31 @@ impl Calls {
         deny_path(clusters, &routes, 0);
         let mut turns = routes.clone().into_iter().cycle();
         let traffic = Traffic::start(move || turns.next().unwrap().expect("/", 200));
-        Self { traffic, routes, revision: 0, _proxies: proxies }
+        Self { traffic, routes, pools, pool_routes, revision: 0, _proxies: proxies }
     }
 
     /// Asserts that no call has failed. A proxy that cannot understand its agent keeps its last
-    /// configuration, so each must also apply a new intention.
+    /// configuration, so each must also apply a new intention and each change of endpoints.
     pub(super) fn verify(&mut self, clusters: &[MeshCluster; 2]) {
         self.revision += 1;
         deny_path(clusters, &self.routes, self.revision);
+        pool::STATES.into_iter().for_each(|state| self.change_pools(clusters, state));
         self.traffic.wait_for_calls(self.routes.len());
         assert_eq!(self.traffic.tally().first_error, None, "a call failed");
+    }
+
+    fn change_pools(&self, clusters: &[MeshCluster; 2], state: Option<&str>) {
+        for (cluster, pool) in clusters.iter().zip(&self.pools) {
+            pool.set(cluster, state);
+        }
+        for (cluster, peer) in clusters.iter().zip(clusters.iter().rev()) {
+            pool::wait_for_state(cluster, "", state);
+            pool::wait_for_state(cluster, &peer.name, state);
+        }
+        let status = if state == Some("passing") { 200 } else { 503 };
+        for route in &self.pool_routes {
+            mesh::wait("the proxy applies the new endpoints", || route.expect("/", status));
+        }
     }
 }
 
