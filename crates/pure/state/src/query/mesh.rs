@@ -98,11 +98,11 @@ impl<Q: StoreQuery<Rows: ServiceRows>> StoreQuery for MergeCentralConfig<Q> {
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
         let mut rows = self.0.read(reader);
-        for service in rows.services_mut() {
+        rows.update_services(&|service| {
             if let Some(proxy) = merge_central_config(reader, service) {
                 *service = Arc::new(proxy);
             }
-        }
+        });
         rows
     }
 
@@ -123,18 +123,26 @@ impl<Q: StoreQuery<Rows: ServiceRows>> StoreQuery for MergeCentralConfig<Q> {
 
 /// A query result that contains service instances.
 pub trait ServiceRows {
-    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>>;
+    fn update_services(&mut self, update: &dyn Fn(&mut Arc<NodeService>));
 }
 
 impl ServiceRows for Vec<CheckServiceNode> {
-    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>> {
-        self.iter_mut().map(|row| &mut row.service)
+    fn update_services(&mut self, update: &dyn Fn(&mut Arc<NodeService>)) {
+        self.iter_mut().map(|row| &mut row.service).for_each(update);
+    }
+}
+
+impl ServiceRows for crate::feed::InstanceSet {
+    fn update_services(&mut self, update: &dyn Fn(&mut Arc<NodeService>)) {
+        let mut rows = self.to_vec();
+        rows.update_services(update);
+        *self = rows.into();
     }
 }
 
 impl ServiceRows for Option<NodeWithServices> {
-    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>> {
-        self.iter_mut().flat_map(|(_, services)| services)
+    fn update_services(&mut self, update: &dyn Fn(&mut Arc<NodeService>)) {
+        self.iter_mut().flat_map(|(_, services)| services).for_each(update);
     }
 }
 

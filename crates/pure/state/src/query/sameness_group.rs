@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, NodeService, Scope, ServiceName, Str, Tenancy,
+    NodeService, Scope, ServiceName, Str, Tenancy,
     acl::Required,
     config_entry::{Entries, GroupMember},
 };
 use serde::{Deserialize, Serialize};
 
 use super::{AclFilter, Filter, KeyListPolicy, ServiceRows, StoreQuery};
-use crate::{Key, Reader, ServiceQuery};
+use crate::{Key, Reader, ServiceQuery, feed::InstanceSet};
 
 /// Query for a service's instances at the members of a sameness group, in failover order. Returns
 /// `None` if the group does not exist. Members without a readable instance are omitted.
@@ -32,11 +32,11 @@ pub struct GroupInstances {
 
 /// The instances of a service at one member of a sameness group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberInstances {
+pub struct MemberInstances<I = InstanceSet> {
     pub scope: Scope,
     /// `true` for a peer whose stream is down, so that the health of its instances may be outdated.
     pub is_disconnected: bool,
-    pub instances: Vec<CheckServiceNode>,
+    pub instances: I,
 }
 
 /// The members of a group from which a lookup takes its instances.
@@ -50,17 +50,16 @@ pub enum GroupMode {
 
 impl GroupMode {
     /// Returns the positions of the members to use. Disconnected peers are used only if no other
-    /// member has an instance for which `is_healthy` holds.
-    pub fn select(
+    /// member is usable.
+    pub fn select<I>(
         self,
-        members: &[MemberInstances],
-        is_healthy: impl Fn(&CheckServiceNode) -> bool,
+        members: &[MemberInstances<I>],
+        is_usable: impl Fn(&I) -> bool,
     ) -> Vec<usize> {
         let max = if self == Self::Failover { 1 } else { members.len() };
         let among = |is_disconnected: bool| -> Vec<usize> {
             let usable = members.iter().enumerate().filter(|(_, member)| {
-                member.is_disconnected == is_disconnected
-                    && member.instances.iter().any(&is_healthy)
+                member.is_disconnected == is_disconnected && is_usable(&member.instances)
             });
             usable.map(|(position, _)| position).take(max).collect()
         };
@@ -80,7 +79,21 @@ impl GroupInstances {
         }
     }
 
-    fn read_member(&self, reader: &Reader<'_>, member: &GroupMember) -> Option<MemberInstances> {
+    fn read_members(
+        &self,
+        reader: &Reader<'_>,
+        read: &dyn Fn(&ServiceQuery) -> InstanceSet,
+    ) -> Option<Vec<MemberInstances>> {
+        let members = reader.sameness_group(&self.tenancy.partition, &self.group)?.all_members();
+        Some(members.iter().filter_map(|member| self.read_member(reader, member, read)).collect())
+    }
+
+    fn read_member(
+        &self,
+        reader: &Reader<'_>,
+        member: &GroupMember,
+        read: &dyn Fn(&ServiceQuery) -> InstanceSet,
+    ) -> Option<MemberInstances> {
         let Tenancy { partition: home, namespace } = &self.tenancy;
         let scope = if member.peer.is_local() {
             Scope::local(&member.partition)
@@ -92,11 +105,11 @@ impl GroupInstances {
         {
             return None;
         }
-        let instances = self.member_query(&scope).read(reader);
-        (!instances.is_empty()).then(|| {
-            let is_disconnected = reader.is_disconnected(&scope);
-            MemberInstances { scope, is_disconnected, instances }
-        })
+        let instances = read(&self.member_query(&scope));
+        // A member that ACLs hide still contributes to the index.
+        let exists = !instances.is_empty() || instances.hidden_count() > 0;
+        let is_disconnected = exists && reader.is_disconnected(&scope);
+        (!instances.is_empty()).then_some(MemberInstances { scope, is_disconnected, instances })
     }
 
     /// Applies the ACL rules of a direct lookup at the member.
@@ -107,7 +120,7 @@ impl GroupInstances {
     ) -> Option<MemberInstances> {
         let required = self.member_query(&member.scope).permissions(KeyListPolicy::Disabled);
         let mut member = acl.retain_one(Some(member), |_| acl.allows(&required))?;
-        member.instances = acl.retain_visible(member.instances);
+        member.instances = acl.retain_visible(member.instances.to_vec()).into();
         (!member.instances.is_empty()).then_some(member)
     }
 }
@@ -116,10 +129,18 @@ impl StoreQuery for GroupInstances {
     type Rows = Option<Vec<MemberInstances>>;
 
     const CACHEABLE: bool = true;
+    const INCREMENTAL: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        let members = reader.sameness_group(&self.tenancy.partition, &self.group)?.all_members();
-        Some(members.iter().filter_map(|member| self.read_member(reader, member)).collect())
+        self.read_members(reader, &|query| query.read(reader).into())
+    }
+
+    fn update(&self, previous: Option<&Self::Rows>, reader: &Reader<'_>) -> Self::Rows {
+        let previous = previous.and_then(Option::as_deref).unwrap_or_default();
+        self.read_members(reader, &|query| {
+            let member = previous.iter().find(|member| member.scope == query.scope);
+            reader.instance_set(query, member.map(|member| &member.instances))
+        })
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -138,8 +159,8 @@ impl StoreQuery for GroupInstances {
 }
 
 impl ServiceRows for Option<Vec<MemberInstances>> {
-    fn services_mut(&mut self) -> impl Iterator<Item = &mut Arc<NodeService>> {
-        self.iter_mut().flatten().flat_map(|member| member.instances.services_mut())
+    fn update_services(&mut self, update: &dyn Fn(&mut Arc<NodeService>)) {
+        self.iter_mut().flatten().for_each(|member| member.instances.update_services(update));
     }
 }
 
