@@ -8,10 +8,11 @@ use model::{
 };
 use state::{
     ServiceQuery,
+    feed::InstanceSet,
     query::{self, MemberInstances, StoreQuery},
 };
 
-use crate::source::{Lookup, SharedRows, Source};
+use crate::source::{Lookup, SharedRows, Source, unshared};
 
 /// Read-only view of the catalog, backed by a [`Source`].
 #[derive(Clone, Copy)]
@@ -78,21 +79,22 @@ impl<'a> Catalog<'a> {
     pub(crate) fn instances(
         &self,
         selector: &InstanceSelector<'_>,
-    ) -> Arc<dyn SharedRows<Vec<CheckServiceNode>>> {
+    ) -> Arc<dyn SharedRows<InstanceSet>> {
         let scope = selector.scope.clone();
         let namespace = selector.namespace.into();
         let service = ServiceName::of(selector.service).folded();
         if selector.ingress {
             let tenancy = Tenancy { partition: scope.partition, namespace };
-            return self.query(&query::IngressInstances { tenancy, service });
+            let gateways = self.query(&query::IngressInstances { tenancy, service });
+            return unshared(InstanceSet::from(gateways.rows().clone()));
         }
-        self.query(&ServiceQuery {
+        self.query(&query::ServiceInstances(ServiceQuery {
             scope,
             namespace,
             name: service,
             connect: selector.connect,
             tags: selector.tags(),
-        })
+        }))
     }
 
     /// Returns the matching instances at each member of a sameness group.

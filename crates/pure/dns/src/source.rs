@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use state::{
-    ServiceQuery, Store,
+    Store,
     query::{
         GroupInstances, IngressInstances, NamespaceGet, NodeList, NodeServices,
-        NodeServicesByNameOrId, StoreQuery, VirtualAddressGet,
+        NodeServicesByNameOrId, ServiceInstances, StoreQuery, VirtualAddressGet,
     },
 };
 
@@ -16,7 +16,7 @@ use crate::CandidateCache;
 pub trait SharedRows<R>: Send + Sync {
     fn rows(&self) -> &R;
 
-    /// Returns a cache that belongs to exactly these rows, if they serve more than one answer.
+    /// Returns the cache that the versions of these rows share, if they serve more than one answer.
     fn candidates(&self) -> Option<&CandidateCache>;
 }
 
@@ -56,7 +56,7 @@ pub trait Lookup<Q: StoreQuery> {
 
 /// Source of catalog data for a [`crate::Responder`]: a [`Store`] or a cluster client.
 pub trait Source:
-    Lookup<ServiceQuery>
+    Lookup<ServiceInstances>
     + Lookup<GroupInstances>
     + Lookup<IngressInstances>
     + Lookup<NodeList>
@@ -68,7 +68,7 @@ pub trait Source:
 }
 
 impl<T> Source for T where
-    T: Lookup<ServiceQuery>
+    T: Lookup<ServiceInstances>
         + Lookup<GroupInstances>
         + Lookup<IngressInstances>
         + Lookup<NodeList>

@@ -1,7 +1,5 @@
 //! Service lookups (`<service>.service…`, `<service>.connect…` and `<service>.ingress…`).
 
-use std::{borrow::Cow, collections::BTreeSet};
-
 use model::{CheckServiceNode, Scope};
 use state::query::{GroupMode, MemberInstances};
 
@@ -12,31 +10,11 @@ use super::{
 use crate::{
     CandidateCache, Draft, RecordType,
     address::Host,
-    candidates::{Candidates, Criteria, Position},
+    candidates::{Candidates, Criteria, RecordKey, Role, find_candidates, shuffled},
     location::Location,
     lookup::InstanceSelector,
     ttl,
 };
-
-/// The result of a lookup, regardless of health.
-#[derive(Clone, Copy)]
-enum LookupRows<'r> {
-    Catalog(&'r Scope, &'r [CheckServiceNode]),
-    Group(GroupMode, &'r [MemberInstances]),
-}
-
-impl<'r> LookupRows<'r> {
-    fn get(self, position: Position, port: Option<&'r str>) -> Option<Instance<'r>> {
-        let (scope, rows) = match self {
-            Self::Catalog(scope, rows) => (scope, rows),
-            Self::Group(_, members) => {
-                let member = members.get(position.member)?;
-                (&member.scope, member.instances.as_slice())
-            }
-        };
-        Some(Instance { scope, row: rows.get(position.instance)?, port })
-    }
-}
 
 impl Answerer<'_> {
     /// Answers a `service` lookup with records for the healthy instances. Returns `None` if there
@@ -59,13 +37,7 @@ impl Answerer<'_> {
             let hint = Some("the sameness group does not exist in this partition".to_owned());
             return Some(Draft { hint, ..self.nxdomain(question.zone) });
         };
-        self.sample(
-            question,
-            name,
-            LookupRows::Group(group.mode, members),
-            port,
-            result.candidates(),
-        )
+        self.sample(question, name, group.mode, members, port, result.candidates())
     }
 
     /// Answers a `connect` lookup with records for the healthy instances that accept mesh
@@ -100,8 +72,17 @@ impl Answerer<'_> {
         port: Option<&str>,
     ) -> Option<Draft> {
         let result = self.catalog.instances(selector);
-        let rows = LookupRows::Catalog(selector.scope, result.rows());
-        self.sample(question, selector.service, rows, port, result.candidates())
+        let scope = selector.scope.clone();
+        let only =
+            [MemberInstances { scope, is_disconnected: false, instances: result.rows().clone() }];
+        self.sample(
+            question,
+            selector.service,
+            GroupMode::Failover,
+            &only,
+            port,
+            result.candidates(),
+        )
     }
 
     /// Answers with healthy instances in random order. Returns `None` if there are none.
@@ -109,7 +90,8 @@ impl Answerer<'_> {
         &self,
         question: &Question<'_>,
         service: &str,
-        rows: LookupRows<'_>,
+        mode: GroupMode,
+        members: &[MemberInstances],
         port: Option<&str>,
         cache: Option<&CandidateCache>,
     ) -> Option<Draft> {
@@ -118,64 +100,54 @@ impl Answerer<'_> {
             only_passing: self.zone.config.only_passing,
             translate_wan: self.zone.translate_wan,
         };
-        let scan = || self.scan(question, rows, port);
-        let candidates = match cache {
-            Some(cache) => cache.get_or_scan(question.name, criteria, scan)?,
-            None => Cow::Owned(scan()?),
+        let classify = |scope: &Scope, row: &CheckServiceNode| {
+            self.role(question, Instance { scope, row, port })
         };
-        let draws = if candidates.are_aliases { 1 } else { usize::MAX };
-        let drawn = candidates.shuffled(self.context.seed).take(draws);
-        let instances = drawn.filter_map(|position| rows.get(position, port));
-        let ttl = ttl::service_ttl(&self.zone.config, service);
-        Some(self.instance_records(question, instances, candidates.distinct_records, ttl))
-    }
-
-    /// Finds the instances that yield a record. Returns `None` if no instance is healthy.
-    fn scan(
-        &self,
-        question: &Question<'_>,
-        rows: LookupRows<'_>,
-        port: Option<&str>,
-    ) -> Option<Candidates> {
-        let is_usable = |row: &CheckServiceNode| {
-            self.catalog.is_healthy(row)
-                && port.is_none_or(|name| row.service.port_named(name).is_some())
+        let members = match cache {
+            Some(cache) => cache.get(question.name, criteria, members, &classify),
+            None => find_candidates(members, &[], &classify),
         };
         // The record type has no part in this choice, so that A and AAAA name the same member.
-        let members = match rows {
-            LookupRows::Catalog(..) => vec![0],
-            LookupRows::Group(mode, members) => mode.select(members, is_usable),
-        };
-        let all = members.into_iter().flat_map(|member| {
-            let positions = (0..).map(move |instance| Position { member, instance });
-            positions.map_while(move |position| Some((position, rows.get(position, port)?)))
-        });
-        let mut usable = all.filter(|(_, instance)| is_usable(instance.row)).peekable();
-        usable.peek()?;
-        let mut positions = Vec::new();
-        let mut aliases = Vec::new();
-        let mut addresses = BTreeSet::new();
-        let mut srv_keys = BTreeSet::new();
-        for (position, instance) in usable {
-            let Some(endpoint) = self.endpoint(question, instance) else { continue };
-            match endpoint.host {
-                _ if question.kind == RecordType::Srv => {
-                    srv_keys.insert(instance.srv_key(endpoint.port));
-                    positions.push(position);
-                }
-                Host::Ip(ip) if matches_type(question.kind, ip) => {
-                    addresses.insert(ip);
-                    positions.push(position);
-                }
-                Host::Ip(_) => {}
-                Host::Name(_) => aliases.push(position),
-            }
+        let positions = mode.select(&members[..], Candidates::has_usable);
+        if positions.is_empty() {
+            return None;
         }
-        Some(if positions.is_empty() {
-            Candidates { positions: aliases, distinct_records: 1, are_aliases: true }
-        } else {
-            let distinct_records = addresses.len() + srv_keys.len();
-            Candidates { positions, distinct_records, are_aliases: false }
-        })
+        let selected = positions.iter().filter_map(|position| members.get(*position));
+        let records: usize = selected.clone().map(|it| it.instances.distinct_records()).sum();
+        // Without addresses, one host name becomes a CNAME.
+        let draws = if records == 0 { 1 } else { usize::MAX };
+        let pools = selected.map(|MemberInstances { scope, instances, .. }| {
+            (scope, if records == 0 { &instances.aliases } else { &instances.with_record })
+        });
+        let count = pools.clone().map(|(_, pool)| pool.len()).sum();
+        let instances =
+            shuffled(count, self.context.seed).take(draws).filter_map(|mut position| {
+                pools.clone().find_map(|(scope, pool)| {
+                    let row = pool.get(position);
+                    position = position.saturating_sub(pool.len());
+                    Some(Instance { scope, row: row?, port })
+                })
+            });
+        let ttl = ttl::service_ttl(&self.zone.config, service);
+        Some(self.instance_records(question, instances, records.max(1), ttl))
+    }
+
+    fn role(&self, question: &Question<'_>, instance: Instance<'_>) -> Role {
+        let Instance { row, port, .. } = instance;
+        let lacks_port = port.is_some_and(|name| row.service.port_named(name).is_none());
+        if lacks_port || !self.catalog.is_healthy(row) {
+            return Role::Unusable;
+        }
+        let Some(endpoint) = self.endpoint(question, instance) else { return Role::NoRecord };
+        match endpoint.host {
+            _ if question.kind == RecordType::Srv => Role::Record(RecordKey::Srv {
+                node: row.node.node.clone(),
+                address: row.service.address.clone(),
+                port: endpoint.port,
+            }),
+            Host::Ip(ip) if matches_type(question.kind, ip) => Role::Record(RecordKey::Address(ip)),
+            Host::Ip(_) => Role::NoRecord,
+            Host::Name(_) => Role::Alias,
+        }
     }
 }

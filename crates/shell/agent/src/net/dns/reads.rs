@@ -17,7 +17,7 @@ use metrics::Metrics;
 use model::Caller;
 use server::{AnyQuery, AnyResult, CachedResult, ClusterClient, ReadOptions, RpcError, RpcQuery};
 use state::{
-    ExecuteRequest, Executed, ServiceQuery,
+    ExecuteRequest, Executed,
     query::{self, QueryLookupError, Rows, StoreQuery},
 };
 
@@ -58,7 +58,7 @@ pub(crate) struct DnsContext {
 
 /// Data source for DNS answers. `max_stale` limits the age of the data; `None` is unlimited.
 pub(super) trait DnsSource:
-    TryLookup<ServiceQuery>
+    TryLookup<query::ServiceInstances>
     + TryLookup<query::GroupInstances>
     + TryLookup<query::IngressInstances>
     + TryLookup<query::NodeList>
@@ -208,7 +208,7 @@ impl DnsQuery for query::NodeList {
     const RPC: &'static str = "Catalog.ListNodes";
 }
 
-impl DnsQuery for ServiceQuery {}
+impl DnsQuery for query::ServiceInstances {}
 impl DnsQuery for query::GroupInstances {}
 impl DnsQuery for query::IngressInstances {}
 impl DnsQuery for query::NodeServicesByNameOrId {}
