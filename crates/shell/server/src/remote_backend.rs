@@ -347,7 +347,8 @@ impl RemoteBackend {
     }
 
     fn target(&self, caller: &Caller, query: &dyn ListedQuery) -> Target {
-        self.upstream.target(caller, Subject::Query(query.to_request()))
+        let target = self.upstream.target(caller, Subject::Query(query.to_request()));
+        Target { accepts_delta: query.is_incremental(), ..target }
     }
 
     async fn read(

@@ -9,6 +9,7 @@ use http::StatusCode;
 use model::{CheckServiceNode, Node, ServiceName, ServiceNode, Str, tenancy::ALL_NAMESPACES};
 use state::{
     Command, ServiceQuery,
+    feed::InstanceSet,
     query::{self, NodeWithServices},
 };
 
@@ -145,7 +146,7 @@ async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> 
         connect,
         tags: call.params.all("tag").map(Str::from).collect(),
     };
-    let read = match call.read_with_central_config(query).await {
+    let read = match call.read_with_central_config(query::ServiceInstances(query)).await {
         // As in Consul, `/v1/catalog/connect` returns an empty list if permission is denied,
         // whereas `/v1/health/connect` returns 403.
         Err(failure) if connect && failure.status == StatusCode::FORBIDDEN => {
@@ -157,7 +158,7 @@ async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> 
     super::query_counters::record_lookup(
         call,
         super::query_counters::catalog_counters(connect),
-        result.value(),
+        result.value().len(),
     );
     let serialize =
         async { serialize_instances(call, result.value(), call.distance_sorter()?.as_ref()).await };
@@ -167,7 +168,7 @@ async fn list_instances(call: &Call, connect: bool) -> Result<Reply, HttpError> 
 
 async fn serialize_instances(
     call: &Call,
-    instances: &[CheckServiceNode],
+    instances: &InstanceSet,
     near: Option<&DistanceSorter<'_>>,
 ) -> Result<Vec<u8>, HttpError> {
     let meta_filter = call.node_meta_filter();

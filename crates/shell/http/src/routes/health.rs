@@ -5,9 +5,10 @@ mod sameness_group;
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{CheckServiceNode, CheckStatus, HealthCheck, PeerName, ServiceName, Str, Tenancy};
-use state::{ServiceQuery, query};
+use state::{ServiceQuery, feed::InstanceSet, query};
 
 use self::sameness_group::GroupLookup;
+use super::query_counters::{INGRESS_COUNTERS, health_counters, record_lookup};
 use crate::{
     call::{Call, near::DistanceSorter, peer_meta::PeeringLookup, read::ReadResult},
     error::HttpError,
@@ -71,32 +72,28 @@ pub(super) async fn ingress(call: Call) -> Result<Reply, HttpError> {
     }
     let service = call.required_suffix(MISSING_SERVICE)?.into();
     let query = query::IngressInstances { tenancy: call.tenancy()?, service };
-    instances_reply(
-        &call,
-        super::query_counters::INGRESS_COUNTERS,
-        call.read_with_central_config(query).await?,
-    )
-    .await
+    let read = call.read_with_central_config(query).await?;
+    record_lookup(&call, INGRESS_COUNTERS, read.result.value().len());
+    instances_reply(&call, read, Vec::clone).await
 }
 
 async fn list_instances(call: &Call, name: ServiceName, connect: bool) -> Result<Reply, HttpError> {
     let (scope, namespace) = call.scope().catalog_namespace()?;
     let tags = call.params.all("tag").map(Str::from).collect();
-    let read = call
-        .read_with_central_config(ServiceQuery { scope, namespace, name, connect, tags })
-        .await?;
-    instances_reply(call, super::query_counters::health_counters(connect), read).await
+    let query = query::ServiceInstances(ServiceQuery { scope, namespace, name, connect, tags });
+    let read = call.read_with_central_config(query).await?;
+    record_lookup(call, health_counters(connect), read.result.value().len());
+    instances_reply(call, read, InstanceSet::to_vec).await
 }
 
-async fn instances_reply(
+async fn instances_reply<T: Send + Sync>(
     call: &Call,
-    counters: super::query_counters::Counters,
-    read: ReadResult<Vec<CheckServiceNode>>,
+    read: ReadResult<T>,
+    to_vec: fn(&T) -> Vec<CheckServiceNode>,
 ) -> Result<Reply, HttpError> {
     let ReadResult { result, meta } = read;
-    super::query_counters::record_lookup(call, counters, result.value());
     let serialize = async {
-        serialize_instances(call, result.value().clone(), call.distance_sorter()?.as_ref()).await
+        serialize_instances(call, to_vec(result.value()), call.distance_sorter()?.as_ref()).await
     };
     let reply = call.cached_json_unless_near(result.encodings(), "health", serialize).await?;
     call.with_peer_meta(reply.with_meta(&meta), &meta).await

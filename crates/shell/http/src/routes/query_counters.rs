@@ -1,8 +1,6 @@
 //! Consul's service lookup counters. Unlike in Consul, the counters have no `service` label,
 //! because any caller could create unlimited time series by querying arbitrary names.
 
-use model::CheckServiceNode;
-
 use crate::call::Call;
 
 /// A pair of counter names: one for all lookups, and one for lookups that found no instances.
@@ -29,14 +27,10 @@ pub(super) const fn catalog_counters(connect: bool) -> Counters {
     }
 }
 
-pub(super) fn record_lookup(
-    call: &Call,
-    [query, not_found]: Counters,
-    instances: &[CheckServiceNode],
-) {
+pub(super) fn record_lookup(call: &Call, [query, not_found]: Counters, instances: usize) {
     let metrics = call.api.agent().metrics();
     metrics.count(query);
-    if instances.is_empty() {
+    if instances == 0 {
         metrics.count(not_found);
     }
 }

@@ -102,6 +102,7 @@ async fn caches_compressed_response() {
         connect: false,
         tags: Vec::new(),
     };
+    let query = state::query::ServiceInstances(query);
     let client = cluster.agent.cluster();
     let read = client.query(&Caller::Client(None), &query, ReadOptions::default()).await;
     let cached = read.unwrap().result.encoded("gzip health", |_| Err("not cached")).unwrap();

@@ -13,7 +13,8 @@ use raft::rt::{self, Instant};
 
 use super::{
     erased::ErasedQuery,
-    result::{AnyResult, EncodingBudget, Output, ResultState, ResultWatch},
+    history,
+    result::{AnyResult, Derived, EncodingBudget, Output, ResultState, ResultWatch},
 };
 
 /// Maximum total number of rows that cached results may hold or watch. A watched row takes about
@@ -71,19 +72,22 @@ impl ResultCache {
     pub(crate) fn get(
         &self,
         query: &dyn ErasedQuery,
-        run: impl FnOnce() -> (Box<dyn Output>, ResultWatch),
+        run: impl FnOnce() -> (Box<dyn Output>, ResultWatch, Option<Derived>),
     ) -> AnyResult {
         let slot = self.slot(query);
         let mut cached = slot.lock();
         if let Some(current) = cached.as_ref().filter(|result| result.state().is_current()) {
             return current.clone();
         }
-        let (output, watch) = run();
-        let result = output.into_result(ResultState::shared(watch, self.encoding_budget.clone()));
+        let (output, watch, derived) = run();
+        let state = ResultState::shared(watch, self.encoding_budget.clone());
+        let result = output.into_result(state.with_derived(derived));
         let outdated = cached.replace(result.clone());
         drop(cached);
         drop(outdated);
-        let rows = result.state().watched_keys() + query.row_count(result.output());
+        // An incremental result shares its rows with its history, so the larger limit applies.
+        let discount = if query.is_incremental() { history::MAX_ROWS / MAX_ROWS } else { 1 };
+        let rows = result.state().watched_keys() + query.row_count(result.output()) / discount;
         self.record_cost_and_evict(query, &slot, rows);
         result
     }
@@ -139,7 +143,7 @@ mod tests {
     fn get_any<Q: StoreQuery>(cache: &ResultCache, query: &Q) -> AnyResult {
         let registration = Watchers::default().register(&[]);
         let output: Box<dyn Output> = Box::new(Q::Rows::denied());
-        cache.get(query, || (output, ResultWatch::new(1, registration, None)))
+        cache.get(query, || (output, ResultWatch::new(1, registration, None), None))
     }
 
     fn get<Q: StoreQuery>(cache: &ResultCache, query: &Q) -> Arc<CachedResult<Q::Rows>> {

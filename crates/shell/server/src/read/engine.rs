@@ -20,7 +20,9 @@ use state::{Reader, query::LeaderView};
 
 use super::{
     cache::ResultCache,
+    delta::Patchable,
     erased::ErasedQuery,
+    history::{Histories, History, Latest, Origin},
     result::{AnyResult, CachedResult, Output, ResultState, ResultWatch},
 };
 use crate::{
@@ -160,6 +162,7 @@ pub(crate) struct QueryEngine {
     replica: Replica,
     overlay: Arc<Overlay>,
     cache: ResultCache,
+    pub(crate) histories: Histories,
     blocked_readers: AtomicU64,
 }
 
@@ -171,7 +174,13 @@ impl QueryEngine {
     ) -> Self {
         let denies_calls_by_default = replica.options().denies_calls_by_default;
         let overlay = Arc::new(Overlay { streams, proxies, denies_calls_by_default });
-        Self { replica, overlay, cache: ResultCache::default(), blocked_readers: AtomicU64::new(0) }
+        Self {
+            replica,
+            overlay,
+            cache: ResultCache::default(),
+            histories: Histories::default(),
+            blocked_readers: AtomicU64::new(0),
+        }
     }
 
     /// Returns the number of blocking queries that are waiting.
@@ -196,11 +205,24 @@ impl QueryEngine {
 
     /// Returns the current, unfiltered result, shared with all readers of an equal query.
     pub(crate) fn cached_result(&self, query: &dyn ErasedQuery) -> AnyResult {
-        self.cache.get(query, || {
+        let run = |previous: Option<&dyn Output>| {
             let streams = query.reads_streams().then(|| self.overlay.streams.watch());
-            let (value, index, registration) =
-                self.replica.read_and_watch(|reader| query.run(reader, &*self.overlay));
+            let (value, index, registration) = self
+                .replica
+                .read_and_watch(|reader| query.refresh(previous, reader, &*self.overlay));
             (value, ResultWatch::new(index, registration, streams))
+        };
+        self.cache.get(query, || {
+            if !query.is_incremental() {
+                let (value, watch) = run(None);
+                return (value, watch, None);
+            }
+            self.histories.with(query, None, |history| {
+                let (value, watch) = run(history.latest.as_ref().map(|it| it.output.output()));
+                let origin = Origin::Unrestricted;
+                history.latest = Patchable::of(&*value).map(|output| Latest { output, origin });
+                (value, watch, Some(Arc::clone(&history.derived)))
+            })
         })
     }
 
@@ -297,8 +319,7 @@ impl QueryEngine {
             let all = self.cached_result(query);
             let filtered = authorizer.and_then(|authorizer| {
                 all.state().filtered_results.get_or_retain(authorizer, || {
-                    let restricted = || all.filtered(self.run_restricted(query, authorizer).0);
-                    (!query.is_fully_visible(all.output(), authorizer)).then(restricted)
+                    self.filter_unless_visible(query, &all, authorizer).map(|(result, _)| result)
                 })
             });
             return filtered.unwrap_or(all);
@@ -335,6 +356,11 @@ impl QueryEngine {
         };
         if query.shares_filtered_results() {
             return all.state().filtered_results.get_or_compute(authorizer, || {
+                if query.is_incremental()
+                    && let Some(filtered) = self.filter_unless_visible(query, &all, authorizer)
+                {
+                    return filtered;
+                }
                 let (value, is_filtered) = self.run_restricted(query, authorizer);
                 (all.filtered(value), is_filtered)
             });
@@ -342,7 +368,11 @@ impl QueryEngine {
         if all.state().watch.as_ref().is_some_and(|watch| identity.is_known_unfiltered(watch)) {
             return (all, false);
         }
-        if !query.is_fully_visible(all.output(), authorizer) {
+        if query.is_incremental() {
+            if let Some(filtered) = self.filter_unless_visible(query, &all, authorizer) {
+                return filtered;
+            }
+        } else if !query.is_fully_visible(all.output(), authorizer) {
             let (value, is_filtered) = self.run_restricted(query, authorizer);
             let value = query.with_stream_status(&*value, &*self.overlay).unwrap_or(value);
             // The filtered query may have read a newer store, from which a row of `all` that is
@@ -356,6 +386,67 @@ impl QueryEngine {
             identity.mark_unfiltered(watch);
         }
         (all, false)
+    }
+
+    /// Returns the filtered version of `all` and whether anything was removed, or `None` if
+    /// `authorizer` is known to allow reading all of it.
+    fn filter_unless_visible(
+        &self,
+        query: &dyn ErasedQuery,
+        all: &AnyResult,
+        authorizer: &Arc<Authorizer>,
+    ) -> Option<(AnyResult, bool)> {
+        if !query.is_incremental() {
+            return (!query.is_fully_visible(all.output(), authorizer)).then(|| {
+                let (value, is_filtered) = self.run_restricted(query, authorizer);
+                (all.filtered(value), is_filtered)
+            });
+        }
+        self.histories.with(query, Some(authorizer), |history| {
+            let (value, is_filtered) = self.refresh_restricted(query, all, authorizer, history)?;
+            let state = all.state().filtered().with_derived(Some(Arc::clone(&history.derived)));
+            Some((value.into_result(state), is_filtered))
+        })
+    }
+
+    /// Like [`Self::filter_unless_visible`], but checks only the rows that have changed since the
+    /// latest result in `history`.
+    fn refresh_restricted(
+        &self,
+        query: &dyn ErasedQuery,
+        all: &AnyResult,
+        authorizer: &Authorizer,
+        history: &mut History,
+    ) -> Option<(Box<dyn Output>, bool)> {
+        let unfiltered = Patchable::of(all.output());
+        let current = all.state().watch.as_ref().map(Arc::downgrade);
+        let is_fully_visible = || query.is_fully_visible(all.output(), authorizer);
+        let mut previous = None;
+        let is_visible = match &history.latest {
+            Some(Latest { output, origin: Origin::Restricted { watch, is_filtered } }) => {
+                if current.as_ref().is_some_and(|current| current.ptr_eq(watch)) {
+                    return Some((output.clone().into_output(), *is_filtered));
+                }
+                previous = Some(output.output());
+                !is_filtered && is_fully_visible()
+            }
+            Some(Latest { output, origin: Origin::FullyVisible }) => unfiltered
+                .as_ref()
+                .is_some_and(|new| new.adds_only_visible_rows(output, authorizer)),
+            _ => is_fully_visible(),
+        };
+        if is_visible {
+            history.latest =
+                unfiltered.map(|output| Latest { output, origin: Origin::FullyVisible });
+            return None;
+        }
+        let store = self.replica.store();
+        let reader = Reader::with_authorizer(&store, authorizer);
+        let value = query.refresh(previous, &reader, &*self.overlay);
+        let is_filtered = reader.filtered_by_acls();
+        let origin = Origin::Restricted { watch: current.unwrap_or_default(), is_filtered };
+        history.latest = Patchable::of(&*value).map(|output| Latest { output, origin });
+        Some((value, is_filtered))
     }
 
     /// Runs a query with a token's permissions. Also returns whether ACLs removed anything.

@@ -21,6 +21,13 @@ use super::result::Output;
 /// the output of the same query.
 pub(crate) trait ErasedQuery: Any + Send + Sync {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Box<dyn Output>;
+    fn refresh(
+        &self,
+        previous: Option<&dyn Output>,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+    ) -> Box<dyn Output>;
+    fn is_incremental(&self) -> bool;
     fn reads_streams(&self) -> bool;
     fn shares_filtered_results(&self) -> bool;
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required;
@@ -45,6 +52,25 @@ pub(crate) trait ErasedQuery: Any + Send + Sync {
 impl<Q: Query> ErasedQuery for Q {
     fn run(&self, reader: &Reader<'_>, leader: &dyn LeaderView) -> Box<dyn Output> {
         Box::new(Query::run(self, reader, leader))
+    }
+
+    fn refresh(
+        &self,
+        previous: Option<&dyn Output>,
+        reader: &Reader<'_>,
+        leader: &dyn LeaderView,
+    ) -> Box<dyn Output> {
+        if Q::IS_INCREMENTAL
+            && let Some(previous) = previous
+            && let Ok(previous) = previous.downcast_ref()
+        {
+            return Box::new(Query::refresh(self, previous, reader, leader));
+        }
+        ErasedQuery::run(self, reader, leader)
+    }
+
+    fn is_incremental(&self) -> bool {
+        Q::IS_INCREMENTAL
     }
 
     fn reads_streams(&self) -> bool {

@@ -20,6 +20,9 @@ pub(crate) const READ: &str = "client.read";
 pub(crate) struct Target {
     pub(crate) credentials: Credentials,
     pub(crate) subject: Subject,
+    /// Allows [`ReadReply::delta`]. Servers before 0.4.0 ignore it, and send whole results.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) accepts_delta: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -40,7 +43,7 @@ pub(crate) enum Subject {
 
 impl Target {
     pub(crate) fn anonymous(subject: Subject) -> Self {
-        Self { credentials: Credentials::default(), subject }
+        Self { credentials: Credentials::default(), subject, accepts_delta: false }
     }
 }
 
@@ -68,8 +71,11 @@ pub(crate) struct Version {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct ReadReply {
     pub(crate) meta: ReadMeta,
-    /// `None` if the result is the version that the client agent has.
+    /// `None` if the result is the version that the client agent has, or if `delta` is set.
     pub(crate) body: Option<Payload>,
+    /// The [`super::delta::Delta`] from the version that the client agent has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) delta: Option<Payload>,
 }
 
 /// The fields of a [`crate::QueryResult`], and the position of the server that produced it.

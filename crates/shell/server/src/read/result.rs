@@ -70,10 +70,11 @@ impl<T> CachedResult<T> {
         &self.state.encodings
     }
 
-    /// Returns a cache for data that readers derive from the value, which is dropped with the
-    /// result. Returns `None` if another reader has attached a cache of a different type.
+    /// Returns a cache for data that readers derive from the value. It is shared with earlier and
+    /// later versions of the result, so its contents must be checked against the value. Returns
+    /// `None` unless the query is incremental, or if the cache has a different type.
     pub fn derived<D: Any + Default + Send + Sync>(&self) -> Option<&D> {
-        self.state.derived.get_or_init(|| Box::new(D::default())).downcast_ref()
+        self.state.derived.as_ref()?.get_or_init(|| Box::new(D::default())).downcast_ref()
     }
 
     /// Waits until the result may be outdated. Never completes for a result that bypassed the
@@ -166,8 +167,7 @@ impl AnyResult {
     /// Creates an ACL-filtered version of this result. The filtered version shares the index and
     /// the watch. It does not share the cached encodings, because they contain the hidden rows.
     pub(crate) fn filtered(&self, output: Box<dyn Output>) -> Self {
-        let ResultState { index, watch, .. } = self.state();
-        output.into_result(ResultState { watch: watch.clone(), ..ResultState::unshared(*index) })
+        output.into_result(self.state().filtered())
     }
 }
 
@@ -177,6 +177,9 @@ impl fmt::Debug for AnyResult {
     }
 }
 
+/// See [`CachedResult::derived`].
+pub(crate) type Derived = Arc<OnceLock<Box<dyn Any + Send + Sync>>>;
+
 /// The parts of a result other than its value.
 #[derive(Debug)]
 pub(crate) struct ResultState {
@@ -185,7 +188,7 @@ pub(crate) struct ResultState {
     pub(crate) watch: Option<Arc<ResultWatch>>,
     pub(crate) encodings: Encodings,
     pub(super) filtered_results: FilteredResults,
-    derived: OnceLock<Box<dyn Any + Send + Sync>>,
+    pub(crate) derived: Option<Derived>,
 }
 
 impl ResultState {
@@ -196,7 +199,7 @@ impl ResultState {
             index,
             watch: None,
             encodings: Encodings(None),
-            derived: OnceLock::new(),
+            derived: None,
             filtered_results: FilteredResults::default(),
         }
     }
@@ -207,9 +210,18 @@ impl ResultState {
             index: watch.index,
             watch: Some(Arc::new(watch)),
             encodings: Encodings(Some(Arc::new(cache))),
-            derived: OnceLock::new(),
+            derived: None,
             filtered_results: FilteredResults::default(),
         }
+    }
+
+    /// See [`AnyResult::filtered`].
+    pub(super) fn filtered(&self) -> Self {
+        Self { watch: self.watch.clone(), ..Self::unshared(self.index) }
+    }
+
+    pub(crate) fn with_derived(self, derived: Option<Derived>) -> Self {
+        Self { derived, ..self }
     }
 
     pub(super) fn is_current(&self) -> bool {

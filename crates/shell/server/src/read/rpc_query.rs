@@ -154,7 +154,7 @@ rpc_queries! {
     NodeServices: query::NodeServices,
     NodeServicesByNameOrId: query::NodeServicesByNameOrId,
     InstanceList: query::InstanceList,
-    ServiceInstances: state::ServiceQuery,
+    ServiceInstances: query::ServiceInstances,
     GroupInstances: query::GroupInstances,
     InstancesOfKind: query::InstancesOfKind,
     ImportedInstances: query::ImportedInstances,
@@ -209,7 +209,7 @@ rpc_queries! {
     ProxyStatusList: troubleshoot::proxies::ProxyStatusQuery,
     ServiceCallers: mesh::CallersQuery,
     CallDestination: troubleshoot::destination::DestinationQuery,
-    MergedServiceInstances: query::MergeCentralConfig<state::ServiceQuery>,
+    MergedServiceInstances: query::MergeCentralConfig<query::ServiceInstances>,
     MergedGroupInstances: query::MergeCentralConfig<query::GroupInstances>,
     MergedIngressInstances: query::MergeCentralConfig<query::IngressInstances>,
     MergedNodeServices: query::MergeCentralConfig<query::NodeServicesByNameOrId>,
@@ -222,6 +222,28 @@ rpc_queries! {
     GatewayAndIntentions: (query::GatewayServices, query::IntentionList),
     CatalogAndGateways: (query::CatalogDump, query::AllGatewayServices),
     ServiceTopology: TopologyQuery,
+}
+
+impl RpcQuery for state::ServiceQuery {
+    #[inline(never)]
+    fn erased(&self) -> AnyQuery<'_> {
+        AnyQuery(self)
+    }
+}
+
+/// Reads [`query::ServiceInstances`] into a plain list. The request accepts no delta, which also
+/// gives it a separate entry in a client agent's cache.
+impl ListedQuery for state::ServiceQuery {
+    fn to_request(&self) -> QueryRequest {
+        query::ServiceInstances(self.clone()).to_request()
+    }
+
+    fn decoder(&self) -> DecodeOutput {
+        |body| match decode(body)? {
+            QueryResponse::ServiceInstances(instances) => Ok(Box::new(instances.to_vec())),
+            _ => Err(WrongQuery.into()),
+        }
+    }
 }
 
 impl QueryRequest {

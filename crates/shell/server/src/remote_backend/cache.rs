@@ -13,6 +13,10 @@ use super::entry::Entry;
 pub(super) const MAX_ENTRIES: usize = 4_096;
 /// Maximum total size of the keys and encoded results, in bytes.
 const MAX_BYTES: usize = 32 << 20;
+/// Size from which a result that deltas keep current counts towards [`MAX_LARGE_BYTES`] instead.
+const MIN_LARGE_BYTES: usize = 1 << 20;
+/// Maximum total size of such results. Evicting one makes the next lookup transfer a whole service.
+const MAX_LARGE_BYTES: usize = 256 << 20;
 /// Time after its last use at which an entry without a subscription expires.
 const IDLE_TTL: Duration = Duration::from_secs(60);
 
@@ -61,14 +65,22 @@ impl Cache {
         // A scan of many keys must not displace the results that have to outlast an outage.
         idle.sort_by_cached_key(|(_, slot)| (!slot.entry.is_subscribed(), now - slot.used_at));
         let (mut count, mut bytes, mut evicted) = (0, 0, Vec::new());
+        let mut large_bytes = 0;
         for (key, slot) in idle {
             let size = key.len() + slot.entry.size();
             let is_expired = now - slot.used_at >= IDLE_TTL && !slot.entry.is_subscribed();
-            if is_expired || count >= MAX_ENTRIES / 4 * 3 || bytes + size > MAX_BYTES / 4 * 3 {
+            let (used, limit) =
+                if slot.entry.target.accepts_delta && slot.entry.size() >= MIN_LARGE_BYTES {
+                    (&mut large_bytes, MAX_LARGE_BYTES)
+                } else {
+                    (&mut bytes, MAX_BYTES)
+                };
+            if is_expired || count >= MAX_ENTRIES / 4 * 3 || *used + size > limit / 4 * 3 {
                 slot.entry.release();
                 evicted.push(key.clone());
             } else {
-                (count, bytes) = (count + 1, bytes + size);
+                count += 1;
+                *used += size;
             }
         }
         for key in evicted {

@@ -27,7 +27,7 @@ pub(super) struct Snapshot {
     pub(super) meta: ReadMeta,
     pub(super) epoch: u64,
     pub(super) received_at: Instant,
-    /// Size of the encoded result, in bytes.
+    /// Size of the encoded result, in bytes. It is an estimate for a patched result.
     pub(super) size: usize,
 }
 

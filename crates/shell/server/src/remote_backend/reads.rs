@@ -5,6 +5,8 @@
 //! - Blocked readers with the same query, token and consistency mode share one subscription, which
 //!   moves from server to server while they stay blocked.
 //! - A stale read is answered from a held subscription, even if no server is reachable.
+//! - A delta patches the version that its request named. If the outcome is not the server's result,
+//!   the whole result is read.
 
 use std::{
     sync::{
@@ -26,10 +28,11 @@ use super::{
 };
 use crate::{
     Consistency, ReadOptions, RpcError,
-    forward::{Route, encode},
+    forward::{Route, decode, encode},
     read::{
-        message::{Target, Version},
-        result::{EncodingBudget, ResultState, ResultWatch},
+        delta::Patchable,
+        message::{Payload, Target, Version},
+        result::{EncodingBudget, Output, ResultState, ResultWatch},
         rpc_query::DecodeOutput,
     },
     tasks::Tasks,
@@ -242,42 +245,67 @@ impl Reads {
         // A read without a cached entry may have raced with one that created it. That entry must
         // get the reply, or it could later serve an older result than this reader saw.
         let cached = if known.is_none() { self.find(&entry.target)? } else { None };
-        self.store(cached.as_ref().unwrap_or(entry), known, fetched)
+        self.store_or_reread(cached.as_ref().unwrap_or(entry), consistency, known, fetched).await
     }
 
-    /// Turns a reply into the entry's result. `known` is the result that the request named.
-    fn store(
+    /// Stores a reply, or reads the whole result if the reply cannot be applied.
+    async fn store_or_reread(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
+        consistency: Consistency,
         known: Option<Snapshot>,
         fetched: Result<Fetched, RpcError>,
     ) -> Result<Snapshot, RpcError> {
-        let Fetched { meta, body, epoch } = fetched.inspect_err(|error| {
+        if let Some(snapshot) = self.store(entry, known.as_ref(), fetched)? {
+            return Ok(snapshot);
+        }
+        self.upstream.metrics.count("client.rpc.delta_mismatch");
+        let whole = Box::pin(self.upstream.read(&entry.target, consistency, None)).await;
+        self.store(entry, None, whole)?.ok_or_else(|| {
+            let message = "a server omitted a result that is not cached; please report this bug";
+            RpcError::Internal(message.into())
+        })
+    }
+
+    /// Turns a reply into the entry's result. `known` is the result that the request named. Returns
+    /// `None` if the reply does not apply to it.
+    fn store(
+        self: &Arc<Self>,
+        entry: &Arc<Entry>,
+        known: Option<&Snapshot>,
+        fetched: Result<Fetched, RpcError>,
+    ) -> Result<Option<Snapshot>, RpcError> {
+        let Fetched { meta, body, delta, epoch } = fetched.inspect_err(|error| {
             if !error.is_retry_safe() {
                 entry.forget();
             }
         })?;
+        let latest = entry.latest();
+        let new_state = || {
+            let derived = latest.as_ref().and_then(|latest| latest.result.state().derived.clone());
+            ResultState::shared(self.result_watch(entry, meta.version), self.budget.clone())
+                .with_derived(entry.target.accepts_delta.then(|| derived.unwrap_or_default()))
+        };
         // Reusing a result also reuses its HTTP encodings.
-        let mut cached = entry.latest().into_iter().chain(known);
-        let (result, size) = match (cached.find(|one| one.meta.version == meta.version), body) {
-            (Some(same), _) => (same.result, same.size),
-            (None, Some(body)) => {
-                let watch = self.result_watch(entry, meta.version);
-                let state = ResultState::shared(watch, self.budget.clone());
-                ((entry.decode)(&body.0)?.into_result(state), body.0.len())
-            }
-            (None, None) => {
-                let message =
-                    "a server omitted a result that is not cached; please report this bug";
-                return Err(RpcError::Internal(message.into()));
-            }
+        let same = latest.iter().chain(known).find(|one| one.meta.version == meta.version);
+        let (result, size) = if let Some(same) = same {
+            (same.result.clone(), same.size)
+        } else if let Some(body) = body {
+            ((entry.decode)(&body.0)?.into_result(new_state()), body.0.len())
+        } else if let Some((known, delta)) = known.zip(delta)
+            && let Some((output, size)) = patch(known, &delta, meta.version)
+        {
+            self.upstream.metrics.count("client.rpc.delta");
+            (output.into_result(new_state()), size)
+        } else {
+            return Ok(None);
         };
         let growth = size.saturating_sub(entry.size());
         let snapshot = entry.accept(Snapshot { result, meta, epoch, received_at: rt::now(), size });
         if growth > 0 {
             self.cache.lock().charge(growth);
         }
-        Ok(snapshot)
+        Ok(Some(snapshot))
     }
 
     /// Returns the watch behind [`crate::CachedResult::changed`], which subscribes when it is used.
@@ -344,7 +372,12 @@ impl Reads {
                     .upstream
                     .watch(&entry.target, consistency, version, WATCH_TIME, spread)
                     .await;
-                result = fetched.map(|fetched| self.store(entry, Some(snapshot), fetched));
+                result = match fetched {
+                    Some(fetched) => Some(
+                        self.store_or_reread(entry, consistency, Some(snapshot), fetched).await,
+                    ),
+                    None => None,
+                };
                 if matches!(&result, Some(Ok(next)) if next.meta.version.index == version.index) {
                     rt::sleep_until(start + SAME_INDEX_INTERVAL).await;
                 }
@@ -364,4 +397,15 @@ impl Reads {
             rt::sleep(random_part(spread())).await;
         }
     }
+}
+
+/// Applies a delta to `known`. Returns the output and its estimated size if it is `version`.
+fn patch(known: &Snapshot, delta: &Payload, version: Version) -> Option<(Box<dyn Output>, usize)> {
+    let old = Patchable::of(known.result.output())?;
+    if rt::PlantedBug::LostAgentDelta.is_planted() {
+        return Some((old.into_output(), known.size));
+    }
+    let new = old.patched(decode(&delta.0).ok()?, version.digest)?;
+    let size = (known.size / old.row_count().max(1)).saturating_mul(new.row_count());
+    Some((new.into_output(), size.max(delta.0.len())))
 }

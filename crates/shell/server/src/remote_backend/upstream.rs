@@ -73,6 +73,7 @@ impl Limiter {
 pub(super) struct Fetched {
     pub(super) meta: ReadMeta,
     pub(super) body: Option<Payload>,
+    pub(super) delta: Option<Payload>,
     /// See [`super::servers::Position::epoch`].
     pub(super) epoch: u64,
 }
@@ -93,7 +94,7 @@ impl Upstream {
     }
 
     pub(super) fn target(&self, caller: &Caller, subject: Subject) -> Target {
-        Target { credentials: self.forwarder.credentials(caller), subject }
+        Target { credentials: self.forwarder.credentials(caller), subject, accepts_delta: false }
     }
 
     pub(super) fn set_limits(&self, limits: RpcLimits) {
@@ -320,7 +321,7 @@ impl Upstream {
         let floor = if accepts_lag { 0 } else { sent.seen };
         let request = ReadRequest { target, consistency, floor, known, wait };
         let reply = self.forwarder.call(server, READ, &request).await;
-        let ReadReply { mut meta, body } =
+        let ReadReply { mut meta, body, delta } =
             reply.map_err(|failure| explain_unsupported(failure, &target.subject))?;
         let is_current = consistency != Consistency::Stale || !accepts_lag;
         let epoch = self.servers.observe_read(sent, meta.applied, is_current);
@@ -328,7 +329,7 @@ impl Upstream {
             meta.covers = meta.covers.max(sent.seen.min(meta.applied));
         }
         self.clock_offset.store(meta.now.0.saturating_sub(local_time().0), Relaxed);
-        Ok(Fetched { meta, body, epoch })
+        Ok(Fetched { meta, body, delta, epoch })
     }
 }
 

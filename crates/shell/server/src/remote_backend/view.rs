@@ -156,7 +156,7 @@ impl View {
     }
 
     fn store(&self, fetched: Result<Fetched, RpcError>) -> Result<Version, RpcError> {
-        let Fetched { meta, body, epoch } = fetched?;
+        let Fetched { meta, body, epoch, .. } = fetched?;
         self.is_lagging.store(meta.is_lagging(), Relaxed);
         if let Some(body) = body {
             let (view, position) = (decode::<ClusterView>(&body.0)?, (epoch, meta.covers));

@@ -2,7 +2,7 @@
 //!
 //! A read is authorized and filtered like one from the server's own HTTP API. Its body is omitted
 //! if the client agent already has that version. With a wait time, the reply is delayed until there
-//! is another version.
+//! is another version. An incremental query is answered with a delta, if the agent accepts one.
 
 mod sources;
 
@@ -18,7 +18,7 @@ use rpc::{Body, Peer, Rejection};
 use serde::{Serialize, de::DeserializeOwned};
 use state::query::Query;
 
-use self::sources::{PingSource, Served, Source, TokenSource, ViewSource};
+use self::sources::{Content, PingSource, QuerySource, Served, Source, TokenSource, ViewSource};
 use crate::{
     Consistency, RpcError,
     forward::{decode, encode, unary_up_to},
@@ -68,12 +68,13 @@ pub(crate) fn serve_read(
     let serve = move |request: ReadRequest<Target>| async move {
         let ReadRequest { target, consistency, floor, known, wait } = request;
         let caller = target.credentials.into_caller(&peer);
+        let accepts_delta = target.accepts_delta;
         let source: Box<dyn Source> = match target.subject {
             Subject::Query(query) => {
                 query.check_batch_size()?;
-                Box::new(ReceivedQuery::from(query))
+                Box::new(QuerySource::new(query.into(), accepts_delta))
             }
-            Subject::Page(page) => Box::new(pages.decode(&page)?),
+            Subject::Page(page) => Box::new(QuerySource::new(pages.decode(&page)?, false)),
             Subject::Token => Box::new(TokenSource),
             Subject::View => Box::new(ViewSource),
             Subject::Ping => Box::new(PingSource),
@@ -110,8 +111,13 @@ async fn reply(
             }
         });
         let Some(changed) = changed.filter(|_| is_known) else {
-            let body = (known != Some(meta.version)).then(body).transpose()?;
-            return Ok(ReadReply { meta, body: body.map(Payload) });
+            let (body, delta) =
+                match (known != Some(meta.version)).then(|| body(known)).transpose()? {
+                    Some(Content::Whole(body)) => (Some(Payload(body)), None),
+                    Some(Content::Delta(delta)) => (None, Some(Payload(delta))),
+                    None => (None, None),
+                };
+            return Ok(ReadReply { meta, body, delta });
         };
         drop(body);
         drop(rt::timeout_at(deadline, changed).await);

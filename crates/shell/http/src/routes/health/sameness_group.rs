@@ -17,6 +17,8 @@ use crate::{
 const DISCONNECTED_WARNING: &str = "these instances are from disconnected peers, so their health \
                                     may be outdated; run `consul peering doctor`";
 
+type FilteredMember = MemberInstances<Vec<CheckServiceNode>>;
+
 /// A request for a service's instances in a sameness group.
 pub(super) struct GroupLookup<'c> {
     call: &'c Call,
@@ -66,7 +68,7 @@ impl<'c> GroupLookup<'c> {
         }
         let instances: Vec<CheckServiceNode> =
             members.iter_mut().flat_map(|member| std::mem::take(&mut member.instances)).collect();
-        record_lookup(call, health_counters(connect), &instances);
+        record_lookup(call, health_counters(connect), instances.len());
         let shape = if self.mode == GroupMode::Failover { "failover" } else { "all-members" };
         let serialize = async { call.serialize_json(&instances) };
         let body = call.cached_json_unless_near(result.encodings(), shape, serialize).await?;
@@ -83,9 +85,9 @@ impl<'c> GroupLookup<'c> {
     }
 
     /// Applies the request's filters, and drops the members that have no instance left.
-    async fn filter(&self, members: &[MemberInstances]) -> Result<Vec<MemberInstances>, HttpError> {
+    async fn filter(&self, members: &[MemberInstances]) -> Result<Vec<FilteredMember>, HttpError> {
         // One pass over all members keeps `?filter=` within the budget of a single request.
-        let all = members.iter().flat_map(|member| &member.instances).cloned().collect();
+        let all = members.iter().flat_map(|member| member.instances.iter()).cloned().collect();
         let mut by_scope: BTreeMap<Scope, Vec<CheckServiceNode>> = BTreeMap::new();
         for instance in filter_instances(self.call, all).await? {
             let scope = Scope::peer(&instance.node.partition, &instance.node.peer_name);
@@ -98,8 +100,8 @@ impl<'c> GroupLookup<'c> {
         Ok(remaining.collect())
     }
 
-    fn select(&self, mut members: Vec<MemberInstances>) -> Vec<MemberInstances> {
-        let mut selected = self.mode.select(&members, is_healthy);
+    fn select(&self, mut members: Vec<FilteredMember>) -> Vec<FilteredMember> {
+        let mut selected = self.mode.select(&members, |rows| rows.iter().any(is_healthy));
         match self.mode {
             // Like any health query, report failing instances instead of an absent service.
             GroupMode::Failover if selected.is_empty() => {

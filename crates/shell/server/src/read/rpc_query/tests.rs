@@ -83,13 +83,13 @@ fn check_catalog(checker: &mut RoundTripChecker) {
         checker.check(NodeChecks { scope: scope(), namespace: default_name(), node: node() });
     let all = checker.check(InstanceList { scope: scope(), namespace: default_name() });
     let tags = vec!["v1".into()];
-    let instances = checker.check(ServiceQuery {
+    let instances = checker.check(ServiceInstances(ServiceQuery {
         scope: scope(),
         namespace: default_name(),
         name: web(),
         connect: false,
         tags,
-    });
+    }));
     let ingress = checker.check(IngressInstances { tenancy: tenancy(), service: web() });
     let gateway = checker.check(GatewayServices { tenancy: tenancy(), gateway: "in".into() });
     let gateways = checker.check(AllGatewayServices { partition: default_name() });

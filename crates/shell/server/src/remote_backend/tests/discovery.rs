@@ -48,7 +48,7 @@ async fn start_with_group() -> (TestCluster, GroupInstances) {
 }
 
 fn ports(members: &Members) -> Vec<u16> {
-    let instances = members.iter().flatten().flat_map(|member| &member.instances);
+    let instances = members.iter().flatten().flat_map(|member| member.instances.iter());
     instances.map(|instance| instance.service.port).collect()
 }
 

@@ -13,13 +13,15 @@ use state::{
 };
 
 use crate::{
-    Consistency, ReadOptions, RpcError, WithMeta,
+    AnyResult, Consistency, Identity, ReadOptions, RpcError, WithMeta,
     forward::encode,
     local_backend::LocalBackend,
     read::{
+        delta::Patchable,
+        erased::ErasedQuery,
         message::{ClusterView, ReadMeta, Version, namespace_digest, partition_digest},
         result::digest,
-        rpc_query::ReceivedQuery,
+        rpc_query::{EncodeOutput, ReceivedQuery},
     },
 };
 
@@ -34,7 +36,7 @@ pub(super) trait Source: Send + Sync {
         backend: &'a LocalBackend,
         caller: &'a Caller,
         consistency: Consistency,
-    ) -> BoxFuture<'a, Result<Served, RpcError>>;
+    ) -> BoxFuture<'a, Result<Served<'a>, RpcError>>;
 
     /// Returns a future that resolves when the result may have changed since this call.
     fn changed<'a>(&self, _: &'a LocalBackend, _: &Caller) -> BoxFuture<'a, ()> {
@@ -43,12 +45,20 @@ pub(super) trait Source: Send + Sync {
 }
 
 /// A result whose body is produced only if it is needed.
-pub(super) struct Served {
+pub(super) struct Served<'a> {
     pub(super) meta: ReadMeta,
-    pub(super) body: Box<dyn FnOnce() -> Result<Bytes, RpcError> + Send>,
+    pub(super) body: LazyBody<'a>,
 }
 
-impl Served {
+/// A function that encodes a result for a client agent that has the given version.
+type LazyBody<'a> = Box<dyn FnOnce(Option<Version>) -> Result<Content, RpcError> + Send + 'a>;
+
+pub(super) enum Content {
+    Whole(Bytes),
+    Delta(Bytes),
+}
+
+impl Served<'_> {
     fn from_value(backend: &LocalBackend, value: &impl Serialize) -> Result<Self, RpcError> {
         let (body, now) = (encode(value)?, backend.replica.now());
         let meta = ReadMeta {
@@ -62,23 +72,88 @@ impl Served {
             covers: 0,
             applied: 0,
         };
-        Ok(Self { meta, body: Box::new(|| Ok(body)) })
+        Ok(Self { meta, body: Box::new(|_| Ok(Content::Whole(body))) })
     }
 }
 
-impl Source for ReceivedQuery {
+pub(super) struct QuerySource {
+    query: Box<dyn ErasedQuery>,
+    encode: EncodeOutput,
+    sends_deltas: bool,
+}
+
+impl QuerySource {
+    pub(super) fn new(ReceivedQuery { query, encode }: ReceivedQuery, accepts_delta: bool) -> Self {
+        Self { sends_deltas: accepts_delta && query.is_incremental(), query, encode }
+    }
+
+    /// Returns the digest of the result's encoding, and that encoding.
+    fn whole(&self, result: AnyResult) -> Result<(u64, LazyBody<'static>), RpcError> {
+        let encode = self.encode;
+        let (digest, body) = result.state().encodings.for_rpc(&|| encode(result.output()))?;
+        let body = move |_| body.map_or_else(|| encode(result.output()), Ok).map(Content::Whole);
+        Ok((digest, Box::new(body)))
+    }
+
+    /// Adds a result to the history of the identity for which it was filtered, and returns a body
+    /// that is a delta where possible.
+    fn delta_or_whole<'a>(
+        &'a self,
+        backend: &'a LocalBackend,
+        identity: Option<Arc<Identity>>,
+        result: AnyResult,
+        output: Patchable,
+    ) -> LazyBody<'a> {
+        let histories = &backend.queries.histories;
+        if let Some(identity) = &identity {
+            histories.with(&*self.query, identity.authorizer(), |history| history.record(&output));
+        }
+        Box::new(move |known| {
+            // A version from before a restore or a change of permissions is never patched.
+            if let Some((known, identity)) = known.zip(identity)
+                && known.index >= identity.index().max(backend.replica.store().restored_at())
+                && let Some(delta) =
+                    histories.with(&*self.query, identity.authorizer(), |history| {
+                        history.delta(known.digest, &output)
+                    })
+            {
+                return Ok(Content::Delta(delta));
+            }
+            let (_, body) = self.whole(result)?;
+            body(None)
+        })
+    }
+}
+
+impl Source for QuerySource {
     fn read<'a>(
         &'a self,
         backend: &'a LocalBackend,
         caller: &'a Caller,
         consistency: Consistency,
-    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+    ) -> BoxFuture<'a, Result<Served<'a>, RpcError>> {
         Box::pin(async move {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
+            let identify = || self.sends_deltas.then(|| backend.identify(caller).ok()).flatten();
+            let earlier_identity = identify();
             let read = backend.query(caller, &*self.query, options).await?;
             let WithMeta { result, index, known_leader, last_contact, at, now, .. } = read;
-            let encode = self.encode;
-            let (digest, body) = result.state().encodings.for_rpc(&|| encode(result.output()))?;
+            let is_volatile = self.query.reads_streams()
+                || self.query.with_stream_status(result.output(), &NoStreams).is_some();
+            let patchable = self.sends_deltas.then(|| Patchable::of(result.output())).flatten();
+            let (digest, body) = match patchable {
+                Some(output) => {
+                    // If the permissions changed during the read, either set may have filtered it.
+                    let identity = identify().filter(|later| {
+                        earlier_identity.is_some_and(|earlier| {
+                            earlier.index() == later.index()
+                                && earlier.authorizer() == later.authorizer()
+                        })
+                    });
+                    (output.digest(), self.delta_or_whole(backend, identity, result, output))
+                }
+                None => self.whole(result)?,
+            };
             let meta = ReadMeta {
                 version: Version { index, digest },
                 known_leader,
@@ -86,12 +161,10 @@ impl Source for ReceivedQuery {
                 at,
                 now,
                 filtered_by_acls: read.filtered_by_acls,
-                is_volatile: self.query.reads_streams()
-                    || self.query.with_stream_status(result.output(), &NoStreams).is_some(),
+                is_volatile,
                 covers: 0,
                 applied: 0,
             };
-            let body = Box::new(move || body.map_or_else(|| encode(result.output()), Ok));
             Ok(Served { meta, body })
         })
     }
@@ -143,7 +216,7 @@ impl Source for PingSource {
         backend: &'a LocalBackend,
         _: &'a Caller,
         _: Consistency,
-    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+    ) -> BoxFuture<'a, Result<Served<'a>, RpcError>> {
         Box::pin(async { Served::from_value(backend, &()) })
     }
 }
@@ -156,7 +229,7 @@ impl Source for TokenSource {
         backend: &'a LocalBackend,
         caller: &'a Caller,
         consistency: Consistency,
-    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+    ) -> BoxFuture<'a, Result<Served<'a>, RpcError>> {
         Box::pin(async move {
             backend.pass_barrier(caller, consistency).await?;
             Served::from_value(backend, &backend.acl.token_rules(caller)?)
@@ -172,7 +245,7 @@ impl Source for ViewSource {
         backend: &'a LocalBackend,
         _: &'a Caller,
         consistency: Consistency,
-    ) -> BoxFuture<'a, Result<Served, RpcError>> {
+    ) -> BoxFuture<'a, Result<Served<'a>, RpcError>> {
         Box::pin(async move {
             let options = ReadOptions { consistency, ..ReadOptions::default() };
             let tenancies = backend.query(&Caller::ANONYMOUS, &TenancyDigests, options).await?;
