@@ -99,7 +99,7 @@ pub use command::{
     Reply,
 };
 pub use envelope::{Annotations, Envelope, EnvelopeError, FORMAT, RequestId};
-pub use execution::{ExecuteRequest, Executed, ExecutionWatch};
+pub use execution::{ExecuteRequest, Executed, ExecutionWatch, matches_criteria};
 pub use key::Key;
 pub use keys::session_key;
 pub use permissions::TxnVisibility;

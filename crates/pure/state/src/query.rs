@@ -151,8 +151,16 @@ pub trait StoreQuery: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// See [`Query::is_cacheable`].
     const CACHEABLE: bool;
 
+    /// See [`Query::IS_INCREMENTAL`].
+    const INCREMENTAL: bool = false;
+
     /// Reads the rows without ACL filtering.
     fn read(&self, reader: &Reader<'_>) -> Self::Rows;
+
+    /// Like [`Reader::query`], but may start from an earlier result for equal permissions.
+    fn update(&self, _previous: Option<&Self::Rows>, reader: &Reader<'_>) -> Self::Rows {
+        reader.query(self)
+    }
 
     /// Returns the permissions required to run the query. Most list queries require none, because
     /// their results are filtered instead.
@@ -176,8 +184,14 @@ pub trait StoreQuery: Clone + Debug + Eq + Hash + Send + Sync + 'static {
 impl<Q: StoreQuery> Query for Q {
     type Output = Q::Rows;
 
+    const IS_INCREMENTAL: bool = Q::INCREMENTAL;
+
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> Q::Rows {
-        reader.query(self)
+        self.update(None, reader)
+    }
+
+    fn refresh(&self, previous: &Q::Rows, reader: &Reader<'_>, _: &dyn LeaderView) -> Q::Rows {
+        self.update(Some(previous), reader)
     }
 
     fn required_permissions(&self, key_list: KeyListPolicy) -> Required {

@@ -93,6 +93,11 @@ impl Store {
         self.base
     }
 
+    /// Returns an index that rises with every write or deletion of a config entry.
+    pub fn config_index(&self) -> u64 {
+        self.config.max_index().max(self.base)
+    }
+
     /// Returns the reply to a request that was already applied, for a client that retries, possibly
     /// through another agent. Replies are cached for five minutes.
     pub fn cached_reply(&self, request: RequestId) -> Option<&Reply> {

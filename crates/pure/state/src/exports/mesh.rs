@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use model::{
     CheckServiceNode, PeerName, QualifiedName, Scope, ServiceKind, Str,
-    catalog::CONSUL_SERVICE_NAME,
+    catalog::{CONSUL_SERVICE_NAME, SIDECAR_SUFFIX},
     config_entry::{Entries, ExportedService},
     mesh::discovery_chain::{Chain, ChainRequest, ChainTarget, Overrides, ServiceId},
     tenancy::namespace_matches,
@@ -122,8 +122,8 @@ pub fn terminating_gateways(
     service: &QualifiedName,
 ) -> Vec<CheckServiceNode> {
     let is_external = || {
-        let instances = reader.exported_instances(partition, service);
-        instances.iter().any(|instance| !instance.service.connect.native)
+        !service.name.ends_with(SIDECAR_SUFFIX)
+            && reader.has_plain_instance(partition, &service.namespace, &service.name)
     };
     let entries = terminating_entries(reader.store, partition, service, is_external);
     let instances = entries.into_iter().flat_map(|entry| {

@@ -28,6 +28,11 @@ impl<Q: StoreQuery> Filter<Q> {
         Self { apply: Some(apply), keeps_all: |_, _| false }
     }
 
+    /// Sets the test for [`Self::keeps_all`].
+    pub(super) fn unless(self, keeps_all: fn(&Q::Rows, &Authorizer) -> bool) -> Self {
+        Self { keeps_all, ..self }
+    }
+
     /// Keeps the rows that are [`AclVisible`].
     pub(super) fn visible_rows<T: AclVisible>() -> Self
     where

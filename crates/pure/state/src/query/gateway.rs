@@ -139,6 +139,18 @@ impl Reader<'_> {
         found
     }
 
+    /// Returns `true` if a local service has an instance that is not a proxy, a gateway or
+    /// Connect-native.
+    pub(crate) fn has_plain_instance(&self, partition: &str, namespace: &str, name: &str) -> bool {
+        let prefix = name_prefix(&Scope::local(partition), namespace, name);
+        self.watch(&self.store.services_by_name, &prefix);
+        let keys = self.store.services_by_name.range(&prefix);
+        keys.filter_map(|(key, _)| {
+            self.get(&self.store.services, &service_key_from_name_index(key)?)
+        })
+        .any(|service| service.kind.is_typical() && !service.connect.native)
+    }
+
     /// Returns the terminating gateways whose instances are part of the result of `query`.
     pub(super) fn terminating_gateways(&self, query: &ServiceQuery) -> Vec<InstanceGroup> {
         if !query.connect || !query.scope.is_local() {
@@ -275,17 +287,11 @@ fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &ServiceKind, service: &S
     if &**name == CONSUL_SERVICE_NAME {
         return false;
     }
-    let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
     if *gateway_kind == ServiceKind::IngressGateway {
+        let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
         return reader.has_rows(&reader.store.services_by_destination, &key);
     }
-    reader.watch(&reader.store.services_by_name, &key);
-    let instances = reader.store.services_by_name.range(&key);
-    let mut instances = instances.filter_map(|(key, _)| service_key_from_name_index(key));
-    instances.any(|key| {
-        let service = reader.get(&reader.store.services, &key);
-        service.is_some_and(|service| service.kind.is_typical() && !service.connect.native)
-    })
+    reader.has_plain_instance(&tenancy.partition, &tenancy.namespace, name)
 }
 
 /// Returns `true` if `service-defaults` defines an external destination for the service.

@@ -1,12 +1,9 @@
 //! The incremental form of the query for a service's instances.
 
-use model::{
-    CheckServiceNode,
-    acl::{Authorizer, Required},
-};
+use model::{CheckServiceNode, acl::Required};
 use serde::{Deserialize, Serialize};
 
-use super::{AclFilter, AclVisible, KeyListPolicy, LeaderView, Query, StoreQuery};
+use super::{AclFilter, AclVisible, Filter, KeyListPolicy, Rows, StoreQuery};
 use crate::{
     Reader, ServiceQuery,
     feed::{InstanceSet, Selection},
@@ -18,42 +15,37 @@ use crate::{
 #[serde(transparent)]
 pub struct ServiceInstances(pub ServiceQuery);
 
-impl Query for ServiceInstances {
-    type Output = InstanceSet;
+impl StoreQuery for ServiceInstances {
+    type Rows = InstanceSet;
 
-    const IS_INCREMENTAL: bool = true;
+    const CACHEABLE: bool = true;
+    const INCREMENTAL: bool = true;
 
-    fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) -> InstanceSet {
-        reader.instance_set(&self.0, None)
+    fn read(&self, reader: &Reader<'_>) -> InstanceSet {
+        self.0.read(reader).into()
     }
 
-    fn refresh(
-        &self,
-        previous: &InstanceSet,
-        reader: &Reader<'_>,
-        _: &dyn LeaderView,
-    ) -> InstanceSet {
-        reader.instance_set(&self.0, Some(previous))
+    fn update(&self, previous: Option<&InstanceSet>, reader: &Reader<'_>) -> InstanceSet {
+        reader.instance_set(&self.0, previous)
     }
 
-    fn required_permissions(&self, key_list: KeyListPolicy) -> Required {
+    fn permissions(&self, key_list: KeyListPolicy) -> Required {
         self.0.permissions(key_list)
     }
 
-    fn is_filtered(&self) -> bool {
-        true
+    fn filter(&self) -> Filter<Self> {
+        Filter::<Self>::with(|_, rows, acl| acl.retain_visible(rows.to_vec()).into())
+            .unless(|rows, authorizer| rows.iter().all(|row| row.is_visible_to(authorizer)))
+    }
+}
+
+impl Rows for InstanceSet {
+    fn denied() -> Self {
+        Self::default()
     }
 
-    fn is_cacheable(&self) -> bool {
-        true
-    }
-
-    fn row_count(output: &InstanceSet) -> usize {
-        output.len() + output.hidden_count()
-    }
-
-    fn is_fully_visible(&self, output: &InstanceSet, authorizer: &Authorizer) -> bool {
-        output.iter().all(|instance| instance.is_visible_to(authorizer))
+    fn size(&self) -> usize {
+        self.len() + self.hidden_count()
     }
 }
 
