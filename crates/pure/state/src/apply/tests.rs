@@ -4,6 +4,7 @@ mod acl;
 mod autopilot;
 mod awaited_nodes;
 mod config_growth;
+mod feed;
 mod growth;
 mod imports;
 mod invariants;

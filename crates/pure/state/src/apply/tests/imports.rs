@@ -130,8 +130,8 @@ fn one_check_costs_one_instance_in_a_large_service() {
     assert_eq!(patch, upsert(rows[7].clone()));
     let command = stream.publish(0, vec![patch]);
     assert!(envelope(1, command.clone()).encode().unwrap().len() <= 2_048);
-    // The check, and its old and new entries in the index by status.
-    let visited = visits::count_during(|| assert_eq!(apply(&mut store, command).touched.len(), 3));
+    // The check, its old and new entries in the index by status, and its service.
+    let visited = visits::count_during(|| assert_eq!(apply(&mut store, command).touched.len(), 4));
     assert!(visited < 200, "{visited}");
 }
 
