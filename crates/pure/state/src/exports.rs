@@ -88,7 +88,7 @@ impl Reader<'_> {
     /// Returns `true` if a local service has a sidecar or a Connect-native instance.
     pub fn has_proxy(&self, partition: &str, service: &QualifiedName) -> bool {
         let prefix = name_prefix(&Scope::local(partition), &service.namespace, &service.name);
-        !self.range(&self.store.services_by_destination, &prefix).is_empty()
+        self.has_rows(&self.store.services_by_destination, &prefix)
     }
 
     /// Returns the local instances of an exported service. Proxies, gateways and imported instances
