@@ -16,6 +16,9 @@
 //! import epoch and hands the stream to a `pump`. The store rejects imports of older epochs, so a
 //! stream that was replaced cannot overwrite newer data.
 //!
+//! The `dispatcher` works out once per commit which streams it affects, and wakes only those. They
+//! share the encodings in one [`ExportCache`], and `offload` keeps large work off the runtime.
+//!
 //! Stream status changes with every heartbeat and is therefore not replicated. Pumps publish it in
 //! the registry, and [`StreamOverlay`] merges it into peering rows when they are read.
 //!
@@ -30,12 +33,16 @@ mod addresses;
 mod channel;
 mod dial_order;
 mod dialer;
+mod dispatcher;
 mod gateways;
 pub(crate) mod grpc;
+mod import_driver;
 mod inquiries;
 mod mirror;
+mod offload;
 pub(crate) mod operations;
 mod outages;
+mod outbound;
 mod overlay;
 mod pending_routes;
 mod probe;
@@ -54,7 +61,7 @@ use model::{
     catalog::validate_meta,
     peering::{PeeringEnabled, validate_name},
 };
-use peering::{StoreExports, StoredServices};
+use peering::{ExportCache, StoreExports, StoredServices};
 use raft::rt;
 use rpc::{Body, Rejection};
 use state::query::LeaderView;
@@ -68,8 +75,10 @@ use crate::{
     tasks::{Tasks, Term},
 };
 use addresses::peering_address_lister;
+use dispatcher::Dispatcher;
 use inquiries::InquiryRouter;
 use mirror::StreamMirror;
+use offload::Offload;
 use pending_routes::PendingRoutes;
 use streams::{Control, StreamRegistry};
 
@@ -89,6 +98,9 @@ pub(crate) struct PeeringManager {
     tasks: Tasks,
     forwarder: Forwarder,
     streams: Arc<StreamRegistry>,
+    dispatcher: Arc<Dispatcher>,
+    export_cache: Arc<ExportCache>,
+    offload: Arc<Offload>,
     mirror: Arc<StreamMirror>,
     pending_routes: PendingRoutes,
     inquiries: Arc<InquiryRouter>,
@@ -108,12 +120,16 @@ impl PeeringManager {
         let forwarder = Forwarder::new(options.links.clone(), options.rpc_hold_timeout, metrics);
         let mirror = Arc::new(StreamMirror::new(replica.clone()));
         let (streams, pending_routes, inquiries) = Default::default();
+        let dispatcher = Arc::new(Dispatcher::new(replica.clone(), Arc::clone(&streams)));
         Self {
             replica,
             ca,
             tasks,
             forwarder,
             streams,
+            dispatcher,
+            export_cache: Arc::new(ExportCache::with_jobs()),
+            offload: Arc::default(),
             mirror,
             pending_routes,
             inquiries,
@@ -136,6 +152,8 @@ impl PeeringManager {
         self.tasks.spawn(async move {
             this.mirror.run(&this.forwarder, &this.streams, &this.tasks).await;
         });
+        let this = self.clone();
+        self.tasks.spawn(async move { this.dispatcher.run(&this.tasks).await });
         if self.replica.options().connect {
             let this = self.clone();
             self.tasks.spawn(async move { this.ca.maintain_certificate(&this.tasks).await });
@@ -151,7 +169,7 @@ impl PeeringManager {
         let (this, handler) = (self.clone(), PeerStreamHandler::new(self.clone()));
         Ok(match method {
             mirror::STATUS_METHOD => unary(body, |request| async move {
-                mirror::report(&this.replica, &this.streams, request).await
+                mirror::report(&this.replica, &this.streams, &this.dispatcher, request).await
             })
             .boxed(),
             relay::EXCHANGE_METHOD => {
@@ -169,6 +187,7 @@ impl PeeringManager {
             self.replica.clone(),
             Arc::clone(&self.streams),
             Arc::clone(&self.mirror),
+            Arc::clone(&self.dispatcher),
         )
     }
 
@@ -279,6 +298,7 @@ impl PeeringManager {
             suspended: is_export_paused(),
             server_addresses: peering_address_lister(options),
             former_gateways: &[],
+            cache: &self.export_cache,
         }
     }
 

@@ -12,9 +12,8 @@ use peering::{
     Link, LinkOptions, Role,
     takeover::{Holder, Takeovers},
 };
-use raft::rt::{self, channel::mpsc};
+use raft::rt;
 use state::{ApplyError, Command};
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use uuid::Uuid;
 use wire::peerstream::{
@@ -25,8 +24,9 @@ use wire_grpc::PeerStreamService;
 
 use super::{
     PeeringManager,
+    outbound::{self, EncodedFrames},
     progress::Arrivals,
-    pump::{Inbound, OUTBOUND_QUEUE_CAPACITY, Pump},
+    pump::{Inbound, Pump},
     relay::{self, ExchangeOutcome, RelayedExchange, RelayedStream},
     streams::Control,
 };
@@ -97,7 +97,8 @@ impl PeerStreamService for PeerStreamHandler {
             let arrivals = Arrivals::of(request.extensions());
             match self.accept(Box::pin(request.into_inner()), arrivals).await {
                 Ok(frames) => {
-                    let mut response = Response::new(frames);
+                    let mut response = Response::<FrameStream>::new(stream::empty().boxed());
+                    response.extensions_mut().insert(EncodedFrames::response(frames));
                     response.extensions_mut().insert(AcceptedStream);
                     Ok(response)
                 }
@@ -403,7 +404,8 @@ impl PeerStreamHandler {
         let (id, peer_name) = (peering.id.clone(), peering.name.clone());
         let partition = peering.partition.clone();
         let stored = self.peerings.stored_services(&partition, &peer_name).await;
-        let (changes, term) = (self.peerings.replica.consensus().subscribe(), self.peerings.term());
+        let changes = self.peerings.dispatcher.subscribe(&id, &partition, &peer_name);
+        let term = self.peerings.term();
         let epoch = match self.peerings.begin_import(&id, None).await {
             Ok(epoch) => epoch,
             Err(error) => {
@@ -411,13 +413,13 @@ impl PeerStreamHandler {
                 return self.terminate_if_deleted(&id).ok_or(rejection);
             }
         };
-        let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
+        let (outbound, frames) = outbound::queue();
         let options = LinkOptions {
             role: Role::Acceptor,
             peer_name: peer_name.clone().into(),
             partition: partition.clone(),
         };
-        let pump = Pump {
+        let mut pump = Box::new(Pump {
             control: self.peerings.streams.begin(&id, epoch),
             link: Link::resume(options, &stored, self.peerings.replica.clock().millis()),
             peerings: self.peerings.clone(),
@@ -430,11 +432,11 @@ impl PeerStreamHandler {
             outbound: Some(outbound),
             changes,
             gateways: Default::default(),
-        };
+        });
         self.peerings.tasks.spawn(async move {
             pump.run().await;
         });
-        Ok(Box::pin(ReceiverStream::new(frames)))
+        Ok(frames)
     }
 }
 

@@ -17,14 +17,15 @@ use tonic::{
     body::Body,
     transport::{Channel, Endpoint, Uri},
 };
-use tower::util::MapResponse;
+use tower::util::{MapRequest, MapResponse};
 use wire_grpc::{MAX_MESSAGE_BYTES, PeerStreamServiceClient};
 
-use super::progress::observe_response;
+use super::{outbound::attach_to_request, progress::observe_response};
 use crate::links::PeerDial;
 
 type Observer = fn(http::Response<Body>) -> http::Response<Body>;
-pub(super) type PeerClient = PeerStreamServiceClient<MapResponse<Channel, Observer>>;
+type EncodingChannel = MapRequest<Channel, fn(http::Request<Body>) -> http::Request<Body>>;
+pub(super) type PeerClient = PeerStreamServiceClient<MapResponse<EncodingChannel, Observer>>;
 
 /// TCP connect timeout. Allows for SYN retransmissions after one and three seconds.
 const TCP_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -103,6 +104,7 @@ pub(crate) async fn connect(target: &DialTarget) -> Result<PeerClient, ConnectEr
     });
     let channel =
         endpoint.connect_with_connector(connector).await.map_err(|e| protocol_error(&e))?;
+    let channel = EncodingChannel::new(channel, attach_to_request);
     Ok(PeerClient::new(MapResponse::new(channel, observe_response))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES))

@@ -10,21 +10,22 @@ use model::{
 use peering::{
     Backoff, Event, Link, LinkOptions, Role, classify_rejection, link::DRAIN_TIMEOUT_MS,
 };
-use raft::rt::{self, channel::mpsc};
+use raft::rt;
 use state::{Command, Store};
-use tokio_stream::{StreamExt, wrappers::ReceiverStream};
+use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
-use tonic::{Code, Status};
-use wire::peerstream::replication_message::Payload;
+use tonic::{Code, Request, Status};
+use wire::peerstream::{ReplicationMessage, replication_message::Payload};
 
 use super::{
     PeeringManager,
     channel::{self, DialTarget, PeerClient},
     dial_order::{DialAddress, DialCursor, dial_order},
     gateways::through_gateway,
+    outbound::{self, EncodedFrames, Outbound},
     probe::{wait_for_gateway, wait_until_unresponsive},
     progress::Arrivals,
-    pump::{Inbound, OUTBOUND_QUEUE_CAPACITY, Outbound, Pump, StreamEnd},
+    pump::{Inbound, Pump, StreamEnd},
     streams::{Control, DialFailure},
 };
 
@@ -61,16 +62,8 @@ pub(super) struct DialConfig {
 }
 
 impl DialConfig {
-    /// Returns the parameters of all peerings and tombstones to dial, by ID.
-    pub(super) fn load_all(store: &Store) -> BTreeMap<Str, Self> {
-        let rows = store.all_peerings();
-        let live = rows.iter().filter_map(|row| Self::from_row(store, row));
-        let deleted = state::peering_tombstones::all(store).filter_map(Self::from_tombstone);
-        deleted.chain(live).map(|dial| (dial.id.clone(), dial)).collect()
-    }
-
     /// Returns the current parameters of a peering; `None` if it is no longer dialed.
-    fn load(store: &Store, id: &str) -> Option<Self> {
+    pub(super) fn load(store: &Store, id: &str) -> Option<Self> {
         let row = store.peering_by_id(id);
         row.and_then(|row| Self::from_row(store, &row))
             .or_else(|| state::peering_tombstones::get(store, id).and_then(Self::from_tombstone))
@@ -191,7 +184,7 @@ pub(super) async fn dial_loop(
         let end = match open_result {
             Ok(open_result) => {
                 let end = if dial.is_deleted {
-                    send_termination(peerings, &dial, open_result).await
+                    Box::pin(send_termination(peerings, &dial, open_result)).await
                 } else {
                     Box::pin(run_dialed_stream(peerings, &dial, &target, open_result)).await
                 };
@@ -231,7 +224,7 @@ pub(super) async fn dial_loop(
             NEXT_ADDRESS_DELAY
         } else {
             unreachable = 0;
-            Duration::from_millis(backoff.on_failure(Some(failed.status.code() as i32)))
+            with_jitter(backoff.on_failure(Some(failed.status.code() as i32)))
         };
         immediate_attempts = immediate_attempts.saturating_sub(1);
         wait = if immediate_attempts > 0 { Duration::ZERO } else { pause };
@@ -266,6 +259,12 @@ pub(super) async fn dial_loop(
     }
 }
 
+/// Shortens a delay by up to a quarter. The peers of a hub lose it together, and retries in step
+/// would exceed its limit on pending handshakes every time.
+fn with_jitter(millis: u64) -> Duration {
+    Duration::from_millis(millis - rt::random() % (millis / 4 + 1))
+}
+
 async fn wait_to_dial(
     peerings: &PeeringManager,
     id: &Str,
@@ -288,7 +287,9 @@ async fn open_with_timeout(
     address: &str,
     stop: &CancellationToken,
 ) -> Option<Result<OpenStream, AttemptError>> {
-    let opening = rt::timeout_at(rt::now() + OPEN_TIMEOUT, open_stream(peerings, dial, address));
+    // Boxed, so that the handshake's state is freed once the stream runs.
+    let opening = Box::pin(open_stream(peerings, dial, address));
+    let opening = rt::timeout_at(rt::now() + OPEN_TIMEOUT, opening);
     let open_result = tokio::select! {
         open_result = opening => open_result,
         () = peerings.tasks.stopping() => return None,
@@ -354,7 +355,7 @@ async fn open_stream_on_client(
         &stored,
         peerings.replica.clock().millis(),
     );
-    let (outbound, frames) = mpsc::channel(OUTBOUND_QUEUE_CAPACITY);
+    let (outbound, frames) = outbound::queue();
     // The acceptor sends nothing, not even headers, until it receives `Open` (`peering/T-4` in
     // `tests/inventory/peering.md`).
     let source = peerings.exports_to(&dial.partition, &dial.peer_name);
@@ -367,10 +368,11 @@ async fn open_stream_on_client(
         open.leader_address = peerings.replica.options().advertise.to_string();
     }
     outbound
-        .try_send(Ok(open))
+        .try_send(Box::new(Ok(open)))
         .map_err(|_| Status::internal("the send queue is full before the first frame"))?;
-    let requests = ReceiverStream::new(frames).filter_map(Result::ok);
-    let response = client.stream_resources(requests).await?;
+    let mut request = Request::new(tokio_stream::empty::<ReplicationMessage>());
+    request.extensions_mut().insert(EncodedFrames::request(frames));
+    let response = client.stream_resources(request).await?;
     let inbound = Arrivals::of(response.extensions()).report_in(response.into_inner());
     Ok(OpenStream { link, inbound, outbound })
 }
@@ -381,7 +383,7 @@ async fn run_dialed_stream(
     target: &DialAddress,
     stream: OpenStream,
 ) -> Result<StreamEnd, Status> {
-    let changes = peerings.replica.consensus().subscribe();
+    let changes = peerings.dispatcher.subscribe(&dial.id, &dial.partition, &dial.peer_name);
     let term = peerings.term();
     let epoch = match peerings.begin_import(&dial.id, Some(&dial.remote_id)).await {
         Ok(epoch) => epoch,
@@ -391,7 +393,7 @@ async fn run_dialed_stream(
         Err(error) => return Err(Status::aborted(error.to_string())),
     };
     let OpenStream { link, inbound, outbound } = stream;
-    let pump = Pump {
+    let mut pump = Pump {
         control: peerings.streams.begin(&dial.id, epoch),
         link,
         peerings: peerings.clone(),
@@ -432,7 +434,7 @@ async fn send_termination(
     let mut is_sent = true;
     while let Some(frame) = link.poll_transmit(peerings.replica.clock().millis(), &exports) {
         // The queue has capacity, because only the `Open` message has been sent so far.
-        is_sent &= outbound.try_send(Ok(frame)).is_ok();
+        is_sent &= outbound.try_send(Box::new(Ok(frame))).is_ok();
     }
     drop(outbound);
     let drained = async {

@@ -14,7 +14,10 @@ use raft::rt::{self, Instant, channel::watch};
 use serde::{Deserialize, Serialize};
 use state::TableId;
 
-use super::streams::{StreamRegistry, StreamView};
+use super::{
+    dispatcher::Dispatcher,
+    streams::{StreamRegistry, StreamView},
+};
 use crate::{
     RpcError,
     forward::{Forwarder, Leader, LeaderRoute, Route},
@@ -28,7 +31,7 @@ pub(crate) const STATUS_METHOD: &str = "peering.status";
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// Age at which a report no longer shows that a stream is up. Also the timeout of a request.
 const MAX_AGE: Duration = Duration::from_secs(5);
-/// Minimum time between requests that no reader waits for. Every commit changes the status.
+/// Minimum time between requests that no reader waits for. Every frame changes the status.
 const MIN_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -97,6 +100,7 @@ struct ReportOrigin {
 pub(super) async fn report(
     replica: &Replica,
     streams: &StreamRegistry,
+    dispatcher: &Dispatcher,
     request: StatusRequest,
 ) -> Result<StatusReport, RpcError> {
     let term = || replica.consensus().leadership().borrow().term;
@@ -104,6 +108,7 @@ pub(super) async fn report(
         drop(rt::timeout_at(rt::now() + MAX_WAIT, streams.version_exceeds(request.version)).await);
     }
     let term = term();
+    dispatcher.catch_up();
     let changes = streams.changes_since(if request.term == term { request.version } else { 0 });
     if !replica.is_leader() || !replica.consensus().has_lease() {
         return Err(RpcError::NoLeader);

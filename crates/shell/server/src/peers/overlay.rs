@@ -13,6 +13,7 @@ use state::query::LeaderView;
 
 use super::{
     StreamWatch,
+    dispatcher::Dispatcher,
     mirror::{ObservedStream, ServiceLists, StreamMirror},
     streams::{StreamRegistry, StreamView},
 };
@@ -25,6 +26,7 @@ pub(crate) struct StreamOverlay {
     replica: Replica,
     streams: Arc<StreamRegistry>,
     mirror: Arc<StreamMirror>,
+    dispatcher: Arc<Dispatcher>,
 }
 
 impl LeaderView for StreamOverlay {
@@ -46,8 +48,9 @@ impl StreamOverlay {
         replica: Replica,
         streams: Arc<StreamRegistry>,
         mirror: Arc<StreamMirror>,
+        dispatcher: Arc<Dispatcher>,
     ) -> Self {
-        Self { replica, streams, mirror }
+        Self { replica, streams, mirror, dispatcher }
     }
 
     pub(crate) fn with_live_stream(&self, row: &Arc<StoredPeering>) -> Arc<StoredPeering> {
@@ -79,6 +82,7 @@ impl StreamOverlay {
             leader_wall_offset: clock.wall_offset(),
         };
         let observed = if self.replica.holds_term() {
+            self.dispatcher.catch_up();
             self.streams.view(id).map(local)
         } else {
             self.mirror.observe(id)

@@ -1,35 +1,34 @@
-//! I/O driver for a [`Link`] and its [`ImportWriter`]. It feeds them frames, store changes, commit
-//! results and timers, and executes their effects. It contains no protocol logic.
+//! I/O driver for a [`Link`]. It feeds the link frames, store changes, import results and timers,
+//! and executes its effects. It contains no protocol logic.
 
-use std::{future::Future, pin::Pin, sync::Arc};
+use std::sync::Arc;
 
-use futures_util::{FutureExt, StreamExt, stream::BoxStream};
+use futures_util::{StreamExt, stream::BoxStream};
 use model::{Elapsed, PeerName, Str};
 use peering::{
-    ConnectEvent, Effect, Event, ExportsChanged, ImportRequest, ImportStep, ImportWriter,
-    ImportWriterOptions, Link, Termination, WriteAttempt, WriteError,
+    ConnectEvent, Effect, Event, ImportRequest, ImportWriterOptions, Link, LinkOptions, Role,
+    Termination,
 };
-use raft::{
-    Change, Subscription,
-    rt::{
-        self, Instant,
-        channel::mpsc::{self, error::TrySendError},
-    },
+use raft::rt::{
+    self, Instant,
+    channel::mpsc::{self, error::TrySendError},
 };
-use state::{Accepted, MAX_IMPORT_BYTES, exports::Affected};
+use state::MAX_IMPORT_BYTES;
 use tonic::{Code, Status};
-use wire::peerstream::ReplicationMessage;
+use wire::{Message, peerstream::ReplicationMessage};
 
 use super::{
     PeeringManager,
+    dispatcher::Inbox,
     gateways::AdvertisedGateways,
+    import_driver::{ImportDriver, Requests, commit_after_delay},
     inquiries::{InquiryDriver, StreamIdentity},
+    outbound::Outbound,
     streams::Control,
 };
-use crate::RpcError;
 
-/// Capacity of the outbound frame queue.
-pub(crate) const OUTBOUND_QUEUE_CAPACITY: usize = 16;
+/// Size above which a frame is handled on the blocking pool, in bytes.
+const MAX_INLINE_FRAME_BYTES: usize = 128 * 1024;
 
 /// The reason why a stream ended.
 #[derive(Debug)]
@@ -48,15 +47,8 @@ pub(crate) enum StreamEnd {
     },
 }
 
-/// Sender of frames to the peer. On the acceptor, sending an error ends the stream with that gRPC
-/// status.
-pub(crate) type Outbound = mpsc::Sender<Result<ReplicationMessage, Status>>;
-
 /// Frames from the peer, received directly or through a follower.
 pub(crate) type Inbound = BoxStream<'static, Result<ReplicationMessage, Status>>;
-
-/// An in-flight commit.
-type PendingCommit = Pin<Box<dyn Future<Output = Result<Accepted, WriteError>> + Send>>;
 
 /// The I/O driver of one running peering stream.
 pub(crate) struct Pump {
@@ -73,13 +65,13 @@ pub(crate) struct Pump {
     pub(crate) inbound: Inbound,
     pub(crate) outbound: Option<Outbound>,
     pub(crate) control: mpsc::Receiver<Control>,
-    pub(crate) changes: Subscription,
+    pub(super) changes: Inbox,
     pub(super) gateways: AdvertisedGateways,
 }
 
 impl Pump {
     /// Drives the stream until it ends, and records the outcome.
-    pub(crate) async fn run(mut self) -> StreamEnd {
+    pub(crate) async fn run(&mut self) -> StreamEnd {
         let (peerings, id, epoch) = (self.peerings.clone(), self.id.clone(), self.epoch);
         let (mut leadership, term) = (peerings.replica.consensus().leadership(), self.term);
         let deposed = async move {
@@ -104,13 +96,10 @@ impl Pump {
     }
 
     async fn run_event_loop(&mut self) -> StreamEnd {
-        let mut writer = self.new_import_writer();
-        let mut commit: Option<PendingCommit> = None;
+        let mut imports = self.new_import_driver();
+        let mut requests = Requests::new();
         let mut peer_open = true;
-        // Give the link the store's current index. Later changes arrive incrementally through the
-        // subscription.
-        let index = self.peerings.replica.store().index();
-        self.handle(Event::ExportsChanged(ExportsChanged { index, ..ExportsChanged::default() }));
+        let mut finished_exports = self.peerings.offload.finished_exports();
         let mut inquiries = self.new_inquiry_driver();
         let mut health = self.peerings.replica.consensus().health();
         loop {
@@ -119,14 +108,15 @@ impl Pump {
             if cannot_write != self.link.status().cannot_write {
                 self.handle(Event::WriteHealth { cannot_write });
             }
-            let blocked = match self.flush_during_commit(&mut writer, &mut commit).await {
+            finished_exports.mark_unchanged();
+            let blocked = match self.flush_during_commit(&mut imports, &mut requests).await {
                 Ok(blocked) => blocked,
                 Err(StreamEnd::Done { .. }) => {
                     return StreamEnd::Done { peer_notified: !peer_open };
                 }
                 Err(end) => return end,
             };
-            match self.drive_imports(&mut writer, &mut commit) {
+            match self.drive_imports(&mut imports, &mut requests) {
                 // The link received an import result and may have responses to send, so flush
                 // again.
                 Ok(true) => continue,
@@ -136,34 +126,25 @@ impl Pump {
             let timeout =
                 self.link.next_timeout().map(|at| self.peerings.replica.clock().to_instant(at));
             let read = peer_open && self.link.is_ready();
+            let has_unsent = self.link.status().unsent > 0;
             let event = tokio::select! {
                 frame = self.inbound.next(), if read => match frame.transpose() {
-                    Ok(Some(frame)) => {
-                        // Handle pending store changes before the frame. If the frame requests a
-                        // freshness proof, the response must cover every change that preceded the
-                        // request.
-                        while let Some(change) = self.changes.next().now_or_never() {
-                            let Some(change) = change else { return StreamEnd::Replaced };
-                            let event = self.exports_changed(&change);
-                            self.handle(event);
+                    Ok(Some(frame)) if frame.encoded_len() > MAX_INLINE_FRAME_BYTES => {
+                        match Box::pin(self.handle_large_frame(frame)).await {
+                            Ok(()) => continue,
+                            Err(status) => return self.fail(status),
                         }
-                        Event::Frame(frame)
                     }
+                    Ok(Some(frame)) => Event::Frame(frame),
                     Ok(None) => {
                         peer_open = false;
                         Event::PeerEof
                     }
                     Err(status) => return self.fail(status),
                 },
-                change = self.changes.next() => match change {
-                    Some(change) => self.exports_changed(&change),
-                    None => return StreamEnd::Replaced,
-                },
-                result = await_commit(&mut commit) => {
-                    commit = None;
-                    writer.on_write_result(result, &self.peerings.replica.store());
-                    continue;
-                }
+                () = self.changes.changed() => continue,
+                () = imports.advance() => continue,
+                Ok(()) = finished_exports.changed(), if has_unsent => continue,
                 control = self.control.recv() => match control {
                     Some(Control::Delete) => Event::LocalDelete,
                     Some(Control::RequestProof { number }) => Event::RequestProof { number },
@@ -182,8 +163,8 @@ impl Pump {
         }
     }
 
-    fn new_import_writer(&self) -> ImportWriter {
-        ImportWriter::new(ImportWriterOptions {
+    fn new_import_driver(&self) -> ImportDriver {
+        let options = ImportWriterOptions {
             id: self.id.clone(),
             epoch: self.epoch,
             partition: self.partition.clone(),
@@ -192,7 +173,12 @@ impl Pump {
             check_roots: |pems| {
                 pki::canonical_roots(pems).map(drop).map_err(|error| error.to_string())
             },
-        })
+        };
+        ImportDriver::new(
+            self.peerings.replica.clone(),
+            Arc::clone(&self.peerings.offload),
+            options,
+        )
     }
 
     fn new_inquiry_driver(&self) -> InquiryDriver {
@@ -215,35 +201,38 @@ impl Pump {
         self.link.handle(event, self.peerings.replica.clock().millis());
     }
 
-    /// Runs the writer until it waits for a commit or is idle. Returns `true` if the link received
-    /// an event.
+    /// Handles a whole service of many instances, which only a peer without deltas sends.
+    async fn handle_large_frame(&mut self, frame: ReplicationMessage) -> Result<(), Status> {
+        let now = self.peerings.replica.clock().millis();
+        // The placeholder is never used: the stream ends unless its link returns.
+        let options =
+            LinkOptions { role: Role::Acceptor, peer_name: "".into(), partition: "".into() };
+        let mut link = std::mem::replace(&mut self.link, Link::new(options, now));
+        let handling = rt::run_blocking(move || {
+            link.handle(Event::Frame(frame), now);
+            link
+        });
+        let failed = |_| Status::internal("failed to decode a service; please report this bug");
+        self.link = handling.await.map_err(failed)?;
+        Ok(())
+    }
+
+    /// Runs the writer until it is busy or idle. Returns `true` if the link received an event.
     fn drive_imports(
         &mut self,
-        writer: &mut ImportWriter,
-        commit: &mut Option<PendingCommit>,
+        imports: &mut ImportDriver,
+        requests: &mut Requests,
     ) -> Result<bool, StreamEnd> {
         let mut has_notified = false;
-        let store = self.peerings.replica.store();
-        let now = self.peerings.replica.clock().millis();
         let was_over_quota = self.link.status().over_quota.is_some();
-        while let Some(step) = writer.next_step(&store, now) {
-            match step {
-                ImportStep::Write(attempt) => {
-                    *commit = Some(Box::pin(commit_after_delay(self.peerings.clone(), *attempt)));
-                }
-                ImportStep::Notify(event) => {
-                    if let Event::Imported { result: Err(error), .. } = &event {
-                        tracing::warn!(peer_name = %self.peer_name, %error, "import rejected");
-                    }
-                    self.handle(event);
-                    has_notified = true;
-                }
-                ImportStep::End { code, message } => {
-                    let status = Status::new(Code::from_i32(code.number()), message);
-                    return Err(Self::broken(status));
-                }
+        while let Some(event) = imports.next_event(requests).map_err(Self::broken)? {
+            if let Event::Imported { result: Err(error), .. } = &event {
+                tracing::warn!(peer_name = %self.peer_name, %error, "import rejected");
             }
+            self.handle(event);
+            has_notified = true;
         }
+        self.changes.await_capacity(self.link.status().over_quota.is_some());
         let peer = &self.peer_name;
         match &self.link.status().over_quota {
             Some(services) if !was_over_quota => tracing::warn!(
@@ -258,32 +247,27 @@ impl Pump {
         Ok(has_notified)
     }
 
-    /// Runs [`Self::flush`] while continuing to poll `commit`. Otherwise the two could deadlock,
+    /// Runs [`Self::flush`] while continuing to poll `imports`. Otherwise the two could deadlock,
     /// because an effect may need Raft log capacity that the pending commit holds.
     async fn flush_during_commit(
         &mut self,
-        writer: &mut ImportWriter,
-        commit: &mut Option<PendingCommit>,
+        imports: &mut ImportDriver,
+        requests: &mut Requests,
     ) -> Result<bool, StreamEnd> {
-        let (flushed, written) = {
-            let mut flushing = std::pin::pin!(self.flush(writer));
-            tokio::select! {
-                biased;
-                flushed = &mut flushing => return flushed,
-                written = await_commit(commit) => (flushing.await, written),
-            }
-        };
-        *commit = None;
-        writer.on_write_result(written, &self.peerings.replica.store());
-        flushed
+        let mut flushing = std::pin::pin!(self.flush(requests));
+        tokio::select! {
+            biased;
+            flushed = &mut flushing => flushed,
+            () = imports.advance() => flushing.await,
+        }
     }
 
     /// Executes effects and sends frames until none are left. Returns `true` if the send queue is
     /// full.
-    async fn flush(&mut self, writer: &mut ImportWriter) -> Result<bool, StreamEnd> {
+    async fn flush(&mut self, requests: &mut Requests) -> Result<bool, StreamEnd> {
         loop {
             while let Some(effect) = self.link.poll_effect() {
-                self.apply_effect(effect, writer).await?;
+                self.apply_effect(effect, requests).await?;
             }
             // Without the lease, another leader may have newer exports, and a freshness proof for
             // this server's store would be false.
@@ -291,6 +275,7 @@ impl Pump {
                 return Err(self.fail(leadership_lost()));
             }
             let (sent, blocked) = self.transmit();
+            self.peerings.offload.start_exports(&self.peerings.export_cache, &self.peerings.tasks);
             let connect_event =
                 self.peerings.streams.update(&self.id, self.epoch, self.link.status());
             self.log_connect_event(connect_event);
@@ -314,7 +299,7 @@ impl Pump {
     async fn apply_effect(
         &mut self,
         effect: Effect,
-        writer: &mut ImportWriter,
+        requests: &mut Requests,
     ) -> Result<(), StreamEnd> {
         match effect {
             Effect::Import(ticket, mut request) => {
@@ -324,11 +309,11 @@ impl Pump {
                 {
                     bundle.root_pems = roots;
                 }
-                writer.enqueue(ticket, request, self.peerings.replica.clock().millis());
+                requests.push((ticket, request, self.peerings.replica.clock().millis()));
             }
             Effect::Terminated => {
                 tracing::info!(peer_name = %self.peer_name, "peer deleted the peering");
-                self.terminate().await?;
+                Box::pin(self.terminate()).await?;
             }
             Effect::HalfClose => self.outbound = None,
             Effect::Ended => return Err(StreamEnd::Done { peer_notified: false }),
@@ -344,7 +329,7 @@ impl Pump {
         let mut termination = Termination::new(self.id.clone(), self.epoch);
         loop {
             let result = tokio::select! {
-                result = commit_after_delay(self.peerings.clone(), termination.next_write()) => result,
+                result = commit_after_delay(self.peerings.replica.clone(), termination.next_write()) => result,
                 () = self.peerings.tasks.stopping() => return Err(StreamEnd::Replaced),
             };
             let error = result.as_ref().err().map(ToString::to_string);
@@ -365,6 +350,13 @@ impl Pump {
     /// Sends frames while the queue has capacity. Returns whether any were sent and whether the
     /// queue is full.
     fn transmit(&mut self) -> (bool, bool) {
+        // The changes are taken under the lease and after every received frame, so that a freshness
+        // proof covers all commits that preceded its request.
+        let (store, change) = self.changes.take();
+        self.handle(Event::ExportsChanged(change));
+        let mut exports = self.peerings.exports_to(&self.partition, &self.peer_name);
+        exports.former_gateways = self.gateways.former(&store, &self.peer_name);
+        exports.store = store;
         let mut sent = false;
         while let Some(outbound) = &self.outbound {
             let permit = match outbound.try_reserve() {
@@ -373,10 +365,8 @@ impl Pump {
                 // The transport is closed; the next read reports the error.
                 Err(TrySendError::Closed(())) => return (false, false),
             };
-            let mut exports = self.peerings.exports_to(&self.partition, &self.peer_name);
-            exports.former_gateways = self.gateways.former(&exports.store, &self.peer_name);
             match self.link.poll_transmit(self.peerings.replica.clock().millis(), &exports) {
-                Some(frame) => permit.send(Ok(frame)),
+                Some(frame) => permit.send(Box::new(Ok(frame))),
                 None => return (sent, false),
             }
             sent = true;
@@ -384,26 +374,11 @@ impl Pump {
         (sent, false)
     }
 
-    fn exports_changed(&self, change: &Change) -> Event {
-        Event::ExportsChanged(match change {
-            Change::Batch(batch) => ExportsChanged::from_affected(
-                &self.partition,
-                batch.store.index(),
-                Affected::from_touched(&batch.store, &self.partition, &batch.touched),
-            ),
-            Change::Rescan => ExportsChanged::everything(
-                &self.peerings.replica.store(),
-                &self.partition,
-                &self.peer_name,
-            ),
-        })
-    }
-
     /// Ends the stream with `status`, and sends the status to the peer if possible.
     fn fail(&self, status: Status) -> StreamEnd {
         if let Some(outbound) = &self.outbound {
             // The peer may not be reading; the stream ends regardless.
-            let _ = outbound.try_send(Err(status.clone()));
+            let _ = outbound.try_send(Box::new(Err(status.clone())));
         }
         Self::broken(status)
     }
@@ -416,29 +391,6 @@ impl Pump {
 /// Consul's status for a lost leadership, after which dialers retry without delay.
 pub(super) fn leadership_lost() -> Status {
     Status::failed_precondition("node is not a leader anymore; cannot continue streaming")
-}
-
-/// Waits for `attempt.wait`, then commits the attempt's command.
-async fn commit_after_delay(
-    peerings: PeeringManager,
-    attempt: WriteAttempt,
-) -> Result<Accepted, WriteError> {
-    if !attempt.wait.is_zero() {
-        rt::sleep(attempt.wait).await;
-    }
-    match peerings.replica.command(attempt.command).await {
-        Ok(reply) => Ok(reply),
-        Err(RpcError::Rejected(rejection)) => Err(WriteError::Rejected(rejection)),
-        Err(RpcError::TooLarge(text)) => Err(WriteError::TooLarge(text)),
-        Err(error) => Err(WriteError::Transient(error.to_string())),
-    }
-}
-
-async fn await_commit(commit: &mut Option<PendingCommit>) -> Result<Accepted, WriteError> {
-    match commit {
-        Some(commit) => commit.await,
-        None => std::future::pending().await,
-    }
 }
 
 async fn sleep_until(at: Option<Instant>) {

@@ -1,10 +1,13 @@
 //! Reconciles streams with peering rows: dials live peerings and tombstones, terminates the streams
 //! of deleted peerings, and removes their imported data.
+//!
+//! After the first pass of a term, only the peerings whose rows or streams changed are visited.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::Str;
-use state::{Store, TableId};
+use raft::{Change, rt};
+use state::{Store, TableId, Touched, query};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -12,11 +15,16 @@ use super::{
     dialer::{DialConfig, dial_loop},
     streams::Control,
 };
-use crate::tasks::Term;
+use crate::tasks::{RETRY_INTERVAL, Term};
 
 /// Tables whose changes wake this task.
-const WATCHED_TABLES: [TableId; 4] =
-    [TableId::Peerings, TableId::Secrets, TableId::Farewells, TableId::PendingRoutes];
+const WATCHED_TABLES: [TableId; 5] = [
+    TableId::Peerings,
+    TableId::PeeringsById,
+    TableId::Secrets,
+    TableId::Farewells,
+    TableId::PendingRoutes,
+];
 
 /// A running dial loop and its parameters.
 struct DialLoop {
@@ -30,104 +38,143 @@ pub(super) async fn reconcile_peerings(peerings: &PeeringManager, term: &Term) {
     let mut dialing: BTreeMap<Str, DialLoop> = BTreeMap::new();
     // Status from an earlier term is obsolete: other leaders may have had streams since.
     peerings.streams.retain(|_| false);
+    let mut change = Some(Change::Rescan);
+    let mut failed = BTreeSet::new();
     loop {
-        let store = peerings.replica.store();
-        start_observing(peerings, &store);
-        if peerings.peering_enabled() {
-            dial_peers(peerings, &store, &mut dialing, term);
-        }
-        let is_clean = clean_up_ended_peerings(peerings, &store).await
-            & peerings.pending_routes.remove_unused(&peerings.replica, &store).await;
-        peerings.streams.retain(|id| peerings.replica.store().peering_by_id(id).is_some());
-        tokio::select! {
-            is_leader = term.next_change(&mut changes, !is_clean) => {
-                if !is_leader {
-                    return;
+        let mut ids = peerings.streams.take_unreconciled();
+        ids.append(&mut failed);
+        // The store is read last, so that it contains every change that named an ID.
+        while let Some(change) = change.take().or_else(|| changes.try_next()) {
+            match change {
+                Change::Batch(batch) => {
+                    ids.extend(
+                        batch.touched.iter().filter_map(|row| touched_id(&batch.store, row)),
+                    );
+                }
+                Change::Rescan => {
+                    ids.extend(stored_ids(&peerings.replica.store()));
+                    ids.extend(dialing.keys().cloned().chain(peerings.streams.running_ids()));
+                    remove_obsolete_status(peerings);
                 }
             }
+        }
+        let store = peerings.replica.store();
+        for id in &ids {
+            if peerings.peering_enabled() {
+                update_dial_loop(peerings, &store, id, &mut dialing, term);
+            }
+            update_stream(peerings, &store, id);
+        }
+        for id in &ids {
+            let row = store.peering_by_id(id);
+            if row.is_some_and(|row| state::peering::needs_cleanup(&store, &row))
+                && let Err(error) = peerings.remove_imported(id).await
+            {
+                tracing::warn!(%error, peering_id = %id, "failed to remove the data of an ended peering; retrying");
+                failed.insert(id.clone());
+            }
+        }
+        let is_clean = peerings.pending_routes.remove_unused(&peerings.replica, &store).await
+            && failed.is_empty();
+        if ids.iter().any(|id| store.peering_by_id(id).is_none()) {
+            remove_obsolete_status(peerings);
+        }
+        // Holding this version during the wait would keep all rows that later commits replace.
+        drop(store);
+        tokio::select! {
+            biased;
+            () = term.ended() => return,
+            next = changes.next() => match next {
+                Some(next) => change = Some(next),
+                None => return,
+            },
             () = peerings.streams.changed() => {}
+            () = rt::sleep(RETRY_INTERVAL), if !is_clean => {}
         }
     }
 }
 
-/// Starts measuring the absence of the peers that were connected to an earlier leader.
-fn start_observing(peerings: &PeeringManager, store: &Store) {
-    let now = peerings.replica.clock().millis();
-    for row in store.all_peerings() {
-        if state::peering::has_ever_connected(store, &row.peering) {
-            peerings.streams.observe(&row.peering.id, peerings.term(), now);
+/// Returns the ID of the peering that a row belongs to. A removed peering is named by its row in
+/// `PeeringsById`.
+fn touched_id(store: &Store, row: &Touched) -> Option<Str> {
+    match row.table {
+        TableId::PeeringsById | TableId::Secrets | TableId::Farewells => {
+            row.key.parts().pop().map(Str::from)
         }
+        TableId::Peerings => {
+            let [partition, name] = <[String; 2]>::try_from(row.key.parts()).ok()?;
+            let query = query::PeeringGet { partition: partition.into(), name: name.into() };
+            store.query(&query).map(|row| row.peering.id.clone())
+        }
+        _ => None,
     }
 }
 
-fn dial_peers(
+fn stored_ids(store: &Store) -> Vec<Str> {
+    let live = store.all_peerings().into_iter().map(|row| row.peering.id.clone());
+    let deleted = state::peering_tombstones::all(store);
+    live.chain(deleted.map(|tombstone| tombstone.row.peering.id.clone())).collect()
+}
+
+fn remove_obsolete_status(peerings: &PeeringManager) {
+    peerings.streams.retain(|id| peerings.replica.store().peering_by_id(id).is_some());
+}
+
+/// Closes the stream of an ended peering, and starts measuring the absence of a peer that was
+/// connected to an earlier leader.
+fn update_stream(peerings: &PeeringManager, store: &Store, id: &Str) {
+    let row = store.peering_by_id(id);
+    if row.as_ref().is_some_and(|row| state::peering::has_ever_connected(store, &row.peering)) {
+        peerings.streams.observe(id, peerings.term(), peerings.replica.clock().millis());
+    }
+    if row.is_none_or(|row| !row.peering.state.is_live()) {
+        peerings.streams.send_control(id, Control::Delete);
+    }
+}
+
+fn update_dial_loop(
     peerings: &PeeringManager,
     store: &Store,
+    id: &Str,
     dialing: &mut BTreeMap<Str, DialLoop>,
     term: &Term,
 ) {
-    let desired = DialConfig::load_all(store);
-    dialing.retain(|id, running| {
-        if running.stop.is_cancelled() {
-            return false;
-        }
+    let desired = DialConfig::load(store, id);
+    if let Some(running) = dialing.get(id).filter(|running| !running.stop.is_cancelled()) {
         // The acceptor retires the previous secret only when a stream presents the new one.
-        if desired.get(id).is_some_and(|dial| dial.has_new_secret(&running.dial)) {
+        if desired.as_ref().is_some_and(|dial| dial.has_new_secret(&running.dial)) {
             peerings.streams.send_control(id, Control::Replaced);
         }
         // Keep a dial loop whose stream is running even if the peering row changed, because a new
         // stream would resend the same data. Restart a loop without a stream so that it uses the
         // new row.
-        let keep = match desired.get(id) {
-            Some(dial) => *dial == running.dial || peerings.streams.is_running(id),
-            None => peerings.streams.is_running(id),
-        };
-        if !keep {
-            running.stop.cancel();
+        if desired.as_ref() == Some(&running.dial) || peerings.streams.is_running(id) {
+            return;
         }
-        keep
+        running.stop.cancel();
+    }
+    dialing.remove(id);
+    let Some(dial) = desired else { return };
+    let stop = term.child_token();
+    let guard = DialLoopGuard { peerings: peerings.clone(), id: id.clone(), token: stop.clone() };
+    dialing.insert(id.clone(), DialLoop { dial: dial.clone(), stop });
+    peerings.tasks.spawn(async move {
+        Box::pin(dial_loop(&guard.peerings, dial, &guard.token)).await;
+        drop(guard);
     });
-    for (id, dial) in desired {
-        dialing.entry(id).or_insert_with(|| {
-            let stop = term.child_token();
-            let (manager, token, next) = (peerings.clone(), stop.clone(), dial.clone());
-            peerings.tasks.spawn(async move {
-                let _guard = DialLoopGuard { peerings: manager.clone(), token: token.clone() };
-                Box::pin(dial_loop(&manager, next, &token)).await;
-            });
-            DialLoop { dial, stop }
-        });
-    }
-}
-
-/// Closes the streams of ended peerings and removes their imports. Returns `true` on success.
-async fn clean_up_ended_peerings(peerings: &PeeringManager, store: &Store) -> bool {
-    for id in peerings.streams.running_ids() {
-        if store.peering_by_id(&id).is_none_or(|row| !row.peering.state.is_live()) {
-            peerings.streams.send_control(&id, Control::Delete);
-        }
-    }
-    let mut is_clean = true;
-    for row in store.all_peerings().iter().filter(|row| state::peering::needs_cleanup(store, row)) {
-        let id = &row.peering.id;
-        if let Err(error) = peerings.remove_imported(id).await {
-            tracing::warn!(%error, peering_id = %id, "failed to remove the data of an ended peering; retrying");
-            is_clean = false;
-        }
-    }
-    is_clean
 }
 
 /// Wakes the reconciler when a dial loop exits for any reason, so that it is restarted if still
 /// needed.
 struct DialLoopGuard {
     peerings: PeeringManager,
+    id: Str,
     token: CancellationToken,
 }
 
 impl Drop for DialLoopGuard {
     fn drop(&mut self) {
         self.token.cancel();
-        self.peerings.streams.wake_reconciler();
+        self.peerings.streams.request_reconcile(&self.id);
     }
 }

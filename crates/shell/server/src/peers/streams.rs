@@ -1,7 +1,7 @@
 //! Registry of peering streams: their status, dial failures and control queues.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -67,6 +67,8 @@ struct StreamEntry {
     changed_at: u64,
     /// Registry version at which the record's service lists last changed.
     lists_changed_at: u64,
+    /// Store index of the last commit that affected the exports to the peer.
+    affected_at: u64,
     /// The Raft term and the time from which `record` covers the peer.
     observed_since: Option<(u64, u64)>,
     /// Locked while a stream is being accepted, so that streams start in the order of admission.
@@ -80,8 +82,16 @@ impl StreamEntry {
 
     fn view(&self) -> StreamView {
         let failure = self.dial_failures.last();
+        let mut record = self.record.clone();
+        // A stream does not see the commits that leave its exports alone. It is therefore current
+        // at every index, also on followers, until `mark_affected` changes this entry.
+        if let Some(link) = &mut record.link
+            && link.notified_index >= self.affected_at
+        {
+            link.notified_index = u64::MAX;
+        }
         StreamView {
-            record: self.record.clone(),
+            record,
             dial_error: failure.map(|failure| {
                 format!("failed to connect to {}: {}", failure.address, failure.text)
             }),
@@ -116,6 +126,8 @@ const RESERVED_CONTROL_SLOTS: usize = 2;
 #[derive(Debug, Default)]
 pub(crate) struct StreamRegistry {
     entries: Mutex<BTreeMap<Str, StreamEntry>>,
+    /// IDs of the peerings that the reconciler has yet to visit.
+    unreconciled: Mutex<BTreeSet<Str>>,
     changed: Notify,
     /// Incremented whenever stream status visible to readers changes.
     version: watch::Sender<u64>,
@@ -209,7 +221,7 @@ impl StreamRegistry {
         entry.changed_at = self.notify_readers();
         drop(entries);
         // Wake the reconciler: the peering may have been deleted since the epoch was committed.
-        self.changed.notify_one();
+        self.request_reconcile(id);
         receiver
     }
 
@@ -245,7 +257,16 @@ impl StreamRegistry {
                 self.removed_at.store(entry.changed_at, Ordering::Relaxed);
             }
         }
-        self.changed.notify_one();
+        self.request_reconcile(id);
+    }
+
+    /// Records that the commit at `index` affects a stream, which is not synced until it has
+    /// handled that commit.
+    pub(super) fn mark_affected(&self, id: &str, index: u64) {
+        if let Some(entry) = self.entries().get_mut(id) {
+            entry.affected_at = index;
+            entry.changed_at = self.notify_readers();
+        }
     }
 
     /// Records a failed dial, so that readers of the peering can see the reason.
@@ -364,6 +385,16 @@ impl StreamRegistry {
             .filter(|(_, entry)| entry.running.is_some())
             .map(|(id, _)| id.clone())
             .collect()
+    }
+
+    /// Makes the reconciler visit one peering.
+    pub(super) fn request_reconcile(&self, id: &Str) {
+        self.unreconciled.lock().insert(id.clone());
+        self.wake_reconciler();
+    }
+
+    pub(super) fn take_unreconciled(&self) -> BTreeSet<Str> {
+        std::mem::take(&mut *self.unreconciled.lock())
     }
 
     /// Wakes the task waiting in [`Self::changed`].

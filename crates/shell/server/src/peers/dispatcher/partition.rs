@@ -1,0 +1,116 @@
+//! Finds the streams of one partition that export a service. This only decides which streams wake;
+//! each reads from the store what it may send.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::{PeerName, QualifiedName, tenancy::ALL_NAMESPACES};
+use state::{Reader, Store, exports::Affected};
+
+use super::pending::Pending;
+
+/// Consuming peers by service name or wildcard.
+type Consumers = BTreeMap<QualifiedName, BTreeSet<PeerName>>;
+
+/// A function that applies an update to the pending changes in a slot.
+type Deliver<'d> = dyn FnMut(u64, &dyn Fn(&mut Pending)) + 'd;
+
+#[derive(Debug, Default)]
+pub(super) struct Partition {
+    /// The exports as the config entry spells them, since a new spelling changes a peer's list.
+    exports: Consumers,
+    /// The keys of `exports` by their lowercase form.
+    spellings: BTreeMap<QualifiedName, Vec<QualifiedName>>,
+    /// Slots by peer. A peer has two while one stream replaces another.
+    slots: BTreeMap<PeerName, Vec<u64>>,
+}
+
+impl Partition {
+    pub(super) fn new(store: &Store, name: &str) -> Self {
+        let mut partition = Self::default();
+        partition.reload(store, name, &mut |_, _| {});
+        partition
+    }
+
+    pub(super) fn add(&mut self, peer: &PeerName, slot: u64) {
+        self.slots.entry(peer.clone()).or_default().push(slot);
+    }
+
+    pub(super) fn remove(&mut self, peer: &PeerName, slot: u64) {
+        let Some(slots) = self.slots.get_mut(peer) else { return };
+        slots.retain(|other| *other != slot);
+        if slots.is_empty() {
+            self.slots.remove(peer);
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.slots.is_empty()
+    }
+
+    /// Delivers to each stream its share of a commit, which `store` contains.
+    pub(super) fn route(
+        &mut self,
+        store: &Store,
+        name: &str,
+        commit: &Affected,
+        deliver: &mut Deliver<'_>,
+    ) {
+        if commit.export_list {
+            self.reload(store, name, deliver);
+        }
+        // Gateways can change the list and the synthetic proxies of any peer.
+        if commit.gateways || commit.proxies {
+            for slot in self.slots.values().flatten() {
+                deliver(*slot, &|pending| pending.add_partition_changes(commit));
+            }
+        }
+        for service in commit.services.union(&commit.listing_changed) {
+            let wildcard = |namespace| QualifiedName { namespace, name: "*".into() };
+            let patterns = [
+                service.clone(),
+                wildcard(service.namespace.clone()),
+                wildcard(ALL_NAMESPACES.into()),
+            ];
+            let spelled = patterns.iter().filter_map(|it| self.spellings.get(it)).flatten();
+            let peers = spelled.filter_map(|pattern| self.exports.get(pattern)).flatten();
+            for slot in peers.flat_map(|peer| self.slots_of(peer)) {
+                deliver(*slot, &|pending| pending.add_service(service, commit));
+            }
+        }
+    }
+
+    /// Rereads the exports, and notifies the streams that gained or lost one.
+    pub(super) fn reload(&mut self, store: &Store, name: &str, deliver: &mut Deliver<'_>) {
+        let exports = Reader::new(store).exports(name).peers_by_pattern();
+        for (_, peer) in difference(&self.exports, &exports) {
+            self.slots_of(peer).iter().for_each(|slot| deliver(*slot, &Pending::add_revocation));
+        }
+        for (pattern, peer) in difference(&exports, &self.exports) {
+            for slot in self.slots_of(peer) {
+                deliver(*slot, &|pending| pending.add_export(pattern));
+            }
+        }
+        self.spellings.clear();
+        for pattern in exports.keys() {
+            let namespace = pattern.namespace.to_lowercase().into();
+            let folded = QualifiedName { namespace, name: pattern.name.folded() };
+            self.spellings.entry(folded).or_default().push(pattern.clone());
+        }
+        self.exports = exports;
+    }
+
+    fn slots_of(&self, peer: &PeerName) -> &[u64] {
+        self.slots.get(peer).map(Vec::as_slice).unwrap_or_default()
+    }
+}
+
+/// Returns the exports of `one` that `other` lacks.
+fn difference<'c>(
+    one: &'c Consumers,
+    other: &'c Consumers,
+) -> impl Iterator<Item = (&'c QualifiedName, &'c PeerName)> {
+    static NONE: BTreeSet<PeerName> = BTreeSet::new();
+    one.iter().flat_map(move |(pattern, peers)| {
+        peers.difference(other.get(pattern).unwrap_or(&NONE)).map(move |peer| (pattern, peer))
+    })
+}
