@@ -77,6 +77,8 @@ pub const GROUPS: &[Group] = &[
             counter("client.rpc.failed", "Number of RPC requests that a server did not answer"),
             counter("client.rpc", "Number of requests for which a client agent needed a server"),
             counter("client.rpc.exceeded", "Number of requests that exceeded `limits.rpc_rate`"),
+            counter("client.rpc.delta", "Number of deltas that a client agent applied to a result"),
+            counter("client.rpc.delta_mismatch", "Number of deltas that failed verification, so that the whole result was read"),
             gauge("rpc.queries_blocking", "Number of blocking queries in progress"),
             counter(
                 "rpc.rate_limit.exceeded",
