@@ -114,11 +114,11 @@ impl History {
         Some(bytes)
     }
 
-    fn cost(&self) -> usize {
+    fn cost(&self, query: &dyn ErasedQuery) -> usize {
         const BYTES_PER_ROW: usize = 200;
         let rows = match &self.latest {
             Some(Latest { origin: Origin::FullyVisible, .. }) => self.replaced.len(),
-            Some(Latest { output, .. }) => output.row_count() + self.replaced_cost,
+            Some(Latest { output, .. }) => query.row_count(output.output()) + self.replaced_cost,
             None => self.served.as_ref().map_or(0, Patchable::row_count) + self.replaced_cost,
         };
         ENTRY_COST
@@ -164,7 +164,7 @@ impl Histories {
         let shared = self.0.lock().get_or_insert(&key, rules);
         let mut history = shared.lock();
         let result = access(&mut history);
-        let cost = history.cost();
+        let cost = history.cost(query);
         drop(history);
         // Large results are slow to drop, so that happens outside the lock.
         let _evicted = self.0.lock().record_cost_and_evict(&key, cost);

@@ -367,6 +367,12 @@ impl Reads {
             let mut result = Some(self.fetch(entry, &entry.target, consistency).await);
             while let Some(Ok(snapshot)) = result {
                 entry.publish(consistency, Status::Live(snapshot.clone()));
+                // Hash a whole result now, so that verifying it does not delay the first change.
+                if entry.target.accepts_delta
+                    && let Some(output) = Patchable::of(snapshot.result.output())
+                {
+                    output.digest();
+                }
                 let (version, start) = (snapshot.meta.version, rt::now());
                 let fetched = self
                     .upstream
