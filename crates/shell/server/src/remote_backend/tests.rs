@@ -2,6 +2,7 @@
 
 mod acls;
 mod busy_writer;
+mod deltas;
 mod discovery;
 mod limits;
 

@@ -23,6 +23,8 @@ pub(crate) struct Network {
     listeners: Arc<Mutex<BTreeMap<SocketAddr, (rpc::Acceptor, CancellationToken)>>>,
     /// Pairs of sender and receiver between which no bytes flow.
     cuts: watch::Sender<BTreeSet<(IpAddr, IpAddr)>>,
+    /// Bytes that each host has sent and received.
+    traffic: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
 }
 
 /// The dialer of one host.
@@ -50,6 +52,11 @@ impl Network {
         self.cuts.send_modify(BTreeSet::clear);
     }
 
+    /// Returns the bytes that a host has sent and received since the previous call.
+    pub(crate) fn take_traffic(&self, host: IpAddr) -> usize {
+        self.traffic.lock().remove(&host).unwrap_or(0)
+    }
+
     async fn traverse(&self, link: (IpAddr, IpAddr)) {
         rt::sleep(LATENCY).await;
         self.cuts.subscribe().wait_for(|cuts| !cuts.contains(&link)).await.unwrap();
@@ -65,6 +72,9 @@ impl Network {
         loop {
             let length = from.read(&mut buffer).await?;
             self.traverse(link).await;
+            for host in [link.0, link.1] {
+                *self.traffic.lock().entry(host).or_default() += length;
+            }
             match length {
                 0 => return to.shutdown().await,
                 _ => to.write_all(&buffer[..length]).await?,

@@ -10,11 +10,11 @@ use super::{
 
 type Members = Option<Vec<MemberInstances>>;
 
-const READ_ALL: &str =
+pub(super) const READ_ALL: &str =
     r#"service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }"#;
 const READ_LOCAL: &str = r#"service "db" { policy = "read" } node "n1" { policy = "read" }"#;
 
-async fn commit(cluster: &TestCluster, command: Value) {
+pub(super) async fn commit(cluster: &TestCluster, command: Value) {
     let leader = cluster.client(cluster.leader().await);
     leader.backend().replica.command(from_json(command)).await.unwrap();
 }
@@ -29,7 +29,7 @@ async fn register(cluster: &TestCluster, peer: &str, port: u16) {
     commit(cluster, json!({"Register": registration})).await;
 }
 
-async fn start_with_group() -> (TestCluster, GroupInstances) {
+pub(super) async fn start_with_group() -> (TestCluster, GroupInstances) {
     let cluster = start().await;
     let group = json!({"Kind": "sameness-group", "Name": "regions", "IncludeLocal": true,
         "Members": [{"Peer": "west"}]});
