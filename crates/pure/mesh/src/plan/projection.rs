@@ -34,7 +34,7 @@ impl Basis {
     pub(crate) fn instance_count(&self) -> usize {
         let sets =
             [&self.visible, &self.unfiltered].map(|it| [&it.main.instances, &it.linked.instances]);
-        sets.into_iter().flatten().flatten().map(InstanceSet::len).sum()
+        sets.into_iter().flatten().flatten().map(|set| set.len() + set.hidden_count()).sum()
     }
 }
 
