@@ -93,6 +93,11 @@ impl InstanceSet {
         self.tree.get(position).map(|leaf| &leaf.instance)
     }
 
+    /// Returns `true` if both sets share all their contents. Takes constant time.
+    pub fn ptr_eq(&self, other: &Self) -> bool {
+        self.tree.ptr_eq(&other.tree)
+    }
+
     pub fn to_vec(&self) -> Vec<CheckServiceNode> {
         self.iter().cloned().collect()
     }

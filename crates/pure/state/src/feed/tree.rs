@@ -96,6 +96,10 @@ impl Tree {
         self.0.len
     }
 
+    pub(super) fn ptr_eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+
     fn as_leaf(&self) -> Option<&Leaf> {
         match &self.0.content {
             Content::Leaf(leaf) => Some(leaf),
@@ -237,7 +241,7 @@ impl Differences<'_> {
             visits::record();
             let tops = [self.old.last().copied(), self.new.last().copied()];
             if let [Some(old), Some(new)] = tops
-                && Arc::ptr_eq(&old.0, &new.0)
+                && old.ptr_eq(new)
             {
                 self.position += new.len();
                 self.old.pop();

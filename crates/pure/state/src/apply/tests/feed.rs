@@ -258,6 +258,17 @@ fn one_change_costs_little_in_a_large_service() {
 }
 
 #[test]
+fn digest_of_released_rows_survives_serialization() {
+    let snapshot = include_bytes!("../../../tests/data/release-0.1/snapshot.msgpack");
+    let store = Store::read_snapshot(snapshot).unwrap();
+    let reader = Reader::new(&store);
+    let rows: Vec<_> = store.services.rows.keys().filter_map(|key| reader.instance(key)).collect();
+    assert!(!rows.is_empty());
+    let set = InstanceSet::from(rows);
+    assert_eq!(round_trip(&set).digest(), set.digest());
+}
+
+#[test]
 fn large_service_has_one_dependency() {
     let mut store = web_store(300);
     let dependencies = store.query_tracked(&lookup(Scope::default(), "web", false)).2;
