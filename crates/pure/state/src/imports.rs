@@ -5,7 +5,9 @@
 //! leading parts of a large one are first written with [`crate::Command::StageImported`].
 
 pub use crate::{
-    apply::import_planner::{ImportPlanner, PlannedImport, Withheld},
+    apply::import_planner::{
+        ImportPlanner, PlannedImport, Withheld, affected_services, has_instance,
+    },
     import_quota::{available, total_usage, usage},
     service_patch::ServicePatch,
 };

@@ -1,11 +1,14 @@
-//! Reduces whole services, as peers send them, to the patches that the leader writes to the log.
+//! Reduces the services and deltas that peers send to the patches that the leader writes to the log.
 //!
 //! A patch omits what exceeds a quota, or every health change would log the withheld instances
 //! again. Near a quota, the planner therefore applies the patch to its own copy of the store.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{NodeName, Str, import_quota::ImportUsage, tenancy::DEFAULT};
+use model::{
+    CheckServiceNode, Node, NodeName, NodeService, QualifiedName, Scope, Str,
+    import_quota::ImportUsage, tenancy::DEFAULT,
+};
 
 use super::{
     catalog,
@@ -18,7 +21,7 @@ use crate::{
     ApplyError, ImportedService, Key, Store,
     import_quota::Limits,
     import_usage::Arithmetic,
-    keys::{check_key, name_prefix, service_key_from_name_index},
+    keys::{check_key, name_prefix, node_key, service_key, service_key_from_name_index},
     service_patch::ServicePatch,
 };
 
@@ -62,6 +65,29 @@ impl Withheld {
         Some(Self { instances: upserts.len() as u64, missing, smallest })
     }
 
+    /// Estimates what a service lacks after a delta, from what it lacked `earlier`, what the delta
+    /// itself had withheld, and the exact number of `absent` instances. Returns `None` if the quota
+    /// does not account for a difference.
+    pub fn after_delta(earlier: Option<Self>, delta: Option<Self>, absent: u64) -> Option<Self> {
+        let both = || earlier.iter().chain(&delta);
+        // Both may count the same instances, so a sum would grow with every health change.
+        let outdated =
+            both().map(|part| part.instances.saturating_sub(part.missing.instances)).max()?;
+        let [addition, update] = [0, 1].map(|kind| {
+            both().filter_map(|part| part.smallest[kind]).min_by_key(|growth| growth.bytes)
+        });
+        let instances = absent.saturating_add(outdated);
+        if instances == 0 || (absent > 0 && addition.is_none()) {
+            return None;
+        }
+        let mean_bytes = both().map(|part| part.missing.bytes / part.instances.max(1)).max()?;
+        Some(Self {
+            instances,
+            missing: ImportUsage { instances: absent, bytes: mean_bytes.saturating_mul(instances) },
+            smallest: [addition.filter(|_| absent > 0), update],
+        })
+    }
+
     /// Returns `true` if at least one of the instances could now be imported.
     pub fn fits(&self, available: ImportUsage) -> bool {
         self.smallest.iter().flatten().any(|growth| growth.fits(available))
@@ -86,10 +112,21 @@ impl ImportPlanner {
 
     /// Plans the replacement of a whole service. Its instances must have distinct keys.
     pub fn plan(&mut self, service: &ImportedService) -> PlannedImport {
+        self.plan_update(service, None)
+    }
+
+    /// Plans an update of the instances in `service`, in time proportional to the update. `removed`
+    /// has the node and ID of the instances to remove; `None` removes all others. Keys that are
+    /// unknown or also in `service` are ignored.
+    pub fn plan_update(
+        &mut self,
+        service: &ImportedService,
+        removed: Option<&[(NodeName, Str)]>,
+    ) -> PlannedImport {
         if self.may_depend_on_deferred(service) {
             self.apply_deferred();
         }
-        let patch = self.difference(service);
+        let patch = self.difference(service, removed);
         let charge = patch
             .upserts
             .iter()
@@ -144,7 +181,11 @@ impl ImportPlanner {
         import_patch::patch_service(tx, &self.target, self.limits, patch).unwrap_or_default()
     }
 
-    fn difference(&self, service: &ImportedService) -> ServicePatch {
+    fn difference(
+        &self,
+        service: &ImportedService,
+        removed: Option<&[(NodeName, Str)]>,
+    ) -> ServicePatch {
         let ImportedService { namespace, name, instances, .. } = service;
         let mut patch = ServicePatch::empty(namespace, name);
         let mut received = BTreeSet::new();
@@ -156,13 +197,18 @@ impl ImportPlanner {
                 patch.upserts.push(row.clone());
             }
         }
-        let prefix = name_prefix(&self.target.scope, namespace, name);
-        let stored = self.store.services_by_name.range(&prefix);
-        patch.removed = stored
-            .filter_map(|(key, _)| service_key_from_name_index(key))
-            .filter(|key| !received.contains(key))
-            .filter_map(|key| node_and_id(&key))
-            .collect();
+        let scope = &self.target.scope;
+        let candidates: BTreeSet<Key> = if let Some(removed) = removed {
+            let keys = removed.iter().map(|(node, id)| service_key(scope, node, namespace, id));
+            let services = &self.store.services;
+            keys.filter(|key| services.get(key).is_some_and(|row| row.service.matches(name)))
+                .collect()
+        } else {
+            let prefix = name_prefix(scope, namespace, name);
+            let stored = self.store.services_by_name.range(&prefix);
+            stored.filter_map(|(key, _)| service_key_from_name_index(key)).collect()
+        };
+        patch.removed = candidates.difference(&received).filter_map(node_and_id).collect();
         patch.removed_node_checks = self.stale_node_checks(service);
         patch
     }
@@ -205,6 +251,53 @@ impl ImportPlanner {
         patch.upserts = upserts.collect();
         PlannedImport { patch, withheld }
     }
+}
+
+/// Returns the lowercase names of the stored services that an import of `service` may change as a
+/// side effect, because they share a node with it or lose an instance ID to it.
+pub fn affected_services(
+    store: &Store,
+    scope: &Scope,
+    service: &ImportedService,
+) -> BTreeSet<QualifiedName> {
+    let name_of = |row: &NodeService| QualifiedName {
+        namespace: row.namespace.clone(),
+        name: row.service.folded(),
+    };
+    let mut names = BTreeSet::new();
+    let mut changed_nodes = BTreeSet::new();
+    for instance in &service.instances {
+        let node = &instance.node.node;
+        let key = service_key(scope, node, &service.namespace, &instance.service.id);
+        let moved = store.services.get(&key).filter(|row| !row.service.matches(&service.name));
+        names.extend(moved.map(|row| name_of(row)));
+        if may_change_node(store, scope, instance) && changed_nodes.insert(node.folded()) {
+            let neighbours = catalog::services_on_node(store, scope, node);
+            names.extend(neighbours.iter().map(|row| name_of(row)));
+        }
+    }
+    names
+}
+
+fn may_change_node(store: &Store, scope: &Scope, instance: &CheckServiceNode) -> bool {
+    let name = &instance.node.node;
+    let Some(stored) = store.nodes.get(&node_key(scope, name)) else { return false };
+    let received = Node {
+        partition: stored.partition.clone(),
+        peer_name: stored.peer_name.clone(),
+        create_index: stored.create_index,
+        modify_index: stored.modify_index,
+        ..Node::clone(&instance.node)
+    };
+    received != **stored
+        || instance.checks.iter().any(|check| check.service_id.is_empty())
+        || !catalog::instance_check_keys(store, scope, name, DEFAULT, "").is_empty()
+}
+
+/// Returns `true` if the store has any version of a received instance.
+pub fn has_instance(store: &Store, scope: &Scope, instance: &CheckServiceNode) -> bool {
+    let NodeService { namespace, id, .. } = &*instance.service;
+    store.services.get(&service_key(scope, &instance.node.node, namespace, id)).is_some()
 }
 
 /// Returns the node and the ID in the key of an instance or a check.
