@@ -102,7 +102,9 @@ impl Pump {
         let mut finished_exports = self.peerings.offload.finished_exports();
         let mut inquiries = self.new_inquiry_driver();
         let mut health = self.peerings.replica.consensus().health();
+        let mut recorded = [0; 2];
         loop {
+            self.record_metrics(&mut recorded);
             inquiries.drain(&mut self.link);
             let cannot_write = health.borrow_and_update().rejection_reason().is_some();
             if cannot_write != self.link.status().cannot_write {
@@ -199,6 +201,21 @@ impl Pump {
 
     fn handle(&mut self, event: Event) {
         self.link.handle(event, self.peerings.replica.clock().millis());
+    }
+
+    /// Adds to the server's counters what the link has counted since `recorded`.
+    fn record_metrics(&self, recorded: &mut [u64; 2]) {
+        let status = self.link.status();
+        let counters = [
+            ("peering.deltas_received", status.deltas_received),
+            ("peering.repairs", status.repairs),
+        ];
+        for ((name, count), recorded) in counters.into_iter().zip(recorded) {
+            let added = count.saturating_sub(std::mem::replace(recorded, count));
+            if added > 0 {
+                self.peerings.replica.metrics().add(name, added as f64);
+            }
+        }
     }
 
     /// Handles a whole service of many instances, which only a peer without deltas sends.
