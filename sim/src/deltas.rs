@@ -28,8 +28,10 @@ const DISRUPTIONS: usize = 2;
 /// topologies.
 const STAGED_IMPORT_PERIOD: u64 = 21;
 /// The counters of applied deltas, with their names in the report.
-const DELTA_COUNTERS: [(&str, &str); 2] =
-    [("client.rpc.delta", "deltas to the client agent"), ("peering.deltas", "deltas to the peer")];
+const DELTA_COUNTERS: [(&str, &str); 2] = [
+    ("client.rpc.delta", "deltas to the client agent"),
+    ("peering.deltas_received", "deltas to the peer"),
+];
 
 /// Runs a seed on this thread. `epoch` is the Unix time at which the virtual clocks start.
 pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Report {
