@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{Scope, ServiceName, Str, Tenancy};
+use model::{Scope, ServiceName, Str, Tenancy, acl::Authorizer};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -78,6 +78,13 @@ impl Endpoints {
     /// Returns a checksum of the endpoints and the error, in constant time.
     pub fn digest(&self) -> u64 {
         self.endpoints.digest() ^ self.error.map_or(0, |error| mix(error as u64 + 1))
+    }
+
+    /// Returns `true` if `authorizer` is known to allow reading every instance behind this
+    /// unfiltered result that is not behind `old`.
+    pub fn adds_only_visible_rows(&self, old: &Self, authorizer: &Authorizer) -> bool {
+        let old = old.basis.as_deref();
+        self.basis.as_ref().is_some_and(|new| new.adds_only_visible_rows(old, authorizer))
     }
 
     /// Returns the changes since `old`, or `None` if the whole list is no longer than they are.

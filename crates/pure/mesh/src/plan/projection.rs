@@ -5,10 +5,13 @@ use std::{fmt, mem};
 use imbl::OrdMap;
 use model::{
     CheckServiceNode, CheckStatus, ServiceKind, ServiceName, Str,
+    acl::Authorizer,
     catalog::{PeerMeta, selectors::InstanceFilter},
     prepared_query::PreparedQueryService,
 };
-use state::{Reader, ServiceQuery, feed::InstanceSet, matches_criteria, spelling};
+use state::{
+    Reader, ServiceQuery, feed::InstanceSet, matches_criteria, query::AclVisible, spelling,
+};
 
 use super::endpoint_list::{Endpoint, EndpointList, Health};
 
@@ -31,6 +34,25 @@ pub(crate) struct Lookups {
 }
 
 impl Basis {
+    pub(super) fn adds_only_visible_rows(
+        &self,
+        old: Option<&Self>,
+        authorizer: &Authorizer,
+    ) -> bool {
+        let is_visible = |row: &CheckServiceNode| row.is_visible_to(authorizer);
+        let check = |new: &Projection, old: Option<&Projection>| {
+            let Some(new) = &new.instances else { return true };
+            match old.and_then(|old| old.instances.as_ref()) {
+                Some(old) => {
+                    new.changes_from(old).into_iter().filter_map(|(_, row)| row).all(is_visible)
+                }
+                None => new.iter().all(is_visible),
+            }
+        };
+        check(&self.visible.main, old.map(|old| &old.visible.main))
+            && check(&self.visible.linked, old.map(|old| &old.visible.linked))
+    }
+
     pub(crate) fn instance_count(&self) -> usize {
         let sets =
             [&self.visible, &self.unfiltered].map(|it| [&it.main.instances, &it.linked.instances]);

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use model::{
-    CheckServiceNode, Scope, ServiceKind, ServiceName, Str, Tenancy,
-    acl::Required,
+    Caller, CheckServiceNode, Scope, ServiceKind, ServiceName, Str, Tenancy,
+    acl::{Authorizer, Required},
     catalog::{CONSUL_SERVICE_NAME, PeerMeta},
     config_entry::Entries,
     member::tag::{GRPC_TLS_PORT, READ_REPLICA},
@@ -44,6 +44,22 @@ impl Query for EndpointsQuery {
 
     fn is_filtered(&self) -> bool {
         true
+    }
+
+    /// Each calling service has its own rules, so without this each would copy a large upstream.
+    fn is_fully_visible(&self, output: &Endpoints, authorizer: &Authorizer) -> bool {
+        let required = match self {
+            Self::Connect { scope, namespace, name, .. }
+            | Self::Prepared { scope, namespace, name, .. } => {
+                let lookup = lookup(scope, namespace, name, true);
+                state::query::StoreQuery::permissions(&lookup, KeyListPolicy::Disabled)
+            }
+            Self::Service { .. } => Required::Nothing,
+            // Their endpoints come from instances that are not in the basis.
+            Self::LocalGateways { .. } | Self::Servers => return false,
+        };
+        required.check(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission)).is_ok()
+            && output.adds_only_visible_rows(&Endpoints::default(), authorizer)
     }
 
     fn is_cacheable(&self) -> bool {

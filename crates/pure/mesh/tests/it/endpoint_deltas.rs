@@ -8,7 +8,7 @@ use mesh::{
 };
 use model::{Scope, Tenancy, acl::Authorizer};
 use serde_json::{Value, json};
-use state::{Envelope, FORMAT, Reader, RequestId, msgpack};
+use state::{Envelope, FORMAT, Reader, RequestId, msgpack, query::Query};
 
 use crate::{
     cluster::{Cluster, plan_query},
@@ -151,6 +151,34 @@ fn one_check_of_a_large_service_is_one_short_delta_and_wakes_no_plan() {
             assert_eq!(new.healthy_count() + 1, old.healthy_count());
             let copied = old.iter().zip(new.iter()).filter(|(a, b)| !std::ptr::eq(*a, *b));
             assert!(copied.count() <= 64, "the list was built again");
+        }
+    }
+}
+
+#[test]
+fn unfiltered_result_is_shared_only_with_rules_that_read_all_of_its_inputs() {
+    let mut cluster = Cluster::new();
+    for port in 1..20 {
+        cluster.register(&format!("node-{port}"), &sidecar("db", port), "passing");
+    }
+    cluster.add_peer("east", "east.consul");
+    add_gateways(&mut cluster);
+    let query = connect(Scope::default(), "");
+    let old = query.read(&cluster.reader());
+    let all = r#"service_prefix "" { policy = "read" }
+        node_prefix "node-" { policy = "read" }"#;
+    let acl = authorizer(&[all]);
+    assert!(query.is_fully_visible(&old, &acl));
+    for denied in [r#"service "db""#, r#"service "terminating-gateway""#, r#"node "node-7""#] {
+        let acl = authorizer(&[all, &format!(r#"{denied} {{ policy = "deny" }}"#)]);
+        assert!(!query.is_fully_visible(&old, &acl), "{denied}");
+    }
+    for service in [sidecar("db", 30), json!({"ID": "db", "Service": "db", "Port": 1})] {
+        for (node, is_visible) in [("node-30", true), ("hidden", false)] {
+            let old = query.read(&cluster.reader());
+            cluster.register(node, &service, "passing");
+            let new = query.read_since(&old, &cluster.reader());
+            assert_eq!(new.adds_only_visible_rows(&old, &acl), is_visible, "{node}: {service}");
         }
     }
 }
