@@ -214,7 +214,7 @@ fn live_status(
     let too_large = |link: &LinkStatus| {
         let (service, bytes) = link.too_large.first_key_value()?;
         Some(format!(
-            "{service} is not exported: its size of {bytes} bytes exceeds the 8 MiB limit, so the peer keeps its previous data"
+            "{service} is not exported: its size of {bytes} bytes exceeds the 8 MiB limit of a Consul or Proconsul 0.3 peer, which keeps its previous data; upgrade the peer, or reduce the service's instances or metadata"
         ))
     };
     let too_large_at_peer = |link: &LinkStatus| {
@@ -223,8 +223,9 @@ fn live_status(
             named.map(|(service, bytes)| format!("{:?} ({bytes} bytes)", &**service)).collect();
         (!named.is_empty()).then(|| {
             format!(
-                "the peer cannot send {}: the maximum for one service is 8 MiB; reduce its \
-                 instances or metadata there, or stop exporting it",
+                "the peer cannot send {}: the maximum for one service is 8 MiB before Proconsul \
+                 0.4; upgrade the peer, reduce the service's instances or metadata there, or stop \
+                 exporting it",
                 named.join(", ")
             )
         })
