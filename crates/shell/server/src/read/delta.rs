@@ -113,9 +113,16 @@ impl Patchable {
 
     /// Returns `true` if `authorizer` is known to allow reading every row that `old` lacks.
     pub(crate) fn adds_only_visible_rows(&self, old: &Self, authorizer: &Authorizer) -> bool {
-        let (Self::Instances(new), Self::Instances(old)) = (self, old) else { return false };
-        let mut added = new.changes_from(old).into_iter().filter_map(|(_, row)| row);
-        added.all(|row| row.is_visible_to(authorizer))
+        match (self, old) {
+            (Self::Instances(new), Self::Instances(old)) => {
+                let mut added = new.changes_from(old).into_iter().filter_map(|(_, row)| row);
+                added.all(|row| row.is_visible_to(authorizer))
+            }
+            (Self::Endpoints(new), Self::Endpoints(old)) => {
+                new.adds_only_visible_rows(old, authorizer)
+            }
+            _ => false,
+        }
     }
 }
 

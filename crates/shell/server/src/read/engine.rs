@@ -354,13 +354,9 @@ impl QueryEngine {
         let Some(authorizer) = identity.authorizer().filter(|_| query.is_filtered()) else {
             return (all, false);
         };
-        if query.shares_filtered_results() {
+        // The history of an incremental query already shares its filtered results.
+        if query.shares_filtered_results() && !query.is_incremental() {
             return all.state().filtered_results.get_or_compute(authorizer, || {
-                if query.is_incremental()
-                    && let Some(filtered) = self.filter_unless_visible(query, &all, authorizer)
-                {
-                    return filtered;
-                }
                 let (value, is_filtered) = self.run_restricted(query, authorizer);
                 (all.filtered(value), is_filtered)
             });
