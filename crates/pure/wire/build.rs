@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     prost_build::Config::new()
         // Ordered maps make the encoding deterministic.
         .btree_map(["."])
+        .boxed(".hashicorp.consul.internal.peerstream.ReplicationMessage.Response.Delta")
         .skip_debug(SECRET)
         .enable_type_names()
         .type_name_domain(["."], "type.googleapis.com")
