@@ -156,6 +156,7 @@ impl Driver {
     /// Sends up to `count` frames.
     fn send_frames(&mut self, count: usize) {
         let exports = StoreExports {
+            cache: &peering::ExportCache::default(),
             store: Arc::new(self.store.clone()),
             datacenter: &"dc1".into(),
             partition: "default",

@@ -173,6 +173,7 @@ fn upsert_payload(url: &str, nonce: &str, id: &str, resource: Any) -> Payload {
         resource: Some(resource),
         operation: Operation::Upsert as i32,
         unchanged: None,
+        delta: None,
     })
 }
 

@@ -31,6 +31,7 @@ async fn rejects_and_reports_protocol_violations() {
         operation: 2,
         resource: None,
         unchanged: None,
+        delta: None,
     };
     mallory.send(Payload::Response(unsupported)).await;
     assert!(mallory.wait_for_ack("3").await.unwrap().message.contains("unsupported operation"));

@@ -89,6 +89,7 @@ impl MockPeer {
             resource: Some(Any { type_url: TRUST_BUNDLE.into(), value: bundle.encode_to_vec() }),
             operation: Operation::Upsert.into(),
             unchanged: None,
+            delta: None,
         };
         let message = ReplicationMessage { payload: Some(Payload::Response(upsert)) };
         self.outbound.try_send(message).unwrap();

@@ -12,7 +12,7 @@ mod row;
 pub use flatten::flatten_namespace;
 use model::catalog::SIDECAR_SUFFIX;
 use model::tenancy::DEFAULT;
-use model::{CheckServiceNode, CheckStatus, NodeName, Protocol, ServiceKind, Str};
+use model::{CheckServiceNode, CheckStatus, NodeName, Protocol, ServiceKind, ServiceName, Str};
 use wire::common::EnterpriseMeta;
 use wire::peerstream::ExportedService;
 use wire::service::{
@@ -20,6 +20,7 @@ use wire::service::{
     ServiceConnect,
 };
 
+use crate::delta::key_hash;
 use crate::identity::{ClusterIdentity, WireName, bare_name, proxy_name, wire_tenancy_name};
 use crate::source::ChainTarget;
 
@@ -64,9 +65,53 @@ pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> Ex
     let nodes = sorted_exportable(endpoints)
         .into_iter()
         .enumerate()
-        .map(|(index, endpoints)| plan.build_instance(index, endpoints))
+        .map(|(index, endpoints)| plan.build_instance(index as u64, endpoints))
         .collect();
     ExportedService { nodes }
+}
+
+/// Builds an instance of a synthetic proxy that has many endpoints. It is numbered by its key, so
+/// that adding an endpoint renumbers no other, and it lacks the SNI, so that all peers can share it.
+pub(crate) fn shared_proxy_instance(
+    plan: &ProxyPlan<'_>,
+    endpoint: &CheckServiceNode,
+) -> Option<WireInstance> {
+    let endpoint = sorted_exportable(std::slice::from_ref(endpoint)).pop()?;
+    let number = key_hash(&endpoint.node.node, &endpoint.service.id);
+    let mut instance = plan.build_instance(number, endpoint);
+    instance.service.as_mut()?.connect.as_mut()?.peer_meta.as_mut()?.sni.clear();
+    Some(instance)
+}
+
+/// Rewrites the names in a payload for the `exported` name. `flatten` is for a peer without
+/// namespaces.
+pub fn adapt_names(payload: &mut ExportedService, exported: &str, flatten: bool) {
+    match_listed_case(payload, exported);
+    if flatten {
+        flatten_namespace(payload, exported);
+    }
+}
+
+/// Rewrites the service names in `message` to the letter case used on the exported service list.
+/// Consul compares names case-sensitively, and would remove instances whose service name is not on
+/// the next list.
+fn match_listed_case(message: &mut ExportedService, exported: &str) {
+    let listed_spelling = |name: &str| {
+        let suffix = exported.get(exported.len().checked_sub(name.len())?..)?;
+        (suffix != name && ServiceName::of(suffix).matches_ascii(name)).then(|| suffix.to_owned())
+    };
+    for instance in &mut message.nodes {
+        if let Some(service) = &mut instance.service
+            && let Some(name) = listed_spelling(&service.service)
+        {
+            service.service = name;
+        }
+        for check in &mut instance.checks {
+            if let Some(name) = listed_spelling(&check.service_name) {
+                check.service_name = name;
+            }
+        }
+    }
 }
 
 /// Returns `true` if the two lists of endpoints yield the same payloads. They may differ in the
@@ -134,7 +179,7 @@ impl ProxyPlan<'_> {
             .collect()
     }
 
-    fn build_instance(&self, index: usize, endpoint: &CheckServiceNode) -> WireInstance {
+    fn build_instance(&self, index: u64, endpoint: &CheckServiceNode) -> WireInstance {
         let bare = bare_name(self.service);
         let proxy = proxy_name(bare);
         // If the endpoint has no service ID, the name is used without an `-instance-N` suffix.

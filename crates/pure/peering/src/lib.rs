@@ -7,14 +7,16 @@
 //! - [`Link`] is one stream. It consumes frames, export changes, import results and timer events,
 //!   and produces frames and [`Effect`]s.
 //! - Export: the link reads current data through an [`ExportSource`], which [`StoreExports`]
-//!   implements on the state store, and [`export`] builds the payloads.
+//!   implements on the state store, and [`export`] builds the payloads. [`ExportCache`] encodes
+//!   each instance once for all links.
 //! - Import: [`import`] validates untrusted payloads into [`ImportRequest`]s, and [`ImportWriter`]
 //!   plans the Raft commands for them. A resource is acknowledged only after it is committed.
 //! - Lifecycle: [`Backoff`] schedules redials, [`Termination`] tells a peer about a deletion, and
 //!   [`reported_state()`] derives the state shown by the API.
 //!
 //! The stream is compatible with Consul. Between two Proconsul clusters, heartbeats also carry
-//! proofs: digests with which the importer verifies that its copy is complete.
+//! proofs: digests with which the importer verifies that its copy is complete. Services then travel
+//! as [`delta`]s.
 //!
 //! The wire format is described in docs/internals/peering-protocol.md, from "Messages" onwards.
 
@@ -23,6 +25,7 @@ mod proof;
 mod resource;
 mod truncate;
 
+pub mod delta;
 pub mod identity;
 pub mod source;
 
@@ -32,12 +35,15 @@ mod pruning;
 pub mod export;
 pub mod import;
 
+mod encoded;
 mod resume;
 
 pub mod link;
 
 mod write_attempt;
 
+mod export_cache;
+mod export_view;
 mod store_route;
 
 mod import_writer;
@@ -52,6 +58,8 @@ mod rejection;
 
 pub use backoff::Backoff;
 pub use code::Code;
+pub use encoded::EncodedService;
+pub use export_cache::{ExportCache, ExportJob};
 pub use identity::{ClusterIdentity, WireName};
 pub use import::{ImportError, ImportRequest};
 pub use import_writer::{ImportStep, ImportWriter, ImportWriterOptions};
@@ -64,7 +72,7 @@ pub use rejection::classify_rejection;
 pub use reported_state::{ConnectEvent, StreamRecord, reported_state};
 pub use resource::Resource;
 pub use resume::StoredServices;
-pub use source::{ChainTarget, ExportSource, MeshRoute};
+pub use source::{CacheLease, ChainTarget, ExportSource, MeshRoute};
 pub use store_exports::StoreExports;
 pub use store_route::{Export, best_status, target_name, used_resolvers};
 pub use termination::Termination;

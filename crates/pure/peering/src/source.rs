@@ -1,16 +1,23 @@
 //! The interface through which a link reads the data to export.
 
-use std::collections::BTreeSet;
+use std::{any::Any, collections::BTreeSet, sync::Arc, task::Poll};
 
 use model::{CheckServiceNode, CheckStatus, Protocol, Str};
 
+use crate::encoded::EncodedService;
 use crate::identity::{ClusterIdentity, WireName};
+
+/// A handle that keeps the data of one export cached.
+pub type CacheLease = Arc<dyn Any + Send + Sync>;
 
 /// A snapshot of the data exported to one peer.
 ///
 /// A link reads the source only inside `poll_transmit`, and builds each payload from the latest
 /// data just before sending it. Every change must be reported through [`crate::ExportsChanged`]. An
 /// unreported change is sent late or never.
+///
+/// A method returns [`Poll::Pending`] while its data is being prepared. The link then sends other
+/// resources, and asks again in the next `poll_transmit`.
 pub trait ExportSource {
     /// Returns the exported service names in sorted order, excluding `consul`.
     ///
@@ -27,15 +34,26 @@ pub trait ExportSource {
     /// is disabled.
     fn is_proxied(&self, service: &str) -> bool;
 
-    /// Returns the local instances of `service`, including their service and node checks.
-    fn instances(&self, service: &str) -> Vec<CheckServiceNode>;
+    /// Returns a handle that the link holds while it exports `service`, if the source has a cache.
+    fn lease(&self, _service: &str) -> Option<CacheLease> {
+        None
+    }
+
+    /// Returns the local instances of `service`. `flatten` is for a peer without namespaces.
+    fn instances(&self, service: &str, flatten: bool) -> Poll<EncodedService>;
+
+    /// Returns the synthetic proxy of `service` for a peer that accepts deltas and dials its
+    /// sidecars. Returns `None` if they are few enough to be read with [`Self::mesh_route`].
+    fn direct_proxy(&self, _service: &str) -> Poll<Option<EncodedService>> {
+        Poll::Ready(None)
+    }
 
     /// Returns the partition's mesh gateways, or `None` if they are not known yet. No synthetic
     /// proxies are sent while the result is `None`.
     fn gateways(&self) -> Option<Vec<CheckServiceNode>>;
 
     /// Returns the data of the synthetic proxy of `service`, other than the mesh gateways.
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> MeshRoute;
+    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<MeshRoute>;
 
     /// Returns the identity of the local cluster.
     fn identity(&self) -> ClusterIdentity;

@@ -1,16 +1,32 @@
 //! Export source backed by a snapshot of the state store.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    cell::Cell,
+    collections::BTreeSet,
+    sync::Arc,
+    task::{Poll, ready},
+};
 
-use model::{CheckServiceNode, QualifiedName, ServiceName, Str, tenancy::DEFAULT};
+use model::{
+    CheckServiceNode, QualifiedName, Scope, ServiceName, Str, config_entry::Subset,
+    tenancy::DEFAULT,
+};
 use state::{
-    Reader, Store,
+    Key, Reader, Store,
     exports::{Affected, is_mesh_service},
+    feed::InstanceGroup,
 };
 
+use crate::export_view::{Contents, Tally, View, ViewKind};
+use crate::identity::is_unqualified;
+use crate::store_route::{Export, Members};
 use crate::{
-    ClusterIdentity, ExportSource, ExportsChanged, MeshRoute, WireName, store_route::Export,
+    CacheLease, ClusterIdentity, EncodedService, ExportCache, ExportSource, ExportsChanged,
+    MeshRoute, WireName,
 };
+
+/// Maximum number of sidecars that are numbered by position for a peer that accepts deltas.
+const MAX_POSITIONAL_SIDECARS: usize = 16;
 
 /// A view of the state store that provides the data exported to one peer. A [`crate::Link`] reads
 /// it whenever the stream can send.
@@ -18,6 +34,7 @@ use crate::{
 pub struct StoreExports<'s> {
     /// Snapshot of the state store that exports are read from.
     pub store: Arc<Store>,
+    pub cache: &'s ExportCache,
     pub datacenter: &'s Str,
     /// Partition of the peering.
     pub partition: &'s str,
@@ -34,6 +51,26 @@ pub struct StoreExports<'s> {
 }
 
 impl StoreExports<'_> {
+    /// Reads a view of the instances of `name`, which is cached under the exported name `export`.
+    fn view(
+        &self,
+        export: &str,
+        name: &QualifiedName,
+        members: Members,
+        kind: ViewKind,
+    ) -> Poll<Contents> {
+        let scope = Scope::local(self.partition);
+        let group = match members {
+            Members::Sidecars => InstanceGroup::mesh(&scope, &name.namespace, &name.name),
+            Members::Typical => InstanceGroup::named(&scope, &name.namespace, &name.name),
+        };
+        self.cache.read(&self.store, Key::of(&[self.partition, export]), View { group, kind })
+    }
+
+    fn export<'a>(&'a self, reader: &'a Reader<'a>, service: &'a QualifiedName) -> Export<'a> {
+        Export { reader, datacenter: self.datacenter, partition: self.partition, service }
+    }
+
     /// Converts a wire name to a store name.
     fn store_name(&self, name: &str) -> QualifiedName {
         let WireName { namespace, name, .. } = WireName::parse(name, self.partition);
@@ -76,18 +113,50 @@ impl ExportSource for StoreExports<'_> {
             && is_mesh_service(&Reader::new(&self.store), self.partition, &self.store_name(service))
     }
 
-    fn instances(&self, service: &str) -> Vec<CheckServiceNode> {
-        Reader::new(&self.store).exported_instances(self.partition, &self.store_name(service))
+    fn lease(&self, service: &str) -> Option<CacheLease> {
+        Some(self.cache.lease(Key::of(&[self.partition, service])))
+    }
+
+    fn instances(&self, service: &str, flatten: bool) -> Poll<EncodedService> {
+        // In the default namespace, all kinds of peer share one encoding.
+        let flatten = flatten && !is_unqualified(service);
+        let kind = ViewKind::Service { name: service.into(), flatten };
+        self.view(service, &self.store_name(service), Members::Typical, kind)
+            .map(|view| view.encoded)
+    }
+
+    fn direct_proxy(&self, service: &str) -> Poll<Option<EncodedService>> {
+        let name = self.store_name(service);
+        let members = Members::Sidecars;
+        let all = ViewKind::Target { members, subset: Subset::default() };
+        if ready!(self.view(service, &name, members, all)).count() <= MAX_POSITIONAL_SIDECARS {
+            return Poll::Ready(None);
+        }
+        let identity = self.identity();
+        let sni = identity.sni(&WireName::parse(service, self.partition), self.peer_name);
+        let protocol = self.export(&Reader::new(&self.store), &name).protocol();
+        let kind = ViewKind::DirectProxy { name: service.into(), identity, protocol };
+        self.view(service, &name, members, kind).map(|view| Some(view.encoded.with_sni(sni)))
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
         Some(Reader::new(&self.store).mesh_gateways(self.partition))
     }
 
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> MeshRoute {
-        let (reader, service) = (&Reader::new(&self.store), &self.store_name(service));
-        Export { reader, datacenter: self.datacenter, partition: self.partition, service }
-            .route(has_gateways)
+    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<MeshRoute> {
+        let is_pending = Cell::new(false);
+        let summarize = |target: &QualifiedName, members: Members, subset: &Subset| {
+            let kind = ViewKind::Target { members, subset: subset.clone() };
+            let Poll::Ready(view) = self.view(service, target, members, kind) else {
+                is_pending.set(true);
+                return Tally::default().summary();
+            };
+            view.tally.summary()
+        };
+        let reader = Reader::new(&self.store);
+        let route =
+            self.export(&reader, &self.store_name(service)).route_with(has_gateways, &summarize);
+        if is_pending.get() { Poll::Pending } else { Poll::Ready(route) }
     }
 
     fn identity(&self) -> ClusterIdentity {
@@ -149,7 +218,7 @@ fn wire_name(partition: &str, QualifiedName { namespace, name }: QualifiedName) 
 #[cfg(test)]
 mod tests {
     use model::{
-        ConfigEntry, Namespace, Node, NodeService, Scope, Tenancy, catalog::Registration,
+        ConfigEntry, Namespace, Node, NodeService, Tenancy, catalog::Registration,
         tenancy::default_name,
     };
     use state::{Command, Envelope, FORMAT, RequestId};
@@ -207,6 +276,7 @@ mod tests {
         }
         let exports = StoreExports {
             store: Arc::new(store),
+            cache: &ExportCache::default(),
             datacenter: &"dc1".into(),
             partition: "default",
             peer_name: "east",

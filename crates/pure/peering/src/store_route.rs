@@ -31,9 +31,34 @@ pub struct Export<'a> {
     pub service: &'a QualifiedName,
 }
 
+/// A selection among the instances that belong to a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Members {
+    /// Sidecars and Connect-native instances.
+    Sidecars,
+    /// The service's own instances, which a terminating gateway dials.
+    Typical,
+}
+
+impl Members {
+    pub(crate) fn includes(self, instance: &CheckServiceNode) -> bool {
+        self == Self::Sidecars || instance.service.kind.is_typical()
+    }
+}
+
+/// The facts that a route needs about a set of instances.
+#[derive(Debug)]
+pub(crate) struct Summary {
+    /// The result of [`best_status`].
+    pub(crate) health: CheckStatus,
+    pub(crate) certificate_names: BTreeSet<ServiceName>,
+}
+
+type Summarize<'a> = &'a dyn Fn(&QualifiedName, Members, &Subset) -> Summary;
+
 /// The instances that accept mesh connections for one chain target.
 struct TargetInstances {
-    sidecars: Vec<CheckServiceNode>,
+    sidecars: Summary,
     terminating_gateways: Vec<CheckServiceNode>,
     /// Best status of the instances behind the terminating gateways.
     terminated_health: CheckStatus,
@@ -41,12 +66,19 @@ struct TargetInstances {
 
 impl Export<'_> {
     pub fn route(self, has_gateways: bool) -> MeshRoute {
+        self.route_with(has_gateways, &|name, members, subset| {
+            self.summarize(name, members, subset)
+        })
+    }
+
+    /// Builds the route from summaries that the caller supplies.
+    pub(crate) fn route_with(self, has_gateways: bool, summarize: Summarize<'_>) -> MeshRoute {
         let route = MeshRoute { protocol: self.protocol(), ..MeshRoute::default() };
         if has_gateways {
-            return self.through_gateways(route);
+            return self.through_gateways(route, summarize);
         }
         match self.reader.sidecars(self.partition, self.service) {
-            sidecars if sidecars.is_empty() => self.through_terminating_gateways(route),
+            sidecars if sidecars.is_empty() => self.through_terminating_gateways(route, summarize),
             direct_endpoints => MeshRoute { direct_endpoints, ..route },
         }
     }
@@ -63,8 +95,10 @@ impl Export<'_> {
         let chain = self.chain()?;
         let is_virtual = matches!(chain.nodes.get(&chain.start_node)?, ChainNode::Router { .. })
             && self.reader.exported_instances(self.partition, self.service).is_empty();
+        let summarize: Summarize<'_> =
+            &|name, members, subset| self.summarize(name, members, subset);
         let works = |target: &discovery_chain::ChainTarget| {
-            let instances = self.instances(&target_name(target), &target.subset);
+            let instances = self.instances(&target_name(target), &target.subset, summarize);
             self.is_local(target) && instances.health(&target.subset) != CheckStatus::Critical
         };
         used_resolvers(&chain).into_iter().find_map(|resolver| {
@@ -97,32 +131,29 @@ impl Export<'_> {
     }
 
     /// All services of a valid chain have this protocol.
-    fn protocol(self) -> Protocol {
+    pub(crate) fn protocol(self) -> Protocol {
         let QualifiedName { namespace, name } = self.service;
         let tenancy = Tenancy { partition: self.partition.into(), namespace: namespace.clone() };
         let defaults = self.reader.service_defaults(&tenancy, name);
         discovery_chain::protocol(defaults, self.reader.proxy_defaults(self.partition))
     }
 
-    fn through_gateways(self, mut route: MeshRoute) -> MeshRoute {
+    fn through_gateways(self, mut route: MeshRoute, summarize: Summarize<'_>) -> MeshRoute {
         route.target_health = CheckStatus::Critical;
         let Some(chain) = self.chain() else { return route };
         for target in self.local_targets(&chain) {
-            let instances = self.instances(&target_name(target), &target.subset);
+            let instances = self.instances(&target_name(target), &target.subset, summarize);
             route.target_health = route.target_health.min(instances.health(&target.subset));
             // Names are case-insensitive in the catalog, but not in a certificate's URI.
-            let mut names: Vec<&ServiceName> =
-                instances.sidecars.iter().map(certificate_name).collect();
-            names.push(&target.service);
-            names.sort();
-            names.dedup();
-            route.other_targets.extend(names.into_iter().map(|name| identity(target, name)));
+            let mut names = instances.sidecars.certificate_names;
+            names.insert(target.service.clone());
+            route.other_targets.extend(names.iter().map(|name| identity(target, name)));
         }
         route
     }
 
-    fn through_terminating_gateways(self, route: MeshRoute) -> MeshRoute {
-        let instances = self.instances(self.service, &Subset::default());
+    fn through_terminating_gateways(self, route: MeshRoute, summarize: Summarize<'_>) -> MeshRoute {
+        let instances = self.instances(self.service, &Subset::default(), summarize);
         MeshRoute {
             direct_endpoints: instances.terminating_gateways,
             target_health: instances.terminated_health,
@@ -141,17 +172,31 @@ impl Export<'_> {
             && *target.partition == *self.partition
     }
 
-    fn instances(self, name: &QualifiedName, subset: &Subset) -> TargetInstances {
+    fn instances(
+        self,
+        name: &QualifiedName,
+        subset: &Subset,
+        summarize: Summarize<'_>,
+    ) -> TargetInstances {
         let terminating_gateways = terminating_gateways(self.reader, self.partition, name);
-        let terminated = if terminating_gateways.is_empty() {
-            Vec::new()
+        let terminated_health = if terminating_gateways.is_empty() {
+            CheckStatus::Critical
         } else {
-            in_subset(self.reader.exported_instances(self.partition, name), subset)
+            summarize(name, Members::Typical, subset).health
         };
-        TargetInstances {
-            sidecars: in_subset(self.reader.sidecars(self.partition, name), subset),
-            terminating_gateways,
-            terminated_health: best_status(&terminated, subset),
+        let sidecars = summarize(name, Members::Sidecars, subset);
+        TargetInstances { sidecars, terminating_gateways, terminated_health }
+    }
+
+    fn summarize(self, name: &QualifiedName, members: Members, subset: &Subset) -> Summary {
+        let mut instances = match members {
+            Members::Sidecars => self.reader.sidecars(self.partition, name),
+            Members::Typical => self.reader.exported_instances(self.partition, name),
+        };
+        instances.retain(subset_filter(subset));
+        Summary {
+            health: best_status(&instances, subset),
+            certificate_names: instances.iter().map(certificate_name).cloned().collect(),
         }
     }
 }
@@ -160,7 +205,7 @@ impl TargetInstances {
     fn health(&self, subset: &Subset) -> CheckStatus {
         let terminated =
             best_status(&self.terminating_gateways, subset).max(self.terminated_health);
-        best_status(&self.sidecars, subset).min(terminated)
+        self.sidecars.health.min(terminated)
     }
 }
 
@@ -205,12 +250,13 @@ pub fn best_status(instances: &[CheckServiceNode], subset: &Subset) -> CheckStat
 }
 
 /// An invalid filter selects nothing, as it does for proxies.
-fn in_subset(mut instances: Vec<CheckServiceNode>, subset: &Subset) -> Vec<CheckServiceNode> {
-    if !subset.filter.is_empty() {
-        let filter = InstanceFilter::new(&subset.filter).ok();
-        instances.retain(|it| filter.as_ref().and_then(|filter| filter.matches(it)) == Some(true));
+pub(crate) fn subset_filter(subset: &Subset) -> impl Fn(&CheckServiceNode) -> bool {
+    let filter = (!subset.filter.is_empty()).then(|| InstanceFilter::new(&subset.filter));
+    move |instance| match &filter {
+        Some(Ok(filter)) => filter.matches(instance) == Some(true),
+        Some(Err(_)) => false,
+        None => true,
     }
-    instances
 }
 
 /// Returns `None` if the chain starts with a router or a splitter.
@@ -225,7 +271,7 @@ pub fn target_name(target: &discovery_chain::ChainTarget) -> QualifiedName {
     QualifiedName { namespace: target.namespace.clone(), name: target.service.clone() }
 }
 
-fn certificate_name(instance: &CheckServiceNode) -> &ServiceName {
+pub(crate) fn certificate_name(instance: &CheckServiceNode) -> &ServiceName {
     match instance.service.kind {
         ServiceKind::ConnectProxy => &instance.service.proxy.destination_service_name,
         _ => &instance.service.service,

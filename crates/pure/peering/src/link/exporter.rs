@@ -3,31 +3,30 @@
 //! The queue holds resource keys, not payloads. A payload is built from the latest data only when
 //! it can be sent, so a service that changes a hundred times within a round trip costs one frame. A
 //! digest of the last payload sent for each key suppresses duplicates and feeds the proofs.
+//!
+//! This file decides what is due. `read` gets a resource from the source, and `send` turns it into
+//! responses.
+
+mod read;
+mod send;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{CheckServiceNode, QualifiedName, ServiceName, Str, catalog::SIDECAR_SUFFIX};
-use wire::Message;
-use wire::peering::PeeringServerAddresses;
-use wire::peerstream::ExportedService;
-use wire::peerstream::replication_message::{Abilities, Oversized, Proof, Response, Unchanged};
+use model::{CheckServiceNode, QualifiedName, Str, catalog::SIDECAR_SUFFIX};
+use wire::peerstream::replication_message::{Abilities, Oversized, Proof, Response};
 
 use super::event::ExportsChanged;
 use super::export_list::{ExportList, ListRefresh};
 use super::oversized;
-use super::payload::{ResourcePayload, match_listed_case, resource_id, trust_bundle_payload};
+use super::payload::resource_id;
 use super::queue::{Queue, ResourceKey};
 use super::status::LinkStatus;
+use super::transfers::Transfers;
 use super::window::Window;
-use crate::export::{ProxyPlan, flatten_namespace, is_same_export, proxy_payload, service_payload};
+use crate::export::is_same_export;
 use crate::import::imported_name;
-use crate::proof::{self, Digest, DigestSet, digest};
-use crate::{ExportSource, Resource, StoredServices};
-
-/// Maximum size of a response, in bytes. This is the message size limit of Consul 1.14.2 and later,
-/// minus framing. A larger response would end the stream on every attempt, so the resource is
-/// reported as oversized and not sent.
-pub(super) const MAX_FRAME_BYTES: usize = 8 * 1024 * 1024 - 16;
+use crate::proof::{self, DigestSet};
+use crate::{CacheLease, ExportSource, Resource, StoredServices};
 
 #[derive(Debug, Default)]
 pub(super) struct Exporter {
@@ -36,6 +35,7 @@ pub(super) struct Exporter {
     supports_namespaces: bool,
     /// `true` if the peer supports freshness proofs.
     supports_proofs: bool,
+    supports_deltas: bool,
     /// `true` if a freshness proof should be sent, because a resource was sent since the last proof
     /// or the peer requested a proof.
     proof_due: bool,
@@ -58,12 +58,17 @@ pub(super) struct Exporter {
     /// Size of the response at the front of the queue, in bytes, if that response did not fit in
     /// the send window.
     blocked_bytes: Option<usize>,
+    /// Resources that wait for the source to prepare its data.
+    preparing: BTreeSet<ResourceKey>,
+    transfers: Transfers,
+    leases: BTreeMap<Str, Option<CacheLease>>,
     list: ExportList,
+    has_sent_list: bool,
     /// Services for which the peer rejected the removal of the synthetic proxy. The removal is
     /// retried when the export list is next refreshed.
     rejected_withdrawals: BTreeSet<Str>,
     /// Resources whose last payload exceeded the peer's import quota, by resource ID.
-    over_quota: BTreeMap<String, ResourceKey>,
+    over_quota: BTreeSet<String>,
     gateways_are_stale: bool,
     proxies_are_stale: bool,
     gateways: Option<Vec<CheckServiceNode>>,
@@ -89,6 +94,9 @@ impl Exporter {
         self.supports_proofs |= peer.proofs;
         match resource {
             Resource::ExportedService => {
+                // Digests are defined only for names that are not flattened.
+                self.supports_deltas = peer.deltas && peer.namespaces;
+                self.window.has_deltas = self.supports_deltas;
                 self.stored_at_peer = StoredServices::decode(stored);
                 self.list.invalidate_all();
                 self.gateways_are_stale = true;
@@ -136,9 +144,10 @@ impl Exporter {
     /// Handles the ACK of the response with this nonce.
     pub(super) fn on_ack(&mut self, nonce: &str) {
         if let Some(key) = self.take_in_flight(nonce)
-            && self.deferred.remove(&key)
+            && !self.is_in_flight(&key)
         {
-            self.queue.push(key);
+            self.clear_over_quota(&key);
+            self.transfers.on_ack(&key);
         }
     }
 
@@ -146,10 +155,13 @@ impl Exporter {
     /// if the payload is identical.
     pub(super) fn on_nack(&mut self, nonce: &str, is_over_quota: bool) {
         let Some(key) = self.take_in_flight(nonce) else { return };
+        self.clear_over_quota(&key);
+        self.window.abandon_parts(&key);
+        self.transfers.on_nack(&key, is_over_quota);
         if self.sent.contains(&key) {
             self.sent.put(key.clone(), None);
             if is_over_quota {
-                self.over_quota.insert(resource_id(&key), key.clone());
+                self.over_quota.insert(resource_id(&key));
             }
         } else if let ResourceKey::Proxy(name) = &key
             && !self.window.contains(&key)
@@ -158,30 +170,60 @@ impl Exporter {
             self.sent.put(key.clone(), None);
             self.rejected_withdrawals.insert(name.clone());
         }
-        if self.deferred.remove(&key) {
-            self.queue.push(key);
-        }
     }
 
-    /// Queues a service for which the peer now has capacity. Any other ID is ignored, so a request
-    /// reveals nothing that is not exported.
+    /// Handles the peer's report that its copy of a service differs. The nonce names the service, so
+    /// a peer can compare only what it was sent. Returns `true` if no repair follows.
+    pub(super) fn on_mismatch(&mut self, nonce: &str, ranges: &[u8]) -> bool {
+        let key = self.take_in_flight(nonce);
+        let Some(key) = key.filter(|key| self.sent.contains(key)) else { return false };
+        self.window.abandon_parts(&key);
+        self.sent.put(key.clone(), None);
+        let is_retried = self.transfers.on_mismatch(&key, ranges, self.queue.contains(&key));
+        if is_retried {
+            self.queue.push(key);
+        }
+        !is_retried
+    }
+
+    /// Queues a service for which the peer now has capacity, or whose copy has diverged. An ID
+    /// that was not sent is ignored, so a request reveals nothing that is not exported.
     pub(super) fn on_resend_request(&mut self, id: &str) {
-        if let Some(key) = self.over_quota.get(id) {
-            self.queue.push(key.clone());
+        let key = match id.strip_suffix(SIDECAR_SUFFIX) {
+            Some(name) => ResourceKey::Proxy(name.into()),
+            None => ResourceKey::Service(id.into()),
+        };
+        if (self.supports_deltas && self.sent.contains(&key)) || self.over_quota.contains(id) {
+            self.transfers.discard_base(&key);
+            self.force_resend(key);
         }
     }
 
     pub(super) fn over_quota(&self) -> impl Iterator<Item = QualifiedName> {
-        self.over_quota.keys().map(|id| imported_name(id))
+        self.over_quota.iter().map(|id| imported_name(id))
     }
 
+    /// Removes a response from the window, and returns its key unless its update was abandoned.
     fn take_in_flight(&mut self, nonce: &str) -> Option<ResourceKey> {
-        let nonce = u64::from_str_radix(nonce, 16).ok()?;
-        let key = self.window.remove(nonce)?;
-        if !self.over_quota.is_empty() {
-            self.over_quota.remove(&resource_id(&key));
+        let sent = self.window.remove(nonce)?;
+        if self.deferred.remove(&sent.key) {
+            self.queue.push(sent.key.clone());
         }
-        Some(key)
+        (!sent.is_abandoned).then_some(sent.key)
+    }
+
+    fn is_in_flight(&self, key: &ResourceKey) -> bool {
+        self.window.contains(key) || self.transfers.is_open(key)
+    }
+
+    fn clear_over_quota(&mut self, key: &ResourceKey) {
+        if !self.over_quota.is_empty() {
+            self.over_quota.remove(&resource_id(key));
+        }
+    }
+
+    fn unsent(&self) -> usize {
+        self.queue.len() + self.deferred.len() + self.preparing.len() + self.transfers.unsent()
     }
 
     /// Returns the freshness proof to include in a heartbeat. Returns `None` if the peer does not
@@ -219,7 +261,7 @@ impl Exporter {
     /// No proof can be built while a resource is oversized or rejected. Without this heartbeat, the
     /// peer would mistake the silence for a hung server.
     pub(super) fn is_report_due(&self, status: &LinkStatus) -> bool {
-        let is_idle = self.window.len() == 0 && self.queue.len() == 0;
+        let is_idle = self.window.len() == 0 && self.unsent() == 0;
         self.supports_proofs
             && is_idle
             && (self.proof_requested
@@ -253,7 +295,7 @@ impl Exporter {
         // A peer that accepts freshness proofs also sends them.
         status.supports_proofs = self.supports_proofs;
         status.unacknowledged = self.window.len();
-        status.unsent = self.queue.len().saturating_add(self.deferred.len());
+        status.unsent = self.unsent();
     }
 
     /// Returns the next response, if one is queued and fits in the send window.
@@ -263,116 +305,14 @@ impl Exporter {
         peer_name: &str,
         status: &mut LinkStatus,
     ) -> Option<Response> {
+        // Refresh first, so that no part follows the end of its export.
         self.refresh_stale(source, status);
-        let response = self.dequeue_response(source, peer_name, status);
+        let response =
+            self.next_part().or_else(|| self.dequeue_response(source, peer_name, status));
+        // The response that held the parts back may have become unnecessary.
+        let response = response.or_else(|| self.next_part());
         self.update_status(status);
         response
-    }
-
-    fn dequeue_response(
-        &mut self,
-        source: &dyn ExportSource,
-        peer_name: &str,
-        status: &mut LinkStatus,
-    ) -> Option<Response> {
-        while self.queue.front().is_some() {
-            if !self.window.fits(self.blocked_bytes.unwrap_or(0)) {
-                return None;
-            }
-            self.blocked_bytes = None;
-            let key = self.queue.front()?.clone();
-            let withdrawn = self.is_withdrawn(&key, source);
-            if !withdrawn && self.window.contains(&key) {
-                self.queue.pop();
-                self.deferred.insert(key);
-                continue;
-            }
-            let payload = if withdrawn {
-                Some(ResourcePayload::service(resource_id(&key), &ExportedService::default()))
-            } else {
-                self.build_payload(&key, source, peer_name)
-            };
-            let Some(payload) = payload else {
-                self.queue.pop();
-                continue;
-            };
-            let digest = digest(payload.resource, &payload.id, &payload.value);
-            if !withdrawn && self.sent.get(&key) == Some(Some(digest)) {
-                self.queue.pop();
-                status.too_large.remove(payload.id.as_str());
-                continue;
-            }
-            let unchanged = self.find_unchanged(&key, &payload, digest);
-            let response = payload.into_response(self.last_nonce.wrapping_add(1), unchanged);
-            let bytes = response.encoded_len();
-            if bytes > MAX_FRAME_BYTES {
-                self.queue.pop();
-                status.too_large.insert(response.resource_id.as_str().into(), bytes);
-                continue;
-            }
-            if !self.window.fits(bytes) {
-                self.blocked_bytes = Some(bytes);
-                return None;
-            }
-            self.queue.pop();
-            self.record_sent(key, digest, withdrawn, bytes, status);
-            return Some(response);
-        }
-        None
-    }
-
-    /// Returns a reference to the peer's copy, if it can replace a service's first payload.
-    fn find_unchanged(
-        &self,
-        key: &ResourceKey,
-        payload: &ResourcePayload,
-        digest: Digest,
-    ) -> Option<Unchanged> {
-        if payload.resource != Resource::ExportedService || self.sent.contains(key) {
-            return None;
-        }
-        let fingerprint = self.stored_at_peer.find(&payload.id, &payload.value)?;
-        Some(Unchanged { fingerprint: fingerprint.into(), digest: digest.to_be_bytes().into() })
-    }
-
-    /// Records a response as sent.
-    fn record_sent(
-        &mut self,
-        key: ResourceKey,
-        digest: Digest,
-        withdrawn: bool,
-        bytes: usize,
-        status: &mut LinkStatus,
-    ) {
-        self.last_nonce = self.last_nonce.wrapping_add(1);
-        status.too_large.remove(resource_id(&key).as_str());
-        if key == ResourceKey::List {
-            status.exported = self.list.names().clone();
-        }
-        if key == ResourceKey::List || withdrawn {
-            self.stored_at_peer = StoredServices::default();
-        }
-        if withdrawn {
-            self.sent.remove(&key);
-            // The peer treats proxy names case-insensitively, so withdrawing the old spelling also
-            // removes the proxy under the new spelling, which must then be resent. The withdrawal
-            // is still needed, because Consul loses an instance whose ID changes only in case.
-            if let ResourceKey::Proxy(name) = &key
-                && let Some(listed) = self.list.listed_spelling(&ServiceName::of(name).key())
-                && listed != name
-            {
-                let proxy = ResourceKey::Proxy(listed.clone());
-                self.force_resend(proxy.clone());
-                // Resend the proxy ahead of other resources, because calls to the service fail
-                // until the proxy arrives. It is delayed only if an earlier version is still
-                // unacknowledged.
-                self.queue.push_front(proxy);
-            }
-        } else {
-            self.sent.put(key.clone(), Some(digest));
-        }
-        self.window.insert(self.last_nonce, key, bytes);
-        self.proof_due = true;
     }
 
     /// Returns `true` if the peer has acknowledged the latest version of every resource.
@@ -381,8 +321,7 @@ impl Exporter {
             && !self.list.is_stale()
             && !self.gateways_are_stale
             && !self.proxies_are_stale
-            && self.queue.len() == 0
-            && self.deferred.is_empty()
+            && self.unsent() == 0
             && self.window.len() == 0
             && self.sent.sum().is_some()
             && status.too_large.is_empty()
@@ -421,6 +360,12 @@ impl Exporter {
     /// itself, because the next service list removes it from the peer.
     fn unlist(&mut self, name: &Str) {
         self.over_quota.remove(&**name);
+        self.leases.remove(name);
+        for key in [ResourceKey::Service(name.clone()), ResourceKey::Proxy(name.clone())] {
+            self.transfers.forget(&key);
+            self.window.abandon_parts(&key);
+            self.deferred.remove(&key);
+        }
         if self.sent.remove(&ResourceKey::Service(name.clone())) {
             self.stored_at_peer = StoredServices::default();
             // The service may have been sent after the last service list. The next list could then
@@ -482,67 +427,5 @@ impl Exporter {
     /// Returns `true` if the service is exported and has a synthetic proxy.
     fn has_proxy(&self, name: &str, source: &dyn ExportSource) -> bool {
         self.list.names().contains(name) && source.is_proxied(name)
-    }
-
-    /// Builds the current payload for `key`, or returns `None` if there is nothing to send.
-    fn build_payload(
-        &self,
-        key: &ResourceKey,
-        source: &dyn ExportSource,
-        peer_name: &str,
-    ) -> Option<ResourcePayload> {
-        let id = resource_id(key);
-        match key {
-            ResourceKey::TrustBundle => trust_bundle_payload(id, source),
-            ResourceKey::ServerAddresses => {
-                let addresses = source.server_addresses();
-                let message = PeeringServerAddresses { addresses };
-                (!message.addresses.is_empty())
-                    .then(|| ResourcePayload::new(Resource::ServerAddresses, id, &message))
-            }
-            ResourceKey::Service(name) => {
-                let exported = self.list.names().contains(name);
-                exported.then(|| {
-                    self.build_service_payload(id, name, service_payload(&source.instances(name)))
-                })
-            }
-            ResourceKey::Proxy(name) => {
-                if !self.has_proxy(name, source) {
-                    return None;
-                }
-                let gateways = self.gateways.as_deref()?;
-                let route = source.mesh_route(name, !gateways.is_empty());
-                let plan = ProxyPlan {
-                    service: name,
-                    identity: &source.identity(),
-                    peer_name,
-                    protocol: route.protocol.as_str(),
-                    other_targets: &route.other_targets,
-                    target_health: route.target_health,
-                };
-                let endpoints = match gateways {
-                    [] => &route.direct_endpoints,
-                    gateways => gateways,
-                };
-                Some(self.build_service_payload(id, name, proxy_payload(&plan, endpoints)))
-            }
-            ResourceKey::List => {
-                let resource = Resource::ExportedServiceList;
-                Some(ResourcePayload { resource, id, value: self.list.encode() })
-            }
-        }
-    }
-
-    fn build_service_payload(
-        &self,
-        id: String,
-        name: &str,
-        mut message: ExportedService,
-    ) -> ResourcePayload {
-        match_listed_case(&mut message, name);
-        if !self.supports_namespaces {
-            flatten_namespace(&mut message, name);
-        }
-        ResourcePayload::service(id, &message)
     }
 }

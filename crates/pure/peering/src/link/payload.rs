@@ -1,6 +1,5 @@
 //! Encoded resources, and their IDs on the wire.
 
-use model::ServiceName;
 use wire::peering::PeeringTrustBundle;
 use wire::peerstream::replication_message::{Response, Unchanged};
 use wire::peerstream::{ExportedService, Operation};
@@ -37,28 +36,7 @@ impl ResourcePayload {
             resource: unchanged.is_none().then_some(Any { type_url: url, value: self.value }),
             operation: Operation::Upsert as i32,
             unchanged,
-        }
-    }
-}
-
-/// Rewrites the service names in `message` to the letter case used on the exported service list.
-/// Consul compares names case-sensitively, and would remove instances whose service name is not on
-/// the next list.
-pub(super) fn match_listed_case(message: &mut ExportedService, exported: &str) {
-    let listed_spelling = |name: &str| {
-        let suffix = exported.get(exported.len().checked_sub(name.len())?..)?;
-        (suffix != name && ServiceName::of(suffix).matches_ascii(name)).then(|| suffix.to_owned())
-    };
-    for instance in &mut message.nodes {
-        if let Some(service) = &mut instance.service
-            && let Some(name) = listed_spelling(&service.service)
-        {
-            service.service = name;
-        }
-        for check in &mut instance.checks {
-            if let Some(name) = listed_spelling(&check.service_name) {
-                check.service_name = name;
-            }
+            delta: None,
         }
     }
 }

@@ -56,6 +56,10 @@ impl Queue {
         }
     }
 
+    pub(super) fn contains(&self, key: &ResourceKey) -> bool {
+        self.positions.contains_key(key)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.order.len()
     }

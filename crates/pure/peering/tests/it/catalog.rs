@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::task::Poll;
 
 use model::catalog::ServiceAddress;
 use model::{CheckServiceNode, HealthCheck, Node, NodeService, Str};
@@ -160,18 +161,21 @@ impl ExportSource for FakeCatalog {
         self.exported.contains(service) && self.mesh_services.contains(service)
     }
 
-    fn instances(&self, service: &str) -> Vec<CheckServiceNode> {
+    fn instances(&self, service: &str, flatten: bool) -> Poll<peering::EncodedService> {
         self.instance_reads.set(self.instance_reads.get() + 1);
-        self.instances.get(service).cloned().unwrap_or_default()
+        let instances = self.instances.get(service).cloned().unwrap_or_default();
+        let mut payload = peering::export::service_payload(&instances);
+        peering::export::adapt_names(&mut payload, service, flatten);
+        Poll::Ready(peering::EncodedService::new(service, payload))
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
         self.gateways.clone()
     }
 
-    fn mesh_route(&self, service: &str, _: bool) -> peering::MeshRoute {
+    fn mesh_route(&self, service: &str, _: bool) -> Poll<peering::MeshRoute> {
         let protocol = self.protocols.get(service).cloned().unwrap_or_default();
-        peering::MeshRoute { protocol: protocol.into(), ..Default::default() }
+        Poll::Ready(peering::MeshRoute { protocol: protocol.into(), ..Default::default() })
     }
 
     fn identity(&self) -> ClusterIdentity {

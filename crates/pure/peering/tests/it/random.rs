@@ -61,6 +61,7 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
                 error,
                 abilities: None,
                 stored,
+                mismatch: None,
             })
         },
     );
@@ -79,6 +80,7 @@ fn frame() -> impl Strategy<Value = ReplicationMessage> {
                 resource,
                 operation,
                 unchanged,
+                delta: None,
             })
         },
     );

@@ -53,6 +53,7 @@ fn raw_upsert(url: &str, nonce: &str, id: &str, value: Vec<u8>) -> ReplicationMe
         resource: Some(Any { type_url: url.into(), value }),
         operation: Operation::Upsert as i32,
         unchanged: None,
+        delta: None,
     }))
 }
 

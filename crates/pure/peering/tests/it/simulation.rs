@@ -89,6 +89,7 @@ impl Side {
     fn commit(&mut self, request: ImportRequest) -> Result<(), String> {
         match request {
             ImportRequest::Unchanged(name, _) => panic!("{name} was not offered for resuming"),
+            ImportRequest::Delta(_) => panic!("deltas were not negotiated"),
             ImportRequest::Service(service) => {
                 let ImportedService { namespace, name, .. } = &service;
                 let name = QualifiedName { namespace: namespace.clone(), name: name.clone() };
@@ -227,7 +228,13 @@ fn step_side(
     if side.link.next_timeout().is_some_and(|due| due <= now) {
         side.link.handle(Event::Timer, now);
     }
-    while let Some(frame) = side.link.poll_transmit(now, &side.catalog) {
+    while let Some(mut frame) = side.link.poll_transmit(now, &side.catalog) {
+        // Deltas need a real store, so each side poses as a peer that takes whole services.
+        if let Some(Payload::Request(request)) = &mut frame.payload
+            && let Some(abilities) = &mut request.abilities
+        {
+            abilities.deltas = false;
+        }
         progressed = true;
         side.sent.push((now, frame.clone()));
         send(Packet::Frame(frame));

@@ -1,6 +1,6 @@
 //! Exports of a real store through a link: discovery chains, gateways, health and sameness groups.
 
-use std::{cell::Cell, collections::BTreeSet, sync::Arc};
+use std::{cell::Cell, collections::BTreeSet, sync::Arc, task::Poll};
 
 use model::{
     CheckServiceNode, ConfigEntry, Namespace, Str, Tenancy,
@@ -25,6 +25,7 @@ use crate::rules::acceptor_link;
 /// An exporter, with the synthetic proxies that its peer `east` has received.
 struct Cluster {
     store: Store,
+    cache: peering::ExportCache,
     link: Link,
     proxies: std::collections::BTreeMap<String, ExportedService>,
     /// The last exported service list.
@@ -36,8 +37,14 @@ struct Cluster {
 impl Cluster {
     fn new() -> Self {
         let (store, link) = (Store::default(), acceptor_link(0));
-        let mut cluster =
-            Self { store, link, proxies: Default::default(), listed: Vec::new(), reads: 0 };
+        let mut cluster = Self {
+            store,
+            cache: Default::default(),
+            link,
+            proxies: Default::default(),
+            listed: Vec::new(),
+            reads: 0,
+        };
         cluster.request(Request::default());
         cluster.apply(&json!({"RaiseApplyVersion": {"version": state::APPLY_VERSION}}));
         for peer in ["east", "west"] {
@@ -72,6 +79,7 @@ impl Cluster {
         let datacenter = "dc1".into();
         let exports = StoreExports {
             store: Arc::new(self.store.clone()),
+            cache: &self.cache,
             datacenter: &datacenter,
             partition: "default",
             peer_name: "east",
@@ -206,15 +214,19 @@ impl ExportSource for Counting<'_> {
         self.0.is_proxied(service)
     }
 
-    fn instances(&self, service: &str) -> Vec<CheckServiceNode> {
-        self.0.instances(service)
+    fn lease(&self, service: &str) -> Option<peering::CacheLease> {
+        self.0.lease(service)
+    }
+
+    fn instances(&self, service: &str, flatten: bool) -> Poll<peering::EncodedService> {
+        self.0.instances(service, flatten)
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
         self.0.gateways()
     }
 
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> MeshRoute {
+    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<MeshRoute> {
         self.1.set(self.1.get() + 1);
         self.0.mesh_route(service, has_gateways)
     }

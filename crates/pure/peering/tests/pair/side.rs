@@ -1,6 +1,6 @@
 //! One simulated cluster: a store that survives restarts, and a process that does not.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, task::Poll};
 
 use model::{CheckServiceNode, QualifiedName, Str};
 use peering::{ClusterIdentity, ExportSource, ExportsChanged, StoreExports, WireName};
@@ -25,6 +25,7 @@ pub(crate) struct Side {
     pub(crate) local_write: Vec<Command>,
     /// Invariant that is checked after every log entry.
     pub(crate) after_apply: fn(&Self),
+    cache: peering::ExportCache,
     request_count: u64,
     /// If `true`, injects a defect: the exporter keeps exporting the first service that is
     /// unexported.
@@ -44,6 +45,7 @@ impl Side {
             starts_at: 0,
             local_write: Vec::new(),
             after_apply: |_| (),
+            cache: peering::ExportCache::default(),
             request_count: 0,
             skip_unexport: false,
             stale_export: None,
@@ -139,6 +141,7 @@ impl Side {
     pub(crate) fn store_exports(&self) -> StoreExports<'_> {
         StoreExports {
             store: self.store.clone(),
+            cache: &self.cache,
             datacenter: &self.datacenter,
             partition: &self.partition,
             peer_name: &self.peer_name,
@@ -178,15 +181,19 @@ impl ExportSource for StaleExports<'_> {
         self.exports.is_proxied(service)
     }
 
-    fn instances(&self, service: &str) -> Vec<CheckServiceNode> {
-        self.exports.instances(service)
+    fn lease(&self, service: &str) -> Option<peering::CacheLease> {
+        self.exports.lease(service)
+    }
+
+    fn instances(&self, service: &str, flatten: bool) -> Poll<peering::EncodedService> {
+        self.exports.instances(service, flatten)
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
         self.exports.gateways()
     }
 
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> peering::MeshRoute {
+    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<peering::MeshRoute> {
         self.exports.mesh_route(service, has_gateways)
     }
 

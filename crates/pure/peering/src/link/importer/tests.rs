@@ -15,6 +15,7 @@ fn response(resource: Resource, id: &str, payload: &impl Message) -> Response {
         resource: Some(Any { type_url: url, value: payload.encode_to_vec() }),
         operation: Operation::Upsert as i32,
         unchanged: None,
+        delta: None,
     }
 }
 

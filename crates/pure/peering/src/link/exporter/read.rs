@@ -1,0 +1,108 @@
+//! Reads the current content of a resource from the export source.
+
+use std::task::{Poll, ready};
+
+use model::Str;
+use wire::peering::PeeringServerAddresses;
+
+use super::Exporter;
+use crate::export::{ProxyPlan, adapt_names, proxy_payload};
+use crate::link::payload::{ResourcePayload, resource_id, trust_bundle_payload};
+use crate::link::queue::ResourceKey;
+use crate::link::transfers::MAX_WHOLE_BYTES;
+use crate::proof::{Digest, digest};
+use crate::{EncodedService, ExportSource, Resource};
+
+pub(super) enum Content {
+    /// A resource that is sent whole.
+    Payload(ResourcePayload),
+    /// A service or a synthetic proxy that may be sent as a delta.
+    Service(EncodedService),
+}
+
+impl Content {
+    /// Returns the contribution of the whole payload to proofs.
+    pub(super) fn digest(&self, id: &str) -> Digest {
+        match self {
+            Self::Payload(payload) => digest(payload.resource, id, &payload.value),
+            Self::Service(service) => service.payload_digest(id),
+        }
+    }
+}
+
+impl Exporter {
+    /// Returns the content of `key`, or `None` if there is nothing to send.
+    pub(super) fn read(
+        &mut self,
+        key: &ResourceKey,
+        source: &dyn ExportSource,
+        peer_name: &str,
+    ) -> Poll<Option<Content>> {
+        if let ResourceKey::Service(name) | ResourceKey::Proxy(name) = key {
+            if !self.list.names().contains(name) {
+                return Poll::Ready(None);
+            }
+            self.leases.entry(name.clone()).or_insert_with(|| source.lease(name));
+        }
+        let id = resource_id(key);
+        let payload = match key {
+            ResourceKey::Service(name) => {
+                let service = ready!(source.instances(name, !self.supports_namespaces));
+                return Poll::Ready(Some(Content::Service(service)));
+            }
+            ResourceKey::Proxy(name) => return self.read_proxy(id, name, source, peer_name),
+            ResourceKey::TrustBundle => trust_bundle_payload(id, source),
+            ResourceKey::ServerAddresses => {
+                let message = PeeringServerAddresses { addresses: source.server_addresses() };
+                (!message.addresses.is_empty())
+                    .then(|| ResourcePayload::new(Resource::ServerAddresses, id, &message))
+            }
+            // The importer removes the stored proxies that do not precede a stream's first list.
+            ResourceKey::List if !self.has_sent_list && !self.preparing.is_empty() => {
+                return Poll::Pending;
+            }
+            ResourceKey::List => {
+                let resource = Resource::ExportedServiceList;
+                Some(ResourcePayload { resource, id, value: self.list.encode() })
+            }
+        };
+        Poll::Ready(payload.map(Content::Payload))
+    }
+
+    fn read_proxy(
+        &self,
+        id: String,
+        name: &Str,
+        source: &dyn ExportSource,
+        peer_name: &str,
+    ) -> Poll<Option<Content>> {
+        let Some(gateways) = self.gateways.as_deref().filter(|_| source.is_proxied(name)) else {
+            return Poll::Ready(None);
+        };
+        if self.supports_deltas
+            && gateways.is_empty()
+            && let Some(proxy) = ready!(source.direct_proxy(name))
+        {
+            return Poll::Ready(Some(Content::Service(proxy)));
+        }
+        let route = ready!(source.mesh_route(name, !gateways.is_empty()));
+        let plan = ProxyPlan {
+            service: name,
+            identity: &source.identity(),
+            peer_name,
+            protocol: route.protocol.as_str(),
+            other_targets: &route.other_targets,
+            target_health: route.target_health,
+        };
+        let endpoints = if gateways.is_empty() { &route.direct_endpoints[..] } else { gateways };
+        let mut message = proxy_payload(&plan, endpoints);
+        adapt_names(&mut message, name, !self.supports_namespaces);
+        let payload = ResourcePayload::service(id, &message);
+        // No other stream shares this encoding, so it is worth holding only if it is large.
+        Poll::Ready(Some(if self.supports_deltas && payload.value.len() > MAX_WHOLE_BYTES {
+            Content::Service(EncodedService::new(&payload.id, message))
+        } else {
+            Content::Payload(payload)
+        }))
+    }
+}
