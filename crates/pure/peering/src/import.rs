@@ -7,12 +7,10 @@
 mod error;
 mod instance;
 mod list;
+mod rows;
+mod update;
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
-use model::{CheckServiceNode, Node, QualifiedName, Str};
-use model::{NodeName, peering::TrustBundle};
+use model::{CheckServiceNode, QualifiedName, Str, peering::TrustBundle};
 use state::{ImportedService, MAX_IMPORT_BYTES};
 use wire::fields::fields;
 use wire::peering::{PeeringServerAddresses, PeeringTrustBundle};
@@ -24,8 +22,11 @@ use crate::{PeerList, Resource, resource::ENTRIES_FIELD};
 
 pub use error::ImportError;
 pub use list::ListReader;
+pub(crate) use rows::{InstanceKey, InstanceRows, instance_key};
+pub use update::ServiceDelta;
+pub(crate) use update::{MAX_UPDATE_BYTES, PartialDelta};
 
-/// Approximate memory limit for the catalog rows of one imported service, in bytes, not counting
+/// Approximate memory limit for the catalog rows of one service payload, in bytes, not counting
 /// string contents. Messages from Consul are at most 8 MiB and stay well below this limit.
 const MAX_ROWS_BYTES: usize = 100 * 1024 * 1024;
 /// Bytes charged against [`MAX_ROWS_BYTES`] for an instance and its node.
@@ -34,7 +35,7 @@ const INSTANCE_BYTES: usize = 1024;
 const CHECK_BYTES: usize = 512;
 
 /// Maximum length of a service, node, instance or check name, in bytes.
-const MAX_NAME_LEN: usize = 1024;
+pub(crate) const MAX_NAME_LEN: usize = 1024;
 
 /// Maximum length of a trust domain, in bytes.
 const MAX_DOMAIN_LEN: usize = 253;
@@ -59,6 +60,8 @@ pub enum ImportRequest {
     /// Every instance carries the service's name and the exporter's namespace. Instances are sorted
     /// by lowercase node name and ID. Instances on the same node share one node row.
     Service(ImportedService),
+    /// Changes some instances of a service, and compares the result with the peer's digest.
+    Delta(Box<ServiceDelta>),
     /// Verifies that the stored rows of a service, which the peer did not resend, have this
     /// fingerprint.
     Unchanged(QualifiedName, [u8; 16]),
@@ -74,6 +77,21 @@ pub enum ImportRequest {
     TrustBundle(TrustBundle),
     /// Replaces the server addresses at which the peer is dialed. The list is never empty.
     ServerAddresses(Vec<Str>),
+}
+
+impl ImportRequest {
+    /// Returns the instances that the request writes, if it is a whole service or a delta.
+    pub(crate) fn upserts(&self) -> Option<&ImportedService> {
+        match self {
+            Self::Service(service) => Some(service),
+            Self::Delta(delta) => Some(&delta.upserts),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn as_delta(&self) -> Option<&ServiceDelta> {
+        if let Self::Delta(delta) = self { Some(delta) } else { None }
+    }
 }
 
 pub(crate) fn qualified_name(service: &ImportedService) -> QualifiedName {
@@ -123,8 +141,7 @@ pub(crate) fn instance_cost(instance: &CheckServiceNode) -> usize {
     INSTANCE_BYTES + instance.checks.len() * CHECK_BYTES
 }
 
-/// Converts an encoded ExportedService to catalog rows, decoding one entry at a time. For duplicate
-/// instances or conflicting node data the first entry wins, as in Consul.
+/// Converts an encoded ExportedService to catalog rows, decoding one entry at a time.
 ///
 /// # Errors
 /// The error names the offending entry and field.
@@ -143,21 +160,15 @@ pub fn decode_service(
     if name.name.is_empty() {
         return Err(ImportError::NoResourceId);
     }
-    let mut nodes: BTreeMap<NodeName, Arc<Node>> = BTreeMap::new();
-    let mut rows: BTreeMap<(NodeName, String), CheckServiceNode> = BTreeMap::new();
+    let mut rows = InstanceRows::default();
     let mut budget = MAX_ROWS_BYTES;
     for (entry, instance) in repeated_entries(payload).enumerate() {
-        let mut row =
-            instance::InstanceReader { entry, name: &name, local }.read(instance?, budget)?;
+        let row = instance::InstanceReader { entry, name: &name, local }.read(instance?, budget)?;
         budget = budget.saturating_sub(instance_cost(&row));
-        // Node names and IDs are case-insensitive in the store.
-        let node = row.node.node.folded();
-        row.node = nodes.entry(node.clone()).or_insert(row.node).clone();
-        let key = (node, row.service.id.to_lowercase());
-        rows.entry(key).or_insert(row);
+        rows.insert(row);
     }
     let QualifiedName { namespace, name } = name;
-    let instances = rows.into_values().collect();
+    let instances = rows.into_sorted();
     Ok(ImportedService { namespace, name, instances, from: None, until: None })
 }
 

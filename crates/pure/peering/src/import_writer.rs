@@ -14,6 +14,10 @@
 //! writes of a deposed leader, and a sequence number makes a retry harmless if the first attempt
 //! was committed after all.
 //!
+//! The exception to this order is a delta that needs several entries: small updates of other
+//! services are written between its staged parts. [`stored_digests`] detects the rare case in which
+//! that changes the result.
+//!
 //! Submodules plan the commands: [`patches`] writes what differs from the store, [`whole_services`]
 //! replaces it during an upgrade, and [`list`] removes unlisted services. [`trust_domain`] detects
 //! trust bundles that claim another cluster's trust domain, which are rejected.
@@ -25,15 +29,20 @@ mod patches;
 mod quota_watch;
 mod rate_limit;
 mod removals;
+mod replacements;
+mod stored_digests;
 mod trust_domain;
 mod whole_services;
 
 use std::collections::VecDeque;
 
 use model::{CheckServiceNode, Scope, Str};
-use state::{Accepted, ApplyError, Command, IMPORT_PATCHES_VERSION, Store, imports::ImportPlanner};
+use state::imports::{ImportPlanner, Withheld};
+use state::{Accepted, ApplyError, Command, IMPORT_PATCHES_VERSION, Store};
 
-use crate::import::qualified_name;
+use crate::identity::qualified_proxy_name;
+use crate::import::{ImportError, MAX_UPDATE_BYTES, qualified_name};
+use crate::link::DeltaMismatch;
 use crate::pruning::Pruning;
 use crate::resume::stored_fingerprint;
 use crate::write_attempt::RETRY_DELAYS_MS;
@@ -42,13 +51,14 @@ use crate::{Code, Event, ImportRequest, Ticket, WriteAttempt, WriteError};
 use batch::{Batch, QueuedRequest};
 use quota_watch::QuotaWatch;
 use rate_limit::RateLimit;
+use replacements::Replacements;
+use stored_digests::StoredDigests;
 
 /// Maximum number of times that the same requests are planned again before the stream ends.
 const MAX_REPLANS: usize = 8;
 
-/// Maximum size of a service in the log, in bytes. Each instance repeats its node there, so a small
-/// payload could otherwise fill the store's staging capacity and still not be published.
-const MAX_SERVICE_BYTES: usize = 256 * 1024 * 1024;
+/// Size of the queued updates from which planning them takes milliseconds, in bytes.
+const LARGE_STEP_BYTES: usize = 256 * 1024;
 
 /// Configuration of an [`ImportWriter`], identifying its peering and stream.
 #[derive(Clone, Debug)]
@@ -87,6 +97,11 @@ pub struct ImportWriter {
     /// Incomplete import requests, in the order received.
     requests: VecDeque<QueuedRequest>,
     batch: Option<Batch>,
+    /// A partly staged delta that waits for the requests that were moved ahead of it.
+    suspended: Option<(Ticket, Batch)>,
+    /// `None` until the peer sends a delta.
+    digests: Option<StoredDigests>,
+    replacements: Replacements,
     /// `true` while the first command of the batch is in flight.
     is_writing: bool,
     /// Number of consecutive failed attempts to write the first command of the batch.
@@ -95,7 +110,7 @@ pub struct ImportWriter {
     replans: usize,
     /// Number of requests at the front of the queue that must not share an entry.
     unbatched: usize,
-    /// Sequence number of the last planned patch.
+    /// Sequence number of the last patch or staged part that was written.
     sequence: u64,
     pruning: Pruning,
     quota: QuotaWatch,
@@ -113,6 +128,9 @@ impl ImportWriter {
             options,
             requests: VecDeque::new(),
             batch: None,
+            suspended: None,
+            digests: None,
+            replacements: Replacements::default(),
             is_writing: false,
             failures: 0,
             replans: 0,
@@ -139,15 +157,28 @@ impl ImportWriter {
                 let instances = service.instances.iter().map(CheckServiceNode::approximate_bytes);
                 service.name.len() + instances.sum::<usize>()
             }
+            ImportRequest::Delta(delta) => {
+                if self.digests.is_none() {
+                    self.digests = Some(StoredDigests::new(self.scope()));
+                }
+                delta.upserts.name.len() + delta.bytes
+            }
             _ => 0,
         };
-        if bytes > MAX_SERVICE_BYTES {
-            let error = format!(
-                "the service's rows exceed {MAX_SERVICE_BYTES} bytes; reduce its instances or metadata"
-            );
+        if bytes > MAX_UPDATE_BYTES {
+            let error = ImportError::UpdateTooLarge { limit: MAX_UPDATE_BYTES }.to_string();
             return self.notify(Event::Imported { ticket, result: Err(error) });
         }
         self.requests.push_back(QueuedRequest { ticket, request, bytes, received_at: now });
+    }
+
+    /// Returns `true` if [`Self::next_step`] may take time proportional to a large service.
+    pub fn has_large_step(&self, store: &Store) -> bool {
+        let has_patches = store.apply_version() >= IMPORT_PATCHES_VERSION;
+        let mut deltas = self.requests.iter().filter_map(|queued| queued.request.as_delta());
+        !self.is_writing
+            && (self.requests.iter().map(|queued| queued.bytes).sum::<usize>() > LARGE_STEP_BYTES
+                || deltas.any(|delta| delta.compare || delta.replace.is_some() || !has_patches))
     }
 
     /// Returns the next step, or `None` if a command is in flight or nothing is queued. `store`
@@ -167,11 +198,13 @@ impl ImportWriter {
                 return None;
             }
             let received_at = self.requests.front()?.received_at;
-            match self.batch.as_ref().map(|batch| batch.commands.front().cloned()) {
-                None => self.plan_batch(store),
-                Some(Some(command)) => return Some(self.start_write(command, received_at, now)),
+            if self.batch.is_none() {
+                self.plan_batch(store);
+            } else if let Some(command) = self.next_command(store) {
+                return Some(self.start_write(command, received_at, now));
+            } else {
                 // The batch is fully written, or the store already had its content.
-                Some(None) => self.complete_batch(&Ok(())),
+                self.complete_batch(&Ok(()), store);
             }
         }
     }
@@ -188,7 +221,9 @@ impl ImportWriter {
                 self.replan();
             }
             Ok(_) => {
-                batch.commands.pop_front();
+                if let Some(Command::StageImported { .. }) = batch.commands.pop_front() {
+                    self.yield_to_small_updates();
+                }
             }
             // The peer sends each resource only once, so retry transient failures before ending the
             // stream.
@@ -215,9 +250,54 @@ impl ImportWriter {
             Err(error @ (WriteError::Rejected(_) | WriteError::TooLarge(_))) => {
                 // Pruning assumes that all earlier writes succeeded.
                 self.pruning = Pruning::default();
-                self.complete_batch(&Err(error.to_string()));
+                self.complete_batch(&Err(error.to_string()), store);
             }
         }
+    }
+
+    fn scope(&self) -> Scope {
+        Scope::peer(&self.options.partition, &self.options.peer_name)
+    }
+
+    /// Suspends a partly staged delta until the small updates that are queued now are written.
+    fn yield_to_small_updates(&mut self) {
+        let front = self.requests.front_mut();
+        let Some(staged) = front.filter(|queued| queued.request.as_delta().is_some()) else {
+            return;
+        };
+        // A short delta can remove many instances. It must not count as small from now on.
+        staged.bytes = staged.bytes.max(self.options.max_entry_bytes + 1);
+        self.suspended = self.batch.take().map(|batch| (staged.ticket, batch));
+        batch::prioritize_small(&mut self.requests, self.options.max_entry_bytes);
+    }
+
+    /// Prepares and returns the first unwritten command of the batch.
+    fn next_command(&mut self, store: &Store) -> Option<Command> {
+        let batch = self.batch.as_mut().filter(|batch| !batch.commands.is_empty())?;
+        // A retry repeats its number, so that the store can recognize a duplicate.
+        if self.failures == 0 {
+            batch.number_next(&mut self.sequence);
+        }
+        if batch.is_staging() {
+            // The store stages one update per peering, so a suspended one has to start again.
+            self.suspended = None;
+        } else if !std::mem::replace(&mut batch.is_publishing, true)
+            && let Some(digests) = &mut self.digests
+        {
+            let requests = self.requests.iter().take(batch.withheld.len());
+            for upserts in requests.filter_map(|queued| queued.request.upserts()) {
+                digests.watch_side_effects(upserts, store);
+            }
+        }
+        let command = batch.commands.front()?;
+        if let Command::ReplaceImported { services, .. } = command
+            && let Some(digests) = &mut self.digests
+        {
+            for removed in services.iter().filter(|service| service.instances.is_empty()) {
+                digests.remove(&qualified_name(removed).case_folded());
+            }
+        }
+        Some(command.clone())
     }
 
     fn start_write(&mut self, command: Command, received_at: u64, now: u64) -> ImportStep {
@@ -238,15 +318,20 @@ impl ImportWriter {
     /// Plans a batch against the current `store`, rejects the next request, or ends the stream.
     fn plan_batch(&mut self, store: &Store) {
         let Some(next) = self.requests.front() else { return };
+        if let Some((_, batch)) = self.suspended.take_if(|(ticket, _)| *ticket == next.ticket) {
+            self.batch = Some(batch);
+            return;
+        }
         let id = self.options.id.clone();
         let epoch = self.options.epoch;
         let commands = match &next.request {
-            ImportRequest::Service(_) => return self.plan_services(store),
+            ImportRequest::Service(_) | ImportRequest::Delta(_) => {
+                return self.plan_services(store);
+            }
             ImportRequest::Unchanged(name, fingerprint) => {
                 // The rows can change after the subscription was sent, for example by a late write
                 // of the previous stream.
-                let scope = Scope::peer(&self.options.partition, &self.options.peer_name);
-                if stored_fingerprint(store, &scope, name) != Some(*fingerprint) {
+                if stored_fingerprint(store, &self.scope(), name) != Some(*fingerprint) {
                     let message = "a service changed while the stream resumed; resynchronizing";
                     return self.end_stream(Code::Unknown, message.to_owned());
                 }
@@ -263,7 +348,7 @@ impl ImportWriter {
                 if let Some(conflict) = trust_domain::find_conflict(bundle, &id, store) {
                     let result = Err(conflict.to_string());
                     self.batch = Some(Batch::new(1, []));
-                    return self.complete_batch(&result);
+                    return self.complete_batch(&result, store);
                 }
                 vec![Command::TrustBundlePut { id, epoch, bundle: bundle.clone() }]
             }
@@ -276,17 +361,53 @@ impl ImportWriter {
 
     fn plan_services(&mut self, store: &Store) {
         // An equal service causes no write that the store could reject, so check the epoch here.
-        let Ok(planner) = ImportPlanner::new(store, &self.options.id, self.options.epoch) else {
+        let Ok(mut planner) = ImportPlanner::new(store, &self.options.id, self.options.epoch)
+        else {
             return self.on_stale_epoch(store);
         };
         let max_bytes = if self.unbatched > 0 { 0 } else { self.options.max_entry_bytes };
-        let services = batch::leading_services(&self.requests, max_bytes)
-            .inspect(|service| self.pruning.record_import(&qualified_name(service).case_folded()));
-        self.batch = Some(if store.apply_version() >= IMPORT_PATCHES_VERSION {
-            patches::plan(services, planner, &self.options, &mut self.sequence)
-        } else {
-            whole_services::plan(services.cloned().collect(), &self.options)
+        // A digest describes the service after one update, so a batch must not have a second one.
+        let mut count = batch::count_leading(&self.requests, max_bytes, self.digests.is_some());
+        let has_patches = store.apply_version() >= IMPORT_PATCHES_VERSION;
+        let first_delta = self.requests.iter().position(|next| next.request.as_delta().is_some());
+        if let Some(position) = first_delta.filter(|_| !has_patches) {
+            // A delta is completed from the store, which must have all earlier updates.
+            count = count.min(position.max(1));
+        }
+        self.prepare_updates(count, store);
+        let requests = self.requests.iter().take(count).map(|queued| &queued.request);
+        let mut planned = requests.clone().filter_map(|request| {
+            let removed = request.as_delta().map(|delta| delta.removed.as_slice());
+            Some(planner.plan_update(request.upserts()?, removed))
         });
+        self.batch = Some(if has_patches {
+            patches::plan(planned, &self.options)
+        } else if first_delta == Some(0)
+            && let Some(delta) = planned.next()
+        {
+            whole_services::plan_patched(delta.patch, store, &self.options)
+        } else {
+            let services = requests.filter_map(ImportRequest::upserts).cloned();
+            whole_services::plan(services.collect(), &self.options)
+        });
+    }
+
+    /// Records the first `count` updates for pruning, and completes the deltas among them with
+    /// replacements and with the removals that their key ranges imply.
+    fn prepare_updates(&mut self, count: usize, store: &Store) {
+        for QueuedRequest { request, .. } in self.requests.iter_mut().take(count) {
+            let Some(upserts) = request.upserts() else { continue };
+            let name = qualified_name(upserts).case_folded();
+            self.pruning.record_import(&name);
+            let ImportRequest::Delta(delta) = request else {
+                self.replacements.remove(&name);
+                continue;
+            };
+            self.replacements.add_to(&name, delta);
+            if let Some((ranges, digests)) = delta.replace.take().zip(self.digests.as_mut()) {
+                delta.removed.extend(digests.keys_in(&name, &ranges, store));
+            }
+        }
     }
 
     fn replan(&mut self) {
@@ -299,19 +420,67 @@ impl ImportWriter {
     }
 
     /// Dequeues the requests of the batch, and reports `result` to the link for each of them.
-    fn complete_batch(&mut self, result: &Result<(), String>) {
+    fn complete_batch(&mut self, result: &Result<(), String>, store: &Store) {
         let Some(batch) = self.batch.take() else { return };
         self.replans = 0;
         self.unbatched = self.unbatched.saturating_sub(1);
         for withheld in batch.withheld {
-            let Some(QueuedRequest { ticket, .. }) = self.requests.pop_front() else { return };
-            if let Some(withheld) = withheld.filter(|_| result.is_ok()) {
-                self.quota.watch_capacity();
-                self.notify(Event::OverQuota { ticket, withheld });
-            } else {
-                self.notify(Event::Imported { ticket, result: result.clone() });
-            }
+            let Some(QueuedRequest { ticket, request, .. }) = self.requests.pop_front() else {
+                break;
+            };
+            let event = match result {
+                Ok(()) => self.on_written(ticket, &request, withheld, store),
+                Err(_) => Event::Imported { ticket, result: result.clone() },
+            };
+            self.notify(event);
         }
+        if let Some(names) = self.digests.as_mut().and_then(|all| all.poll_diverged(store)) {
+            // The link must know this before it sends the ACKs, which the peer's proof follows.
+            self.steps.push_front(ImportStep::Notify(Event::Diverged(names)));
+        }
+    }
+
+    /// Updates the digests for a request that was written, and returns its result for the link.
+    fn on_written(
+        &mut self,
+        ticket: Ticket,
+        request: &ImportRequest,
+        withheld: Option<Withheld>,
+        store: &Store,
+    ) -> Event {
+        let mut event = Event::Imported { ticket, result: Ok(()) };
+        if let Some(withheld) = withheld {
+            self.quota.watch_capacity();
+            if let Some(delta) = request.as_delta() {
+                self.replacements.insert(&delta.upserts, store, &self.scope());
+            }
+            event = Event::OverQuota { ticket, withheld };
+        }
+        let Some(digests) = &mut self.digests else { return event };
+        match request {
+            ImportRequest::Delta(delta) => {
+                if let Some(mismatch) = digests.verify(delta, store) {
+                    let mismatch = DeltaMismatch { withheld, ..mismatch };
+                    event = Event::Mismatched { ticket, mismatch };
+                }
+            }
+            ImportRequest::Service(service) if withheld.is_none() => digests.expect(service),
+            ImportRequest::Service(service) => {
+                digests.remove(&qualified_name(service).case_folded())
+            }
+            ImportRequest::Unchanged(name, _) => digests.remove(&name.case_folded()),
+            ImportRequest::List(list) => {
+                digests.retain_listed(list);
+                self.replacements.retain_listed(list);
+            }
+            ImportRequest::RemoveProxies(names) => {
+                for name in names {
+                    digests.remove(&qualified_proxy_name(name));
+                }
+            }
+            ImportRequest::TrustBundle(_) | ImportRequest::ServerAddresses(_) => {}
+        }
+        event
     }
 
     /// Handles a write that the store rejected because the peering was deleted or a newer stream
@@ -332,6 +501,7 @@ impl ImportWriter {
 
     fn clear(&mut self) {
         self.requests.clear();
+        self.suspended = None;
         self.batch = None;
     }
 

@@ -23,14 +23,18 @@ mod exporter;
 mod frame;
 mod importer;
 mod inquiries;
+mod open_updates;
 mod over_quota;
 mod oversized;
 mod payload;
 mod queue;
 mod quota_report;
+mod repairs;
 mod request;
 mod status;
 mod timers;
+mod transfer;
+mod transfers;
 mod window;
 
 use std::collections::VecDeque;
@@ -40,9 +44,10 @@ use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{Payload, Proof, Request, Resend, Response};
 
 use crate::import::LocalNames;
+use crate::truncate::truncate_untrusted;
 use crate::{Code, ExportSource, StoredServices};
 
-pub use event::{Effect, Event, ExportsChanged, LocalQuota, Ticket};
+pub use event::{DeltaMismatch, Effect, Event, ExportsChanged, LocalQuota, Ticket};
 pub use inquiries::{InquiryEffect, InquiryError, MAX_OPEN_INQUIRIES};
 pub use status::{LinkStatus, NackRecord, VerifiedProof};
 
@@ -164,6 +169,11 @@ impl Link {
                 self.importer.on_over_quota(ticket, withheld, self.quota.limits());
                 self.importer.ack_completed(now, &mut self.status);
             }
+            Event::Mismatched { ticket, mismatch } => {
+                self.importer.on_mismatch(ticket, mismatch, self.quota.limits());
+                self.importer.ack_completed(now, &mut self.status);
+            }
+            Event::Diverged(names) => self.importer.repairs.diverged = names,
             Event::QuotaChanged(quota) => {
                 self.quota.update(quota);
                 self.status.throttled = quota.throttled;
@@ -346,6 +356,14 @@ impl Link {
                 self.status.last_ack = Some(now);
             }
             Ok(request::RequestKind::Nack(message)) => {
+                if let Some(mismatch) = &request.mismatch {
+                    let has_given_up =
+                        self.exporter.on_mismatch(&request.response_nonce, &mismatch.ranges);
+                    if has_given_up {
+                        self.status.last_nack = Some(NackRecord { at: now, message });
+                    }
+                    return;
+                }
                 let code = request.error.as_ref().map(|error| error.code);
                 let is_over_quota = code == Some(Code::ResourceExhausted.number());
                 self.exporter.on_nack(&request.response_nonce, is_over_quota);
@@ -373,6 +391,10 @@ impl Link {
     /// failed, so that the peer resends everything on a new stream.
     fn on_proof(&mut self, proof: &Proof, now: u64) {
         if self.importer.verify_proof(proof) {
+            if !self.importer.repairs.diverged.is_empty() {
+                return self.request_diverged(now);
+            }
+            self.importer.repairs.on_valid_proof();
             let Proof { index, answers: request_number, .. } = *proof;
             self.status.proof_withheld = false;
             // The digests match for all resources, so any resource that was rejected earlier has
@@ -383,6 +405,23 @@ impl Link {
         } else {
             let message = "imported data does not match the peer's exports; resynchronizing";
             self.fail(Code::Unknown, message.to_owned());
+        }
+    }
+
+    /// Requests the services that differ in the store although the peer has nothing left to send.
+    fn request_diverged(&mut self, now: u64) {
+        self.status.proof_withheld = true;
+        if let Some(name) = self.importer.repairs.unrepaired() {
+            let message = format!(
+                "imported service {:?} still differs after repeated repairs, because the peer's \
+                 services disagree about a node or an instance ID; restart the peer's leader",
+                truncate_untrusted(&name.to_string())
+            );
+            self.status.last_rejection = Some(NackRecord { at: now, message });
+        }
+        if self.resend_requests.is_empty() {
+            self.resend_requests = self.importer.repairs.request_diverged(now).into();
+            self.status.repairs += self.resend_requests.len() as u64;
         }
     }
 
@@ -417,7 +456,10 @@ impl Link {
             Phase::Running if self.timers.poll_timeout(now) => {
                 self.fail(Code::Unknown, "heartbeat timeout".to_owned());
             }
-            Phase::Running => self.recover_over_quota(now),
+            Phase::Running => {
+                self.importer.expire_updates(now, &mut self.status);
+                self.recover_over_quota(now);
+            }
             Phase::Draining { until } if now >= until => self.end(),
             _ => {}
         }

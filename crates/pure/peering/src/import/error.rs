@@ -48,6 +48,15 @@ pub enum ImportError {
         /// Maximum number of instances, assuming they have no checks.
         limit: usize,
     },
+    /// A whole service, or all parts of a delta together, cannot be staged.
+    #[error("the service's rows exceed {limit} bytes; reduce its instances or metadata")]
+    UpdateTooLarge { limit: usize },
+    #[error("Delta.After must have 16 bytes, and Delta.Before 16 or none")]
+    InvalidDigest,
+    #[error("Delta.RangeBits must be at most 12, and Delta.Replace must have one bit per range")]
+    InvalidRanges,
+    #[error("Delta is valid only with the payload of a service")]
+    UnexpectedDelta,
     /// The service list has too many names.
     #[error("Services contains more than {limit} names")]
     TooManyNames { limit: usize },

@@ -1,10 +1,10 @@
 //! The commands that together complete one or more import requests.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
-use state::{Command, ImportedService, imports::Withheld};
+use state::{Command, imports::Withheld};
 
-use crate::{ImportRequest, Ticket};
+use crate::{ImportRequest, Ticket, import::qualified_name};
 
 /// An import request that has not been planned yet.
 #[derive(Debug)]
@@ -25,25 +25,68 @@ pub(super) struct Batch {
     pub(super) withheld: Vec<Option<Withheld>>,
     /// Unwritten commands, in order.
     pub(super) commands: VecDeque<Command>,
+    /// `true` once a command that changes the catalog was started.
+    pub(super) is_publishing: bool,
 }
 
 impl Batch {
     /// Creates a batch that completes `requests` requests in full.
     pub(super) fn new(requests: usize, commands: impl IntoIterator<Item = Command>) -> Self {
-        Self { withheld: vec![None; requests], commands: commands.into_iter().collect() }
+        Self {
+            withheld: vec![None; requests],
+            commands: commands.into_iter().collect(),
+            is_publishing: false,
+        }
+    }
+
+    pub(super) fn is_staging(&self) -> bool {
+        matches!(self.commands.front(), Some(Command::StageImported { .. }))
+    }
+
+    /// Gives the next command the sequence number after `last`, if it is a patch or a staged part.
+    pub(super) fn number_next(&mut self, last: &mut u64) {
+        if let Some(
+            Command::StageImported { sequence, .. } | Command::PatchImported { sequence, .. },
+        ) = self.commands.front_mut()
+        {
+            *last += 1;
+            *sequence = *last;
+        }
     }
 }
 
-/// Iterates over the services at the front of `queue` that together have at most `max_bytes`. The
-/// first service is included whatever its size.
-pub(super) fn leading_services(
+/// Counts the services and deltas at the front of `queue` that together have at most `max_bytes`.
+/// The first is included whatever its size. With `distinct`, a repeated service ends the count.
+pub(super) fn count_leading(
     queue: &VecDeque<QueuedRequest>,
     max_bytes: usize,
-) -> impl Iterator<Item = &ImportedService> {
+    distinct: bool,
+) -> usize {
     let mut bytes = 0;
-    queue.iter().enumerate().map_while(move |(position, queued)| {
-        let ImportRequest::Service(service) = &queued.request else { return None };
+    let mut names = BTreeSet::new();
+    let leading = queue.iter().enumerate().take_while(|(position, queued)| {
+        let Some(service) = queued.request.upserts() else { return false };
         bytes += queued.bytes;
-        (position == 0 || bytes <= max_bytes).then_some(service)
-    })
+        (*position == 0 || bytes <= max_bytes)
+            && (!distinct || names.insert(qualified_name(service).case_folded()))
+    });
+    leading.count()
+}
+
+/// Moves the updates of at most `max_bytes` to the front of `queue`. None passes an update of the
+/// same service, or a request of another kind.
+pub(super) fn prioritize_small(queue: &mut VecDeque<QueuedRequest>, max_bytes: usize) {
+    let queue = queue.make_contiguous();
+    let mut passed = BTreeSet::new();
+    let mut moved = 0;
+    for position in 0..queue.len() {
+        let Some(service) = queue[position].request.upserts() else { return };
+        let name = qualified_name(service).case_folded();
+        if queue[position].bytes > max_bytes || passed.contains(&name) {
+            passed.insert(name);
+        } else {
+            queue[moved..=position].rotate_right(1);
+            moved += 1;
+        }
+    }
 }

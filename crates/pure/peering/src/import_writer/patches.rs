@@ -1,27 +1,21 @@
 //! Plans log entries that hold only the difference between received services and the store.
 
-use state::{
-    Command, ImportedService,
-    imports::{ImportPlanner, PlannedImport},
-};
+use state::{Command, imports::PlannedImport};
 
 use super::{ImportWriterOptions, batch::Batch};
 
 /// Plans as many of `services` as fit in one entry, and at least one. A larger difference is staged
-/// in parts, which its last entry publishes. `sequence` is the stream's last sequence number.
-pub(super) fn plan<'a>(
-    services: impl Iterator<Item = &'a ImportedService>,
-    mut planner: ImportPlanner,
+/// in parts, which its last entry publishes. Commands are numbered when they are written.
+pub(super) fn plan(
+    services: impl Iterator<Item = PlannedImport>,
     options: &ImportWriterOptions,
-    sequence: &mut u64,
 ) -> Batch {
     let ImportWriterOptions { ref id, epoch, max_entry_bytes, .. } = *options;
     let mut batch = Batch::new(0, []);
     let mut patches = Vec::new();
     let mut bytes = 0;
     let mut staged_parts = 0;
-    for service in services {
-        let PlannedImport { patch, withheld } = planner.plan(service);
+    for PlannedImport { patch, withheld } in services {
         if patch.is_empty() {
             batch.withheld.push(withheld);
             continue;
@@ -38,11 +32,10 @@ pub(super) fn plan<'a>(
             let mut parts = patch.split(max_entry_bytes);
             patches.extend(parts.pop());
             for patch in parts {
-                *sequence += 1;
                 batch.commands.push_back(Command::StageImported {
                     id: id.clone(),
                     epoch,
-                    sequence: *sequence,
+                    sequence: 0,
                     part: staged_parts,
                     patch,
                 });
@@ -52,11 +45,10 @@ pub(super) fn plan<'a>(
         break;
     }
     if !patches.is_empty() {
-        *sequence += 1;
         batch.commands.push_back(Command::PatchImported {
             id: id.clone(),
             epoch,
-            sequence: *sequence,
+            sequence: 0,
             staged_parts,
             services: patches,
         });

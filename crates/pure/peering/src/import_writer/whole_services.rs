@@ -1,10 +1,38 @@
 //! Plans imports while some server cannot apply patches, during an upgrade. Services are logged in
 //! full, and one that exceeds an entry becomes visible in parts.
 
-use model::{CheckServiceNode, Str};
-use state::{Command, ImportedService};
+use std::collections::BTreeSet;
+
+use model::{CheckServiceNode, Scope, Str};
+use state::{Command, ImportedService, Store, feed::InstanceGroup, imports::ServicePatch};
 
 use super::{ImportWriterOptions, batch::Batch, entries::pack};
+use crate::import::{self, InstanceRows};
+
+/// Plans the whole service that results from applying `patch` to the stored one.
+pub(super) fn plan_patched(
+    patch: ServicePatch,
+    store: &Store,
+    options: &ImportWriterOptions,
+) -> Batch {
+    if patch.is_empty() {
+        return Batch::new(1, []);
+    }
+    let ServicePatch { namespace, name, upserts, removed, .. } = patch;
+    let removed: BTreeSet<_> =
+        removed.iter().map(|(node, id)| import::instance_key(node, id)).collect();
+    let scope = Scope::peer(&options.partition, &options.peer_name);
+    let group = InstanceGroup::named(&scope, &namespace, &name);
+    let stored = group.keys(store).into_iter().filter_map(|key| group.instance(store, &key));
+    let remaining = stored
+        .filter(|row| !removed.contains(&import::instance_key(&row.node.node, &row.service.id)));
+    let mut rows = InstanceRows::default();
+    for row in upserts.into_iter().chain(remaining) {
+        rows.insert(row);
+    }
+    let instances = rows.into_sorted();
+    plan(vec![ImportedService { namespace, name, instances, from: None, until: None }], options)
+}
 
 /// Plans one service of any size, or several that fit in one entry.
 pub(super) fn plan(services: Vec<ImportedService>, options: &ImportWriterOptions) -> Batch {

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use model::Str;
 use model::import_quota::{ImportLimits, ImportUsage};
+use model::{QualifiedName, Str};
 use state::imports::Withheld;
 use wire::peerstream::ReplicationMessage;
 
@@ -32,6 +32,12 @@ pub enum Event {
     /// A service was imported without the instances that exceed the quota. Replaces
     /// [`Self::Imported`].
     OverQuota { ticket: Ticket, withheld: Withheld },
+    /// A delta was written, but the stored service does not have the peer's digest. Replaces
+    /// [`Self::Imported`].
+    Mismatched { ticket: Ticket, mismatch: DeltaMismatch },
+    /// The stored rows of these services, by lowercase name, differ from their acknowledged
+    /// version. Replaces the previous set.
+    Diverged(Vec<QualifiedName>),
     /// The peering's quota or its use has changed.
     QuotaChanged(LocalQuota),
     /// Asks the peer for an immediate freshness proof, which confirms that the imported data is
@@ -55,6 +61,16 @@ pub enum Event {
     PeerEof,
     /// The deadline from `next_timeout` was reached.
     Timer,
+}
+
+/// The stored version of a service that differs from the peer's after a delta.
+#[derive(Clone, Debug)]
+pub struct DeltaMismatch {
+    pub(crate) stored_instances: u64,
+    /// Encoded range digests, if the peer asked for them.
+    pub(crate) ranges: Option<Vec<u8>>,
+    /// The instances of this delta that exceeded the quota.
+    pub(crate) withheld: Option<Withheld>,
 }
 
 /// The state of this cluster's import quota for one peering.

@@ -48,6 +48,7 @@ pub(super) fn initial_frames(
                 proofs: true,
                 inquiries: true,
                 quotas: true,
+                deltas: true,
             }),
             stored: if resource == Resource::ExportedService {
                 stored.encode()

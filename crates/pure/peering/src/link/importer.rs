@@ -1,6 +1,8 @@
 //! Importing half of a link. Resources are imported in order, and each is ACKed or NACKed once its
 //! import completes (docs/internals/peering-protocol.md, "Acknowledgements").
 
+mod deltas;
+
 use std::collections::{BTreeSet, VecDeque};
 
 use model::QualifiedName;
@@ -9,11 +11,13 @@ use model::import_quota::ImportLimits;
 use state::{ImportedService, imports::Withheld};
 use wire::Message;
 use wire::peerstream::Operation;
-use wire::peerstream::replication_message::{Proof, Request, Response};
+use wire::peerstream::replication_message::{Mismatch, Proof, Request, Response};
 use wire::status::Status;
 
 use super::event::{Effect, Ticket};
+use super::open_updates::OpenUpdates;
 use super::over_quota::OverQuotaServices;
+use super::repairs::Repairs;
 use super::status::{LinkStatus, NackRecord};
 use super::window::MAX_IN_FLIGHT_FRAMES;
 use crate::identity::qualified_proxy_name;
@@ -21,6 +25,8 @@ use crate::import::{self, ListReader, LocalNames, instance_cost, qualified_name}
 use crate::proof::{self, Digest, ImportedDigests, ProofKey};
 use crate::truncate::truncate_untrusted;
 use crate::{Code, ImportError, ImportRequest, PeerList, Resource};
+
+use deltas::{MismatchCause, PendingDelta};
 
 /// Number of pending imports at which the caller should stop reading.
 const PAUSE_THRESHOLD_IMPORTS: usize = 256;
@@ -85,6 +91,10 @@ pub(super) struct Importer {
     pending: VecDeque<PendingResponse>,
     acks: VecDeque<Request>,
     backlog_bytes: usize,
+    open: OpenUpdates,
+    /// Size of the pending deltas that arrived in several parts.
+    buffered_bytes: usize,
+    pub(super) repairs: Repairs,
 }
 
 /// Reason for rejecting a response or failing the stream.
@@ -111,6 +121,15 @@ struct PendingResponse {
     result: Option<Result<(), Rejection>>,
     /// The instances that exceeded the quota, if that is the reason for the rejection.
     withheld: Option<Withheld>,
+    delta: Option<PendingDelta>,
+    mismatch: Option<MismatchCause>,
+}
+
+impl PendingResponse {
+    /// Returns the lowercase name of the response's service.
+    const fn service(&self) -> Option<&QualifiedName> {
+        if let Some((ProofKey::Service(name), _)) = &self.proof_entry { Some(name) } else { None }
+    }
 }
 
 impl Importer {
@@ -131,6 +150,9 @@ impl Importer {
             pending: VecDeque::new(),
             acks: VecDeque::new(),
             backlog_bytes: 0,
+            open: OpenUpdates::default(),
+            buffered_bytes: 0,
+            repairs: Repairs::default(),
         }
     }
 
@@ -139,6 +161,7 @@ impl Importer {
         self.pending.len() < PAUSE_THRESHOLD_IMPORTS
             && self.acks.len() < PAUSE_THRESHOLD_ACKS
             && (self.backlog_bytes < PAUSE_THRESHOLD_BYTES || is_in_window)
+            && self.has_delta_capacity()
     }
 
     pub(super) const fn backlog_bytes(&self) -> usize {
@@ -149,6 +172,8 @@ impl Importer {
         self.pending = VecDeque::new();
         self.acks = VecDeque::new();
         self.backlog_bytes = 0;
+        self.open = OpenUpdates::default();
+        self.buffered_bytes = 0;
     }
 
     /// Records that the peer sends its synthetic proxies before its first service list, as
@@ -189,10 +214,17 @@ impl Importer {
             proof_entry: proof_entry(&response),
             result: None,
             withheld: None,
+            delta: None,
+            mismatch: None,
         };
         let mut effects = Vec::new();
-        match decoded {
-            Ok(mut request) => {
+        match self.assemble(&response, decoded, &mut pending) {
+            Ok(None) => {
+                let Response { nonce: response_nonce, resource_url, .. } = response;
+                self.queue_ack(Request { response_nonce, resource_url, ..Request::default() });
+                return Ok(effects);
+            }
+            Ok(Some(mut request)) => {
                 self.clear_instances_if_unlisted(&mut request)?;
                 if let Some(request) = self.stale_proxy_removal(&request) {
                     effects.push(Effect::Import(self.allocate_ticket(), request));
@@ -204,7 +236,7 @@ impl Importer {
             }
             Err(rejection) => pending.result = Some(Err(rejection)),
         }
-        self.backlog_bytes = self.backlog_bytes.saturating_add(bytes);
+        self.backlog_bytes = self.backlog_bytes.saturating_add(pending.bytes);
         self.pending.push_back(pending);
         Ok(effects)
     }
@@ -382,11 +414,13 @@ impl Importer {
         pending.withheld = Some(withheld);
     }
 
-    /// Queues an ACK or NACK for each completed import. Stops at the first unfinished import, so
-    /// that acknowledgements keep the order of the peer's responses.
+    /// Queues an ACK or NACK for each completed import whose turn has come.
     pub(super) fn ack_completed(&mut self, now: u64, status: &mut LinkStatus) {
-        while self.pending.front().is_some_and(|first| first.result.is_some()) {
-            let Some(response) = self.pending.pop_front() else { return };
+        while let Some(response) = self.take_completed() {
+            if let Some(delta) = response.delta {
+                self.buffered_bytes -= delta.buffered_bytes;
+                status.deltas_received += u64::from(!delta.is_comparison);
+            }
             self.backlog_bytes = self.backlog_bytes.saturating_sub(response.bytes);
             let had_rejections = !self.rejected.is_empty();
             let ack = self.acknowledge(response, now, status);
@@ -394,11 +428,21 @@ impl Importer {
                 status.last_rejection = None;
             }
             status.over_quota = self.over_quota.status();
-            self.backlog_bytes = self.backlog_bytes.saturating_add(ack_cost(&ack));
-            self.acks.push_back(ack);
+            self.queue_ack(ack);
         }
-        status.importing = !self.pending.is_empty();
+        status.importing = !self.pending.is_empty() || !self.open.is_empty();
         status.received_all = self.imported.is_complete() && self.over_quota.is_empty();
+    }
+
+    fn queue_ack(&mut self, ack: Request) {
+        self.backlog_bytes = self.backlog_bytes.saturating_add(ack_cost(&ack));
+        self.acks.push_back(ack);
+    }
+
+    fn track_rejected(&mut self, key: ProofKey) {
+        if self.rejected.len() < MAX_TRACKED_REJECTED {
+            self.rejected.insert(key);
+        }
     }
 
     /// Records the result of a completed response, and returns its ACK or NACK.
@@ -409,26 +453,44 @@ impl Importer {
         status: &mut LinkStatus,
     ) -> Request {
         let PendingResponse {
-            resource, url, id, nonce, list, proof_entry, result, withheld, ..
+            resource,
+            url,
+            id,
+            nonce,
+            list,
+            proof_entry,
+            result,
+            withheld,
+            mismatch,
+            ..
         } = response;
+        // Neither a quota nor a mismatch that the peer can still repair counts as an error.
+        let mut is_error = withheld.is_none();
         if let Some((ProofKey::Service(name), _)) = &proof_entry {
-            match withheld {
-                Some(withheld) => self.over_quota.insert(name.clone(), id, withheld, now),
-                None => self.over_quota.remove(name),
+            if let Some(cause) = &mismatch {
+                let is_failure = matches!(cause, MismatchCause::Failed);
+                status.repairs += u64::from(is_failure);
+                is_error = self.repairs.on_mismatch(name, is_failure);
+            } else {
+                self.repairs.clear_mismatch(name);
+                match withheld {
+                    Some(withheld) => self.over_quota.insert(name.clone(), id, withheld, now),
+                    None => self.over_quota.remove(name),
+                }
             }
         }
         let error = if let Some(Err(Rejection { code, message })) = result {
-            if withheld.is_some() {
-                status.proof_withheld = true;
-            } else {
+            if is_error {
                 status.last_rejection = Some(NackRecord { at: now, message: message.clone() });
+            } else {
+                status.proof_withheld = true;
             }
             if let Some((key, _)) = proof_entry {
                 self.imported.invalidate(&key);
                 if withheld.is_some() {
                     self.rejected.remove(&key);
-                } else if self.rejected.len() < MAX_TRACKED_REJECTED {
-                    self.rejected.insert(key);
+                } else if is_error {
+                    self.track_rejected(key);
                 }
             }
             Some(Status { code: code.number(), message })
@@ -444,7 +506,11 @@ impl Importer {
             None
         };
         let resource_url = resource.map_or(url, |resource| resource.url().to_owned());
-        Request { response_nonce: nonce, resource_url, error, ..Request::default() }
+        let mismatch = mismatch.map(|cause| match cause {
+            MismatchCause::Compared(ranges) => Mismatch { ranges },
+            MismatchCause::OutOfSequence | MismatchCause::Failed => Mismatch::default(),
+        });
+        Request { response_nonce: nonce, resource_url, error, mismatch, ..Request::default() }
     }
 
     /// Records a committed service list, and clears the rejections of services that are no longer
@@ -455,6 +521,7 @@ impl Importer {
             ProofKey::Singleton(_) => true,
         });
         self.over_quota.retain_listed(&list);
+        self.repairs.retain_listed(&list);
         self.imported.apply_list(&list);
         status.imported = list;
     }
@@ -462,7 +529,10 @@ impl Importer {
     /// Returns `true` if the digest in the peer's freshness proof matches the digest of the
     /// imported resources, and no service is known to be incomplete.
     pub(super) fn verify_proof(&mut self, proof: &Proof) -> bool {
-        if !self.imported.matches_proof(proof) {
+        if !self.imported.matches_proof(proof)
+            || !self.open.is_empty()
+            || self.repairs.needs_new_stream()
+        {
             return false;
         }
         self.over_quota.clear_untracked();
@@ -486,6 +556,10 @@ fn proof_entry(response: &Response) -> Option<(ProofKey, Digest)> {
         }
         other => ProofKey::Singleton(other),
     };
+    if response.delta.is_some() {
+        // The digest is known only once the update is complete.
+        return Some((key, Digest::default()));
+    }
     if let Some(unchanged) = &response.unchanged {
         return Some((key, Digest::from_be_bytes(unchanged.digest[..].try_into().ok()?)));
     }

@@ -15,6 +15,10 @@ const MAX_TRACKED: usize = 4_096;
 const MAX_REQUESTED: usize = 256;
 /// Minimum time between two searches for services that fit, in milliseconds.
 const CHECK_INTERVAL_MS: u64 = 1_000;
+/// Time until the next search for each withheld instance that is requested, in milliseconds. The
+/// peer sends all of them again, even if only one fits.
+const INTERVAL_PER_INSTANCE_MS: u64 = 5;
+const MAX_CHECK_INTERVAL_MS: u64 = 60_000;
 /// Minimum age at which a stream is restarted if all rejected instances fit, in milliseconds.
 const MIN_STREAM_AGE_MS: u64 = 30_000;
 /// Minimum age if only some fit, which is the steady state of a peering at its quota.
@@ -67,6 +71,10 @@ impl OverQuotaServices {
         self.schedule_check(now);
     }
 
+    pub(super) fn withheld(&self, name: &QualifiedName) -> Option<Withheld> {
+        self.services.get(name).map(|service| service.withheld)
+    }
+
     pub(super) fn remove(&mut self, name: &QualifiedName) {
         self.services.remove(name);
     }
@@ -106,6 +114,11 @@ impl OverQuotaServices {
         self.schedule_check(now);
         let requested = if can_resend { self.request_fitting() } else { Vec::new() };
         if !requested.is_empty() {
+            let services = self.services.values().filter(|service| service.is_requested);
+            let instances = services.map(|service| service.withheld.instances).max().unwrap_or(0);
+            let interval = instances.saturating_mul(INTERVAL_PER_INSTANCE_MS);
+            self.check_at =
+                Some(now.saturating_add(interval.clamp(CHECK_INTERVAL_MS, MAX_CHECK_INTERVAL_MS)));
             return Some(Recovery::Resend(requested));
         }
         let missing = self.missing();

@@ -98,6 +98,13 @@ pub struct LinkStatus {
     /// The peer's import quota for the local exports, if the peer reports it.
     #[serde(default)]
     pub quota_at_peer: Option<QuotaStatus>,
+    /// Number of deltas received, not counting comparisons.
+    #[serde(default)]
+    pub deltas_received: u64,
+    /// Number of times that a service had to be repaired. The comparisons of a new stream and of a
+    /// service over quota do not count.
+    #[serde(default)]
+    pub repairs: u64,
 }
 
 impl LinkStatus {

@@ -1,0 +1,93 @@
+//! Tracks the imported services that differ from the peer's version, and limits their repairs
+//! (docs/internals/peering-protocol.md, "Deltas"). All names are lowercase.
+
+use std::collections::BTreeMap;
+
+use model::QualifiedName;
+
+use crate::PeerList;
+use crate::proof::Digest;
+
+/// Maximum number of services whose last response is tracked. Others are repaired by a new stream.
+const MAX_TRACKED: usize = 65_536;
+/// Maximum number of mismatched services that are tracked.
+const MAX_MISMATCHED: usize = 1_024;
+/// Number of consecutive attempts after which a difference is reported as an error.
+const MAX_ATTEMPTS: u32 = 3;
+/// Time between further requests for diverged services, in milliseconds.
+const RETRY_INTERVAL_MS: u64 = 60_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Repairs {
+    /// Resource ID of each service's last response, and its `After` digest if it was a delta.
+    received: BTreeMap<QualifiedName, (String, Option<Digest>)>,
+    /// Services whose last reply was a mismatch, with their number of consecutive failed updates.
+    mismatched: BTreeMap<QualifiedName, u32>,
+    /// Services that differ although the peer has an ACK for them.
+    pub(super) diverged: Vec<QualifiedName>,
+    /// Number of requests for diverged services since the last valid proof.
+    requests: u32,
+    retry_at: u64,
+}
+
+impl Repairs {
+    pub(super) fn on_received(&mut self, name: QualifiedName, id: &str, after: Option<Digest>) {
+        if self.received.len() < MAX_TRACKED || self.received.contains_key(&name) {
+            self.received.insert(name, (id.to_owned(), after));
+        }
+    }
+
+    /// Returns `true` if a delta does not start from the result of the previous one.
+    pub(super) fn has_gap(&self, name: &QualifiedName, before: Option<Digest>) -> bool {
+        let after = self.received.get(name).and_then(|(_, after)| *after);
+        after.zip(before).is_some_and(|(after, before)| after != before)
+    }
+
+    /// Records a mismatch. Returns `true` if the service's updates keep failing.
+    pub(super) fn on_mismatch(&mut self, name: &QualifiedName, is_failure: bool) -> bool {
+        let earlier = self.mismatched.remove(name).unwrap_or(0);
+        let failures = earlier.saturating_add(is_failure.into());
+        if self.mismatched.len() < MAX_MISMATCHED {
+            self.mismatched.insert(name.clone(), failures);
+        }
+        is_failure && failures >= MAX_ATTEMPTS
+    }
+
+    pub(super) fn clear_mismatch(&mut self, name: &QualifiedName) {
+        self.mismatched.remove(name);
+    }
+
+    pub(super) fn retain_listed(&mut self, list: &PeerList) {
+        self.mismatched.retain(|name, _| list.retains(name));
+        // Outdated entries are harmless, and a scan for every list would be quadratic.
+        if self.received.len() >= MAX_TRACKED {
+            self.received.retain(|name, _| list.retains(name));
+        }
+    }
+
+    /// Returns `true` if a peer that considers its exports delivered cannot repair a difference on
+    /// this stream.
+    pub(super) fn needs_new_stream(&self) -> bool {
+        !self.mismatched.is_empty()
+            || self.diverged.iter().any(|name| !self.received.contains_key(name))
+    }
+
+    /// Returns a diverged service that repeated requests have not repaired.
+    pub(super) fn unrepaired(&self) -> Option<&QualifiedName> {
+        self.diverged.first().filter(|_| self.requests >= MAX_ATTEMPTS)
+    }
+
+    /// Returns the resource IDs of the diverged services, if it is time to request them.
+    pub(super) fn request_diverged(&mut self, now: u64) -> Vec<String> {
+        if self.requests >= MAX_ATTEMPTS && now < self.retry_at {
+            return Vec::new();
+        }
+        self.requests = self.requests.saturating_add(1);
+        self.retry_at = now.saturating_add(RETRY_INTERVAL_MS);
+        self.diverged.iter().filter_map(|name| Some(self.received.get(name)?.0.clone())).collect()
+    }
+
+    pub(super) const fn on_valid_proof(&mut self) {
+        self.requests = 0;
+    }
+}
