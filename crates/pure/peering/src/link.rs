@@ -173,7 +173,7 @@ impl Link {
                 self.importer.on_mismatch(ticket, mismatch, self.quota.limits());
                 self.importer.ack_completed(now, &mut self.status);
             }
-            Event::Diverged(names) => self.importer.repairs.diverged = names,
+            Event::Diverged(names) => self.importer.repairs.set_diverged(names, now),
             Event::QuotaChanged(quota) => {
                 self.quota.update(quota);
                 self.status.throttled = quota.throttled;
@@ -391,7 +391,7 @@ impl Link {
     /// failed, so that the peer resends everything on a new stream.
     fn on_proof(&mut self, proof: &Proof, now: u64) {
         if self.importer.verify_proof(proof) {
-            if !self.importer.repairs.diverged.is_empty() {
+            if self.importer.repairs.has_diverged() {
                 return self.request_diverged(now);
             }
             self.importer.repairs.on_valid_proof();
@@ -459,6 +459,10 @@ impl Link {
             Phase::Running => {
                 self.importer.expire_updates(now, &mut self.status);
                 self.recover_over_quota(now);
+                if self.resend_requests.is_empty() {
+                    self.resend_requests = self.importer.repairs.request_overdue(now).into();
+                    self.status.repairs += self.resend_requests.len() as u64;
+                }
             }
             Phase::Draining { until } if now >= until => self.end(),
             _ => {}

@@ -24,10 +24,11 @@ pub(super) struct Repairs {
     /// Services whose last reply was a mismatch, with their number of consecutive failed updates.
     mismatched: BTreeMap<QualifiedName, u32>,
     /// Services that differ although the peer has an ACK for them.
-    pub(super) diverged: Vec<QualifiedName>,
+    diverged: Vec<QualifiedName>,
+    /// Time at which they are requested even if no proof has arrived.
+    overdue_at: u64,
     /// Number of requests for diverged services since the last valid proof.
     requests: u32,
-    retry_at: u64,
 }
 
 impl Repairs {
@@ -50,7 +51,7 @@ impl Repairs {
         if self.mismatched.len() < MAX_MISMATCHED {
             self.mismatched.insert(name.clone(), failures);
         }
-        is_failure && failures >= MAX_ATTEMPTS
+        is_failure && failures > MAX_ATTEMPTS
     }
 
     pub(super) fn clear_mismatch(&mut self, name: &QualifiedName) {
@@ -72,6 +73,17 @@ impl Repairs {
             || self.diverged.iter().any(|name| !self.received.contains_key(name))
     }
 
+    pub(super) fn set_diverged(&mut self, names: Vec<QualifiedName>, now: u64) {
+        if self.diverged.is_empty() {
+            self.overdue_at = now.saturating_add(RETRY_INTERVAL_MS);
+        }
+        self.diverged = names;
+    }
+
+    pub(super) const fn has_diverged(&self) -> bool {
+        !self.diverged.is_empty()
+    }
+
     /// Returns a diverged service that repeated requests have not repaired.
     pub(super) fn unrepaired(&self) -> Option<&QualifiedName> {
         self.diverged.first().filter(|_| self.requests >= MAX_ATTEMPTS)
@@ -79,11 +91,21 @@ impl Repairs {
 
     /// Returns the resource IDs of the diverged services, if it is time to request them.
     pub(super) fn request_diverged(&mut self, now: u64) -> Vec<String> {
-        if self.requests >= MAX_ATTEMPTS && now < self.retry_at {
+        if self.requests >= MAX_ATTEMPTS && now < self.overdue_at {
             return Vec::new();
         }
         self.requests = self.requests.saturating_add(1);
-        self.retry_at = now.saturating_add(RETRY_INTERVAL_MS);
+        self.request(now)
+    }
+
+    /// Returns the resource IDs of services that have been diverged for long. Their own updates
+    /// usually follow at once, but a peer that is busy or over quota sends no proof to confirm it.
+    pub(super) fn request_overdue(&mut self, now: u64) -> Vec<String> {
+        if now < self.overdue_at { Vec::new() } else { self.request(now) }
+    }
+
+    fn request(&mut self, now: u64) -> Vec<String> {
+        self.overdue_at = now.saturating_add(RETRY_INTERVAL_MS);
         self.diverged.iter().filter_map(|name| Some(self.received.get(name)?.0.clone())).collect()
     }
 
