@@ -1,5 +1,6 @@
 //! Tests for the import writer, in virtual time.
 
+mod deltas;
 mod differences;
 
 use model::peering::{StoredPeering, TrustBundle};

@@ -8,7 +8,9 @@ use model::catalog::Registration;
 use model::{Node, NodeService, PeeringState, Scope};
 use serde_json::json;
 use state::Command;
+use wire::peerstream::replication_message::Abilities;
 
+use crate::quotas::WITHOUT_QUOTAS;
 use crate::side::parse_command;
 use crate::simulation::Simulation;
 
@@ -17,7 +19,12 @@ const RECEIVE_TIMEOUT_MS: u64 = 120_000;
 
 /// Returns two idle clusters with an established stream.
 fn peered_simulation() -> Simulation {
+    peered_with(None)
+}
+
+fn peered_with(abilities: Option<Abilities>) -> Simulation {
     let mut sim = Simulation::new(1);
+    sim.abilities = abilities;
     sim.run_until_quiet(60_000).expect("a stream");
     sim.run_until(40_000);
     sim
@@ -124,8 +131,12 @@ fn service(number: u64, bytes: usize) -> Command {
 
 /// Exports many services over a high-latency connection with a large buffer. Returns the peak
 /// backlog ahead of a heartbeat, in frames and bytes.
-fn peak_heartbeat_backlog(count: u64, bytes: usize) -> (usize, usize) {
-    let mut sim = peered_simulation();
+fn peak_heartbeat_backlog(
+    count: u64,
+    bytes: usize,
+    abilities: Option<Abilities>,
+) -> (usize, usize) {
+    let mut sim = peered_with(abilities);
     sim.net.capacity = 10_000;
     sim.net.latency = [20_000; 2];
     for number in 0..count {
@@ -149,13 +160,13 @@ fn peak_heartbeat_backlog(count: u64, bytes: usize) -> (usize, usize) {
 
 #[test]
 fn a_heartbeat_waits_behind_at_most_32_resources() {
-    let (frames, _) = peak_heartbeat_backlog(100, 10);
+    let (frames, _) = peak_heartbeat_backlog(100, 10, None);
     assert_eq!(frames, 32);
 }
 
 #[test]
 fn a_heartbeat_waits_behind_at_most_a_mebibyte() {
-    let (frames, bytes) = peak_heartbeat_backlog(12, 300 * 1024);
+    let (frames, bytes) = peak_heartbeat_backlog(12, 300 * 1024, Some(WITHOUT_QUOTAS));
     assert!(frames < 32, "{frames}");
     assert!((900 * 1024..=1024 * 1024).contains(&bytes), "{bytes}");
 }

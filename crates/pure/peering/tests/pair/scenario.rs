@@ -221,7 +221,9 @@ fn random_service_registration(rng: &mut SplitMix64, partition: &str, datacenter
     service.port = 8_000 + rng.below(2) as u16;
     service.connect.native = rng.one_in(6);
     if rng.one_in(3) {
-        service.tags = vec!["blue".into()];
+        // Services above 1 KiB travel as deltas, and those above 16 KiB are compared by ranges.
+        let repeats = if service.connect.native { 4_200 } else { 300 };
+        service.tags = vec!["blue".repeat(repeats).into()];
     }
     let mut checks = Vec::new();
     for number in 1..=rng.below(3) {

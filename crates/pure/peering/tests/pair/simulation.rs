@@ -6,7 +6,7 @@ use peering::reported_state;
 use state::{APPLY_VERSION, Command, IMPORT_PATCHES_VERSION};
 use wire::peerstream::ReplicationMessage;
 use wire::peerstream::replication_message::{Abilities, Heartbeat, Payload, Request};
-use wire::type_url;
+use wire::{Message, type_url};
 
 use crate::operator::Operator;
 use crate::process::Process;
@@ -55,6 +55,8 @@ pub(crate) struct Simulation {
     pub(crate) peak_heartbeat_backlog: (usize, usize),
     /// Number of service payloads sent, not counting those without instances.
     pub(crate) service_payloads: usize,
+    /// If set, frames are delayed as on a link that carries this many bytes per millisecond.
+    pub(crate) bandwidth: Option<u64>,
     pub(crate) trace: Option<Vec<String>>,
 }
 
@@ -94,6 +96,7 @@ impl Simulation {
             import_failure_odds: None,
             peak_heartbeat_backlog: (0, 0),
             service_payloads: 0,
+            bandwidth: None,
             trace: None,
             rng,
         }
@@ -227,9 +230,13 @@ impl Simulation {
         {
             self.service_payloads += 1;
         }
-        let due = (self.now + self.net.latency[to]).max(self.net.stalled_until[to]);
+        let mut due = (self.now + self.net.latency[to]).max(self.net.stalled_until[to]);
         self.last_activity = if packet.is_heartbeat() { self.last_activity } else { self.now };
         let Some(wire) = self.connections.get_mut(&wire) else { return };
+        if let (Some(bandwidth), Packet::Frame(frame)) = (self.bandwidth, &packet) {
+            let start = wire.to[to].queue.back().map_or(due, |(last, _)| due.max(*last));
+            due = start + frame.encoded_len() as u64 / bandwidth;
+        }
         if packet.is_heartbeat() {
             let (frames, bytes) = wire.to[to].resources_in_flight();
             let peak = &mut self.peak_heartbeat_backlog;

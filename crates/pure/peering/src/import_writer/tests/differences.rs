@@ -33,7 +33,7 @@ impl Fixture {
         self.commit_all()
     }
 
-    fn stored(&self, name: &str) -> Vec<CheckServiceNode> {
+    pub(super) fn stored(&self, name: &str) -> Vec<CheckServiceNode> {
         self.store.query(&ServiceQuery {
             scope: Scope::peer("default", "east"),
             namespace: "default".into(),
@@ -43,7 +43,7 @@ impl Fixture {
         })
     }
 
-    fn limit_instances(&mut self, limit: u64) {
+    pub(super) fn limit_instances(&mut self, limit: u64) {
         let mut config = ImportQuotaConfig::default();
         config.default.max_instances = Some(limit);
         apply(&mut self.store, Command::ImportQuotaPut { config, cas: None });
