@@ -85,10 +85,13 @@ impl ExportCache {
             return Poll::Ready(state.contents.clone());
         }
         let keys = slot.view.changed_keys(store, state.index);
-        let is_large = keys.as_ref().map_or_else(
-            || state.contents.count().max(slot.view.group.keys(store).len()),
-            Vec::len,
-        ) > MAX_INLINE_INSTANCES;
+        let is_large = match &keys {
+            Some(keys) => keys.len() > MAX_INLINE_INSTANCES,
+            None => {
+                state.contents.count() > MAX_INLINE_INSTANCES
+                    || slot.view.group.keys(store).len() > MAX_INLINE_INSTANCES
+            }
+        };
         if let Some(jobs) = self.jobs.as_ref().filter(|_| is_large) {
             state.has_job = true;
             lock(jobs).push_back(ExportJob { slot: Arc::clone(&slot), store: Arc::clone(store) });
