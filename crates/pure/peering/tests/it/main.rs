@@ -2,6 +2,7 @@
 //! servers.
 
 mod catalog;
+mod delta_exports;
 mod ending;
 mod flow;
 mod inquiries;
@@ -15,5 +16,6 @@ mod rules;
 mod scripted;
 mod simulation;
 mod store;
+mod store_pair;
 mod sync;
 mod transcript;
