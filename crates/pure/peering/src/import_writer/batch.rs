@@ -73,20 +73,26 @@ pub(super) fn count_leading(
     leading.count()
 }
 
-/// Moves the updates of at most `max_bytes` to the front of `queue`. None passes an update of the
-/// same service, or a request of another kind.
+/// Moves the requests of at most `max_bytes` to the front of `queue`. None passes an update of a
+/// service that it changes or removes.
 pub(super) fn prioritize_small(queue: &mut VecDeque<QueuedRequest>, max_bytes: usize) {
     let queue = queue.make_contiguous();
     let mut passed = BTreeSet::new();
     let mut moved = 0;
     for position in 0..queue.len() {
-        let Some(service) = queue[position].request.upserts() else { return };
-        let name = qualified_name(service).case_folded();
-        if queue[position].bytes > max_bytes || passed.contains(&name) {
+        let QueuedRequest { request, bytes, .. } = &queue[position];
+        if let Some(name) = request.upserts().map(|service| qualified_name(service).case_folded())
+            && (*bytes > max_bytes || passed.contains(&name))
+        {
             passed.insert(name);
-        } else {
-            queue[moved..=position].rotate_right(1);
-            moved += 1;
+            continue;
         }
+        match request {
+            ImportRequest::List(list) if passed.iter().any(|name| !list.retains(name)) => return,
+            ImportRequest::Unchanged(..) | ImportRequest::RemoveProxies(_) => return,
+            _ => {}
+        }
+        queue[moved..=position].rotate_right(1);
+        moved += 1;
     }
 }

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use proptest::prelude::*;
 use wire::peerstream::replication_message::{Delta, Heartbeat, Payload, Request, Response};
-use wire::peerstream::{ExportedService, Operation, ReplicationMessage};
+use wire::peerstream::{ExportedService, ExportedServiceList, Operation, ReplicationMessage};
 use wire::service::{self as pb, CheckServiceNode as Entry};
 use wire::{Any, Message, type_url};
 
@@ -267,6 +267,28 @@ fn small_service_passes_a_staged_update() {
         assert!([0, 20].contains(&stream.fixture.stored("db").len()));
     }
     assert!(stream.proves(&[("db", &db), ("web", &web)]));
+}
+
+#[test]
+fn list_passes_a_staged_update_unless_it_removes_the_service() {
+    for (listed, order, stored) in [("db", ["list", "db"], 20), ("web", ["db", "list"], 0)] {
+        let mut stream = Stream::new(Fixture::new());
+        stream.fixture.writer.options.max_entry_bytes = 4_096;
+        let db = entries("db", 0..20);
+        stream.receive_part("db", &db, last_part("db", &db));
+        let url = type_url::EXPORTED_SERVICE_LIST;
+        let value = ExportedServiceList { services: vec![listed.into()] }.encode_to_vec();
+        stream.receive(Payload::Response(Response {
+            nonce: "list".into(),
+            resource_url: url.into(),
+            resource: Some(Any { type_url: url.into(), value }),
+            operation: Operation::Upsert as i32,
+            ..Response::default()
+        }));
+        while stream.step() {}
+        assert!(stream.replies.iter().map(|reply| reply.response_nonce.as_str()).eq(order));
+        assert_eq!(stream.fixture.stored("db").len(), stored);
+    }
 }
 
 #[test]

@@ -150,7 +150,8 @@ impl Importer {
             }
         };
         let reason = "does not have the exporter's digest after an update, so its imported \
-                      instances may be outdated; if this persists, restart the exporter's leader";
+                      instances may be outdated; if this persists, restart the exporting \
+                      cluster's leader";
         pending.result = Some(Err(pending.mismatch(cause, reason)));
     }
 
@@ -172,15 +173,18 @@ impl Importer {
         }
     }
 
-    /// Removes the first completed response that may be acknowledged. Only a service passes an
-    /// unfinished response, and only a delta of another service.
+    /// Removes the first completed response that may be acknowledged. It may pass only the
+    /// unfinished deltas of services that it neither changes nor removes.
     pub(super) fn take_completed(&mut self) -> Option<PendingResponse> {
         let passable =
             |pending: &PendingResponse| pending.result.is_none() && pending.delta.is_some();
         let position = self.pending.iter().position(|pending| !passable(pending))?;
         let next = self.pending.get(position).filter(|next| next.result.is_some())?;
-        let mut earlier = self.pending.iter().take(position);
-        if earlier.any(|delta| next.service().is_none() || delta.service() == next.service()) {
+        let mut earlier = self.pending.iter().take(position).filter_map(PendingResponse::service);
+        let list = next.list.as_ref();
+        if earlier.any(|name| {
+            next.service() == Some(name) || list.is_some_and(|list| !list.retains(name))
+        }) {
             return None;
         }
         self.pending.remove(position)
