@@ -1,4 +1,4 @@
-//! Caches some of the instances that a quota withheld, to replace the ones that later deltas remove.
+//! Caches some instances that a quota withheld, to replace the ones that later deltas remove.
 //!
 //! Above a quota, only the update that frees capacity may reuse it. A deploy that adds each new
 //! instance before it removes an old one would otherwise leave the service without instances.

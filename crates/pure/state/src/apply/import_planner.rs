@@ -1,4 +1,4 @@
-//! Reduces the services and deltas that peers send to the patches that the leader writes to the log.
+//! Reduces received services and deltas to the patches that the leader writes to the log.
 //!
 //! A patch omits what exceeds a quota, or every health change would log the withheld instances
 //! again. Near a quota, the planner therefore applies the patch to its own copy of the store.
