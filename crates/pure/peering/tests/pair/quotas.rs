@@ -17,7 +17,7 @@ const SERVICES: [&str; 2] = ["api", "db"];
 const MAX_INSTANCES: u64 = 8;
 const CONSUL: Abilities =
     Abilities { namespaces: false, proofs: false, inquiries: false, quotas: false, deltas: false };
-const WITHOUT_QUOTAS: Abilities = Abilities { namespaces: true, proofs: true, ..CONSUL };
+pub(crate) const WITHOUT_QUOTAS: Abilities = Abilities { namespaces: true, proofs: true, ..CONSUL };
 
 /// Returns peered clusters whose importer checks for partial updates after every log entry.
 fn peered(seed: u64, version: u32, abilities: Option<Abilities>) -> Simulation {
@@ -196,6 +196,8 @@ fn rate_limit_delays_imports_without_ending_the_stream() {
     let dials = sim.dialed_at.len();
     let max_bytes_per_second = Some(64 * 1024);
     set_limits(&mut sim, ImportLimits { max_bytes_per_second, ..ImportLimits::default() });
+    // The parts of the update arrive almost at once.
+    sim.net.latency = [1; 2];
     // This takes 8 s at the rate, of which the burst covers 4 s.
     deploy(&mut sim, "db", 8, 1, 64 * 1024);
     run_for(&mut sim, 3_500);
@@ -207,6 +209,24 @@ fn rate_limit_delays_imports_without_ending_the_stream() {
     assert_recovered(&sim, "after the delay");
     assert!(!status(&sim, 0).quota_at_peer.unwrap().throttled);
     assert_eq!(sim.dialed_at.len(), dials);
+}
+
+#[test]
+fn small_service_stays_current_during_a_large_update_at_one_megabit() {
+    let mut sim = peered(1, APPLY_VERSION, None);
+    sim.bandwidth = Some(125);
+    // This takes more than 8 s.
+    deploy(&mut sim, "db", 8, 1, 128 * 1024);
+    for port in 1..=2 {
+        run_for(&mut sim, 500);
+        deploy(&mut sim, "api", 1, port, 1);
+        run_for(&mut sim, 3_000);
+        assert_eq!(imported_ports(&sim.sides[1], "api"), [port]);
+        assert!(imported_ports(&sim.sides[1], "db").is_empty());
+    }
+    sim.run_until_quiet(60_000).unwrap();
+    assert_recovered(&sim, "after the transfer");
+    assert_eq!(sim.ended_streams, []);
 }
 
 /// Shows that the invariant can fail: whole services are written in visible parts.
@@ -261,8 +281,10 @@ fn staging_and_quotas_converge_across_elections_and_restores() {
         for port in 1..=10 {
             let name = sim.rng.pick(&SERVICES);
             let count = sim.rng.below(MAX_INSTANCES + 1);
-            deploy(&mut sim, name, count, port, 1);
-            let deadline = sim.now + 150;
+            // Large instances need range comparisons and deltas of several parts.
+            let (tag_bytes, timeout) = if seed % 4 == 1 { (12 * 1024, 400) } else { (1, 150) };
+            deploy(&mut sim, name, count, port, tag_bytes);
+            let deadline = sim.now + timeout;
             while !is_staging(&sim) && sim.now < deadline {
                 run_for(&mut sim, 5);
             }
