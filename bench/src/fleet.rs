@@ -71,7 +71,8 @@ impl Fleet {
 
     /// Returns the path that reads one instance's check, at the same cost for any size of service.
     pub(crate) fn check_path(self, number: usize, query: &str) -> String {
-        format!("/v1/health/node/{}?{query}", self.node(number))
+        // Consul's `/v1/health/node` does not return imported checks.
+        format!("/v1/internal/ui/node/{}?{query}", self.node(number))
     }
 
     /// Reads all instances, and returns their sorted hashes.
@@ -147,16 +148,23 @@ pub(crate) const fn alternating_status(number: usize) -> &'static str {
     ["critical", "passing"][number % 2]
 }
 
-/// Returns `true` if `path` lists exactly one check, and it has `status`.
+/// Returns `true` if the node or list at `path` has exactly one check, which has `status`.
 pub(crate) async fn has_status(
     reader: &mut Connection,
     path: &str,
     status: &str,
 ) -> Result<bool, String> {
     let reply = reader.exchange_with_timeout(&encode_request("GET", path, "")).await?;
+    if reply.status == 404 {
+        return Ok(false);
+    }
     reply.ensure_success().map_err(|error| format!("{path} {error}"))?;
-    let checks: Vec<Check<'_>> =
-        serde_json::from_slice(reply.body).map_err(|e| format!("{path}: {e}"))?;
+    let checks = if reply.body.starts_with(b"{") {
+        serde_json::from_slice::<NodeInfo<'_>>(reply.body).map(|node| node.checks)
+    } else {
+        serde_json::from_slice(reply.body)
+    };
+    let checks = checks.map_err(|e| format!("{path}: {e}"))?.unwrap_or_default();
     Ok(checks == [Check { status }])
 }
 
@@ -173,6 +181,13 @@ async fn transact(writer: &mut Connection, operations: &[String]) -> Result<(), 
     let request = encode_request("PUT", "/v1/txn", &format!("[{}]", operations.join(",")));
     let reply = writer.exchange_with_timeout(&request).await?;
     reply.ensure_success().map_err(|error| format!("a transaction {error}"))
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeInfo<'a> {
+    #[serde(borrow)]
+    checks: Option<Vec<Check<'a>>>,
 }
 
 /// The fields of a health entry that an import preserves.

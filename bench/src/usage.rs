@@ -48,7 +48,7 @@ impl CpuTimer {
             total.saturating_sub(self.threads.get(thread).copied().unwrap_or(0))
         };
         let live = Duration::from_nanos(now.threads.iter().map(used).sum());
-        // Only the clock ticks include exited threads. User and system time can each be one too high.
+        // Only clock ticks include exited threads. User and system time can each be a tick high.
         let rounding =
             Duration::from_secs(2) / rustix::param::clock_ticks_per_second().max(1) as u32;
         Ok(live.max(now.coarse.saturating_sub(self.coarse + rounding)))

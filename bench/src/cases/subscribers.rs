@@ -167,7 +167,7 @@ impl Agents<'_> {
             Ok(())
         };
         let cost = meter.measure(self.harness, change).await?;
-        // The proxy acknowledges once per second, so waiting after each change would measure idle time.
+        // The proxy acknowledges once per second, too seldom to wait after each change.
         wait_until("the proxy acknowledges the changes", &is_current).await?;
         Ok(Some(cost))
     }
