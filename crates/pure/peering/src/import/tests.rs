@@ -1,5 +1,7 @@
 //! Tests for payload decoding and validation errors.
 
+use std::sync::Arc;
+
 use proptest::prelude::*;
 use wire::peerstream::{ExportedService, ExportedServiceList};
 use wire::service::{
