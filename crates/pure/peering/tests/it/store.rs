@@ -25,7 +25,7 @@ use crate::rules::acceptor_link;
 /// An exporter, with the synthetic proxies that its peer `east` has received.
 struct Cluster {
     store: Store,
-    cache: peering::ExportCache,
+    cache: Arc<peering::ExportCache>,
     link: Link,
     proxies: std::collections::BTreeMap<String, ExportedService>,
     /// The last exported service list.
@@ -77,9 +77,10 @@ impl Cluster {
 
     fn replicate(&mut self) {
         let datacenter = "dc1".into();
+        let cache = Arc::clone(&self.cache);
         let exports = StoreExports {
             store: Arc::new(self.store.clone()),
-            cache: &self.cache,
+            cache: &cache,
             datacenter: &datacenter,
             partition: "default",
             peer_name: "east",
