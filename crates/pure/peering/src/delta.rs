@@ -1,8 +1,8 @@
 //! The digests and keys on which the two sides of a delta must agree
 //! (docs/internals/peering-protocol.md, "Deltas").
 //!
-//! The digest of a set of instances is the wrapping sum of their hashes, so one change updates it in
-//! constant time. Everything here is part of the wire format.
+//! The digest of a set of instances is the wrapping sum of their hashes, so one change updates it
+//! in constant time. Everything here is part of the wire format.
 
 mod canonical;
 mod ranges;

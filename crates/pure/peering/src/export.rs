@@ -71,7 +71,8 @@ pub fn proxy_payload(plan: &ProxyPlan<'_>, endpoints: &[CheckServiceNode]) -> Ex
 }
 
 /// Builds an instance of a synthetic proxy that has many endpoints. It is numbered by its key, so
-/// that adding an endpoint renumbers no other, and it lacks the SNI, so that all peers can share it.
+/// that adding an endpoint renumbers no other, and it lacks the SNI, so that all peers can share
+/// it.
 pub(crate) fn shared_proxy_instance(
     plan: &ProxyPlan<'_>,
     endpoint: &CheckServiceNode,

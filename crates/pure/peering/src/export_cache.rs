@@ -1,8 +1,8 @@
 //! Data that all streams derive from the instances of exported services, computed once.
 //!
 //! A *view* is one derivation from one group of instances, such as their encoding. Reading a view
-//! first applies the store's change feed to it, so the cache needs no notifications. The views of an
-//! exported name live as long as some stream holds a [`CacheLease`] for it.
+//! first applies the store's change feed to it, so the cache needs no notifications. The views of
+//! an exported name live as long as some stream holds a [`CacheLease`] for it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

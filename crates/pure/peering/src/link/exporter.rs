@@ -172,8 +172,8 @@ impl Exporter {
         }
     }
 
-    /// Handles the peer's report that its copy of a service differs. The nonce names the service, so
-    /// a peer can compare only what it was sent. Returns `true` if no repair follows.
+    /// Handles the peer's report that its copy of a service differs. The nonce names the service,
+    /// so a peer can compare only what it was sent. Returns `true` if no repair follows.
     pub(super) fn on_mismatch(&mut self, nonce: &str, ranges: &[u8]) -> bool {
         let key = self.take_in_flight(nonce);
         let Some(key) = key.filter(|key| self.sent.contains(key)) else { return false };

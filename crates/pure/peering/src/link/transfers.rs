@@ -1,5 +1,5 @@
-//! Chooses the form in which each service is sent to a peer that accepts deltas, and interleaves the
-//! updates of several parts (docs/internals/peering-protocol.md, "Deltas").
+//! Chooses the form in which each service is sent to a peer that accepts deltas, and interleaves
+//! the updates of several parts (docs/internals/peering-protocol.md, "Deltas").
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -159,8 +159,8 @@ impl Transfers {
         }
     }
 
-    /// Handles a NACK. Over a quota, the peer has applied what fits, so deltas can continue. A small
-    /// service is sent whole instead, which tells the peer exactly what it lacks.
+    /// Handles a NACK. Over a quota, the peer has applied what fits, so deltas can continue. A
+    /// small service is sent whole instead, which tells the peer exactly what it lacks.
     pub(super) fn on_nack(&mut self, key: &ResourceKey, is_over_quota: bool) {
         let base = self.copies.get(key).and_then(|copy| copy.base.as_ref());
         let is_large = base.is_some_and(|base| base.bytes() > MAX_WHOLE_BYTES);

@@ -169,7 +169,8 @@ impl StorePair {
 
     /// Fills the send window and delivers one frame. Returns `false` if there is none.
     pub(crate) fn step(&mut self) -> bool {
-        // The importer exports nothing, so only its subscription to services and its replies matter.
+        // The importer exports nothing, so only its subscription to services and its replies
+        // matter.
         for frame in self.importer.transmit() {
             self.bytes += frame.encoded_len();
             if !matches!(frame.payload, Some(Payload::Response(_))) {
