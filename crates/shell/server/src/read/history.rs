@@ -8,6 +8,7 @@
 use std::{
     collections::{HashMap, VecDeque},
     fmt,
+    hash::Hasher,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -121,9 +122,24 @@ impl History {
             Some(Latest { output, .. }) => query.row_count(output.output()) + self.replaced_cost,
             None => self.served.as_ref().map_or(0, Patchable::row_count) + self.replaced_cost,
         };
-        ENTRY_COST
-            + rows
-            + self.encoded.as_ref().map_or(0, |(_, bytes)| bytes.len() / BYTES_PER_ROW)
+        // The caller chooses the length of the query's names and tags.
+        let mut bytes = ByteCounter(self.encoded.as_ref().map_or(0, |(_, delta)| delta.len()));
+        query.hash_into(&mut bytes);
+        ENTRY_COST + rows + bytes.0 / BYTES_PER_ROW
+    }
+}
+
+/// A hasher that measures the size of a value.
+struct ByteCounter(usize);
+
+impl Hasher for ByteCounter {
+    fn write(&mut self, bytes: &[u8]) {
+        // Each string also has a pointer and an allocation header.
+        self.0 += bytes.len() + 16;
+    }
+
+    fn finish(&self) -> u64 {
+        self.0 as u64
     }
 }
 
@@ -239,5 +255,7 @@ mod tests {
         tokio::time::advance(IDLE_TTL).await;
         assert_eq!(charge("used", 1), 1);
         assert_eq!(histories.0.lock().cost, ENTRY_COST + 1);
+        charge(&"x".repeat(200_000), 0);
+        assert!(histories.0.lock().cost > 1_000, "a long name counts too");
     }
 }
