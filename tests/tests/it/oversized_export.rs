@@ -27,6 +27,7 @@ fn export_huge_service(scratch: &Scratch, exporter: &Path, importer: &Path) -> (
     (alpha, beta)
 }
 
+/// Covers peering/I-13 in `tests/inventory/peering.md`.
 #[test]
 fn service_above_the_message_limit_is_imported_whole_and_stays_current() {
     let scratch = Scratch::new("oversized").unwrap();
