@@ -32,7 +32,7 @@ pub(super) fn find_conflict(
     // Peers are scoped to a partition, so two local partitions may peer with the same cluster.
     let local_partition = store.peering_by_id(id).map(|row| row.peering.partition.clone());
     let local_partition = local_partition.unwrap_or_else(default_name);
-    let others = store.trust_bundles_where(&local_partition, |other| {
+    let others = state::peering::trust_bundles_where(store, &local_partition, |other| {
         is_claimed(&other.trust_domain) && !has_common_root(bundle, other)
     });
     others.iter().find_map(|other| {

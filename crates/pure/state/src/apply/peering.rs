@@ -325,6 +325,17 @@ pub(super) fn put_trust_bundle(
     Ok(Reply::Done)
 }
 
+/// Returns the trust bundles received from the peers of a partition that satisfy `filter`.
+pub fn trust_bundles_where(
+    store: &Store,
+    partition: &str,
+    filter: impl Fn(&TrustBundle) -> bool,
+) -> Vec<TrustBundle> {
+    let prefix = Key::of(&[partition]);
+    let bundles = store.trust_bundles.range(&prefix).map(|(_, row)| &*row.value);
+    bundles.filter(|bundle| filter(bundle)).cloned().collect()
+}
+
 pub(super) fn put_addresses(
     tx: &mut Transaction<'_>,
     id: &Str,

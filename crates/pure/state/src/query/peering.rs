@@ -320,17 +320,6 @@ impl Store {
         self.peerings.rows.values().map(|row| row.value.clone()).collect()
     }
 
-    /// Returns the trust bundles received from the peers of a partition that satisfy `filter`.
-    pub fn trust_bundles_where(
-        &self,
-        partition: &str,
-        filter: impl Fn(&TrustBundle) -> bool,
-    ) -> Vec<Arc<TrustBundle>> {
-        let prefix = Key::of(&[partition]);
-        let bundles = self.trust_bundles.range(&prefix).map(|(_, row)| &row.value);
-        bundles.filter(|bundle| filter(bundle)).cloned().collect()
-    }
-
     /// Looks up a peering by its local ID.
     pub fn peering_by_id(&self, id: &str) -> Option<Arc<StoredPeering>> {
         self.peerings.get(self.peerings_by_id.get(&Key::of(&[id]))?).cloned()
