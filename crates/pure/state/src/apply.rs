@@ -53,7 +53,7 @@ pub use import_budget::MAX_PEER_BYTES;
 use self::transaction::Transaction;
 use crate::{
     ApplyError, Command, Envelope, Reply, Store, apply_version::VIRTUAL_IPS_VERSION,
-    feed::record_changes, tracker::Touched,
+    feed::record_changes, store::share_tables, tracker::Touched,
 };
 
 /// Outcome of applying a command.
@@ -101,7 +101,7 @@ impl Store {
             Err(error) => {
                 if let Some(before) = before {
                     debug_assert!(
-                        !validates_before_writing || self.has_tables_of(&before),
+                        !validates_before_writing || share_tables(self, &before),
                         "{error}"
                     );
                     *self = before;

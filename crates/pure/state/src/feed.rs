@@ -15,10 +15,10 @@
 mod group;
 mod instance_set;
 mod record;
-mod tree;
+mod row;
 
 pub use group::{InstanceGroup, node_and_id};
 pub(crate) use instance_set::Selection;
 pub use instance_set::{InstanceChange, InstanceDelta, InstanceSet};
 pub(crate) use record::record_changes;
-pub use tree::Instances;
+pub use row::Instances;

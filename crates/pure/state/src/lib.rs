@@ -40,6 +40,7 @@ mod service_patch;
 mod table;
 mod tables;
 mod tracker;
+pub mod tree;
 
 mod apply_version;
 mod command;

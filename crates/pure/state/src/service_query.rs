@@ -3,7 +3,11 @@
 use model::{NodeService, Scope, ServiceName, Str};
 use serde::{Deserialize, Serialize};
 
-use crate::feed::InstanceGroup;
+use crate::{
+    Reader,
+    feed::InstanceGroup,
+    keys::{name_prefix, service_key_from_name_index},
+};
 
 /// Query for the instances of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -36,4 +40,21 @@ impl ServiceQuery {
         // Tags are ignored for mesh lookups, because a proxy need not have the tags of its service.
         self.connect || self.tags.iter().all(has)
     }
+}
+
+/// Returns `true` if a local service has an instance that is not a proxy, a gateway or
+/// Connect-native.
+pub(crate) fn has_plain_instance(
+    reader: &Reader<'_>,
+    partition: &str,
+    namespace: &str,
+    name: &str,
+) -> bool {
+    let prefix = name_prefix(&Scope::local(partition), namespace, name);
+    reader.watch(&reader.store.services_by_name, &prefix);
+    let keys = reader.store.services_by_name.range(&prefix);
+    keys.filter_map(|(key, _)| {
+        reader.get(&reader.store.services, &service_key_from_name_index(key)?)
+    })
+    .any(|service| service.kind.is_typical() && !service.connect.native)
 }

@@ -66,15 +66,14 @@ macro_rules! store {
                 [$(&self.$table as &dyn AnyTable),*].into_iter()
             }
 
-            /// Returns `true` if both stores share all their tables, that is, no table was written
-            /// since one store was cloned from the other.
-            pub(crate) fn has_tables_of(&self, other: &Self) -> bool {
-                $(self.$table.is_same(&other.$table))&&*
-            }
-
             pub(crate) fn each_table_mut(&mut self) -> impl Iterator<Item = &mut dyn AnyTable> {
                 [$(&mut self.$table as &mut dyn AnyTable),*].into_iter()
             }
+        }
+
+        /// Returns `true` if no table was written since one store was cloned from the other.
+        pub(crate) fn share_tables(one: &Store, other: &Store) -> bool {
+            $(one.$table.is_same(&other.$table))&&*
         }
     };
 }

@@ -19,7 +19,7 @@ use super::{
         terminating_entries, watch_kinds,
     },
 };
-use crate::{Reader, ServiceQuery, keys::name_prefix};
+use crate::{Reader, ServiceQuery, keys::name_prefix, service_query::has_plain_instance};
 
 /// Datacenter of the chains that are compiled only for the names of their targets.
 const ANY_DATACENTER: &str = "dc1";
@@ -123,7 +123,7 @@ pub fn terminating_gateways(
 ) -> Vec<CheckServiceNode> {
     let is_external = || {
         !service.name.ends_with(SIDECAR_SUFFIX)
-            && reader.has_plain_instance(partition, &service.namespace, &service.name)
+            && has_plain_instance(reader, partition, &service.namespace, &service.name)
     };
     let entries = terminating_entries(reader.store, partition, service, is_external);
     let instances = entries.into_iter().flat_map(|entry| {

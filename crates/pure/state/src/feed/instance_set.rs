@@ -1,6 +1,6 @@
 //! A query result that follows the change feed on a server, and is patched on a client agent.
 
-use std::{fmt, sync::Arc};
+use std::{borrow::Cow, fmt, sync::Arc};
 
 use imbl::OrdSet;
 use model::CheckServiceNode;
@@ -8,7 +8,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{
     group::{InstanceGroup, node_and_id},
-    tree::{Instances, Leaf, Tree},
+    row::{Instances, Row, RowTree, digest},
 };
 use crate::{Key, Reader};
 
@@ -19,7 +19,7 @@ pub type InstanceChange<'a> = (Option<&'a CheckServiceNode>, Option<&'a CheckSer
 /// Comparing a set with one that it was derived from takes time proportional to their difference.
 #[derive(Clone, Default)]
 pub struct InstanceSet {
-    tree: Tree,
+    tree: RowTree,
     /// `None` unless the set was read from a store.
     origin: Option<Arc<Origin>>,
 }
@@ -86,11 +86,11 @@ impl InstanceSet {
     }
 
     pub fn iter(&self) -> Instances<'_> {
-        self.tree.instances()
+        Instances(self.tree.iter())
     }
 
     pub fn get(&self, position: usize) -> Option<&CheckServiceNode> {
-        self.tree.get(position).map(|leaf| &leaf.instance)
+        self.tree.get(position).map(|row| &row.instance)
     }
 
     /// Returns `true` if both sets share all their contents. Takes constant time.
@@ -109,13 +109,15 @@ impl InstanceSet {
 
     /// Returns a hash of the contents. Each instance is hashed once, on first use.
     pub fn digest(&self) -> u64 {
-        self.tree.digest()
+        digest(&self.tree)
     }
 
     /// Returns the instances that differ from `old`. One that has moved appears as a removal and
     /// an addition, in either order.
     pub fn changes_from<'a>(&'a self, old: &'a Self) -> Vec<InstanceChange<'a>> {
-        self.tree.differences(&old.tree).map(|it| (it.old, it.new)).collect()
+        let instance = |row: &'a Arc<Row>| &row.instance;
+        let differences = self.tree.differences(&old.tree);
+        differences.map(|it| (it.old.map(instance), it.new.map(instance))).collect()
     }
 
     /// Returns the delta that turns `old` into this set, or `None` if the set itself is smaller.
@@ -123,7 +125,7 @@ impl InstanceSet {
         let edits = self.tree.differences(&old.tree).map(|it| Edit {
             position: it.position,
             remove: it.old.is_some(),
-            insert: it.new.cloned(),
+            insert: it.new.map(|row| row.instance.clone()),
         });
         let edits: Vec<Edit> = edits.take(self.len() + 1).collect();
         (edits.len() <= self.len()).then(|| InstanceDelta {
@@ -143,10 +145,10 @@ impl InstanceSet {
             if position.checked_add(usize::from(*remove))? > tree.len() {
                 return None;
             }
-            let leaf = insert.clone().map(|instance| Leaf { group: 0, instance });
-            tree.splice(*position, *remove, leaf);
+            let row = insert.clone().map(|instance| Row::shared(0, instance));
+            tree.splice(*position, *remove, row);
         }
-        (tree.digest() == delta.after).then_some(Self { tree, origin: None })
+        (digest(&tree) == delta.after).then_some(Self { tree, origin: None })
     }
 
     /// Reads the selected instances of `groups`, which must be groups by name or destination.
@@ -180,7 +182,7 @@ impl InstanceSet {
         rows: &Reader<'_>,
         groups: &[InstanceGroup],
         select: Select<'_>,
-    ) -> Option<(Tree, Origin)> {
+    ) -> Option<(RowTree, Origin)> {
         let store = rows.store;
         let previous = self.origin.as_deref().filter(|it| {
             Arc::ptr_eq(&it.lineage, &store.feed.lineage)
@@ -204,12 +206,10 @@ impl InstanceSet {
                 let instance = group.read_one(rows, &key);
                 let selection = instance.as_ref().map_or(Selection::Excluded, select);
                 let (node, id) = node_and_id(&key)?;
-                let (position, is_present) = tree.search(&(number, node.into(), id.into()));
+                let wanted = (number, Cow::from(node), Cow::from(id));
+                let (position, is_present) = tree.search_by(|row| row.key().cmp(&wanted));
                 let included = instance.filter(|_| selection == Selection::Included);
-                if is_present || included.is_some() {
-                    let leaf = included.map(|instance| Leaf { group: number, instance });
-                    tree.splice(position, is_present, leaf);
-                }
+                tree.splice(position, is_present, included.map(|it| Row::shared(number, it)));
                 if selection == Selection::FilteredByAcls {
                     origin.hidden.insert((number, key));
                 } else {
@@ -221,7 +221,11 @@ impl InstanceSet {
     }
 }
 
-fn read_in_full(rows: &Reader<'_>, groups: &[InstanceGroup], select: Select<'_>) -> (Tree, Origin) {
+fn read_in_full(
+    rows: &Reader<'_>,
+    groups: &[InstanceGroup],
+    select: Select<'_>,
+) -> (RowTree, Origin) {
     let mut origin = Origin {
         lineage: Arc::clone(&rows.store.feed.lineage),
         cursor: 0,
@@ -230,23 +234,23 @@ fn read_in_full(rows: &Reader<'_>, groups: &[InstanceGroup], select: Select<'_>)
         were_empty: Vec::new(),
         hidden: OrdSet::new(),
     };
-    let mut leaves = Vec::new();
+    let mut items = Vec::new();
     for (number, group) in groups.iter().enumerate() {
         for (key, instance) in group.read_all(rows) {
             match select(&instance) {
-                Selection::Included => leaves.push(Leaf { group: number, instance }),
+                Selection::Included => items.push(Row::shared(number, instance)),
                 Selection::FilteredByAcls => drop(origin.hidden.insert((number, key.clone()))),
                 Selection::Excluded => {}
             }
         }
     }
-    (Tree::from_leaves(leaves), origin)
+    (items.into(), origin)
 }
 
 impl From<Vec<CheckServiceNode>> for InstanceSet {
     fn from(instances: Vec<CheckServiceNode>) -> Self {
-        let leaves = instances.into_iter().map(|instance| Leaf { group: 0, instance });
-        Self { tree: Tree::from_leaves(leaves), origin: None }
+        let items = instances.into_iter().map(|instance| Row::shared(0, instance));
+        Self { tree: items.collect::<Vec<_>>().into(), origin: None }
     }
 }
 
@@ -261,7 +265,7 @@ impl<'a> IntoIterator for &'a InstanceSet {
 
 impl PartialEq for InstanceSet {
     fn eq(&self, other: &Self) -> bool {
-        self.len() == other.len() && self.tree.differences(&other.tree).next().is_none()
+        self.tree == other.tree
     }
 }
 

@@ -12,7 +12,9 @@ use model::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{AclFilter, AclVisible, Filter, KeyListPolicy, StoreQuery};
+use super::{
+    AclFilter, AclVisible, Filter, KeyListPolicy, StoreQuery, gateway::instances_with_gateways,
+};
 use crate::{Reader, ServiceQuery};
 
 /// A node and its service instances.
@@ -30,7 +32,7 @@ impl StoreQuery for NodeList {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.nodes(&self.scope)
+        read::nodes(reader, &self.scope)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -105,7 +107,7 @@ impl StoreQuery for NodeServices {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.node_with_services(&self.scope, &self.namespace, &self.node)
+        read::node_with_services(reader, &self.scope, &self.namespace, &self.node)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -137,7 +139,7 @@ impl StoreQuery for NodeServicesByNameOrId {
     const CACHEABLE: bool = false;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.node_by_name_or_id(&self.scope, &self.namespace, &self.node)
+        read::node_by_name_or_id(reader, &self.scope, &self.namespace, &self.node)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {
@@ -184,7 +186,7 @@ impl StoreQuery for ServiceQuery {
     const CACHEABLE: bool = true;
 
     fn read(&self, reader: &Reader<'_>) -> Self::Rows {
-        reader.instances_with_gateways(self)
+        instances_with_gateways(reader, self)
     }
 
     fn permissions(&self, _: KeyListPolicy) -> Required {

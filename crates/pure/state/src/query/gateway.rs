@@ -20,7 +20,8 @@ use super::{AclFilter, Filter, KeyListPolicy, StoreQuery};
 use crate::{
     Reader, ServiceQuery,
     feed::InstanceGroup,
-    keys::{name_prefix, namespace_prefix, scope_prefix, service_key_from_name_index},
+    keys::{name_prefix, namespace_prefix, scope_prefix},
+    service_query::has_plain_instance,
 };
 
 /// Query for the services linked to a gateway.
@@ -128,38 +129,32 @@ impl Reader<'_> {
         let rows = rows.filter(|(_, service)| service.connect.peer_meta.is_some());
         rows.map(|(_, service)| Arc::clone(service)).collect()
     }
+}
 
-    /// Returns the instances of a service. For a mesh lookup in the local catalog, also returns the
-    /// terminating gateways that link to the service.
-    pub(super) fn instances_with_gateways(&self, query: &ServiceQuery) -> Vec<CheckServiceNode> {
-        let mut found = self.service_instances(query);
-        for gateway in self.terminating_gateways(query) {
-            found.extend(gateway.read(self));
-        }
-        found
+/// Returns the instances of a service. For a mesh lookup in the local catalog, also returns the
+/// terminating gateways that link to the service.
+pub(super) fn instances_with_gateways(
+    reader: &Reader<'_>,
+    query: &ServiceQuery,
+) -> Vec<CheckServiceNode> {
+    let mut found = reader.service_instances(query);
+    for gateway in terminating_gateways(reader, query) {
+        found.extend(gateway.read(reader));
     }
+    found
+}
 
-    /// Returns `true` if a local service has an instance that is not a proxy, a gateway or
-    /// Connect-native.
-    pub(crate) fn has_plain_instance(&self, partition: &str, namespace: &str, name: &str) -> bool {
-        let prefix = name_prefix(&Scope::local(partition), namespace, name);
-        self.watch(&self.store.services_by_name, &prefix);
-        let keys = self.store.services_by_name.range(&prefix);
-        keys.filter_map(|(key, _)| {
-            self.get(&self.store.services, &service_key_from_name_index(key)?)
-        })
-        .any(|service| service.kind.is_typical() && !service.connect.native)
+/// Returns the terminating gateways whose instances are part of the result of `query`.
+pub(super) fn terminating_gateways(
+    reader: &Reader<'_>,
+    query: &ServiceQuery,
+) -> Vec<InstanceGroup> {
+    if !query.connect || !query.scope.is_local() {
+        return Vec::new();
     }
-
-    /// Returns the terminating gateways whose instances are part of the result of `query`.
-    pub(super) fn terminating_gateways(&self, query: &ServiceQuery) -> Vec<InstanceGroup> {
-        if !query.connect || !query.scope.is_local() {
-            return Vec::new();
-        }
-        let partition = query.scope.partition.clone();
-        let tenancy = Tenancy { partition, namespace: query.namespace.clone() };
-        gateways_for(self, &ServiceKind::TerminatingGateway, &tenancy, &query.name)
-    }
+    let partition = query.scope.partition.clone();
+    let tenancy = Tenancy { partition, namespace: query.namespace.clone() };
+    gateways_for(reader, &ServiceKind::TerminatingGateway, &tenancy, &query.name)
 }
 
 /// Returns the services linked to a gateway, sorted by name and port.
@@ -291,7 +286,7 @@ fn matches_wildcard(reader: &Reader<'_>, gateway_kind: &ServiceKind, service: &S
         let key = name_prefix(&Scope::local(&tenancy.partition), &tenancy.namespace, name);
         return reader.has_rows(&reader.store.services_by_destination, &key);
     }
-    reader.has_plain_instance(&tenancy.partition, &tenancy.namespace, name)
+    has_plain_instance(reader, &tenancy.partition, &tenancy.namespace, name)
 }
 
 /// Returns `true` if `service-defaults` defines an external destination for the service.

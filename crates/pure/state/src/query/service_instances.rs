@@ -3,7 +3,9 @@
 use model::{CheckServiceNode, acl::Required};
 use serde::{Deserialize, Serialize};
 
-use super::{AclFilter, AclVisible, Filter, KeyListPolicy, Rows, StoreQuery};
+use super::{
+    AclFilter, AclVisible, Filter, KeyListPolicy, Rows, StoreQuery, gateway::terminating_gateways,
+};
 use crate::{
     Reader, ServiceQuery,
     feed::{InstanceSet, Selection},
@@ -70,7 +72,7 @@ impl Reader<'_> {
             }
         };
         let mut groups = vec![query.group()];
-        groups.extend(self.terminating_gateways(query));
+        groups.extend(terminating_gateways(self, query));
         InstanceSet::read(self, &groups, &select, previous)
     }
 }

@@ -29,42 +29,6 @@ use crate::{
 const MIN_ID_PREFIX_LEN: usize = 2;
 
 impl Reader<'_> {
-    pub(in crate::query) fn nodes(&self, scope: &Scope) -> Vec<Arc<Node>> {
-        let rows = self.range(&self.store.nodes, &scope_prefix(scope));
-        rows.into_iter().map(|(_, row)| row.clone()).collect()
-    }
-
-    pub(in crate::query) fn node_with_services(
-        &self,
-        scope: &Scope,
-        namespace: &str,
-        node: &str,
-    ) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
-        let key = node_key(scope, node);
-        let row = self.get(&self.store.nodes, &key)?.clone();
-        let services = self.range(&self.store.services, &key).into_iter().map(|(_, row)| row);
-        let services =
-            services.filter(|service| namespace_matches(namespace, &service.namespace)).cloned();
-        Some((row, services.collect()))
-    }
-
-    /// Looks up a node by name, then by ID prefix. An ambiguous prefix matches nothing.
-    pub(in crate::query) fn node_by_name_or_id(
-        &self,
-        scope: &Scope,
-        namespace: &str,
-        node: &str,
-    ) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
-        let named = self.node_with_services(scope, namespace, node);
-        if named.is_some() || node.len() < MIN_ID_PREFIX_LEN {
-            return named;
-        }
-        let matches = self.range(&self.store.nodes_by_id, &node_id_prefix(scope, node));
-        let [(key, _)] = matches[..] else { return None };
-        let found = self.get(&self.store.nodes, &node_key_from_id_index(key)?)?;
-        self.node_with_services(scope, namespace, &found.node)
-    }
-
     /// Returns one instance with its node, without ACL filtering. Records dependencies on only
     /// those two rows.
     pub fn node_with_service(
@@ -164,6 +128,42 @@ impl Reader<'_> {
     ) -> Vec<CheckServiceNode> {
         InstanceGroup::of_kind(scope, kind).read(self)
     }
+}
+
+pub(super) fn nodes(reader: &Reader<'_>, scope: &Scope) -> Vec<Arc<Node>> {
+    let rows = reader.range(&reader.store.nodes, &scope_prefix(scope));
+    rows.into_iter().map(|(_, row)| row.clone()).collect()
+}
+
+pub(super) fn node_with_services(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+    node: &str,
+) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
+    let key = node_key(scope, node);
+    let row = reader.get(&reader.store.nodes, &key)?.clone();
+    let services = reader.range(&reader.store.services, &key).into_iter().map(|(_, row)| row);
+    let services =
+        services.filter(|service| namespace_matches(namespace, &service.namespace)).cloned();
+    Some((row, services.collect()))
+}
+
+/// Looks up a node by name, then by ID prefix. An ambiguous prefix matches nothing.
+pub(super) fn node_by_name_or_id(
+    reader: &Reader<'_>,
+    scope: &Scope,
+    namespace: &str,
+    node: &str,
+) -> Option<(Arc<Node>, Vec<Arc<NodeService>>)> {
+    let named = node_with_services(reader, scope, namespace, node);
+    if named.is_some() || node.len() < MIN_ID_PREFIX_LEN {
+        return named;
+    }
+    let matches = reader.range(&reader.store.nodes_by_id, &node_id_prefix(scope, node));
+    let [(key, _)] = matches[..] else { return None };
+    let found = reader.get(&reader.store.nodes, &node_key_from_id_index(key)?)?;
+    node_with_services(reader, scope, namespace, &found.node)
 }
 
 pub(super) fn awaited_nodes(reader: &Reader<'_>, partition: &str) -> Vec<Arc<Node>> {
