@@ -1,20 +1,14 @@
 //! A copy-on-write list of endpoints.
 //!
-//! The list is a B-tree whose nodes hold the totals of their endpoints. Versions share the nodes
+//! The list is a [`Tree`] whose nodes hold the totals of their endpoints. Versions share the nodes
 //! that did not change, so an update, a comparison with an earlier version and a weighted choice
 //! each visit one path instead of every endpoint.
 
-use std::{
-    cmp::Ordering,
-    fmt, iter,
-    sync::{Arc, OnceLock},
-};
+use std::{cmp::Ordering, sync::OnceLock};
 
 use model::Str;
-use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeSeq};
-
-/// Maximum number of endpoints or children of a node.
-const FANOUT: usize = 32;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use state::tree::{Difference, Item, Tree};
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -52,7 +46,7 @@ impl Endpoint {
     fn totals(&self) -> Totals {
         let is_healthy = self.health == Health::Healthy;
         let digest = self.hash_key(u64::from(self.weight) * 2 + u64::from(is_healthy));
-        Totals { len: 1, healthy: is_healthy.into(), weight: self.healthy_weight(), digest }
+        Totals { healthy: is_healthy.into(), weight: self.healthy_weight(), digest }
     }
 }
 
@@ -65,242 +59,119 @@ pub(crate) const fn mix(value: u64) -> u64 {
 
 /// Endpoints in the order in which they were collected. Only a list that is sorted by address and
 /// port, without duplicates, can be updated. It is encoded as an array.
-#[derive(Clone, Default)]
-pub struct EndpointList(Arc<Node>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EndpointList(Tree<Endpoint>);
 
-/// A node has either endpoints or children. Only the root can be empty.
-#[derive(Clone, Default)]
-struct Node {
-    totals: Totals,
-    endpoints: Vec<Endpoint>,
-    children: Vec<Arc<Self>>,
+impl Item for Endpoint {
+    type Summary = Summary;
+
+    fn cmp_key(&self, other: &Self) -> Ordering {
+        self.key().cmp(&other.key())
+    }
+}
+
+#[derive(Debug, Default)]
+pub struct Summary {
+    totals: OnceLock<Totals>,
+    /// Used only in leaves.
     encoded: OnceLock<Option<Vec<u8>>>,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default)]
 struct Totals {
-    len: usize,
     healthy: usize,
     /// Sum of the weights of the healthy endpoints.
     weight: u64,
     digest: u64,
 }
 
-/// A difference between two lists.
-pub(super) enum Change<'l> {
-    Upsert(&'l Endpoint),
-    Removal(&'l Endpoint),
+fn totals(node: &Tree<Endpoint>) -> Totals {
+    *node.summary().totals.get_or_init(|| {
+        let own = node.items().iter().map(Endpoint::totals);
+        own.chain(node.children().iter().map(totals)).fold(Totals::default(), |sum, next| Totals {
+            healthy: sum.healthy + next.healthy,
+            weight: sum.weight + next.weight,
+            digest: sum.digest.wrapping_add(next.digest),
+        })
+    })
 }
 
 impl EndpointList {
     pub fn len(&self) -> usize {
-        self.0.totals.len
+        self.0.len()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.0.is_empty()
     }
 
     pub fn healthy_count(&self) -> usize {
-        self.0.totals.healthy
+        totals(&self.0).healthy
     }
 
     pub fn first(&self) -> Option<&Endpoint> {
-        self.0.first()
+        self.0.get(0)
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Endpoint> {
-        self.leaves().flat_map(|leaf| &leaf.endpoints)
+        self.0.iter()
     }
 
     /// Returns the encodings of consecutive runs of endpoints, or `None` if `encode` rejects a run.
     /// Each is cached for all versions that share the run, so `encode` must always be the same.
     pub fn encoded_runs(&self, encode: fn(&[Endpoint]) -> Option<Vec<u8>>) -> Option<Vec<&[u8]>> {
-        self.leaves()
-            .map(|leaf| leaf.encoded.get_or_init(|| encode(&leaf.endpoints)).as_deref())
+        let leaves = self.0.leaves();
+        leaves
+            .map(|it| it.summary().encoded.get_or_init(|| encode(it.items())).as_deref())
             .collect()
     }
 
     /// Returns the sum of the endpoints' hashes. It detects faults, and does not resist forgery.
     pub(super) fn digest(&self) -> u64 {
-        self.0.totals.digest
+        totals(&self.0).digest
     }
 
     /// Picks a healthy endpoint with probability proportional to its weight.
     pub(crate) fn pick(&self, random: u64) -> Option<&Endpoint> {
         let mut node = &self.0;
-        let mut remaining = random.checked_rem(node.totals.weight)?;
+        let mut remaining = random.checked_rem(totals(node).weight)?;
         let mut is_selected = |weight: u64| {
             let rest = remaining.checked_sub(weight);
             remaining = rest.unwrap_or(remaining);
             rest.is_none()
         };
-        while let Some(child) = node.children.iter().find(|it| is_selected(it.totals.weight)) {
+        while let Some(child) = node.children().iter().find(|it| is_selected(totals(it).weight)) {
             node = child;
         }
-        node.endpoints.iter().find(|endpoint| is_selected(endpoint.healthy_weight()))
+        node.items().iter().find(|endpoint| is_selected(endpoint.healthy_weight()))
     }
 
     pub(super) fn get(&self, key: (&str, u16)) -> Option<&Endpoint> {
-        let mut node = &self.0;
-        while let Some(child) = node.children.get(node.child_position(key)) {
-            node = child;
-        }
-        node.endpoints.iter().find(|endpoint| endpoint.key() == key)
+        let (position, is_found) = self.search(key);
+        self.0.get(position).filter(|_| is_found)
     }
 
     /// Adds or replaces the endpoint with `key`, or removes it if `endpoint` is `None`.
-    pub(crate) fn set(&mut self, key: (&str, u16), endpoint: Option<Endpoint>) {
-        let root = Arc::make_mut(&mut self.0);
-        root.set(key, endpoint);
-        if let Some(right) = root.split() {
-            self.0 = Node::shared(Vec::new(), vec![Arc::clone(&self.0), right]);
-        }
+    pub(super) fn set(&mut self, key: (&str, u16), endpoint: Option<Endpoint>) {
+        let (position, is_found) = self.search(key);
+        self.0.splice(position, is_found, endpoint);
     }
 
-    /// Returns the changes that turn `old` into this list. Shared nodes are skipped.
-    pub(super) fn changes_since<'l>(&'l self, old: &'l Self) -> impl Iterator<Item = Change<'l>> {
-        let mut old = Cursor::new(old);
-        let mut new = Cursor::new(self);
-        iter::from_fn(move || {
-            loop {
-                match (old.node(), new.node()) {
-                    (Some(a), Some(b)) if Arc::ptr_eq(a, b) => {
-                        old.nodes.pop();
-                        new.nodes.pop();
-                    }
-                    // Open the larger node, which may contain the other.
-                    (Some(a), Some(b)) if a.totals.len < b.totals.len => new.open(),
-                    (Some(_), _) => old.open(),
-                    (None, Some(_)) => new.open(),
-                    (None, None) => {
-                        let order = match (old.endpoints.first(), new.endpoints.first()) {
-                            (Some(a), Some(b)) => a.key().cmp(&b.key()),
-                            (Some(_), None) => Ordering::Less,
-                            (None, _) => Ordering::Greater,
-                        };
-                        if order.is_lt() {
-                            return old.endpoints.split_off_first().map(Change::Removal);
-                        }
-                        let current = new.endpoints.split_off_first()?;
-                        if order.is_gt() || old.endpoints.split_off_first() != Some(current) {
-                            return Some(Change::Upsert(current));
-                        }
-                    }
-                }
-            }
-        })
+    pub(super) fn changes_since<'l>(
+        &'l self,
+        old: &'l Self,
+    ) -> impl Iterator<Item = Difference<'l, Endpoint>> {
+        self.0.differences(&old.0)
     }
 
-    fn leaves(&self) -> impl Iterator<Item = &Arc<Node>> {
-        // The root is not on the stack, so that iterating over a short list allocates nothing.
-        let mut root = Some(&self.0);
-        let mut stack: Vec<&Arc<Node>> = Vec::new();
-        let nodes = iter::from_fn(move || {
-            let node = root.take().or_else(|| stack.pop())?;
-            stack.extend(node.children.iter().rev());
-            Some(node)
-        });
-        nodes.filter(|node| node.children.is_empty())
-    }
-}
-
-/// The rest of a list: some endpoints, followed by a stack of nodes.
-struct Cursor<'l> {
-    endpoints: &'l [Endpoint],
-    nodes: Vec<&'l Arc<Node>>,
-}
-
-impl<'l> Cursor<'l> {
-    fn new(list: &'l EndpointList) -> Self {
-        Self { endpoints: &list.0.endpoints, nodes: list.0.children.iter().rev().collect() }
-    }
-
-    /// Returns the next node, unless endpoints precede it.
-    fn node(&self) -> Option<&'l Arc<Node>> {
-        self.nodes.last().copied().filter(|_| self.endpoints.is_empty())
-    }
-
-    fn open(&mut self) {
-        if let Some(node) = self.nodes.pop() {
-            self.endpoints = &node.endpoints;
-            self.nodes.extend(node.children.iter().rev());
-        }
-    }
-}
-
-impl Node {
-    fn shared(endpoints: Vec<Endpoint>, children: Vec<Arc<Self>>) -> Arc<Self> {
-        let mut node = Self { endpoints, children, ..Self::default() };
-        node.refresh();
-        Arc::new(node)
-    }
-
-    fn refresh(&mut self) {
-        let own = self.endpoints.iter().map(Endpoint::totals);
-        let all = own.chain(self.children.iter().map(|child| child.totals));
-        self.totals = all.fold(Totals::default(), |sum, next| Totals {
-            len: sum.len + next.len,
-            healthy: sum.healthy + next.healthy,
-            weight: sum.weight + next.weight,
-            digest: sum.digest.wrapping_add(next.digest),
-        });
-        self.encoded = OnceLock::new();
-    }
-
-    fn first(&self) -> Option<&Endpoint> {
-        self.endpoints.first().or_else(|| self.children.first()?.first())
-    }
-
-    fn child_position(&self, key: (&str, u16)) -> usize {
-        let starts_before = |child: &Arc<Self>| child.first().is_some_and(|it| it.key() <= key);
-        self.children.partition_point(starts_before).saturating_sub(1)
-    }
-
-    /// Sparse nodes are not merged. Empty ones are removed, which bounds memory by the length.
-    fn set(&mut self, key: (&str, u16), endpoint: Option<Endpoint>) {
-        let position = self.child_position(key);
-        if let Some(child) = self.children.get_mut(position) {
-            let child = Arc::make_mut(child);
-            child.set(key, endpoint);
-            if child.totals.len == 0 {
-                self.children.remove(position);
-            } else if let Some(right) = child.split() {
-                self.children.insert(position + 1, right);
-            }
-        } else {
-            let replaced = match self.endpoints.binary_search_by(|it| it.key().cmp(&key)) {
-                Ok(found) => found..found + 1,
-                Err(gap) => gap..gap,
-            };
-            self.endpoints.splice(replaced, endpoint);
-        }
-        self.refresh();
-    }
-
-    /// Moves the second half of an overfull node into a new one.
-    fn split(&mut self) -> Option<Arc<Self>> {
-        (self.endpoints.len() + self.children.len() > FANOUT).then(|| {
-            let endpoints = self.endpoints.split_off(self.endpoints.len() / 2);
-            let children = self.children.split_off(self.children.len() / 2);
-            self.refresh();
-            Self::shared(endpoints, children)
-        })
+    fn search(&self, key: (&str, u16)) -> (usize, bool) {
+        self.0.search_by(|endpoint| endpoint.key().cmp(&key))
     }
 }
 
 impl From<Vec<Endpoint>> for EndpointList {
     fn from(endpoints: Vec<Endpoint>) -> Self {
-        if endpoints.len() <= FANOUT {
-            return Self(Node::shared(endpoints, Vec::new()));
-        }
-        let leaves = endpoints.chunks(FANOUT).map(|run| Node::shared(run.to_vec(), Vec::new()));
-        let mut level: Vec<Arc<Node>> = leaves.collect();
-        while level.len() > FANOUT {
-            level =
-                level.chunks(FANOUT).map(|run| Node::shared(Vec::new(), run.to_vec())).collect();
-        }
-        Self(Node::shared(Vec::new(), level))
+        Self(endpoints.into())
     }
 }
 
@@ -310,25 +181,9 @@ impl FromIterator<Endpoint> for EndpointList {
     }
 }
 
-impl PartialEq for EndpointList {
-    fn eq(&self, other: &Self) -> bool {
-        self.0.totals == other.0.totals && self.changes_since(other).next().is_none()
-    }
-}
-
-impl Eq for EndpointList {}
-
-impl fmt::Debug for EndpointList {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.iter()).finish()
-    }
-}
-
 impl Serialize for EndpointList {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut array = serializer.serialize_seq(Some(self.len()))?;
-        self.iter().try_for_each(|endpoint| array.serialize_element(endpoint))?;
-        array.end()
+        serializer.collect_seq(self.iter())
     }
 }
 
@@ -365,12 +220,10 @@ mod tests {
                 map.extend(new.map(|new| (port, new)));
             }
             assert!(list.iter().eq(map.values()) && old.iter().eq(old_map.values()));
-            assert_eq!(list, map.values().cloned().collect::<EndpointList>());
+            assert_eq!(list.digest(), map.values().cloned().collect::<EndpointList>().digest());
 
-            let changes = list.changes_since(&old).map(|change| match change {
-                Change::Upsert(it) => (it.port, Some(it)),
-                Change::Removal(it) => (it.port, None),
-            });
+            let changes =
+                list.changes_since(&old).map(|it| (it.new.or(it.old).unwrap().port, it.new));
             let all = (0..2_000).map(|port| (port, map.get(&port)));
             assert!(changes.eq(all.filter(|(port, new)| old_map.get(port) != *new)));
 
@@ -387,7 +240,7 @@ mod tests {
         let mut new = old.clone();
         new.set(("h", 5_000), Some(endpoint(5_000, 4)));
         let runs = new.encoded_runs(|run| Some(vec![0; run.len()])).unwrap();
-        assert_eq!(runs.concat().len(), FANOUT);
+        assert_eq!(runs.concat().len(), state::tree::FANOUT);
         assert_eq!((old.healthy_count(), new.healthy_count()), (10_000, 9_999));
     }
 }

@@ -6,7 +6,7 @@ use model::{Scope, ServiceName, Str, Tenancy, acl::Authorizer};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    endpoint_list::{Change, Endpoint, EndpointList, mix},
+    endpoint_list::{Endpoint, EndpointList, mix},
     projection::Basis,
 };
 
@@ -93,9 +93,9 @@ impl Endpoints {
         let mut removals = Vec::new();
         let limit = self.endpoints.len();
         for change in self.endpoints.changes_since(&old.endpoints).take(limit) {
-            match change {
-                Change::Upsert(new) => upserts.push(new.clone()),
-                Change::Removal(gone) => removals.push((gone.address.clone(), gone.port)),
+            match change.new {
+                Some(new) => upserts.push(new.clone()),
+                None => removals.extend(change.old.map(|old| (old.address.clone(), old.port))),
             }
         }
         let is_shorter = upserts.len() + removals.len() < limit;
