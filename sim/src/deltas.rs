@@ -62,16 +62,17 @@ pub(crate) fn run(seed: u64, planted: Option<PlantedBug>, epoch: Duration) -> Re
 /// would pass every comparison.
 fn require_deltas(pair: &mut Pair) -> Result<(), Violation> {
     pair.set_rules("")?;
-    pair.commit(vec![peering::export(&changes::SERVICES)])?;
+    // The first change waits for the stream, which may send the whole service when it reconnects.
+    pair.commit(vec![peering::export(&changes::SERVICES), changes::move_permanent_instance(443)])?;
     pair.settle()?;
     let before = DELTA_COUNTERS.map(|(counter, _)| pair.total(counter));
-    pair.commit(vec![changes::move_permanent_instance()])?;
+    pair.commit(vec![changes::move_permanent_instance(444)])?;
     pair.settle()?;
     for ((counter, name), before) in DELTA_COUNTERS.into_iter().zip(before) {
-        let total = pair.total(counter);
-        if total == before {
-            return Err(Violation::new(Check::DeltaUse, format!("a change caused no {name}")));
-        }
+        let total = pair.wait_until(Check::DeltaUse, |pair| {
+            let total = pair.total(counter);
+            (total > before).then_some(total).ok_or_else(|| format!("a change caused no {name}"))
+        })?;
         pair.world.history.events().counts.0.insert(name.to_owned(), total);
     }
     let repairs = pair.total(PEER_REPAIRS);

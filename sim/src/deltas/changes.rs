@@ -27,21 +27,23 @@ const PERMANENT_NODE: &str = "permanent";
 pub(super) fn initial() -> Vec<Command> {
     // These sizes make a reconnect send the whole service, compare ranges, and send several parts.
     let padding = pick(&[400, 400, 6_000, 12_000]);
-    let permanent =
-        (0..4).map(|number| permanent_instance(number, 80, if number == 0 { 1 } else { padding }));
+    // Above 16 mesh instances, synthetic proxies are shared between peers and numbered by key.
+    let count = if padding == 400 && one_in(3) { pick(&[15, 19]) } else { 4 };
+    let permanent = (0..count)
+        .map(|number| permanent_instance(number, 80, if number == 0 { 1 } else { padding }));
     let others = NODES.map(|node| register(node, "web-0", WEB));
     permanent.chain(others).chain([register(NODES[0], "api-0", "api")]).collect()
 }
 
 /// Returns a change that every consumer of `web` sees.
-pub(super) fn move_permanent_instance() -> Command {
-    permanent_instance(0, 443, 1)
+pub(super) fn move_permanent_instance(port: u16) -> Command {
+    permanent_instance(0, port, 1)
 }
 
 fn permanent_instance(number: u16, port: u16, padding: usize) -> Command {
     let service = json!({
         "ID": format!("web-{number}"), "Service": WEB, "Port": port + number,
-        "Tags": [TAGS[0], TAGS[1], "x".repeat(padding)], "Connect": {"Native": number < 3},
+        "Tags": [TAGS[0], TAGS[1], "x".repeat(padding)], "Connect": {"Native": number != 3},
     });
     registration(PERMANENT_NODE, &service, &[])
 }

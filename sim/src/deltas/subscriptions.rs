@@ -39,7 +39,9 @@ pub(super) enum Subject {
 impl Subject {
     pub(super) fn instances(scope: Scope, name: &str) -> Self {
         let tags = one_in(3).then(|| pick(&TAGS).into()).into_iter().collect();
-        Self::Instances(ServiceQuery { tags, connect: one_in(6), ..service_query(scope, name) })
+        // ACLs would reject a local mesh lookup instead of filtering it.
+        let connect = !scope.is_local() && one_in(4);
+        Self::Instances(ServiceQuery { tags, connect, ..service_query(scope, name) })
     }
 
     pub(super) fn endpoints(scope: Scope, name: &str) -> Self {
