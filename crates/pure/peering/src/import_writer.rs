@@ -483,9 +483,14 @@ impl ImportWriter {
         event
     }
 
-    /// Handles a write that the store rejected because the peering was deleted or a newer stream
-    /// superseded this one.
+    /// Handles a write that the store rejected because of a restore, a deleted peering or a newer
+    /// stream.
     fn on_stale_epoch(&mut self, store: &Store) {
+        // This comes first, because a peering that the archive lacks was not deleted.
+        if self.options.epoch < store.restored_at() {
+            let message = "a snapshot was restored; resynchronizing";
+            return self.end_stream(Code::FailedPrecondition, message.to_owned());
+        }
         let row = store.peering_by_id(&self.options.id);
         if row.is_some_and(|row| row.peering.state.is_live()) {
             return self.end_stream(Code::Aborted, "superseded by a newer stream".to_owned());

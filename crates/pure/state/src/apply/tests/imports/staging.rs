@@ -59,6 +59,19 @@ fn new_epoch_end_of_peering_and_restore_discard_staged_parts() {
 }
 
 #[test]
+fn restore_ends_the_epoch_of_a_running_stream() {
+    let (mut store, mut stream) = peered();
+    let archived = store.clone();
+    restore_from(&mut store, &archived);
+    let late = stream.publish(0, vec![upsert(web("a", "passing"))]);
+    assert_eq!(apply(&mut store, late).reply, Reply::Rejected(ApplyError::StaleEpoch));
+    apply(&mut store, Command::ImportBegin { id: "beta".into(), peer_id: None });
+    stream.epoch = store.index();
+    stream.sync(&mut store, &[web("b", "passing")]);
+    assert_eq!(stream.health(&store), ["b passing"]);
+}
+
+#[test]
 fn endless_updates_are_bounded_and_expire() {
     let (mut store, _) = peered();
     // The parts share one string, so the test needs little memory.
