@@ -71,10 +71,19 @@ impl ExportCache {
         self.views(export)
     }
 
-    /// Returns a view of an export, at least as current as `store`.
-    pub(crate) fn read(&self, store: &Arc<Store>, export: Key, view: View) -> Poll<Contents> {
+    /// Returns a view of an export, at least as current as `store` or as `min_index`.
+    pub(crate) fn read(
+        &self,
+        store: &Arc<Store>,
+        export: Key,
+        view: View,
+        min_index: Option<u64>,
+    ) -> Poll<Contents> {
         let slot = self.slot(store, export, view);
         let mut state = lock(&slot.state);
+        if state.index.zip(min_index).is_some_and(|(at, min)| (min..store.index()).contains(&at)) {
+            return Poll::Ready(state.contents.clone());
+        }
         if state.has_job {
             return Poll::Pending;
         }

@@ -17,7 +17,8 @@ pub type CacheLease = Arc<dyn Any + Send + Sync>;
 /// unreported change is sent late or never.
 ///
 /// A method returns [`Poll::Pending`] while its data is being prepared. The link then sends other
-/// resources, and asks again in the next `poll_transmit`.
+/// resources, and asks again in the next `poll_transmit`. With a `min_index`, it also accepts
+/// outdated data, as of that store index or a later one.
 pub trait ExportSource {
     /// Returns the exported service names in sorted order, excluding `consul`.
     ///
@@ -40,11 +41,20 @@ pub trait ExportSource {
     }
 
     /// Returns the local instances of `service`. `flatten` is for a peer without namespaces.
-    fn instances(&self, service: &str, flatten: bool) -> Poll<EncodedService>;
+    fn instances(
+        &self,
+        service: &str,
+        flatten: bool,
+        min_index: Option<u64>,
+    ) -> Poll<EncodedService>;
 
     /// Returns the synthetic proxy of `service` for a peer that accepts deltas and dials its
     /// sidecars. Returns `None` if they are few enough to be read with [`Self::mesh_route`].
-    fn direct_proxy(&self, _service: &str) -> Poll<Option<EncodedService>> {
+    fn direct_proxy(
+        &self,
+        _service: &str,
+        _min_index: Option<u64>,
+    ) -> Poll<Option<EncodedService>> {
         Poll::Ready(None)
     }
 
@@ -53,7 +63,12 @@ pub trait ExportSource {
     fn gateways(&self) -> Option<Vec<CheckServiceNode>>;
 
     /// Returns the data of the synthetic proxy of `service`, other than the mesh gateways.
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<MeshRoute>;
+    fn mesh_route(
+        &self,
+        service: &str,
+        has_gateways: bool,
+        min_index: Option<u64>,
+    ) -> Poll<MeshRoute>;
 
     /// Returns the identity of the local cluster.
     fn identity(&self) -> ClusterIdentity;

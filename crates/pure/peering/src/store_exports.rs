@@ -58,13 +58,19 @@ impl StoreExports<'_> {
         name: &QualifiedName,
         members: Members,
         kind: ViewKind,
+        min_index: Option<u64>,
     ) -> Poll<Contents> {
         let scope = Scope::local(self.partition);
         let group = match members {
             Members::Sidecars => InstanceGroup::mesh(&scope, &name.namespace, &name.name),
             Members::Typical => InstanceGroup::named(&scope, &name.namespace, &name.name),
         };
-        self.cache.read(&self.store, Key::of(&[self.partition, export]), View { group, kind })
+        self.cache.read(
+            &self.store,
+            Key::of(&[self.partition, export]),
+            View { group, kind },
+            min_index,
+        )
     }
 
     fn export<'a>(&'a self, reader: &'a Reader<'a>, service: &'a QualifiedName) -> Export<'a> {
@@ -117,37 +123,50 @@ impl ExportSource for StoreExports<'_> {
         Some(self.cache.lease(Key::of(&[self.partition, service])))
     }
 
-    fn instances(&self, service: &str, flatten: bool) -> Poll<EncodedService> {
+    fn instances(
+        &self,
+        service: &str,
+        flatten: bool,
+        min_index: Option<u64>,
+    ) -> Poll<EncodedService> {
         // In the default namespace, all kinds of peer share one encoding.
         let flatten = flatten && !is_unqualified(service);
         let kind = ViewKind::Service { name: service.into(), flatten };
-        self.view(service, &self.store_name(service), Members::Typical, kind)
+        self.view(service, &self.store_name(service), Members::Typical, kind, min_index)
             .map(|view| view.encoded)
     }
 
-    fn direct_proxy(&self, service: &str) -> Poll<Option<EncodedService>> {
+    fn direct_proxy(&self, service: &str, min_index: Option<u64>) -> Poll<Option<EncodedService>> {
         let name = self.store_name(service);
         let members = Members::Sidecars;
         let all = ViewKind::Target { members, subset: Subset::default() };
-        if ready!(self.view(service, &name, members, all)).count() <= MAX_POSITIONAL_SIDECARS {
+        if ready!(self.view(service, &name, members, all, min_index)).count()
+            <= MAX_POSITIONAL_SIDECARS
+        {
             return Poll::Ready(None);
         }
         let identity = self.identity();
         let sni = identity.sni(&WireName::parse(service, self.partition), self.peer_name);
         let protocol = self.export(&Reader::new(&self.store), &name).protocol();
         let kind = ViewKind::DirectProxy { name: service.into(), identity, protocol };
-        self.view(service, &name, members, kind).map(|view| Some(view.encoded.with_sni(sni)))
+        self.view(service, &name, members, kind, min_index)
+            .map(|view| Some(view.encoded.with_sni(sni)))
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
         Some(Reader::new(&self.store).mesh_gateways(self.partition))
     }
 
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<MeshRoute> {
+    fn mesh_route(
+        &self,
+        service: &str,
+        has_gateways: bool,
+        min_index: Option<u64>,
+    ) -> Poll<MeshRoute> {
         let is_pending = Cell::new(false);
         let summarize = |target: &QualifiedName, members: Members, subset: &Subset| {
             let kind = ViewKind::Target { members, subset: subset.clone() };
-            let Poll::Ready(view) = self.view(service, target, members, kind) else {
+            let Poll::Ready(view) = self.view(service, target, members, kind, min_index) else {
                 is_pending.set(true);
                 return Tally::default().summary();
             };

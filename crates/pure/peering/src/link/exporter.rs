@@ -60,6 +60,8 @@ pub(super) struct Exporter {
     blocked_bytes: Option<usize>,
     /// Resources that wait for the source to prepare its data.
     preparing: BTreeSet<ResourceKey>,
+    /// Store index at which each resource that lags behind the store began to wait.
+    waiting_since: BTreeMap<ResourceKey, u64>,
     transfers: Transfers,
     leases: BTreeMap<Str, Option<CacheLease>>,
     list: ExportList,
@@ -363,6 +365,7 @@ impl Exporter {
         self.leases.remove(name);
         for key in [ResourceKey::Service(name.clone()), ResourceKey::Proxy(name.clone())] {
             self.transfers.forget(&key);
+            self.waiting_since.remove(&key);
             self.window.abandon_parts(&key);
             self.deferred.remove(&key);
         }

@@ -161,7 +161,12 @@ impl ExportSource for FakeCatalog {
         self.exported.contains(service) && self.mesh_services.contains(service)
     }
 
-    fn instances(&self, service: &str, flatten: bool) -> Poll<peering::EncodedService> {
+    fn instances(
+        &self,
+        service: &str,
+        flatten: bool,
+        _min_index: Option<u64>,
+    ) -> Poll<peering::EncodedService> {
         self.instance_reads.set(self.instance_reads.get() + 1);
         let instances = self.instances.get(service).cloned().unwrap_or_default();
         let mut payload = peering::export::service_payload(&instances);
@@ -173,7 +178,12 @@ impl ExportSource for FakeCatalog {
         self.gateways.clone()
     }
 
-    fn mesh_route(&self, service: &str, _: bool) -> Poll<peering::MeshRoute> {
+    fn mesh_route(
+        &self,
+        service: &str,
+        _: bool,
+        _min_index: Option<u64>,
+    ) -> Poll<peering::MeshRoute> {
         let protocol = self.protocols.get(service).cloned().unwrap_or_default();
         Poll::Ready(peering::MeshRoute { protocol: protocol.into(), ..Default::default() })
     }

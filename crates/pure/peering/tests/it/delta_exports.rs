@@ -41,7 +41,7 @@ fn assert_costs_at_most(pair: &mut StorePair, limit: usize) {
 }
 
 fn payload(source: &StoreExports<'_>) -> Vec<u8> {
-    let Poll::Ready(service) = source.instances("web", false) else { panic!("pending") };
+    let Poll::Ready(service) = source.instances("web", false, None) else { panic!("pending") };
     service.payload()
 }
 
@@ -174,6 +174,32 @@ fn large_proxy_is_prepared_by_jobs_and_then_changes_by_deltas() {
     let meta = pair.imported(PROXY)[0].service.connect.peer_meta.clone().unwrap();
     assert_eq!((meta.sni.len(), meta.spiffe_id.len()), (1, 2));
     assert!(meta.sni[0].starts_with("web.default.default.east.external"), "{meta:?}");
+}
+
+#[test]
+fn service_that_changes_faster_than_its_jobs_is_still_sent() {
+    let mut pair = exporting(&[("web", 260, 0)]);
+    pair.exporter.cache = ExportCache::with_jobs();
+    pair.run();
+    for port in 1..=3 {
+        let job = pair.exporter.cache.take_job().unwrap();
+        for number in 0..260 {
+            pair.exporter.register(
+                "web",
+                &format!("web-{number}"),
+                "passing",
+                &json!({"Port": port}),
+            );
+        }
+        job.run();
+        pair.run();
+        assert_eq!(pair.exporter.link.status().exported.len(), 1);
+        assert_eq!(pair.importer.link.status().verified, None);
+    }
+    assert_eq!(pair.imported("web")[0].service.port, 2);
+    pair.exporter.cache.take_job().unwrap().run();
+    pair.run();
+    pair.assert_synced("web");
 }
 
 #[test]

@@ -219,17 +219,27 @@ impl ExportSource for Counting<'_> {
         self.0.lease(service)
     }
 
-    fn instances(&self, service: &str, flatten: bool) -> Poll<peering::EncodedService> {
-        self.0.instances(service, flatten)
+    fn instances(
+        &self,
+        service: &str,
+        flatten: bool,
+        min_index: Option<u64>,
+    ) -> Poll<peering::EncodedService> {
+        self.0.instances(service, flatten, min_index)
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
         self.0.gateways()
     }
 
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<MeshRoute> {
+    fn mesh_route(
+        &self,
+        service: &str,
+        has_gateways: bool,
+        min_index: Option<u64>,
+    ) -> Poll<MeshRoute> {
         self.1.set(self.1.get() + 1);
-        self.0.mesh_route(service, has_gateways)
+        self.0.mesh_route(service, has_gateways, min_index)
     }
 
     fn identity(&self) -> ClusterIdentity {

@@ -185,16 +185,26 @@ impl ExportSource for StaleExports<'_> {
         self.exports.lease(service)
     }
 
-    fn instances(&self, service: &str, flatten: bool) -> Poll<peering::EncodedService> {
-        self.exports.instances(service, flatten)
+    fn instances(
+        &self,
+        service: &str,
+        flatten: bool,
+        min_index: Option<u64>,
+    ) -> Poll<peering::EncodedService> {
+        self.exports.instances(service, flatten, min_index)
     }
 
     fn gateways(&self) -> Option<Vec<CheckServiceNode>> {
         self.exports.gateways()
     }
 
-    fn mesh_route(&self, service: &str, has_gateways: bool) -> Poll<peering::MeshRoute> {
-        self.exports.mesh_route(service, has_gateways)
+    fn mesh_route(
+        &self,
+        service: &str,
+        has_gateways: bool,
+        min_index: Option<u64>,
+    ) -> Poll<peering::MeshRoute> {
+        self.exports.mesh_route(service, has_gateways, min_index)
     }
 
     fn identity(&self) -> ClusterIdentity {

@@ -31,12 +31,31 @@ impl Content {
 }
 
 impl Exporter {
-    /// Returns the content of `key`, or `None` if there is nothing to send.
+    /// Returns the content of `key`, or `None` if there is nothing to send yet.
     pub(super) fn read(
         &mut self,
         key: &ResourceKey,
         source: &dyn ExportSource,
         peer_name: &str,
+    ) -> Option<Content> {
+        if let Poll::Ready(content) = self.poll_read(key, source, peer_name, None) {
+            self.waiting_since.remove(key);
+            return content;
+        }
+        // A service may change faster than the source prepares it, so send any version from after
+        // the wait began. The resource stays due, which prevents a proof.
+        let since = *self.waiting_since.entry(key.clone()).or_insert(self.index);
+        let outdated = self.poll_read(key, source, peer_name, Some(since));
+        self.preparing.insert(key.clone());
+        if let Poll::Ready(content) = outdated { content } else { None }
+    }
+
+    fn poll_read(
+        &mut self,
+        key: &ResourceKey,
+        source: &dyn ExportSource,
+        peer_name: &str,
+        min_index: Option<u64>,
     ) -> Poll<Option<Content>> {
         if let ResourceKey::Service(name) | ResourceKey::Proxy(name) = key {
             if !self.list.names().contains(name) {
@@ -47,10 +66,12 @@ impl Exporter {
         let id = resource_id(key);
         let payload = match key {
             ResourceKey::Service(name) => {
-                let service = ready!(source.instances(name, !self.supports_namespaces));
+                let service = ready!(source.instances(name, !self.supports_namespaces, min_index));
                 return Poll::Ready(Some(Content::Service(service)));
             }
-            ResourceKey::Proxy(name) => return self.read_proxy(id, name, source, peer_name),
+            ResourceKey::Proxy(name) => {
+                return self.read_proxy(id, name, source, peer_name, min_index);
+            }
             ResourceKey::TrustBundle => trust_bundle_payload(id, source),
             ResourceKey::ServerAddresses => {
                 let message = PeeringServerAddresses { addresses: source.server_addresses() };
@@ -58,7 +79,10 @@ impl Exporter {
                     .then(|| ResourcePayload::new(Resource::ServerAddresses, id, &message))
             }
             // The importer removes the stored proxies that do not precede a stream's first list.
-            ResourceKey::List if !self.has_sent_list && !self.preparing.is_empty() => {
+            ResourceKey::List
+                if !self.has_sent_list
+                    && self.preparing.iter().any(|key| !self.sent.contains(key)) =>
+            {
                 return Poll::Pending;
             }
             ResourceKey::List => {
@@ -75,17 +99,18 @@ impl Exporter {
         name: &Str,
         source: &dyn ExportSource,
         peer_name: &str,
+        min_index: Option<u64>,
     ) -> Poll<Option<Content>> {
         let Some(gateways) = self.gateways.as_deref().filter(|_| source.is_proxied(name)) else {
             return Poll::Ready(None);
         };
         if self.supports_deltas
             && gateways.is_empty()
-            && let Some(proxy) = ready!(source.direct_proxy(name))
+            && let Some(proxy) = ready!(source.direct_proxy(name, min_index))
         {
             return Poll::Ready(Some(Content::Service(proxy)));
         }
-        let route = ready!(source.mesh_route(name, !gateways.is_empty()));
+        let route = ready!(source.mesh_route(name, !gateways.is_empty(), min_index));
         let plan = ProxyPlan {
             service: name,
             identity: &source.identity(),

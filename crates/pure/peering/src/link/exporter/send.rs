@@ -1,7 +1,5 @@
 //! Turns the exporter's queue and open updates into responses, within the send window.
 
-use std::task::Poll;
-
 use model::ServiceName;
 use wire::Message;
 use wire::peerstream::ExportedService;
@@ -84,11 +82,7 @@ impl Exporter {
             self.deferred.insert(key);
             return None;
         }
-        let Poll::Ready(content) = self.read(&key, source, peer_name) else {
-            self.preparing.insert(key);
-            return None;
-        };
-        let content = content?;
+        let content = self.read(&key, source, peer_name)?;
         if self.supports_deltas
             && let Content::Service(service) = &content
         {
@@ -198,6 +192,9 @@ impl Exporter {
         status: &mut LinkStatus,
     ) {
         status.too_large.remove(resource_id(&key).as_str());
+        if let Some(since) = self.waiting_since.get_mut(&key) {
+            *since = self.index;
+        }
         if key == ResourceKey::List {
             self.has_sent_list = true;
             status.exported = self.list.names().clone();
