@@ -10,7 +10,7 @@ use model::{
 use super::{catalog, import_budget, import_staging, peering_tombstones, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
-    apply_version::PEERING_TOMBSTONES_VERSION,
+    apply_version::{IMPORT_PATCHES_VERSION, PEERING_TOMBSTONES_VERSION},
     keys::{peering_key, scope_prefix},
 };
 
@@ -34,7 +34,9 @@ pub(super) fn require_epoch(
 ) -> Result<StoredPeering, ApplyError> {
     let peering = get_by_id(store, id)?;
     let current = store.imports.get(&Key::of(&[id])).map(|import| import.epoch);
-    if current != Some(epoch) || !peering.peering.state.is_live() {
+    // An archive can hold the epoch of a running stream, whose patches assume the replaced rows.
+    let precedes_restore = store.apply_version >= IMPORT_PATCHES_VERSION && epoch < store.base;
+    if current != Some(epoch) || precedes_restore || !peering.peering.state.is_live() {
         return Err(ApplyError::StaleEpoch);
     }
     Ok(peering)
