@@ -81,11 +81,8 @@ impl ExportCache {
     ) -> Poll<Contents> {
         let slot = self.slot(store, export, view);
         let mut state = lock(&slot.state);
-        if state.index.zip(min_index).is_some_and(|(at, min)| (min..store.index()).contains(&at)) {
-            return Poll::Ready(state.contents.clone());
-        }
         if state.has_job {
-            return Poll::Pending;
+            return state.outdated(store, min_index);
         }
         let is_current = state.index >= Some(store.index());
         // Another stream may have read a later store. Its instances must not be sent if a config
@@ -104,7 +101,7 @@ impl ExportCache {
         if let Some(jobs) = self.jobs.as_ref().filter(|_| is_large) {
             state.has_job = true;
             lock(jobs).push_back(ExportJob { slot: Arc::clone(&slot), store: Arc::clone(store) });
-            return Poll::Pending;
+            return state.outdated(store, min_index);
         }
         let contents = slot.view.update(state.contents.clone(), store, keys);
         if !is_current {
@@ -146,6 +143,16 @@ impl ExportCache {
 }
 
 impl SlotState {
+    /// Returns the contents while a job updates them, if the reader accepts their age.
+    fn outdated(&self, store: &Store, min_index: Option<u64>) -> Poll<Contents> {
+        match self.index.zip(min_index) {
+            Some((index, min)) if (min..store.index()).contains(&index) => {
+                Poll::Ready(self.contents.clone())
+            }
+            _ => Poll::Pending,
+        }
+    }
+
     fn set(&mut self, contents: Contents, store: &Store) {
         self.contents = contents;
         self.index = Some(store.index());

@@ -60,8 +60,7 @@ pub(super) struct Exporter {
     blocked_bytes: Option<usize>,
     /// Resources that wait for the source to prepare its data.
     preparing: BTreeSet<ResourceKey>,
-    /// Store index at which each resource that lags behind the store began to wait.
-    waiting_since: BTreeMap<ResourceKey, u64>,
+    lagging: BTreeMap<ResourceKey, Lag>,
     transfers: Transfers,
     leases: BTreeMap<Str, Option<CacheLease>>,
     list: ExportList,
@@ -80,6 +79,15 @@ pub(super) struct Exporter {
     /// The services that the peer stored when it subscribed. Cleared when a service list or a
     /// withdrawal may have removed one of them.
     stored_at_peer: StoredServices,
+}
+
+/// The state of a resource whose prepared data is behind the store.
+#[derive(Debug)]
+struct Lag {
+    /// Store index of the oldest version that may be sent.
+    min_index: u64,
+    /// Exported services that have changed since then.
+    changed: BTreeSet<Str>,
 }
 
 impl Exporter {
@@ -137,6 +145,9 @@ impl Exporter {
         for name in change.names {
             // Newly exported names are picked up when the list is refreshed.
             if let Some(name) = self.list.listed_spelling(&name) {
+                for lag in self.lagging.values_mut() {
+                    lag.changed.insert(name.clone());
+                }
                 self.queue.push(ResourceKey::Service(name.clone()));
                 self.queue.push(ResourceKey::Proxy(name.clone()));
             }
@@ -365,7 +376,7 @@ impl Exporter {
         self.leases.remove(name);
         for key in [ResourceKey::Service(name.clone()), ResourceKey::Proxy(name.clone())] {
             self.transfers.forget(&key);
-            self.waiting_since.remove(&key);
+            self.lagging.remove(&key);
             self.window.abandon_parts(&key);
             self.deferred.remove(&key);
         }

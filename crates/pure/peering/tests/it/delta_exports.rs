@@ -174,11 +174,25 @@ fn large_proxy_is_prepared_by_jobs_and_then_changes_by_deltas() {
     let meta = pair.imported(PROXY)[0].service.connect.peer_meta.clone().unwrap();
     assert_eq!((meta.sni.len(), meta.spiffe_id.len()), (1, 2));
     assert!(meta.sni[0].starts_with("web.default.default.east.external"), "{meta:?}");
+
+    // Changes that the peer does not see outpace the jobs of both of the proxy's views.
+    for round in 0..5 {
+        let jobs: Vec<_> = std::iter::from_fn(|| pair.exporter.cache.take_job()).collect();
+        let mut fields = sidecar.clone();
+        fields["Tags"] = json!([round.to_string()]);
+        for number in 0..260 {
+            let status = if round >= 2 && number == 0 { "critical" } else { "passing" };
+            pair.exporter.register(PROXY, &format!("n{number}"), status, &fields);
+        }
+        jobs.into_iter().for_each(peering::ExportJob::run);
+        pair.run();
+    }
+    assert!(pair.imported(PROXY).iter().any(|row| row.status() == CheckStatus::Critical));
 }
 
 #[test]
 fn service_that_changes_faster_than_its_jobs_is_still_sent() {
-    let mut pair = exporting(&[("web", 260, 0)]);
+    let mut pair = exporting(&[("web", 261, 0), ("api", 1, 0)]);
     pair.exporter.cache = ExportCache::with_jobs();
     pair.run();
     for port in 1..=3 {
@@ -191,12 +205,18 @@ fn service_that_changes_faster_than_its_jobs_is_still_sent() {
                 &json!({"Port": port}),
             );
         }
+        if port == 3 {
+            // The job's version still has this instance.
+            pair.exporter.register("api", "web-260", "passing", &json!({}));
+            pair.run();
+        }
         job.run();
         pair.run();
-        assert_eq!(pair.exporter.link.status().exported.len(), 1);
+        assert_eq!(pair.exporter.link.status().exported.len(), 2);
         assert_eq!(pair.importer.link.status().verified, None);
     }
     assert_eq!(pair.imported("web")[0].service.port, 2);
+    assert_eq!(pair.imported("api").len(), 2);
     pair.exporter.cache.take_job().unwrap().run();
     pair.run();
     pair.assert_synced("web");

@@ -1,11 +1,12 @@
 //! Reads the current content of a resource from the export source.
 
+use std::collections::BTreeSet;
 use std::task::{Poll, ready};
 
 use model::Str;
 use wire::peering::PeeringServerAddresses;
 
-use super::Exporter;
+use super::{Exporter, Lag};
 use crate::export::{ProxyPlan, adapt_names, proxy_payload};
 use crate::link::payload::{ResourcePayload, resource_id, trust_bundle_payload};
 use crate::link::queue::ResourceKey;
@@ -39,12 +40,13 @@ impl Exporter {
         peer_name: &str,
     ) -> Option<Content> {
         if let Poll::Ready(content) = self.poll_read(key, source, peer_name, None) {
-            self.waiting_since.remove(key);
+            self.lagging.remove(key);
             return content;
         }
         // A service may change faster than the source prepares it, so send any version from after
         // the wait began. The resource stays due, which prevents a proof.
-        let since = *self.waiting_since.entry(key.clone()).or_insert(self.index);
+        let lag = Lag { min_index: self.index, changed: BTreeSet::new() };
+        let since = self.lagging.entry(key.clone()).or_insert(lag).min_index;
         let outdated = self.poll_read(key, source, peer_name, Some(since));
         self.preparing.insert(key.clone());
         if let Poll::Ready(content) = outdated { content } else { None }

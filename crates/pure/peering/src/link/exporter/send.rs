@@ -71,6 +71,7 @@ impl Exporter {
     ) -> Option<Response> {
         if self.is_withdrawn(&key, source) {
             self.deferred.remove(&key);
+            self.lagging.remove(&key);
             self.window.abandon_parts(&key);
             let empty = ResourcePayload::service(resource_id(&key), &ExportedService::default());
             return self.send_whole(key, Content::Payload(empty), true, status);
@@ -183,6 +184,20 @@ impl Exporter {
         Some(Unchanged { fingerprint: fingerprint.into(), digest: digest.to_be_bytes().into() })
     }
 
+    /// Resends the services that changed after the version of `key` that is being sent, if that is
+    /// outdated. It may revert their nodes, or take back an instance that moved to them.
+    fn resend_newer_than(&mut self, key: &ResourceKey) {
+        let Some(lag) = self.lagging.get_mut(key) else { return };
+        lag.min_index = self.index;
+        for name in std::mem::take(&mut lag.changed) {
+            for other in [ResourceKey::Service(name.clone()), ResourceKey::Proxy(name)] {
+                if other != *key && self.sent.contains(&other) {
+                    self.force_resend(other);
+                }
+            }
+        }
+    }
+
     /// Records the version of a resource that the peer will have.
     fn record_sent(
         &mut self,
@@ -192,9 +207,7 @@ impl Exporter {
         status: &mut LinkStatus,
     ) {
         status.too_large.remove(resource_id(&key).as_str());
-        if let Some(since) = self.waiting_since.get_mut(&key) {
-            *since = self.index;
-        }
+        self.resend_newer_than(&key);
         if key == ResourceKey::List {
             self.has_sent_list = true;
             status.exported = self.list.names().clone();
