@@ -152,7 +152,7 @@ impl InstanceReader<'_> {
         let id = self.require_name(check.check_id, "Checks.CheckID")?;
         self.validate_check_owner(&check.node, &node.node, "Node")?;
         self.validate_check_owner(&check.service_id, &service.id, "ServiceID")?;
-        let mut row = HealthCheck::new(node.node.clone(), id);
+        let mut row = HealthCheck::new(node.node.clone(), distinct_check_id(id, &service.id));
         row.name = check.name.into();
         if !check.status.is_empty() {
             row.status = check.status.into();
@@ -213,6 +213,17 @@ impl InstanceReader<'_> {
             (truncate_untrusted(expected).to_owned(), truncate_untrusted(actual).to_owned());
         Err(ImportError::CheckOwnerMismatch { entry: self.entry, field, expected, actual })
     }
+}
+
+/// Keeps the check IDs of different instances distinct in the store, which lowercases them. A
+/// capital sigma has another lowercase form at the end of a word, so the instances `AΣ` and `aσ`
+/// would otherwise share one `<ID>:overall-check`, and the one without it would look healthy.
+fn distinct_check_id(id: Str, instance: &str) -> Str {
+    let Some(suffix) = id.strip_prefix(instance).filter(|_| !instance.is_ascii()) else {
+        return id;
+    };
+    let folded = instance.to_lowercase();
+    if id.to_lowercase().starts_with(&folded) { id } else { format!("{folded}{suffix}").into() }
 }
 
 /// Converts an instance's weights. If they are missing or invalid, both the passing and the warning

@@ -292,6 +292,19 @@ fn list_passes_a_staged_update_unless_it_removes_the_service() {
 }
 
 #[test]
+fn instances_that_differ_in_a_final_sigma_keep_their_own_checks() {
+    let all = ["AΣ", "aσ"].map(|id| {
+        let mut entry = with_failed(&entries(id, 0..1), 0).remove(0);
+        entry.service.as_mut().unwrap().service = "db".into();
+        entry
+    });
+    let mut stream = Stream::new(Fixture::new());
+    assert_eq!(stream.replace("db", &all), ACK);
+    let stored = stream.fixture.stored("db");
+    assert!(stored.iter().map(CheckServiceNode::status).eq([model::CheckStatus::Critical; 2]));
+}
+
+#[test]
 fn lost_delta_is_detected_before_the_next_is_applied() {
     let mut stream = Stream::new(Fixture::new());
     stream.replace("db", &entries("db", 0..1));
