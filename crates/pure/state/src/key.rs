@@ -54,8 +54,8 @@ impl Key {
     /// Decodes the key into its parts. An unterminated last part, as built by `with_partial`, is
     /// included.
     pub fn parts(&self) -> Vec<String> {
-        let mut parts = Vec::new();
-        let mut part = Vec::new();
+        let mut parts = Vec::with_capacity(8);
+        let mut part = Vec::with_capacity(self.0.len());
         let mut bytes = self.0.iter().copied();
         while let Some(byte) = bytes.next() {
             match byte {
@@ -162,7 +162,9 @@ fn push_escaped(bytes: &mut Vec<u8>, part: &str) {
 }
 
 fn take_string(part: &mut Vec<u8>) -> String {
-    String::from_utf8_lossy(&std::mem::take(part)).into_owned()
+    let text = String::from_utf8_lossy(part).into_owned();
+    part.clear();
+    text
 }
 
 impl fmt::Debug for Key {
