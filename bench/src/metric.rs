@@ -410,7 +410,7 @@ pub const METRICS: &[Metric] = &[
         Case::Cluster,
         "leader_put_cpu",
         "KV put at the leader, cluster CPU, µs each",
-        Goal::AtMost(0.4),
+        Goal::AtMost(0.3),
     ),
     metric(Case::Cluster, "client_put_rate", "KV put at a client agent, per s", Goal::AtLeast(2.0)),
     metric(Case::Cluster, "client_put_p99", "KV put at a client agent, p99, ms", Goal::AtMost(0.5)),
@@ -418,7 +418,7 @@ pub const METRICS: &[Metric] = &[
         Case::Cluster,
         "client_put_cpu",
         "KV put at a client agent, cluster CPU, µs each",
-        Goal::AtMost(0.4),
+        Goal::AtMost(0.3),
     ),
     metric(Case::Cluster, "follower_get_rate", "KV get at a follower, per s", Goal::AtLeast(1.5)),
     metric(
