@@ -202,6 +202,9 @@ impl ImportWriter {
                 self.plan_batch(store);
             } else if let Some(command) = self.next_command(store) {
                 return Some(self.start_write(command, received_at, now));
+            } else if self.options.epoch < store.restored_at() {
+                // A restore has replaced what the batch wrote, so it must not be acknowledged.
+                self.on_stale_epoch(store);
             } else {
                 // The batch is fully written, or the store already had its content.
                 self.complete_batch(&Ok(()), store);
