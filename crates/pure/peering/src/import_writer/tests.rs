@@ -368,3 +368,16 @@ fn rejects_conflicting_trust_bundle_and_continues() {
     assert!(message.contains("belongs to this cluster"), "{message}");
     assert_eq!(fixture.step(), expected_write(&["web"]));
 }
+
+#[test]
+fn write_that_a_restore_has_replaced_is_not_acknowledged() {
+    let mut fixture = Fixture::new();
+    let bytes = model::Secret::new(state::pack_for_log(&fixture.store).unwrap().into());
+    fixture.enqueue_service("web", &["a"]);
+    assert_eq!(fixture.step(), Some(Observed::Write(vec!["web".into()])));
+    apply(&mut fixture.store, Command::RestorePart { restore: "r".into(), number: 0, bytes });
+    apply(&mut fixture.store, Command::Restore { restore: "r".into(), parts: 1, node_grace: 0 });
+    fixture.on_write_result(Ok(()));
+    assert!(matches!(fixture.step(), Some(Observed::End(Code::FailedPrecondition, _))));
+    assert_eq!(fixture.step(), None);
+}
