@@ -86,7 +86,13 @@ impl Side {
 
     fn restart(&mut self, node: &str) {
         self.dc.launch(node);
-        self.dc.wait_for_voters(3);
+        // Consul's `/v1/status/peers` also lists a server that has rejoined as a non-voter.
+        self.dc.wait("all servers vote", || {
+            let raft = self.send("GET", "/v1/operator/raft/configuration", "");
+            let servers = raft["Servers"].as_array().into_iter().flatten();
+            let voters = servers.filter(|server| server["Voter"] == true).count();
+            (voters == 3).then_some(()).ok_or_else(|| raft.to_string())
+        });
     }
 
     fn transfer_leadership(&self) {
