@@ -104,5 +104,5 @@ pub(super) const KEYS: &[Key] = &[
     )
     .enterprise("autopilot.upgrade_version_tag"),
     key("autopilot.disable_upgrade_migration", Bool, "Disables automated upgrade migrations.")
-        .enterprise("autopilot.disable_upgrade_migration"),
+        .no_op("autopilot never performs upgrade migrations"),
 ];

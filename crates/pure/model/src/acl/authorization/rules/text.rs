@@ -342,7 +342,16 @@ impl Parser<'_> {
     /// Validates the syntax of an `identity` rule. Consul still parses such rules but no longer
     /// applies them.
     fn check_identity_rule(&mut self, word: &str, entry: Entry<'_>) {
-        self.warn(entry.position, format!("{word} rules have no effect"));
+        // consul-k8s generates such a grant, which its users cannot remove.
+        let is_write =
+            |entry: &Entry<'_>| matches!(entry.value, Node::Text(text) if text == "write");
+        let only_grants = entry
+            .without_first_key()
+            .bodies()
+            .is_some_and(|bodies| bodies.iter().all(|body| body.entries.iter().all(is_write)));
+        if !(word == "identity_prefix" && only_grants) {
+            self.warn(entry.position, format!("{word} rules have no effect"));
+        }
         let is_valid = |entry: &Entry<'_>| {
             let is_string = matches!((entry.keys, entry.value), ([_], Node::Text(_)));
             is_string || !(entry.is_keyword("policy") || entry.is_keyword("intentions"))

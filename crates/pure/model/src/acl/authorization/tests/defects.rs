@@ -149,6 +149,15 @@ fn case_variants_grant_no_more_than_in_consul() {
 }
 
 #[test]
+fn warns_about_identity_rules_except_the_grant_of_consul_k8s() {
+    assert!(warnings(r#"identity_prefix "" { policy = "write" intentions = "write" }"#).is_empty());
+    assert_eq!(
+        warnings(r#"identity_prefix "" { policy = "write" intentions = "deny" }"#),
+        ["At 1:1: identity_prefix rules have no effect"]
+    );
+}
+
+#[test]
 fn warns_about_misspelled_keywords() {
     for (text, expected) in [
         (
