@@ -22,4 +22,8 @@ if [ "$1" = agent ]; then
 elif [ "${1#-}" != "$1" ] || consul "$1" -h >/dev/null 2>&1; then
   set -- consul "$@"
 fi
+# PID 1 must reap orphans. This is not in ENTRYPOINT, which the Helm chart replaces.
+if [ "$$" = 1 ]; then
+  set -- tini -- "$@"
+fi
 exec "$@"
