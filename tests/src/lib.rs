@@ -14,7 +14,7 @@
 //! - `walkthrough`, `storm` and `soak` are the long scenarios: the documented tutorial, crash
 //!   recovery and leak detection.
 //! - `failover` kills the leaders of two peered clusters under traffic.
-//! - `browser`, `clients`, `lint` and `promtool` drive external programs.
+//! - `browser`, `clients`, `ecosystem`, `lint` and `promtool` drive external programs.
 
 pub mod project;
 
@@ -27,6 +27,7 @@ pub mod clients;
 pub mod cluster;
 pub mod dig;
 pub mod dns;
+pub mod ecosystem;
 pub mod failover;
 pub mod http;
 pub mod lint;

@@ -2,6 +2,7 @@
 //! the sources, and `fix` applies automatic fixes to the sources.
 
 mod build;
+mod ecosystem;
 mod inventory;
 mod jobs;
 mod passed;
@@ -19,18 +20,20 @@ use jobs::Selection;
 use pool::Outcome;
 use summary::Summary;
 
-const USAGE: &str = "cargo xtask test [--quick | --upgrade]";
+const USAGE: &str = "cargo xtask test [--quick | --upgrade | --ecosystem]";
 
 const CLIPPY_ARGS: [&str; 6] = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
 
 /// Runs the CI checks, cheapest first, to fail fast.
 pub(crate) fn test(args: &[String]) -> Result<(), String> {
-    let quick = match arguments::parse(args, &["--quick", "--upgrade"], USAGE)?.as_slice() {
-        [] => false,
-        [("--quick", None)] => true,
-        [("--upgrade", None)] => return upgrade::run(),
-        [(name, _), ..] => return Err(arguments::unexpected_argument_error(name, USAGE)),
-    };
+    let quick =
+        match arguments::parse(args, &["--quick", "--upgrade", "--ecosystem"], USAGE)?.as_slice() {
+            [] => false,
+            [("--quick", None)] => true,
+            [("--upgrade", None)] => return upgrade::run(),
+            [("--ecosystem", None)] => return ecosystem::run(),
+            [(name, _), ..] => return Err(arguments::unexpected_argument_error(name, USAGE)),
+        };
     let start = Instant::now();
     curl::require()?;
     openssl::require()?;

@@ -41,6 +41,9 @@ Usage: cargo xtask <command>
   test --upgrade
                Upgrade two loaded, peered clusters from the last release, one agent at a time.
                The release is built from git once, unless CONSUL_LAST_RELEASE names its binary
+  test --ecosystem
+               Test with a real Vault, kube-apiserver and etcd, from PATH or conda-forge, and run
+               the image's entrypoint. Needs root (docs/internals/testing.md)
   lint         Lint JavaScript, Python, Go and shell (part of test)
   browser [scale]
                Test the web UI in a real browser (part of test), or measure it with large lists

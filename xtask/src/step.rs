@@ -46,6 +46,11 @@ pub(crate) fn cargo(title: &str, args: &[&str], env: &[(&str, &str)]) -> Result<
     })
 }
 
+pub(crate) fn execute(command: &mut Command) -> Result<(), String> {
+    let status = command.status().map_err(|error| format!("cannot start {command:?}: {error}"))?;
+    if status.success() { Ok(()) } else { Err(format!("{command:?} failed ({status})")) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

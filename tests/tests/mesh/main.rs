@@ -18,6 +18,7 @@ mod continuity;
 mod control_plane;
 mod default_intention;
 mod differential;
+mod ecosystem;
 mod edge;
 mod faults;
 mod gateways;

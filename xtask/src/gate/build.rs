@@ -2,7 +2,7 @@
 //! invocation.
 
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
@@ -24,6 +24,15 @@ pub(super) struct Artifacts {
     /// crate enable that feature.
     pub(super) consul: PathBuf,
     pub(super) suites: Vec<Suite>,
+}
+
+impl Artifacts {
+    /// Returns a command that runs one of the test binaries in `tests/tests/`.
+    pub(super) fn end_to_end_command(&self, target: &str) -> Result<Command, String> {
+        let mut suites = self.suites.iter();
+        let suite = suites.find(|suite| suite.package == "tests" && suite.target == target);
+        Ok(Command::new(&suite.ok_or("the end-to-end tests were not built")?.executable))
+    }
 }
 
 /// Builds all targets of the workspace with one set of features.

@@ -7,7 +7,7 @@ use product_tests::binary::{self, BINARY_ENV, LAST_RELEASE_ENV};
 use product_tests::project::root;
 
 use super::build;
-use crate::step;
+use crate::step::{self, execute};
 
 /// The commit of the last release, 0.3.0.
 const LAST_RELEASE: &str = "31a8f0129867d1552d44668dfac26f9d0657cfb3";
@@ -17,9 +17,7 @@ pub(super) fn run() -> Result<(), String> {
         step::run_timed("build the last release", || build_commit(&root(), LAST_RELEASE))
     })?;
     let artifacts = step::run_timed("build", || build::run(&root()))?;
-    let mut suites = artifacts.suites.iter();
-    let suite = suites.find(|suite| suite.package == "tests" && suite.target == "it");
-    let mut test = Command::new(&suite.ok_or("the end-to-end tests were not built")?.executable);
+    let mut test = artifacts.end_to_end_command("it")?;
     test.args(["--ignored", "--test-threads=1", "upgrade::loses_nothing", "oversized_export::"]);
     test.env(LAST_RELEASE_ENV, old);
     test.env(BINARY_ENV, binary::stash_binary(&artifacts.consul, "upgrade")?);
@@ -48,11 +46,6 @@ fn build_commit(repository: &Path, commit: &str) -> Result<PathBuf, String> {
     std::fs::rename(sources.join("target/debug/consul"), &binary).map_err(failed)?;
     std::fs::remove_dir_all(&sources).map_err(failed)?;
     Ok(binary)
-}
-
-fn execute(command: &mut Command) -> Result<(), String> {
-    let status = command.status().map_err(|error| format!("cannot start {command:?}: {error}"))?;
-    if status.success() { Ok(()) } else { Err(format!("{command:?} failed ({status})")) }
 }
 
 #[cfg(test)]

@@ -1,0 +1,87 @@
+//! Prepares the programs and the container root file system of `cargo xtask test --ecosystem`.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use crate::programs::{install_as_root, is_at_least_as_new, is_installed, run};
+use crate::project::root;
+
+/// Each program with its conda-forge package.
+const PROGRAMS: [(&str, &str); 7] = [
+    ("bwrap", "bubblewrap"),
+    ("etcd", "etcd=3.4"),
+    ("helm", "kubernetes-helm=4"),
+    ("kube-apiserver", "kubernetes-server=1.34"),
+    ("kube-controller-manager", "kubernetes-server=1.34"),
+    ("kubectl", "kubernetes-client=1.34"),
+    ("vault", "vault=2.0"),
+];
+
+/// Installs the programs that are not on `PATH`, and returns a `PATH` that has them all.
+pub fn prepare_programs() -> Result<OsString, String> {
+    let prefix = root().join("target/ecosystem/programs");
+    let bin = prefix.join("bin");
+    let (missing, packages): (Vec<&str>, Vec<&str>) =
+        PROGRAMS.into_iter().filter(|(program, _)| !is_installed(program)).unzip();
+    if missing.iter().any(|program| !bin.join(program).is_file()) {
+        let installer =
+            ["micromamba", "mamba", "conda"].into_iter().find(|name| is_installed(name));
+        let installer = installer.ok_or_else(|| {
+            format!(
+                "the ecosystem tests need {}, or micromamba to install them",
+                missing.join(", ")
+            )
+        })?;
+        let mut create = Command::new(installer);
+        create.args(["create", "--yes", "--quiet", "--override-channels", "--channel=conda-forge"]);
+        run(create.arg("--prefix").arg(&prefix).args(packages))?;
+    }
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    std::env::join_paths(std::env::split_paths(&path).chain([bin])).map_err(|e| e.to_string())
+}
+
+/// Returns the image's root file system, built without a container engine: a minimal Debian in
+/// which the last stage's `RUN` instruction ran. The binary and the entrypoint are empty files, to
+/// be used as mount points.
+pub fn prepare_image_root() -> Result<PathBuf, String> {
+    let containerfile = root().join("packaging/Containerfile");
+    let dir = root().join("target/ecosystem/image");
+    let image = dir.join("root");
+    let marker = dir.join("complete");
+    if is_at_least_as_new(&marker, &containerfile) {
+        return Ok(image);
+    }
+    let failed = |path: &Path, error| format!("{}: {error}", path.display());
+    if !is_installed("mmdebstrap") {
+        install_as_root(&["mmdebstrap"])?;
+    }
+    let text = std::fs::read_to_string(&containerfile).map_err(|e| failed(&containerfile, e))?;
+    let (suite, script) = parse_last_stage(&text)
+        .ok_or("the Containerfile's last stage must start from Debian and have one RUN")?;
+    let _ = std::fs::remove_dir_all(&dir);
+    std::fs::create_dir_all(&image).map_err(|e| failed(&image, e))?;
+    let archive = dir.join("root.tar");
+    let mut bootstrap = Command::new("mmdebstrap");
+    bootstrap.args(["--quiet", "--variant=minbase"]).env("IMAGE_SCRIPT", script);
+    bootstrap
+        .arg(r#"--customize-hook=env -u APT_CONFIG chroot "$1" sh -ec "$IMAGE_SCRIPT" >/dev/null"#);
+    bootstrap
+        .arg(r#"--customize-hook=cd "$1/usr" && touch bin/consul local/bin/docker-entrypoint.sh"#);
+    run(bootstrap.arg(suite).arg(&archive))
+        .map_err(|error| format!("the image test needs a working mmdebstrap: {error}"))?;
+    run(Command::new("tar").args(["--exclude=./dev/*", "-xf"]).arg(&archive).current_dir(&image))?;
+    std::fs::remove_file(&archive).map_err(|e| failed(&archive, e))?;
+    std::fs::write(&marker, "").map_err(|e| failed(&marker, e))?;
+    Ok(image)
+}
+
+/// Returns the Debian suite and the script of the last stage.
+fn parse_last_stage(containerfile: &str) -> Option<(&str, String)> {
+    let (_, stage) = containerfile.rsplit_once("\nFROM docker.io/library/debian:")?;
+    let (suite, _) = stage.split_once("-slim\n")?;
+    let stage = stage.replace("\\\n", "");
+    let mut scripts = stage.lines().filter_map(|line| line.strip_prefix("RUN "));
+    let script = scripts.next()?.to_owned();
+    scripts.next().is_none().then_some((suite, script))
+}
