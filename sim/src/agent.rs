@@ -147,6 +147,7 @@ impl Machine {
         ServerOptions {
             node_name: id.name(),
             node_id: id.node_id(),
+            locality: None,
             node_meta: Default::default(),
             datacenter: id.datacenter(),
             partition: default_name(),

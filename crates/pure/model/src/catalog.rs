@@ -25,7 +25,7 @@ pub use check::{
     CheckStatus, HealthCheck, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX,
     StoredStatus,
 };
-pub use locality::Locality;
+pub use locality::{Locality, Proximity};
 pub use meta::{MetaError, validate_meta, validate_meta_filter};
 pub use node::Node;
 pub use ports::{PortsError, ServicePort, validate_ports};

@@ -35,7 +35,7 @@ pub use switch::PeeringEnabled;
 pub use token::{PeeringToken, TokenError, TokenRemoteInfo, is_server_address};
 pub use tombstone::PeeringTombstone;
 
-use crate::{PeerName, Secret, Str, Timestamp, shape};
+use crate::{PeerName, Secret, Str, Timestamp, catalog::Locality, shape};
 
 /// Start of the line with which a restore confirms that it left out the peerings that dial.
 pub const OMITTED_DIALERS_NOTICE: &str = "omitted the peerings that dial";
@@ -132,7 +132,7 @@ pub struct Peering {
     pub remote: RemoteInfo,
 }
 
-/// Partition and datacenter reported by the peer.
+/// The location that the peer reported when the peering was established.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct RemoteInfo {
@@ -141,6 +141,8 @@ pub struct RemoteInfo {
     pub partition: Str,
     #[serde(default)]
     pub datacenter: Str,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Locality>,
 }
 
 /// Status of the replication stream. Times are from the leader's clock.

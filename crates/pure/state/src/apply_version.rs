@@ -12,6 +12,9 @@ pub const APPLY_VERSION: u32 = 8;
 /// First version in which imported services are patched, within configurable quotas.
 pub const IMPORT_PATCHES_VERSION: u32 = 8;
 
+/// First version that stores a peer's locality, and whose servers plan routes by locality.
+pub(crate) const LOCALITY_VERSION: u32 = 8;
+
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
 pub(crate) const PEERING_TOMBSTONES_VERSION: u32 = 3;
@@ -150,6 +153,18 @@ commands! {
 impl Command {
     /// Returns the apply version that introduced the command, or a feature that it uses.
     pub fn since(&self) -> u32 {
+        let preference = match self {
+            Self::ConfigPut { entry: ConfigEntry::ProxyDefaults(entry), .. } => {
+                entry.prioritize_by_locality.as_ref()
+            }
+            Self::ConfigPut { entry: ConfigEntry::ServiceResolver(entry), .. } => {
+                entry.prioritize_by_locality.as_ref()
+            }
+            _ => None,
+        };
+        if preference.is_some_and(|it| !it.mode.is_empty()) {
+            return LOCALITY_VERSION;
+        }
         let uses_groups = match self {
             Self::ConfigPut { entry: ConfigEntry::SamenessGroup(_), .. } => true,
             Self::ConfigPut { entry, .. } => !entry.referenced_groups().is_empty(),

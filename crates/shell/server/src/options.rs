@@ -32,6 +32,7 @@ pub struct ServerOptions {
     pub node_id: Str,
     /// Operator-defined node metadata.
     pub node_meta: BTreeMap<Str, Str>,
+    pub locality: Option<model::catalog::Locality>,
     /// Lower-case name of the datacenter.
     pub datacenter: Str,
     /// The agent's partition. The server itself is always in the default partition; its node is

@@ -26,6 +26,7 @@ pub(crate) fn options(data_dir: Option<&Path>) -> ServerOptions {
     ServerOptions {
         node_name: "n".into(),
         node_id: "11111111-1111-1111-1111-111111111111".into(),
+        locality: None,
         node_meta: Default::default(),
         datacenter: "dc1".into(),
         partition: default_name(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::acl::is_uuid;
+use model::{acl::is_uuid, catalog::Locality};
 
 use crate::environment::Environment;
 use crate::error::{ConfigError, NodeMetaError};
@@ -29,6 +29,7 @@ pub struct NodeConfig {
     /// Tagged addresses to register in the catalog, keyed by `lan`, `lan_ipv4`, `wan`, `wan_ipv4`
     /// and so on.
     pub tagged_addresses: BTreeMap<String, String>,
+    pub locality: Option<Locality>,
 }
 
 impl NodeConfig {
@@ -58,7 +59,29 @@ impl NodeConfig {
             Some(id) if is_uuid(id) => NodeId::Configured(id.to_lowercase()),
             Some(id) => return Err(ConfigError::NodeId { value: id.to_owned() }),
         };
-        Ok(Self { name, id, meta, datacenter, primary_datacenter, partition, tagged_addresses })
+        let locality = read_locality(settings)?;
+        Ok(Self {
+            name,
+            id,
+            meta,
+            datacenter,
+            primary_datacenter,
+            partition,
+            tagged_addresses,
+            locality,
+        })
+    }
+}
+
+fn read_locality(settings: &Settings) -> Result<Option<Locality>, ConfigError> {
+    let region = settings.text("locality.region").unwrap_or_default();
+    let zone = settings.text("locality.zone").unwrap_or_default();
+    match (region, zone) {
+        ("", "") => Ok(None),
+        ("", _) => Err(ConfigError::Locality("zone cannot be set without region")),
+        _ => Locality::checked(region, zone).map(Some).ok_or(ConfigError::Locality(
+            "use at most 255 bytes and no control characters in a region or zone",
+        )),
     }
 }
 

@@ -114,9 +114,12 @@ pub(super) const KEYS: &[Key] = &[
         .no_op("only Consul's test harness sets this key"),
     key("tagged_addresses", StringMap, "Additional tagged addresses to register for this node.")
         .unimplemented("custom node tagged addresses"),
-    key("locality.region", String, "Region of this node.").unimplemented("locality-aware routing"),
-    key("locality.zone", String, "Availability zone of this node within its region.")
-        .unimplemented("locality-aware routing"),
+    key(
+        "locality.region",
+        String,
+        "Region of this node, and of its services that set no locality. A server also reports it to new peers.",
+    ),
+    key("locality.zone", String, "Availability zone of this node within its region."),
     key(
         "disable_host_node_id",
         Bool,

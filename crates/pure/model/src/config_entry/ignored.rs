@@ -18,10 +18,12 @@ enum Effect {
     NeedsEnvoy,
     ZeroLimit,
     HashesDiffer,
+    UnusedRegions,
 }
 
 use Effect::{
-    ClosesBuiltIn, ClosesListener, HashesDiffer, Ignored, NamesDatacenter, NeedsEnvoy, ZeroLimit,
+    ClosesBuiltIn, ClosesListener, HashesDiffer, Ignored, NamesDatacenter, NeedsEnvoy,
+    UnusedRegions, ZeroLimit,
 };
 
 /// A setting by its dotted JSON path, and a test of its value. A path passes through lists, and `*`
@@ -39,7 +41,7 @@ const PROXY_DEFAULTS: &[Setting] = &[
     ("Config.envoy_public_listener_json", is_set, ClosesListener),
     ("Config.envoy_local_cluster_json", is_set, Ignored),
     ("Config.xds_fetch_timeout_ms", is_set, Ignored),
-    ("FailoverPolicy", orders_by_locality, Ignored),
+    ("FailoverPolicy", has_unused_regions, UnusedRegions),
     ("Config.balance_inbound_connections", is_set, NeedsEnvoy),
     ("AccessLogs.Enabled", is_set, NeedsEnvoy),
     ("Config.envoy_listener_tracing_json", is_set, NeedsEnvoy),
@@ -64,7 +66,7 @@ const RESOLVER: &[Setting] = &[
     ("Redirect.Datacenter", is_set, NamesDatacenter),
     ("Failover.*.Datacenters", is_set, NamesDatacenter),
     ("Failover.*.Targets.Datacenter", is_set, NamesDatacenter),
-    ("Failover.*.Policy", orders_by_locality, Ignored),
+    ("Failover.*.Policy", has_unused_regions, UnusedRegions),
     ("LoadBalancer.Policy", |name| name == "round_robin" || name == "least_request", NeedsEnvoy),
     ("LoadBalancer.Policy", |name| name == "ring_hash" || name == "maglev", HashesDiffer),
 ];
@@ -85,7 +87,7 @@ const MESH: &[Setting] = &[
 const TERMINATING_GATEWAY: &[Setting] = &[("Services.CAFile", is_set, ClosesBuiltIn)];
 
 impl Effect {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         ClosesListener,
         NamesDatacenter,
         ClosesBuiltIn,
@@ -93,6 +95,7 @@ impl Effect {
         NeedsEnvoy,
         ZeroLimit,
         HashesDiffer,
+        UnusedRegions,
     ];
 
     fn describe(self, list: &str) -> String {
@@ -107,6 +110,9 @@ impl Effect {
             ),
             ClosesBuiltIn => {
                 format!("only Envoy supports {list}, and the built-in proxy refuses such calls")
+            }
+            UnusedRegions => {
+                format!("the Regions of {list} apply only with Mode \"order-by-locality\"")
             }
             Ignored => format!("no proxy applies {list}"),
             NeedsEnvoy => format!("only Envoy applies {list}, and the built-in proxy does not"),
@@ -190,8 +196,8 @@ fn is_outdated_tls(tls: &Value) -> bool {
     }
 }
 
-fn orders_by_locality(policy: &Value) -> bool {
-    policy["Mode"] == "order-by-locality" || is_set(&policy["Regions"])
+fn has_unused_regions(policy: &Value) -> bool {
+    policy["Mode"] != "order-by-locality" && is_set(&policy["Regions"])
 }
 
 /// Returns `true` if a header modifier has a value with one of Envoy's `%VARIABLE%`s.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use syntax::decoder::{Fields, is_spelling_of};
 
-use crate::{Secret, sanitize_name};
+use crate::{Secret, catalog::Locality, sanitize_name};
 
 /// A decoded peering token. Only [`PeeringToken::encode`] serializes the secret.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
@@ -26,7 +26,7 @@ pub struct PeeringToken {
     pub remote: Option<TokenRemoteInfo>,
 }
 
-/// The acceptor's partition and datacenter.
+/// The acceptor's partition, datacenter and locality.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct TokenRemoteInfo {
@@ -35,6 +35,8 @@ pub struct TokenRemoteInfo {
     pub partition: String,
     #[serde(default)]
     pub datacenter: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Locality>,
 }
 
 /// An invalid peering token. Messages never include the secret or the encoded token.
@@ -99,7 +101,7 @@ impl PeeringToken {
             "ServerName": self.server_name,
             "PeerID": self.peer_id,
             "EstablishmentSecret": self.establishment_secret.expose(),
-            "Remote": {"Partition": remote.partition, "Datacenter": remote.datacenter, "Locality": null},
+            "Remote": {"Partition": remote.partition, "Datacenter": remote.datacenter, "Locality": remote.locality},
         });
         STANDARD.encode(json.to_string())
     }
@@ -135,12 +137,13 @@ impl PeeringToken {
             remote: has_remote.then(|| {
                 fields
                     .nested("Remote", |remote| {
-                        let remote_info = TokenRemoteInfo {
+                        let locality = remote.nested("Locality", Locality::read);
+                        TokenRemoteInfo {
                             partition: remote.text("Partition").to_string(),
                             datacenter: remote.text("Datacenter").to_string(),
-                        };
-                        remote.ignore(&["Locality"]);
-                        remote_info
+                            locality: locality
+                                .and_then(|it| Locality::checked(&it.region, &it.zone)),
+                        }
                     })
                     .unwrap_or_default()
             }),

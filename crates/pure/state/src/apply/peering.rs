@@ -10,7 +10,7 @@ use model::{
 use super::{catalog, import_budget, import_staging, peering_tombstones, transaction::Transaction};
 use crate::{
     ApplyError, Key, Reply, Store,
-    apply_version::{IMPORT_PATCHES_VERSION, PEERING_TOMBSTONES_VERSION},
+    apply_version::{IMPORT_PATCHES_VERSION, LOCALITY_VERSION, PEERING_TOMBSTONES_VERSION},
     keys::{peering_key, scope_prefix},
 };
 
@@ -117,9 +117,15 @@ pub(super) fn promote_secret(
     secrets.active = Some(pending.clone());
     secrets.dialer = None;
     tx.put(|store| &mut store.secrets, Key::of(&[id]), secrets);
-    row.peering.remote = remote.clone();
+    row.peering.remote = storable_remote(tx.store, remote);
     put_peering(tx, row);
     Ok(Reply::Done)
+}
+
+/// Omits the locality while the cluster may have a server that would not store it.
+fn storable_remote(store: &Store, remote: &RemoteInfo) -> RemoteInfo {
+    let locality = remote.locality.clone().filter(|_| store.apply_version >= LOCALITY_VERSION);
+    RemoteInfo { locality, ..remote.clone() }
 }
 
 pub(super) fn put_dialer(tx: &mut Transaction<'_>, id: &str, dialer: &DialerCluster) -> Reply {
@@ -172,6 +178,7 @@ pub(super) fn establish(
     check_can_establish(tx.store, &row.peering.partition, &row.peering.name)?;
     let mut next = row.clone();
     next.peering.state = PeeringState::Establishing;
+    next.peering.remote = storable_remote(tx.store, &row.peering.remote);
     let key = peering_key(&row.peering.partition, &row.peering.name);
     let stored = tx.store.peerings.get(&key).cloned();
     if stored.as_ref().is_some_and(|stored| !stored.is_dialer()) {

@@ -174,7 +174,7 @@ fn secrets_are_used_once_and_superseded() {
     let promote = |pending: &str| Command::PeeringPromote {
         id: "id-1".into(),
         pending: secret(pending),
-        remote: RemoteInfo { partition: "".into(), datacenter: "dc2".into() },
+        remote: RemoteInfo { partition: "".into(), datacenter: "dc2".into(), locality: None },
     };
     assert_eq!(
         apply(&mut store, promote("q")).reply,

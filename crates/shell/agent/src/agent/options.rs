@@ -20,6 +20,7 @@ pub(super) fn server_options(
         node_name: config.node.name.as_str().into(),
         node_id: node_id.into(),
         node_meta: shared_strings(&config.node.meta),
+        locality: config.node.locality.clone(),
         datacenter: config.node.datacenter.as_str().into(),
         partition: config.node.partition.as_str().into(),
         advertise: config.cluster.advertise_lan,
@@ -126,7 +127,7 @@ fn local_node(config: &AgentConfig, node_id: &str) -> Node {
         peer_name: "".into(),
         tagged_addresses: shared_strings(&config.node.tagged_addresses).into(),
         meta: meta.into(),
-        locality: None,
+        locality: config.node.locality.clone(),
         create_index: 0,
         modify_index: 0,
     }

@@ -154,7 +154,7 @@ impl SelfRegistration {
             peer_name: PeerName::local(),
             tagged_addresses: options.tagged_addresses.clone().into(),
             meta: meta.into(),
-            locality: None,
+            locality: options.locality.clone(),
             create_index: 0,
             modify_index: 0,
         }

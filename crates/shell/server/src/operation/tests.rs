@@ -19,6 +19,7 @@ async fn server() -> Server {
     let server = Server::open(ServerOptions {
         node_name: "n".into(),
         node_id: "11111111-1111-1111-1111-111111111111".into(),
+        locality: None,
         node_meta: BTreeMap::new(),
         datacenter: "dc1".into(),
         partition: default_name(),

@@ -6,6 +6,7 @@ use std::{pin::Pin, time::Duration};
 use futures_util::{Stream, StreamExt, stream};
 use model::{
     Secret,
+    catalog::Locality,
     peering::{DialerCluster, RemoteInfo, StoredPeering},
 };
 use peering::{
@@ -348,6 +349,7 @@ impl PeerStreamHandler {
             remote: RemoteInfo {
                 partition: remote.partition.into(),
                 datacenter: remote.datacenter.into(),
+                locality: remote.locality.and_then(|it| Locality::checked(&it.region, &it.zone)),
             },
         };
         match self.peerings.replica.command(command).await {

@@ -367,6 +367,13 @@ async fn open_stream_on_client(
         open.cluster_id = id.to_string();
         open.leader_address = peerings.replica.options().advertise.to_string();
     }
+    if let Some(Payload::Open(open)) = &mut open.payload
+        && let Some(remote) = &mut open.remote
+        && let Some(own) = &peerings.replica.options().locality
+    {
+        let region = own.region.to_string();
+        remote.locality = Some(wire::common::Locality { region, zone: own.zone.to_string() });
+    }
     outbound
         .try_send(Box::new(Ok(open)))
         .map_err(|_| Status::internal("the send queue is full before the first frame"))?;

@@ -46,6 +46,7 @@ fn options(directory: &Path, node_id: &str, acl: AclSettings) -> ServerOptions {
     ServerOptions {
         node_name: "n".into(),
         node_id: node_id.into(),
+        locality: None,
         node_meta: Default::default(),
         datacenter: "dc1".into(),
         partition: default_name(),

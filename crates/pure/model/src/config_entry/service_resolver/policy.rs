@@ -20,13 +20,27 @@ settings! {
 
     /// Policy for preferring instances in the caller's locality.
     pub struct PrioritizeByLocality {
-        /// Prioritization mode. As in Consul Community Edition, validation rejects any non-empty
-        /// value.
+        /// `failover`, `none`, or empty, which means `none`.
         mode: Str as "Mode" unless "is_zero",
     }
 }
 
 impl FailoverPolicy {
+    pub fn orders_by_locality(&self) -> bool {
+        &*self.mode == "order-by-locality"
+    }
+
+    /// Returns the sort key of a target in `region` under `order-by-locality`: the caller's region
+    /// unless it is listed, then the listed regions, then all others.
+    pub fn rank(&self, caller: Option<&str>, region: Option<&str>) -> usize {
+        let Some(region) = region else { return usize::MAX };
+        match self.regions.iter().position(|listed| &**listed == region) {
+            Some(position) => position + 1,
+            None if caller == Some(region) => 0,
+            None => usize::MAX,
+        }
+    }
+
     pub(in crate::config_entry) fn validate(&self) -> Result<(), InvalidEntry> {
         match &*self.mode {
             "" | "sequential" | "order-by-locality" => Ok(()),
@@ -38,10 +52,14 @@ impl FailoverPolicy {
 }
 
 impl PrioritizeByLocality {
+    pub fn is_enabled(&self) -> bool {
+        &*self.mode == "failover"
+    }
+
     pub(in crate::config_entry) fn validate(&self) -> Result<(), InvalidEntry> {
-        if self.mode.is_empty() {
-            return Ok(());
+        match &*self.mode {
+            "" | "none" | "failover" => Ok(()),
+            _ => reject("PrioritizeByLocality.Mode must be one of '', 'none', or 'failover'"),
         }
-        reject("Prioritize-by-locality requires Consul Enterprise ")
     }
 }

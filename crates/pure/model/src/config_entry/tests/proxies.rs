@@ -32,8 +32,8 @@ fn rejects_invalid_proxy_defaults() {
         "Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'"
     );
     assert_eq!(
-        proxy_defaults_error("PrioritizeByLocality", json!({"Mode": "failover"})),
-        "Prioritize-by-locality requires Consul Enterprise "
+        proxy_defaults_error("PrioritizeByLocality", json!({"Mode": "x"})),
+        "PrioritizeByLocality.Mode must be one of '', 'none', or 'failover'"
     );
     let mode = r#"Invalid MutualTLSMode "x". Must be one of "", "strict", or "permissive"."#;
     assert_eq!(proxy_defaults_error("MutualTLSMode", json!("x")), mode);

@@ -152,8 +152,8 @@ fn rejects_invalid_timeouts_and_locality_mode() {
         "Bad RequestTimeout '-1ns', must be >= 0"
     );
     assert_eq!(
-        resolver_error(json!({"PrioritizeByLocality": {"Mode": "none"}})),
-        "Prioritize-by-locality requires Consul Enterprise "
+        resolver_error(json!({"PrioritizeByLocality": {"Mode": "x"}})),
+        "PrioritizeByLocality.Mode must be one of '', 'none', or 'failover'"
     );
     let bad = json!({"Kind": "service-resolver", "Name": "web", "ConnectTimeout": "soon"});
     assert!(ConfigEntry::decode(&bad).unwrap_err().to_string().contains("\"ConnectTimeout\""));

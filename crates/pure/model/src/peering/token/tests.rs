@@ -12,7 +12,11 @@ fn sample_token() -> PeeringToken {
         server_name: "server.dc1.peering.x.consul".into(),
         peer_id: "1f8caec7-8465-d58c-2783-68251ea7f217".into(),
         establishment_secret: Secret::new("s3cret".into()),
-        remote: Some(TokenRemoteInfo { partition: String::new(), datacenter: "dc1".into() }),
+        remote: Some(TokenRemoteInfo {
+            partition: String::new(),
+            datacenter: "dc1".into(),
+            locality: Locality::checked("eu", "a"),
+        }),
     }
 }
 

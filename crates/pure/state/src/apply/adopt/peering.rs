@@ -3,6 +3,7 @@
 
 use model::{
     PeeringState, Secret, Str, Timestamp,
+    catalog::Locality,
     peering::{Peering, PeeringSecrets, RemoteInfo, StoredPeering, StreamStatus, TrustBundle},
     tenancy::{DEFAULT, default_name},
 };
@@ -29,6 +30,7 @@ impl SnapshotImport<'_> {
         let row = decode_message(record)?;
         let damaged = |_| "it is corrupt".to_owned();
         let remote = row.message(17).map_err(damaged)?;
+        let locality = remote.message(3).map_err(damaged)?;
         let deleted = row.message(4).map_err(damaged)?;
         let create = row.number(11);
         let modify = row.number(12);
@@ -59,6 +61,7 @@ impl SnapshotImport<'_> {
             remote: RemoteInfo {
                 partition: remote.text(1).into(),
                 datacenter: remote.text(2).into(),
+                locality: Locality::checked(locality.text(1), locality.text(2)),
             },
         };
         let key = peering_key(DEFAULT, &peering.name);

@@ -197,6 +197,7 @@ fn new_dialer_row(
             remote: RemoteInfo {
                 partition: remote.partition.into(),
                 datacenter: remote.datacenter.into(),
+                locality: remote.locality,
             },
         },
         manual_addresses: shared(token.manual_server_addresses),

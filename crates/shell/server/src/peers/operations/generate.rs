@@ -131,6 +131,7 @@ pub(crate) async fn generate_token(
             // partitions.
             partition: wire_tenancy_name(&partition),
             datacenter: options.datacenter.to_string(),
+            locality: options.locality.clone(),
         }),
     };
     Ok(GeneratedToken { token: Secret::new(token.encode()), warnings })
