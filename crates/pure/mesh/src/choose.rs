@@ -1,5 +1,7 @@
 //! Weighted load balancing over the healthy endpoints of a cluster.
 
+use model::catalog::{Locality, Proximity};
+
 use crate::plan::{Endpoint, EndpointList, Health, mix};
 
 /// Picks a random healthy endpoint among those for which `usable` returns `true`, with probability
@@ -43,6 +45,30 @@ pub fn choose_by_hash(
     scored.max_by(|(a, _), (b, _)| a.total_cmp(b)).map(|(_, endpoint)| endpoint)
 }
 
+/// Like [`choose`], or [`choose_by_hash`] if there is a `hash`, among the usable endpoints that are
+/// nearest to `caller`.
+pub fn choose_nearest<'l>(
+    endpoints: &'l EndpointList,
+    caller: &Locality,
+    hash: Option<u64>,
+    random: u64,
+    usable: impl Fn(&Endpoint) -> bool,
+) -> Option<&'l Endpoint> {
+    // Fast path: one path through the tree finds an endpoint, and most endpoints are usable.
+    if hash.is_none()
+        && let Some(picked) = endpoints.pick_nearest(caller, random).filter(|it| usable(it))
+    {
+        return Some(picked);
+    }
+    Proximity::NEAREST_FIRST.into_iter().find_map(|proximity| {
+        let is_candidate = |it: &Endpoint| it.proximity(caller) == proximity && usable(it);
+        match hash {
+            Some(hash) => choose_by_hash(endpoints, hash, is_candidate),
+            None => choose(endpoints, mix(random), is_candidate),
+        }
+    })
+}
+
 fn healthy(endpoints: &EndpointList) -> impl Iterator<Item = &Endpoint> {
     endpoints.iter().filter(|endpoint| endpoint.health == Health::Healthy)
 }
@@ -57,6 +83,7 @@ mod tests {
             port,
             weight: *weight,
             health: Health::Healthy,
+            locality: None,
         };
         (0..).zip(weights).map(endpoint).collect()
     }
@@ -80,6 +107,22 @@ mod tests {
             assert_eq!(choose_by_hash(&endpoints, random, is_usable).unwrap().port, 2);
         }
         assert_eq!(choose(&endpoints, 7, |_| false), None);
+    }
+
+    #[test]
+    fn leaves_a_zone_and_a_region_only_without_a_usable_endpoint() {
+        let mut endpoints = endpoints(&[1, 10, 100]);
+        let caller = Locality::checked("r", "a").unwrap();
+        endpoints[0].locality = Some(caller.clone().into());
+        endpoints[1].locality = Locality::checked("r", "b").map(Into::into);
+        let endpoints = EndpointList::from(endpoints);
+        for (random, first) in (0..30).zip((0..3_u16).cycle()) {
+            for hash in [None, Some(random)] {
+                let chosen =
+                    choose_nearest(&endpoints, &caller, hash, random, |it| it.port >= first);
+                assert_eq!(chosen.unwrap().port, first);
+            }
+        }
     }
 
     #[test]

@@ -216,7 +216,8 @@ mod tests {
 
     fn update(count: u16) -> Update {
         let health = Health::Healthy;
-        let endpoint = |port| Endpoint { address: "h".into(), port, weight: 1, health };
+        let endpoint =
+            |port| Endpoint { address: "h".into(), port, weight: 1, health, locality: None };
         let found = Endpoints::new((0..count).map(endpoint).collect(), None);
         Update { endpoints: vec![(EndpointsQuery::Servers, Arc::new(found))], ..Update::default() }
     }

@@ -9,7 +9,7 @@ use std::{
 };
 
 use mesh::{
-    ApplicationAddress, HostPort, choose, choose_by_hash,
+    ApplicationAddress, HostPort, choose, choose_by_hash, choose_nearest,
     plan::{self, Discovery, Endpoint, EndpointsQuery, Plan, UpstreamError},
 };
 use model::Str;
@@ -102,9 +102,13 @@ impl Cluster {
         };
         let is_usable = |endpoint: &Endpoint| !is_tried(endpoint) && !is_ejected(endpoint);
         let policy = self.config.load_balancer.as_ref().map(|balancer| &*balancer.policy);
-        let endpoint = match hash.filter(|_| matches!(policy, Some("ring_hash" | "maglev"))) {
-            Some(hash) => choose_by_hash(&endpoints.endpoints, hash, is_usable),
-            None => choose(&endpoints.endpoints, rand::random(), is_usable),
+        let hash = hash.filter(|_| matches!(policy, Some("ring_hash" | "maglev")));
+        let endpoint = match (&self.config.preferred_locality, hash) {
+            (Some(own), _) => {
+                choose_nearest(&endpoints.endpoints, own, hash, rand::random(), is_usable)
+            }
+            (None, Some(hash)) => choose_by_hash(&endpoints.endpoints, hash, is_usable),
+            (None, None) => choose(&endpoints.endpoints, rand::random(), is_usable),
         }?;
         Some(target(ApplicationAddress::Tcp(host_port(endpoint))))
     }

@@ -129,6 +129,7 @@ pub(super) fn endpoints(list: &[(&str, u16, Health)]) -> Endpoints {
         port,
         weight: 2,
         health,
+        locality: None,
     };
     Endpoints::new(list.iter().map(endpoint).collect(), None)
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use model::{
     PeerName, Str,
+    catalog::Locality,
     config_entry::{LoadBalancer, PassiveHealthCheck, UpstreamLimits},
 };
 use serde::{Deserialize, Serialize};
@@ -28,6 +29,9 @@ pub struct Cluster {
     pub load_balancer: Option<LoadBalancer>,
     pub limits: Option<UpstreamLimits>,
     pub passive_health_check: Option<PassiveHealthCheck>,
+    /// If set, calls go only to the healthy endpoints that are nearest to this locality.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preferred_locality: Option<Locality>,
 }
 
 /// The source of a cluster's endpoints.
@@ -85,6 +89,7 @@ impl Cluster {
             load_balancer: None,
             limits: None,
             passive_health_check: None,
+            preferred_locality: None,
         }
     }
 }

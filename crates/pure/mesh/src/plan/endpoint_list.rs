@@ -2,11 +2,19 @@
 //!
 //! The list is a [`Tree`] whose nodes hold the totals of their endpoints. Versions share the nodes
 //! that did not change, so an update, a comparison with an earlier version and a weighted choice
-//! each visit one path instead of every endpoint.
+//! each visit one path instead of every endpoint. Nodes also cache their totals and encodings for each
+//! locality, so callers in all zones share one list.
 
-use std::{cmp::Ordering, sync::OnceLock};
+use std::{
+    cmp::Ordering,
+    collections::BTreeMap,
+    sync::{Arc, OnceLock},
+};
 
-use model::Str;
+use model::{
+    Str,
+    catalog::{Locality, Proximity},
+};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use state::tree::{Difference, Item, Tree};
 
@@ -19,6 +27,9 @@ pub struct Endpoint {
     /// Relative load balancing weight. Never 0.
     pub weight: u16,
     pub health: Health,
+    /// `None` for an imported instance, whose address may be that of a gateway in any zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub locality: Option<Arc<Locality>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -28,6 +39,10 @@ pub enum Health {
 }
 
 impl Endpoint {
+    pub fn proximity(&self, caller: &Locality) -> Proximity {
+        caller.proximity(self.locality.as_deref())
+    }
+
     /// Returns the endpoint's identity in a list.
     pub(crate) fn key(&self) -> (&str, u16) {
         (&*self.address, self.port)
@@ -46,6 +61,9 @@ impl Endpoint {
     fn totals(&self) -> Totals {
         let is_healthy = self.health == Health::Healthy;
         let digest = self.hash_key(u64::from(self.weight) * 2 + u64::from(is_healthy));
+        let names = self.locality.iter().flat_map(|it| [&it.region, &it.zone]);
+        let bytes = names.flat_map(|name| name.bytes().chain([u8::MAX]));
+        let digest = bytes.fold(digest, |state, byte| mix(state ^ u64::from(byte)));
         Totals { healthy: is_healthy.into(), weight: self.healthy_weight(), digest }
     }
 }
@@ -75,7 +93,14 @@ pub struct Summary {
     totals: OnceLock<Totals>,
     /// Used only in leaves.
     encoded: OnceLock<Option<Vec<u8>>>,
+    /// Sums of the weights of the healthy endpoints.
+    weights: OnceLock<ByLocality<u64>>,
+    /// Used only in leaves.
+    encoded_by_locality: OnceLock<Option<ByLocality<Vec<u8>>>>,
 }
+
+type ByLocality<T> = Box<[(Option<Arc<Locality>>, T)]>;
+type Encoder = fn(&[Endpoint]) -> Option<Vec<u8>>;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Totals {
@@ -94,6 +119,25 @@ fn totals(node: &Tree<Endpoint>) -> Totals {
             digest: sum.digest.wrapping_add(next.digest),
         })
     })
+}
+
+fn weights(node: &Tree<Endpoint>) -> &ByLocality<u64> {
+    node.summary().weights.get_or_init(|| {
+        let own = node.items().iter().map(|it| (it.locality.clone(), it.healthy_weight()));
+        let below = node.children().iter().flat_map(|child| weights(child).iter().cloned());
+        let mut sums = BTreeMap::new();
+        for (locality, weight) in own.chain(below) {
+            *sums.entry(locality).or_insert(0_u64) += weight;
+        }
+        sums.into_iter().collect()
+    })
+}
+
+fn encode_by_locality(endpoints: &[Endpoint], encode: Encoder) -> Option<ByLocality<Vec<u8>>> {
+    let mut sorted = endpoints.to_vec();
+    sorted.sort_by(|a, b| a.locality.cmp(&b.locality));
+    let runs = sorted.chunk_by(|a, b| a.locality == b.locality);
+    runs.map(|run| Some((run.first()?.locality.clone(), encode(run)?))).collect()
 }
 
 impl EndpointList {
@@ -119,11 +163,35 @@ impl EndpointList {
 
     /// Returns the encodings of consecutive runs of endpoints, or `None` if `encode` rejects a run.
     /// Each is cached for all versions that share the run, so `encode` must always be the same.
-    pub fn encoded_runs(&self, encode: fn(&[Endpoint]) -> Option<Vec<u8>>) -> Option<Vec<&[u8]>> {
+    pub fn encoded_runs(&self, encode: Encoder) -> Option<Vec<&[u8]>> {
         let leaves = self.0.leaves();
         leaves
             .map(|it| it.summary().encoded.get_or_init(|| encode(it.items())).as_deref())
             .collect()
+    }
+
+    /// Like [`Self::encoded_runs`], with the runs grouped by their proximity to `caller`, nearest
+    /// first. No group is empty.
+    pub fn encoded_by_proximity(
+        &self,
+        caller: &Locality,
+        encode: Encoder,
+    ) -> Option<Vec<Vec<&[u8]>>> {
+        let mut groups: BTreeMap<Proximity, Vec<&[u8]>> = BTreeMap::new();
+        for leaf in self.0.leaves() {
+            let cached = &leaf.summary().encoded_by_locality;
+            let runs = cached.get_or_init(|| encode_by_locality(leaf.items(), encode));
+            for (locality, run) in runs.as_deref()? {
+                groups.entry(caller.proximity(locality.as_deref())).or_default().push(run);
+            }
+        }
+        Some(groups.into_values().collect())
+    }
+
+    /// Returns the proximity of the healthy endpoints that are nearest to `caller`.
+    pub fn nearest(&self, caller: &Locality) -> Option<Proximity> {
+        let healthy = weights(&self.0).iter().filter(|(_, weight)| *weight > 0);
+        healthy.map(|(locality, _)| caller.proximity(locality.as_deref())).min()
     }
 
     /// Returns the sum of the endpoints' hashes. It detects faults, and does not resist forgery.
@@ -133,17 +201,40 @@ impl EndpointList {
 
     /// Picks a healthy endpoint with probability proportional to its weight.
     pub(crate) fn pick(&self, random: u64) -> Option<&Endpoint> {
+        self.pick_by(random, |node| totals(node).weight, Endpoint::healthy_weight)
+    }
+
+    /// Like [`Self::pick`], among the healthy endpoints that are nearest to `caller`.
+    pub(crate) fn pick_nearest(&self, caller: &Locality, random: u64) -> Option<&Endpoint> {
+        let nearest = self.nearest(caller)?;
+        let share = |locality: Option<&Locality>, weight: u64| {
+            if caller.proximity(locality) == nearest { weight } else { 0 }
+        };
+        self.pick_by(
+            random,
+            |node| weights(node).iter().map(|(at, weight)| share(at.as_deref(), *weight)).sum(),
+            |endpoint| share(endpoint.locality.as_deref(), endpoint.healthy_weight()),
+        )
+    }
+
+    /// `total` must be the sum of `weight` over the endpoints under a node.
+    fn pick_by(
+        &self,
+        random: u64,
+        total: impl Fn(&Tree<Endpoint>) -> u64,
+        weight: impl Fn(&Endpoint) -> u64,
+    ) -> Option<&Endpoint> {
         let mut node = &self.0;
-        let mut remaining = random.checked_rem(totals(node).weight)?;
+        let mut remaining = random.checked_rem(total(node))?;
         let mut is_selected = |weight: u64| {
             let rest = remaining.checked_sub(weight);
             remaining = rest.unwrap_or(remaining);
             rest.is_none()
         };
-        while let Some(child) = node.children().iter().find(|it| is_selected(totals(it).weight)) {
+        while let Some(child) = node.children().iter().find(|it| is_selected(total(it))) {
             node = child;
         }
-        node.items().iter().find(|endpoint| is_selected(endpoint.healthy_weight()))
+        node.items().iter().find(|endpoint| is_selected(weight(endpoint)))
     }
 
     pub(super) fn get(&self, key: (&str, u16)) -> Option<&Endpoint> {
@@ -201,7 +292,9 @@ mod tests {
 
     fn endpoint(port: u16, random: u64) -> Endpoint {
         let health = if random & 4 == 0 { Health::Healthy } else { Health::Unhealthy };
-        Endpoint { address: "h".into(), port, weight: 1 + (random & 3) as u16, health }
+        let locality =
+            Locality::checked("r", if random & 8 == 0 { "a" } else { "b" }).map(Arc::new);
+        Endpoint { address: "h".into(), port, weight: 1 + (random & 3) as u16, health, locality }
     }
 
     #[test]
@@ -231,6 +324,28 @@ mod tests {
             assert!(shares.zip(0..).all(|(expected, random)| list.pick(random) == Some(expected)));
         }
         assert!(list.is_empty() && list.pick(0).is_none());
+    }
+
+    #[test]
+    fn picks_the_nearest_endpoints_in_proportion_to_weight() {
+        let list: EndpointList = (0..2_000).map(|port| endpoint(port, mix(port.into()))).collect();
+        let caller = Locality::checked("r", "b").unwrap();
+        let near = list.iter().filter(|it| it.proximity(&caller) == Proximity::Zone);
+        let shares = near.flat_map(|it| (0..it.healthy_weight()).map(move |_| it));
+        assert!(shares.zip(0..).all(|(it, random)| list.pick_nearest(&caller, random) == Some(it)));
+    }
+
+    #[test]
+    fn callers_in_all_zones_share_the_runs_that_did_not_change() {
+        let [a, b] = ["a", "b"].map(|zone| Locality::checked("r", zone).unwrap());
+        let old: EndpointList = (0..2_000).map(|port| endpoint(port, 0)).collect();
+        assert_eq!(old.encoded_by_proximity(&a, |_| Some(Vec::new())).unwrap().len(), 1);
+        let mut new = old.clone();
+        new.set(("h", 1_000), Some(endpoint(1_000, 8)));
+        let groups = new.encoded_by_proximity(&b, |run| Some(vec![0; run.len()])).unwrap();
+        let sizes: Vec<usize> = groups.iter().map(|runs| runs.concat().len()).collect();
+        assert_eq!(sizes, [1, state::tree::FANOUT - 1]);
+        assert_ne!(old.digest(), new.digest());
     }
 
     #[test]

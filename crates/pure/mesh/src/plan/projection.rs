@@ -1,12 +1,12 @@
 //! Derives endpoints from instances, and keeps them current at a cost proportional to the change.
 
-use std::{fmt, mem};
+use std::{fmt, mem, sync::Arc};
 
 use imbl::OrdMap;
 use model::{
     CheckServiceNode, CheckStatus, ServiceKind, ServiceName, Str,
     acl::Authorizer,
-    catalog::{PeerMeta, selectors::InstanceFilter},
+    catalog::{Locality, PeerMeta, selectors::InstanceFilter},
     prepared_query::PreparedQueryService,
 };
 use state::{
@@ -86,9 +86,9 @@ pub(crate) struct Counts {
     pub(crate) terminating_gateways: isize,
 }
 
-/// Address, port, health and weight. Of the instances at one address and port, the first in this
-/// order is listed, so a healthy one is preferred.
-type Rank = (Str, u16, Health, u16);
+/// Address, port, health, weight and locality. Of the instances at one address and port, the first
+/// in this order is listed, so a healthy one is preferred.
+type Rank = (Str, u16, Health, u16, Option<Arc<Locality>>);
 
 /// The endpoints of one lookup.
 #[derive(Clone, Default)]
@@ -201,11 +201,16 @@ impl Selection {
         let (address, port) = instance.dial_address(self.is_imported);
         let weight = self.weight(instance);
         let health = if weight == 0 { Health::Unhealthy } else { Health::Healthy };
+        let locality = Locality::inherited(
+            instance.service.locality.as_ref(),
+            instance.node.locality.as_ref(),
+        );
         (port != 0 && !address.is_empty()).then(|| Endpoint {
             address: address.clone(),
             port,
             weight: weight.max(1),
             health,
+            locality: locality.filter(|_| !self.is_imported).cloned().map(Arc::new),
         })
     }
 
@@ -227,7 +232,14 @@ impl UniqueEndpoints {
     /// Sorts endpoints, so that the order of rows does not matter.
     pub(crate) fn new(mut endpoints: Vec<Endpoint>) -> Self {
         let mut unique = Self::default();
-        endpoints.sort_by(|a, b| (a.key(), a.health, a.weight).cmp(&(b.key(), b.health, b.weight)));
+        endpoints.sort_by(|a, b| {
+            (a.key(), a.health, a.weight, &a.locality).cmp(&(
+                b.key(),
+                b.health,
+                b.weight,
+                &b.locality,
+            ))
+        });
         endpoints.dedup_by(|next, listed| {
             let is_duplicate = next.key() == listed.key();
             if is_duplicate {
@@ -260,8 +272,13 @@ impl UniqueEndpoints {
         if let Some(next) = &next {
             self.take_duplicate(next);
         }
-        let next =
-            next.map(|(address, port, health, weight)| Endpoint { address, port, weight, health });
+        let next = next.map(|(address, port, health, weight, locality)| Endpoint {
+            address,
+            port,
+            weight,
+            health,
+            locality,
+        });
         self.list.set(endpoint.key(), next);
     }
 
@@ -280,7 +297,13 @@ impl UniqueEndpoints {
 }
 
 fn rank(endpoint: &Endpoint) -> Rank {
-    (endpoint.address.clone(), endpoint.port, endpoint.health, endpoint.weight)
+    (
+        endpoint.address.clone(),
+        endpoint.port,
+        endpoint.health,
+        endpoint.weight,
+        endpoint.locality.clone(),
+    )
 }
 
 /// Returns an imported instance's metadata, if it suffices to verify the instance.

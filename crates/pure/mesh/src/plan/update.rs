@@ -253,7 +253,8 @@ mod tests {
 
     fn with_ports(ports: &[u16]) -> Message {
         let health = Health::Healthy;
-        let endpoint = |&port: &u16| Endpoint { address: "h".into(), port, weight: 1, health };
+        let endpoint =
+            |&port: &u16| Endpoint { address: "h".into(), port, weight: 1, health, locality: None };
         let found = Endpoints::new(ports.iter().map(endpoint).collect(), None);
         let endpoints = vec![(EndpointsQuery::Servers, Arc::new(found))];
         Message::Update(Update { endpoints, ..Update::default() })

@@ -34,6 +34,7 @@ pub(super) struct Builder<'r> {
     pub(super) is_built_in_sidecar: bool,
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
     pub(super) tracing_json: Option<Str>,
+    pub(super) locality: Option<model::catalog::Locality>,
     /// Set if the proxy's own registration has a protective Envoy extension.
     unenforced_registration: Option<String>,
 }
@@ -68,6 +69,7 @@ impl<'r> Builder<'r> {
             default,
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
             tracing_json: None,
+            locality: None,
             unenforced_registration: None,
         })
     }

@@ -133,9 +133,13 @@ impl Builder<'_> {
         let protocol = Protocol::from(&chain.protocol);
         let target = chain.targets.get(&resolver.target)?;
         let fallbacks = resolver.failover.iter().flat_map(|failover| &failover.targets);
-        let fallbacks = fallbacks
+        let mut fallbacks: Vec<&ChainTarget> = fallbacks
             .filter_map(|id| chain.targets.get(id))
-            .filter(|target| !options.is_local_only || self.is_in_partition(target));
+            .filter(|target| !options.is_local_only || self.is_in_partition(target))
+            .collect();
+        if let Some(policy) = resolver.failover.as_ref().and_then(|it| it.policy.as_ref()) {
+            self.sort_fallbacks(policy, &mut fallbacks);
+        }
         let targets: Vec<&ChainTarget> = std::iter::once(target).chain(fallbacks).collect();
 
         // Build a cluster for each target, in failover order, with the resolver's settings.
@@ -231,7 +235,10 @@ impl Builder<'_> {
         if peer.is_local() {
             let subset =
                 (!service_subset.is_empty()).then_some((&**service_subset, &target.subset));
-            return self.local_cluster(identity, (&tenancy, service), subset, Some(&target.sni));
+            let mut named =
+                self.local_cluster(identity, (&tenancy, service), subset, Some(&target.sni));
+            named.cluster.preferred_locality = self.preferred_locality(target);
+            return named;
         }
         let Some(identity) = identity else { return unavailable(UpstreamError::NotLocal) };
         let gateway_mode = &target.mesh_gateway.mode;

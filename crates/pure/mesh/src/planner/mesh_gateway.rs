@@ -275,5 +275,11 @@ fn endpoint(address: &str) -> Option<Endpoint> {
     let (host, port) = address.rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let port = port.parse().ok().filter(|port| *port != 0 && !host.is_empty())?;
-    Some(Endpoint { address: host.into(), port, weight: 1, health: Health::Healthy })
+    Some(Endpoint {
+        address: host.into(),
+        port,
+        weight: 1,
+        health: Health::Healthy,
+        locality: None,
+    })
 }

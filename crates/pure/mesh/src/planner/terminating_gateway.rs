@@ -124,8 +124,13 @@ impl Linked<'_> {
         let id = builder.service_id(&self.service.tenancy, &self.service.name);
         let Ok(port) = u16::try_from(*port) else { return };
         for address in addresses {
-            let only =
-                Endpoint { address: address.clone(), port, weight: 1, health: Health::Healthy };
+            let only = Endpoint {
+                address: address.clone(),
+                port,
+                weight: 1,
+                health: Health::Healthy,
+                locality: None,
+            };
             let discovery = Discovery::Static(Endpoints::new(vec![only].into(), None));
             let server_name = names::destination(&id, address);
             let chain = self.chain(builder, &server_name, discovery, false);

@@ -1,6 +1,6 @@
 //! Clusters and their endpoints.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, time::Duration};
 
 use mesh::{
     ApplicationAddress,
@@ -117,11 +117,15 @@ fn set_endpoints(
 
     let overprovisioning_factor = Some(OVERPROVISIONING_FACTOR);
     let policy = Some(proto::LoadAssignmentPolicy { overprovisioning_factor });
-    let Some(runs) = endpoints.encoded_runs(encode_run) else {
+    let priorities = match &cluster.preferred_locality {
+        Some(own) => endpoints.encoded_by_proximity(own, encode_run),
+        None => endpoints.encoded_runs(encode_run).map(|runs| vec![runs]),
+    };
+    let Some(priorities) = priorities else {
         set_dns(message);
-        let inline = endpoints.iter().filter(|it| has_host(it)).map(lb_endpoint).collect();
-        let inline = assignment(&message.name, inline);
-        message.load_assignment = Some(ClusterLoadAssignment { policy, ..inline });
+        let cluster_name = message.name.clone();
+        let endpoints = inline_endpoints(cluster, endpoints);
+        message.load_assignment = Some(ClusterLoadAssignment { cluster_name, endpoints, policy });
         return None;
     };
     message.set_type(DiscoveryType::Eds);
@@ -130,14 +134,38 @@ fn set_endpoints(
 
     // Protobuf merges concatenated messages, so the runs form one locality without being decoded.
     let head = ClusterLoadAssignment { cluster_name: message.name.clone(), ..Default::default() };
-    let mut head = head.encode_to_vec();
-    encode_key(LOCALITIES_FIELD, WireType::LengthDelimited, &mut head);
-    encode_varint(runs.iter().map(|run| run.len() as u64).sum(), &mut head);
+    let mut encoded = head.encode_to_vec();
     let tail = ClusterLoadAssignment { policy, ..Default::default() }.encode_to_vec();
-    let mut parts = vec![&head[..]];
-    parts.extend(runs);
-    parts.push(&tail);
-    Some(parts.concat())
+    for (priority, runs) in (0..).zip(priorities) {
+        let field =
+            proto::LocalityLbEndpoints { lb_endpoints: Vec::new(), priority }.encode_to_vec();
+        let length = runs.iter().map(|run| run.len()).sum::<usize>() + field.len();
+        encode_key(LOCALITIES_FIELD, WireType::LengthDelimited, &mut encoded);
+        encode_varint(length as u64, &mut encoded);
+        encoded.reserve_exact(length + tail.len());
+        for run in runs {
+            encoded.extend_from_slice(run);
+        }
+        encoded.extend(field);
+    }
+    encoded.extend(tail);
+    Some(encoded)
+}
+
+/// Groups the endpoints of a DNS cluster by priority. Envoy requires consecutive priorities.
+fn inline_endpoints(
+    cluster: &Cluster,
+    endpoints: &EndpointList,
+) -> Vec<proto::LocalityLbEndpoints> {
+    let mut groups: BTreeMap<_, Vec<LbEndpoint>> = BTreeMap::new();
+    for endpoint in endpoints.iter().filter(|it| has_host(it)) {
+        let proximity = cluster.preferred_locality.as_ref().map(|own| endpoint.proximity(own));
+        groups.entry(proximity).or_default().push(lb_endpoint(endpoint));
+    }
+    let groups = groups.into_values().zip(0..);
+    groups
+        .map(|(lb_endpoints, priority)| proto::LocalityLbEndpoints { lb_endpoints, priority })
+        .collect()
 }
 
 /// Encodes endpoints as a part of a locality. Returns `None` if one has a host name.
@@ -145,7 +173,7 @@ fn encode_run(endpoints: &[Endpoint]) -> Option<Vec<u8>> {
     let usable = endpoints.iter().filter(|it| has_host(it));
     let converted = usable.map(|it| (!is_host_name(&it.address)).then(|| lb_endpoint(it)));
     let lb_endpoints = converted.collect::<Option<_>>()?;
-    Some(proto::LocalityLbEndpoints { lb_endpoints }.encode_to_vec())
+    Some(proto::LocalityLbEndpoints { lb_endpoints, priority: 0 }.encode_to_vec())
 }
 
 fn has_host(endpoint: &Endpoint) -> bool {
@@ -198,7 +226,7 @@ fn is_host_name(address: &str) -> bool {
 }
 
 fn assignment(name: &str, lb_endpoints: Vec<LbEndpoint>) -> ClusterLoadAssignment {
-    let endpoints = vec![proto::LocalityLbEndpoints { lb_endpoints }];
+    let endpoints = vec![proto::LocalityLbEndpoints { lb_endpoints, priority: 0 }];
     ClusterLoadAssignment { cluster_name: name.into(), endpoints, policy: None }
 }
 
@@ -248,9 +276,12 @@ fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDet
     // No health check covers the network path to a peer, so Envoy must eject the gateways that
     // fail. It may eject all of them only if that starts a failover. Without a fallback, all calls
     // would fail for 30 seconds.
-    let peer_percent = if has_fallback { 100 } else { 50 };
+    let max_percent = if has_fallback { 100 } else { 50 };
     let is_peer =
         matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_local());
+    // The only endpoint in a zone gets all of its calls, and Envoy's default of 10 % would not eject
+    // it from a small cluster.
+    let may_eject_more = is_peer || cluster.preferred_locality.is_some();
     let check = cluster.passive_health_check.clone().unwrap_or_default();
     let positive =
         |time: Option<Duration>| time.filter(|time| !time.is_zero()).map(proto::duration);
@@ -260,7 +291,7 @@ fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDet
         interval: positive(check.interval.to_std()),
         base_ejection_time: positive(check.base_ejection_time.and_then(|time| time.to_std())),
         max_ejection_percent: percent(check.max_ejection_percent)
-            .or_else(|| is_peer.then_some(peer_percent)),
+            .or_else(|| may_eject_more.then_some(max_percent)),
         enforcing_consecutive_5xx: percent(check.enforcing_consecutive_5xx),
     }
 }

@@ -68,6 +68,7 @@ pub(crate) fn endpoints(name: &str, addresses: &[&str]) -> (EndpointsQuery, Arc<
         port: 21000,
         weight: 1,
         health: Health::Healthy,
+        locality: None,
     };
     let endpoints = addresses.iter().map(endpoint).collect();
     (query(name), Arc::new(Endpoints::new(endpoints, None)))

@@ -53,7 +53,8 @@ async fn fails_over_while_the_primary_is_unhealthy_or_unreachable() {
     let mut plan = plain_plan(&home, local, Discovery::Failover(members));
     set_endpoints(&mut plan, "primary", endpoints(&[primary.port]));
     let only = |address: &str, port, health| {
-        let endpoint = Endpoint { address: address.into(), port, weight: 1, health };
+        let endpoint =
+            Endpoint { address: address.into(), port, weight: 1, health, locality: None };
         Endpoints::new(vec![endpoint].into(), None)
     };
     let by_name = only("localhost", backup.port, Health::Healthy);

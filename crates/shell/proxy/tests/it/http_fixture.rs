@@ -49,6 +49,7 @@ pub(crate) fn static_cluster(ports: &[u16]) -> plan::Cluster {
         port: *port,
         weight: 1,
         health: Health::Healthy,
+        locality: None,
     };
     let endpoints = Endpoints::new(ports.iter().map(endpoint).collect(), None);
     let cluster = plan::Cluster::new("app".into(), Discovery::Static(endpoints));

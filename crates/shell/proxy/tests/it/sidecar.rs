@@ -165,6 +165,7 @@ pub(crate) fn endpoints(ports: &[u16]) -> Endpoints {
         port: *port,
         weight: 1,
         health: Health::Healthy,
+        locality: None,
     };
     Endpoints::new(ports.iter().map(endpoint).collect(), None)
 }

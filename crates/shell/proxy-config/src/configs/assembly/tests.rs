@@ -96,7 +96,13 @@ impl Fixture {
     }
 
     fn set_port(&self, service: &str, port: u16) {
-        let endpoint = Endpoint { address: "h".into(), port, weight: 1, health: Health::Healthy };
+        let endpoint = Endpoint {
+            address: "h".into(),
+            port,
+            weight: 1,
+            health: Health::Healthy,
+            locality: None,
+        };
         let endpoints = Arc::new(Endpoints::new(vec![endpoint].into(), None));
         self.publish(&Topic::Endpoints(query(service)), &Value::Endpoints(endpoints));
     }
@@ -217,7 +223,13 @@ fn a_mesh_gateway_learns_of_the_outage_of_an_export_after_a_delay() {
     let query =
         EndpointsQuery::Connect { scope, namespace, name, filter: "".into(), only_passing: false };
     let set_error = |fixture: &Fixture, port: u16, error: Option<UpstreamError>| {
-        let endpoint = Endpoint { address: "h".into(), port, weight: 1, health: Health::Healthy };
+        let endpoint = Endpoint {
+            address: "h".into(),
+            port,
+            weight: 1,
+            health: Health::Healthy,
+            locality: None,
+        };
         let endpoints = Arc::new(Endpoints::new(vec![endpoint].into(), error));
         fixture.publish(&Topic::Endpoints(query.clone()), &Value::Endpoints(endpoints));
     };
