@@ -58,9 +58,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use syntax::spelling::suggestion_suffix;
 
-pub use api_gateway::{
-    ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls, GatewayJwt,
-};
+pub use api_gateway::{ApiGateway, ApiGatewayListener, ApiGatewayPolicy, ApiGatewayTls};
 pub use chain_budget::ChainBudget;
 pub use entries::Entries;
 pub use entry_tenancy::EntryTenancy;

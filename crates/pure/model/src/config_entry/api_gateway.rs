@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     InvalidEntry, ResourceReference, Status,
     mesh::tls_problem,
+    service_intentions::JwtRequirement,
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
@@ -41,7 +42,8 @@ settings! {
 
     /// TLS settings of a listener.
     pub struct ApiGatewayTls {
-        /// References to certificate entries. If empty, TLS is disabled.
+        /// References to certificate entries. Without any, the other settings select the gateway's
+        /// leaf certificate, and TLS is disabled if they are unset too.
         certificates: Nullable<Vec<ResourceReference>> as "Certificates",
         /// Maximum TLS version: empty, `TLS_AUTO`, or `TLSv1_0` to `TLSv1_3`.
         max_version: Str as "MaxVersion",
@@ -54,12 +56,8 @@ settings! {
     /// Authentication policy for requests to a listener.
     pub struct ApiGatewayPolicy {
         /// JWT authentication requirements.
-        jwt: Option<GatewayJwt> as "JWT" unless "is_zero",
+        jwt: Option<JwtRequirement> as "JWT" unless "is_zero",
     }
-
-    /// JWT requirements of a gateway. The struct is empty because Consul Community Edition defines
-    /// no fields for it.
-    pub struct GatewayJwt {}
 }
 
 impl ApiGateway {
@@ -74,6 +72,8 @@ impl ApiGateway {
         if self.listeners.is_empty() {
             return reject("api gateway must have at least one listener");
         }
+        let mut requirements = self.listeners.iter().flat_map(ApiGatewayListener::jwt_requirements);
+        requirements.try_for_each(JwtRequirement::validate)?;
         let problem = self.listener_name_problem().or_else(|| self.shared_port_problem());
         let problem = problem.or_else(|| self.listeners.iter().find_map(|l| l.problem()));
         problem.map_or(Ok(()), reject)
@@ -111,6 +111,18 @@ impl ApiGateway {
 }
 
 impl ApiGatewayListener {
+    pub fn jwt_requirements(&self) -> impl Iterator<Item = &JwtRequirement> {
+        self.overrides.iter().chain(&self.defaults).filter_map(|policy| policy.jwt.as_ref())
+    }
+
+    /// Returns `true` if the listener's hostname covers `host`, a hostname of a route.
+    pub fn serves_host(&self, host: &str) -> bool {
+        match self.hostname.strip_prefix('*') {
+            Some(suffix) => host.ends_with(suffix),
+            None => self.hostname.is_empty() || *self.hostname == *host,
+        }
+    }
+
     fn problem(&self) -> Option<String> {
         let protocol = &self.protocol;
         let host = &*self.hostname;

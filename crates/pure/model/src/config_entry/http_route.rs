@@ -12,6 +12,7 @@ use super::{
     InvalidEntry, ResourceReference, Status,
     hostname::is_domain_name,
     resource_reference::parents_problem,
+    service_intentions::JwtRequirement,
     settings::{entry, settings},
     validation::{reject, validate_entry_meta},
 };
@@ -55,6 +56,14 @@ settings! {
     }
 }
 
+impl HttpRouteRule {
+    /// Returns the JWT requirements of the rule and of its backends.
+    pub fn jwt_requirements(&self) -> impl Iterator<Item = &JwtRequirement> {
+        let of_backends = self.services.iter().filter_map(|backend| backend.filters.jwt.as_ref());
+        self.filters.jwt.iter().chain(of_backends)
+    }
+}
+
 impl HttpRoute {
     pub(super) fn normalize(&mut self) -> Result<(), InvalidEntry> {
         self.parents.iter_mut().for_each(|parent| parent.set_default_kind("api-gateway"));
@@ -77,6 +86,7 @@ impl HttpRoute {
         }
         validate_entry_meta(&self.meta)?;
         for (i, rule) in self.rules.iter().enumerate() {
+            rule.jwt_requirements().try_for_each(JwtRequirement::validate)?;
             for (j, matching) in rule.matches.iter().enumerate() {
                 if let Some(problem) = matching.problem() {
                     return reject(format!("Rule[{i}], Match[{j}], {problem}"));

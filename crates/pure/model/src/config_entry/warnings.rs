@@ -1,6 +1,6 @@
 //! Warnings for valid entries that weaken mTLS or have no effect.
 
-use super::ConfigEntry;
+use super::{ApiGatewayListener, ConfigEntry, HttpRouteRule, JwtRequirement};
 
 impl ConfigEntry {
     /// Returns the messages that `consul config write` prints after `WARNING: `. Only settings that
@@ -28,18 +28,42 @@ impl ConfigEntry {
 
     /// Returns a warning if the entry has no effect, or if not every proxy applies its settings.
     pub fn no_effect_warning(&self) -> Option<String> {
-        let reason = match self {
-            Self::JwtIssuer(_) => {
-                "this version cannot verify JWTs, and a service whose intentions require one \
-                 accepts no connections"
-            }
-            Self::ApiGateway(_)
-            | Self::FileSystemCertificate(_)
-            | Self::HttpRoute(_)
-            | Self::InlineCertificate(_)
-            | Self::TcpRoute(_) => "this version has no API gateway; use an ingress gateway",
-            _ => return self.ignored_settings(),
+        let Some(problem) = self.gateway_problem() else { return self.ignored_settings() };
+        Some(format!("{} {:?} {problem}", self.kind(), &**self.name()))
+    }
+
+    /// Describes a setting of an API gateway or route that stops traffic although its status is good.
+    fn gateway_problem(&self) -> Option<&'static str> {
+        if self.gateway_jwt_requirements().iter().any(|jwt| jwt.providers.is_empty()) {
+            return Some(
+                "has a JWT requirement that no request meets; add Providers, or remove JWT",
+            );
+        }
+        let parents = match self {
+            Self::HttpRoute(route) => &route.parents,
+            Self::TcpRoute(route) => &route.parents,
+            _ => return None,
         };
-        Some(format!("{} {:?} is stored and has no effect: {reason}", self.kind(), &**self.name()))
+        let own = self.tenancy().partition();
+        parents.iter().any(|it| !it.partition.is_empty() && it.partition != *own).then_some(
+            "has no effect on a gateway in another partition; write it in the gateway's partition",
+        )
+    }
+
+    /// Returns `true` for an API gateway or route whose JWT requirements name a provider.
+    pub fn has_gateway_jwt_providers(&self) -> bool {
+        self.gateway_jwt_requirements().iter().any(|jwt| !jwt.providers.is_empty())
+    }
+
+    fn gateway_jwt_requirements(&self) -> Vec<&JwtRequirement> {
+        match self {
+            Self::ApiGateway(gateway) => {
+                gateway.listeners.iter().flat_map(ApiGatewayListener::jwt_requirements).collect()
+            }
+            Self::HttpRoute(route) => {
+                route.rules.iter().flat_map(HttpRouteRule::jwt_requirements).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 }

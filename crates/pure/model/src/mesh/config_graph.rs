@@ -12,7 +12,9 @@ mod gateways;
 mod groups;
 mod links;
 
-pub use binding::{RouteChecker, RouteVerdict, bind_routes, reconcile_gateway_status};
+pub use binding::{
+    GatewayRoute, RouteChecker, RouteVerdict, bind_routes, gateway_routes, reconcile_gateway_status,
+};
 pub use change::{check_change, find_broken_chains};
 pub use gateways::check_ingress;
 pub use links::{ReverseLookup, linked_services, may_affect_gateway_status, routes_affected_by};

@@ -6,7 +6,7 @@ use syntax::duration::GoDuration;
 
 use crate::{
     Nullable, Str,
-    config_entry::{api_gateway::GatewayJwt, settings::settings},
+    config_entry::{service_intentions::JwtRequirement, settings::settings},
     stored_times::nanoseconds,
 };
 
@@ -18,7 +18,7 @@ settings! {
         retry_filter: Option<RetryFilter> as "RetryFilter",
         timeout_filter: Option<TimeoutFilter> as "TimeoutFilter",
         /// JWT authentication requirements.
-        jwt: Option<GatewayJwt> as "JWT",
+        jwt: Option<JwtRequirement> as "JWT",
     }
 
     /// Filters applied to a response.

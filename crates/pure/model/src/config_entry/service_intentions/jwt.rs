@@ -1,4 +1,4 @@
-//! JWT requirements in intentions.
+//! JWT requirements in intentions and API gateways.
 
 use crate::{
     Str,
@@ -33,7 +33,7 @@ settings! {
 }
 
 impl JwtRequirement {
-    pub(super) fn validate(&self) -> Result<(), InvalidEntry> {
+    pub(crate) fn validate(&self) -> Result<(), InvalidEntry> {
         let nameless = self.providers.iter().filter(|provider| provider.name.is_empty());
         let problems: Vec<String> =
             nameless.map(|_| "JWT provider name is required".to_owned()).collect();

@@ -122,6 +122,54 @@ pub(super) fn route_services(entry: &ConfigEntry) -> Vec<ServiceId> {
     Route::from_entry(entry).map(|route| route.services).unwrap_or_default()
 }
 
+/// A route that names a gateway as a parent.
+#[derive(Debug)]
+pub struct GatewayRoute<'e> {
+    pub entry: &'e ConfigEntry,
+    pub id: ServiceId,
+    /// The backends of all rules, in order and with repetitions.
+    pub services: Vec<ServiceId>,
+    /// The listeners that the route selects and whose protocol and hostname fit it.
+    pub listeners: Vec<&'e ApiGatewayListener>,
+}
+
+/// Returns a gateway's routes, whether or not they are accepted. Routes of other partitions are
+/// omitted, because their authors need no permission in the gateway's.
+pub fn gateway_routes<'e>(
+    entries: &'e impl Entries,
+    gateway: &'e ApiGateway,
+) -> Vec<GatewayRoute<'e>> {
+    let own = ServiceId::in_tenancy(&gateway.tenancy, &gateway.name);
+    let all = [HttpRoute::KIND, TcpRoute::KIND].into_iter().flat_map(|kind| entries.entries(kind));
+    let attach = |entry: &'e ConfigEntry| {
+        let route = Route::from_entry(entry)?;
+        let parents: Vec<&ResourceReference> =
+            route.parents.iter().filter(|parent| parent.target(&route.id) == own).collect();
+        if parents.is_empty() || route.id.tenancy.partition != own.tenancy.partition {
+            return None;
+        }
+        let listeners = gateway.listeners.iter().filter(|listener| {
+            parents.iter().any(|parent| parent.selects(listener))
+                && listener.protocol == route.protocol
+                && route.matches_hostname(listener)
+        });
+        let listeners = listeners.collect();
+        Some(GatewayRoute { entry, id: route.id, services: route.services, listeners })
+    };
+    all.filter_map(attach).collect()
+}
+
+impl ResourceReference {
+    /// Returns the tenancy and name of the entry that the entry `from` refers to.
+    pub fn target(&self, from: &ServiceId) -> ServiceId {
+        from.with_overrides(&self.partition, &self.namespace, &self.name.clone().into())
+    }
+
+    fn selects(&self, listener: &ApiGatewayListener) -> bool {
+        self.section_name.is_empty() || self.section_name == listener.name
+    }
+}
+
 impl ConfigEntry {
     /// Returns `true` if the result of [`reconcile_gateway_status`] can depend on entries of this
     /// kind.
@@ -186,11 +234,7 @@ impl<'e> Gateway<'e> {
         let gateway = ApiGateway::of(entry)?;
         let id = ServiceId::in_tenancy(&gateway.tenancy, &gateway.name);
         let is_missing = |certificate: &&ResourceReference| {
-            let target = id.with_overrides(
-                &certificate.partition,
-                &certificate.namespace,
-                &certificate.name.clone().into(),
-            );
+            let target = certificate.target(&id);
             entries.entry(&target.tenancy, &certificate.kind, &target.name).is_none()
         };
         let listeners = gateway.listeners.iter().map(|settings| {
@@ -326,11 +370,7 @@ impl<'e> Route<'e> {
             }
         }];
         for parent in self.parents {
-            let target = self.id.with_overrides(
-                &parent.partition,
-                &parent.namespace,
-                &parent.name.clone().into(),
-            );
+            let target = parent.target(&self.id);
             let gateway = gateways.iter_mut().find(|gateway| gateway.id == target);
             let bound_condition = |is_true, reason: &str, message: &str| {
                 condition(BOUND, is_true, reason, message, parent.clone())
@@ -365,9 +405,7 @@ impl<'e> Route<'e> {
         if !is_accepted {
             return failed("route has not been accepted");
         }
-        let is_selected = |listener: &&mut Listener<'_>| {
-            section.is_empty() || *listener.settings.name == *section
-        };
+        let is_selected = |listener: &&mut Listener<'_>| parent.selects(listener.settings);
         let mut is_bound = false;
         let mut reason = format!("no listener named {section:?}");
         for listener in gateway.listeners.iter_mut().filter(is_selected) {
@@ -375,7 +413,7 @@ impl<'e> Route<'e> {
             if settings.protocol != self.protocol {
                 reason =
                     format!("listener {} is not a {} listener", &*settings.name, self.protocol);
-            } else if !self.matches_hostname(&settings.hostname) {
+            } else if !self.matches_hostname(settings) {
                 reason = format!(
                     "listener {} does not match any of the route's hostnames",
                     &*settings.name
@@ -388,13 +426,7 @@ impl<'e> Route<'e> {
         if is_bound { Ok(()) } else { failed(&reason) }
     }
 
-    /// Returns `true` if a listener with `hostname` can serve this route.
-    fn matches_hostname(&self, hostname: &str) -> bool {
-        let suffix = if hostname.is_empty() { Some("") } else { hostname.strip_prefix('*') };
-        let matches_host = |host: &Str| match suffix {
-            Some(suffix) => host.ends_with(suffix),
-            None => **host == *hostname,
-        };
-        self.hosts.is_empty() || self.hosts.iter().any(matches_host)
+    fn matches_hostname(&self, listener: &ApiGatewayListener) -> bool {
+        self.hosts.is_empty() || self.hosts.iter().any(|host| listener.serves_host(host))
     }
 }
