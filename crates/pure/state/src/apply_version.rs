@@ -15,6 +15,9 @@ pub const IMPORT_PATCHES_VERSION: u32 = 8;
 /// First version that stores a peer's locality, and whose servers plan routes by locality.
 pub(crate) const LOCALITY_VERSION: u32 = 8;
 
+/// First version that stores the JWT providers of API gateways and their routes.
+const GATEWAY_JWT_VERSION: u32 = 8;
+
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
 pub(crate) const PEERING_TOMBSTONES_VERSION: u32 = 3;
@@ -164,6 +167,9 @@ impl Command {
         };
         if preference.is_some_and(|it| !it.mode.is_empty()) {
             return LOCALITY_VERSION;
+        }
+        if matches!(self, Self::ConfigPut { entry, .. } if entry.has_gateway_jwt_providers()) {
+            return GATEWAY_JWT_VERSION;
         }
         let uses_groups = match self {
             Self::ConfigPut { entry: ConfigEntry::SamenessGroup(_), .. } => true,
