@@ -2,12 +2,24 @@
 
 use std::error::Error;
 
-const FILES: [&str; 5] =
-    ["common.proto", "status.proto", "service.proto", "peering.proto", "peerstream.proto"];
+const FILES: [&str; 9] = [
+    "common.proto",
+    "status.proto",
+    "service.proto",
+    "peering.proto",
+    "peerstream.proto",
+    "acl.proto",
+    "dataplane.proto",
+    "dns.proto",
+    "serverdiscovery.proto",
+];
 
 /// Names of the messages that contain a secret. Their `Debug` is not derived; `src/secrecy.rs`
 /// implements it with redaction.
-const SECRET: [&str; 4] = [
+const SECRET: [&str; 7] = [
+    ".hashicorp.consul.acl.LoginRequest",
+    ".hashicorp.consul.acl.LoginToken",
+    ".hashicorp.consul.acl.LogoutRequest",
     ".hashicorp.consul.internal.peerstream.ReplicationMessage.Open",
     ".hashicorp.consul.internal.peerstream.ExchangeSecretRequest",
     ".hashicorp.consul.internal.peerstream.ExchangeSecretResponse",

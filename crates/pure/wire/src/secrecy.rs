@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use crate::acl::{LoginRequest, LoginToken, LogoutRequest};
 use crate::peerstream::replication_message::Open;
 use crate::peerstream::{ExchangeSecretRequest, ExchangeSecretResponse};
 use crate::service::ServiceDefinition;
@@ -54,6 +55,33 @@ impl fmt::Debug for ServiceDefinition {
     }
 }
 
+impl fmt::Debug for LoginRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoginRequest")
+            .field("auth_method", &self.auth_method)
+            .field("bearer_token", &Hidden(&self.bearer_token))
+            .finish_non_exhaustive()
+    }
+}
+
+impl fmt::Debug for LoginToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LoginToken")
+            .field("accessor_id", &self.accessor_id)
+            .field("secret_id", &Hidden(&self.secret_id))
+            .finish()
+    }
+}
+
+impl fmt::Debug for LogoutRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LogoutRequest")
+            .field("datacenter", &self.datacenter)
+            .field("token", &Hidden(&self.token))
+            .finish()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -70,7 +98,11 @@ mod tests {
             ExchangeSecretRequest { establishment_secret: SECRET.into(), ..Default::default() };
         let response = ExchangeSecretResponse { stream_secret: SECRET.into() };
         let sidecar = ServiceDefinition { token: SECRET.into(), ..Default::default() };
+        let login = LoginRequest { bearer_token: SECRET.into(), ..Default::default() };
+        let token = LoginToken { secret_id: SECRET.into(), ..Default::default() };
+        let logout = LogoutRequest { token: SECRET.into(), ..Default::default() };
         for printed in [
+            format!("{login:?} {token:?} {logout:?}"),
             format!("{frame:?}"),
             format!("{request:?}"),
             format!("{response:#?}"),
