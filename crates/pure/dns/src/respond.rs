@@ -138,6 +138,7 @@ impl<'a> Responder<'a> {
                 match answerer.answer_reverse(&request.name, request.kind, ip) {
                     Some(draft) => draft,
                     None if self.zone.has_recursors() => return Step::Forward(Box::new(request)),
+                    None if self.zone.has_next_resolver => Draft::non_authoritative(Rcode::Refused),
                     None => answerer.nxdomain(self.zone.domain()),
                 }
             }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use config::DnsConfig;
+use model::{Str, Tenancy};
 
 use crate::{Authority, DomainName, Record, RecordData};
 
@@ -24,8 +25,13 @@ pub struct InvalidDomain {
 pub struct Zone {
     pub(crate) config: Arc<DnsConfig>,
     pub(crate) datacenter: String,
-    /// The agent's partition.
+    /// The partition of names that specify none.
     pub(crate) partition: String,
+    /// The namespace of names that specify none.
+    pub(crate) namespace: Str,
+    /// `true` if the client asks another resolver after `REFUSED`, which may know an address that
+    /// the catalog lacks.
+    pub(crate) has_next_resolver: bool,
     /// The `translate_wan_addrs` setting. If `true`, answers for imported services and nodes use
     /// WAN addresses.
     pub(crate) translate_wan: bool,
@@ -71,9 +77,22 @@ impl Zone {
             arpa: parse("arpa", "arpa.")?,
             datacenter: datacenter.to_owned(),
             partition: partition.to_owned(),
+            namespace: model::tenancy::default_name(),
+            has_next_resolver: false,
             translate_wan,
             config,
         })
+    }
+
+    /// Returns the zone for a workload in `tenancy` that sends all its lookups here first.
+    #[must_use]
+    pub fn for_workload(&self, tenancy: &Tenancy) -> Self {
+        Self {
+            partition: tenancy.partition.to_string(),
+            namespace: tenancy.namespace.clone(),
+            has_next_resolver: true,
+            ..self.clone()
+        }
     }
 
     pub const fn config(&self) -> &Arc<DnsConfig> {

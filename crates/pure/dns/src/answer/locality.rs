@@ -59,7 +59,7 @@ impl Answerer<'_> {
         self.catalog.has_namespace(match location.cluster {
             Cluster::Peer(_) => Tenancy::of_partition(&partition),
             Cluster::Local | Cluster::Datacenter(_) => {
-                Tenancy { partition: partition.into(), namespace: namespace(location) }
+                Tenancy { partition: partition.into(), namespace: namespace(location, DEFAULT) }
             }
         })
     }
@@ -76,7 +76,7 @@ impl Answerer<'_> {
             }
             Cluster::Datacenter(_) => return None,
         };
-        Some(Locality { scope, namespace: namespace(location) })
+        Some(Locality { scope, namespace: namespace(location, &self.zone.namespace) })
     }
 
     /// Returns the partition given in the DNS name, or the agent's partition if the name has none.
@@ -92,7 +92,7 @@ impl Answerer<'_> {
         scope: &Scope,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        zone.prepend(&format!("{node}.node.{}", self.format_suffix(scope, DEFAULT)))
+        zone.prepend(&format!("{node}.node.{}", self.format_suffix(scope, None)))
     }
 
     /// Returns a service's DNS name, or `None` if it would not be a valid domain name.
@@ -102,16 +102,18 @@ impl Answerer<'_> {
         locality: &Locality,
         zone: &DomainName,
     ) -> Option<DomainName> {
-        let suffix = self.format_suffix(&locality.scope, &locality.namespace);
+        let suffix = self.format_suffix(&locality.scope, Some(&*locality.namespace));
         zone.prepend(&format!("{service}.service.{suffix}"))
     }
 
     /// Formats the locality suffix of a DNS name, such as `dc1`, `team.ap.dc1.dc`, `dev.ns.dc1.dc`
     /// or `east.peer`. An agent in a non-default partition always includes the partition, because a
     /// name without a partition refers to the agent's partition.
-    fn format_suffix(&self, scope: &Scope, namespace: &str) -> String {
+    fn format_suffix(&self, scope: &Scope, namespace: Option<&str>) -> String {
         let mut parts = String::new();
-        if namespace != DEFAULT {
+        if let Some(namespace) = namespace
+            && (namespace != DEFAULT || *self.zone.namespace != *DEFAULT)
+        {
             parts += &format!("{namespace}.ns.");
         }
         if *scope.partition != *DEFAULT || self.zone.partition != DEFAULT {
@@ -142,6 +144,6 @@ impl Answerer<'_> {
     }
 }
 
-fn namespace(location: &Location) -> Str {
-    location.namespace.as_ref().map_or_else(|| DEFAULT.into(), |name| name.to_lowercase().into())
+fn namespace(location: &Location, default: &str) -> Str {
+    location.namespace.as_ref().map_or_else(|| default.into(), |name| name.to_lowercase().into())
 }

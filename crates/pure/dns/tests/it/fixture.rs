@@ -44,6 +44,8 @@ pub(crate) struct Fixture {
     /// The agent's partition.
     pub(crate) partition: &'static str,
     pub(crate) translate_wan: bool,
+    /// The tenancy of a client that asks through `consul-dataplane`.
+    pub(crate) workload: Option<model::Tenancy>,
     pub(crate) seed: u64,
 }
 
@@ -140,6 +142,7 @@ impl Fixture {
             datacenter: "dc1",
             partition: "default",
             translate_wan: false,
+            workload: None,
             seed: 1,
         }
     }
@@ -241,6 +244,7 @@ impl Fixture {
     ) -> T {
         let config = Arc::new(self.config.clone());
         let zone = Zone::new(config, self.datacenter, self.partition, self.translate_wan).unwrap();
+        let zone = self.workload.as_ref().map(|it| zone.for_workload(it)).unwrap_or(zone);
         f(&Responder::new(&zone, &self.store, AnswerContext { unix_seconds: NOW_SECS, seed }))
     }
 

@@ -253,3 +253,17 @@ fn follows_cnames_across_partitions() {
         [format!("front.service.consul. 0 IN CNAME {host}."), format!("{host}. 0 IN A 10.0.0.4")];
     assert_eq!(fixture.query("front.service.consul", A).answers(), expected);
 }
+
+#[test]
+fn workload_has_its_own_defaults_and_another_resolver() {
+    let mut fixture = multi_tenant_fixture();
+    fixture.register_in("team", "default", &Instance::new("n3", "10.0.0.3", "db", "10.1.0.1"));
+    fixture.workload = Some(model::Tenancy { partition: "team".into(), namespace: "dev".into() });
+    assert_eq!(fixture.query("web.service.consul", A).values(), ["10.0.0.4"]);
+    assert_eq!(fixture.query("web.service.default.ns.consul", A).values(), ["10.0.0.3"]);
+    assert_targets_resolve(&fixture, &fixture.query("web.service.consul", Srv));
+    let names = fixture.query("1.0.1.10.in-addr.arpa", Ptr).values();
+    assert_eq!(names, ["db.service.default.ns.team.ap.dc1.dc.consul."]);
+    assert_eq!(fixture.query("9.9.9.10.in-addr.arpa", Ptr).status(), "REFUSED");
+    assert_eq!(fixture.query("db.default.svc.cluster.local", A).status(), "REFUSED");
+}
