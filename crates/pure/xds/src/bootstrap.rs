@@ -16,7 +16,7 @@ use model::catalog::AccessLogs;
 use model::{Secret, Tenancy};
 use serde_json::{Map, Value, json};
 
-pub use admin::{Prometheus, PrometheusCa, PrometheusTls};
+pub use admin::{Prometheus, PrometheusCa, PrometheusTls, admin_access_log};
 pub use proxy_config::{BootstrapError, ProxyConfig};
 
 use admin::StaticResources;
@@ -103,7 +103,7 @@ impl Bootstrap {
             None => stats::config(config, &self.source_tags(), self.omit_deprecated_tags)?,
         };
         let sinks = stats::sinks(config, variables)?;
-        let access_log = admin::access_log(&self.access_logs, &self.admin_log_path)?;
+        let access_log = admin_access_log(&self.access_logs, &self.admin_log_path)?;
         // The regular expressions of RBAC rules exceed Envoy's default limit.
         let runtime = json!({"re2.max_program_size.error_level": 1_048_576});
         let admin =

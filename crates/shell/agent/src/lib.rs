@@ -11,6 +11,7 @@
 //! - `gossip` joins the LAN pool, which also carries user events and keyring operations.
 //! - `net` binds the sockets, serves DNS and gRPC, and enforces connection and rate limits.
 //! - `ads` admits Envoy's streams, which the `proxy-config` crate serves.
+//! - `dataplane` serves the other gRPC calls of workloads without an agent.
 //! - `storage` manages the data directory, and `logging` the log files and the audit log.
 //!
 //! All ports are bound before the data directory is modified. [`Agent::shutdown`] joins the
@@ -26,6 +27,7 @@ mod auto_encrypt;
 mod call_trace;
 mod cluster_catalog;
 mod configuration;
+mod dataplane;
 mod error;
 mod events;
 mod fire_event;

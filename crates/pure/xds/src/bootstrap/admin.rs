@@ -166,7 +166,10 @@ impl PrometheusTls {
 
 /// Returns the admin API's access log: the log of `proxy-defaults` if that is enabled, or else
 /// the file `path`.
-pub(super) fn access_log(logs: &AccessLogs, path: &str) -> Result<Value, BootstrapError> {
+///
+/// # Errors
+/// Fails if the JSON format is not an object.
+pub fn admin_access_log(logs: &AccessLogs, path: &str) -> Result<Value, BootstrapError> {
     const FILE_LOG: &str = "extensions.access_loggers.file.v3.FileAccessLog";
     if !logs.enabled {
         let config = json!({"@type": type_url(FILE_LOG), "path": path});

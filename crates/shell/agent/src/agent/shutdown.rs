@@ -10,6 +10,7 @@ impl Agent {
     pub fn leave_cluster(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let leave = async || {
+                self.shared.availability.withdraw();
                 // Stop anti-entropy first, or it could register the node again after its removal.
                 self.local().sync_control().stop().await;
                 if let Some(server) = self.server()
@@ -33,6 +34,7 @@ impl Agent {
     /// Transfers leadership, then stops listeners, checks and the server, in that order.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            self.shared.availability.withdraw();
             if let Some(server) = self.server() {
                 server.step_down().await;
             }

@@ -11,9 +11,11 @@ use metrics::Metrics;
 use parking_lot::Mutex;
 use pki::ListenerTls;
 use proxy_config::{LeafCertCache, ProxyConfigs};
+use server::Server;
 use throttle::KeyedLogThrottle;
 use tokio::sync::{Mutex as AsyncMutex, OnceCell, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tonic::service::Routes;
 
 use super::{
     Agent, Shared, background,
@@ -25,10 +27,11 @@ use crate::{
     ads::{AdsContext, AdsService, exposure::exposure_warning},
     cluster_catalog::ClusterCatalog,
     configuration::auto_reload::FileWatcher,
+    dataplane::Dataplane,
     local::{Local, LocalError},
     net::{
         dns::{self, DnsContext, DnsSockets},
-        grpc::Grpc,
+        grpc::{Grpc, admission::Admission, availability::Availability},
         listeners::{Listener, Listeners},
         rate_limiter::RateLimiter,
         socket_files::SocketFiles,
@@ -168,6 +171,7 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         cluster: node.cluster.clone(),
         is_server: config.server,
         tokens: agent_tokens.clone(),
+        caller: None,
         limiter: rate_limiter.clone(),
         metrics: Arc::clone(&metrics),
     };
@@ -194,6 +198,7 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
         config,
         proxy_configs,
         xds_streams: Arc::default(),
+        availability: Availability::new(node.server.clone(), node.links.gossip.members()),
         bootstrap_cancel: Mutex::default(),
         args,
         node_id,
@@ -222,30 +227,38 @@ fn assemble(node: &ClusterNode, prepared: Prepared) -> Result<Agent, StartError>
     Ok(Agent { shared: Arc::new(shared) })
 }
 
-/// Serves the gRPC ports. Every agent serves xDS, and a server also serves peering.
+/// Serves the gRPC ports. Every agent serves xDS, and a server also serves peering and the calls of
+/// `consul-dataplane`.
 fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
     let shared = &agent.shared;
     if let Some(warning) = exposure_warning(&shared.startup_config) {
         tracing::warn!("{warning}");
     }
+    let admission = Admission {
+        cluster: agent.cluster().clone(),
+        tokens: shared.agent_tokens.clone(),
+        availability: shared.availability.clone(),
+    };
+    let routes = agent.server().map(|server| server_routes(agent, server, admission.clone()));
     let ads = AdsService::new(AdsContext {
         configs: shared.proxy_configs.clone(),
         access: Arc::clone(&shared.xds_access),
         local: shared.local.clone(),
-        tokens: shared.agent_tokens.clone(),
+        admission,
         metrics: Arc::clone(&shared.metrics),
         counts: Arc::clone(&shared.xds_streams),
         opening: Connections::default(),
         is_connect_enabled: shared.startup_config.connect.enabled,
         has_acls: shared.startup_config.acl.enabled,
-        cluster: agent.cluster().clone(),
+        server: agent.server().cloned(),
         warnings: KeyedLogThrottle::default(),
         ack_timeout: shared.startup_config.performance.grpc_keepalive_timeout,
         tasks: shared.tasks.clone(),
         stopping: shared.stopping.clone(),
     });
+    ads.start_balancing(shared.startup_config.performance.enable_xds_load_balancing);
     let services = Grpc::new(
-        agent.server().map(server::Server::grpc_routes).unwrap_or_default().add_service(ads),
+        routes.unwrap_or_default().add_service(ads),
         Arc::clone(&agent.shared.tls),
         &shared.startup_config,
         shared.node.budget.clone(),
@@ -258,6 +271,23 @@ fn serve_grpc(agent: &Agent, plaintext: Vec<Listener>, tls: Vec<Listener>) {
     for listener in tls {
         services.serve(listener, true);
     }
+}
+
+fn server_routes(agent: &Agent, server: &Server, admission: Admission) -> Routes {
+    let availability = admission.availability.clone();
+    let stopping = agent.stopping().clone();
+    agent.spawn(async move {
+        stopping.run_until_cancelled(availability.monitor()).await;
+    });
+    let dataplane = Dataplane {
+        admission,
+        server: server.clone(),
+        dns: agent.shared.dns.clone(),
+        limiter: agent.rate_limiter().clone(),
+        metrics: Arc::clone(&agent.shared.metrics),
+        watches: Connections::default(),
+    };
+    dataplane.add_to(server.grpc_routes())
 }
 
 /// Registers the definitions from configuration files, then starts checks and anti-entropy.

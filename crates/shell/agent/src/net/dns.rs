@@ -20,7 +20,7 @@ use std::{
 
 use config::DnsConfig;
 use dns::{AnswerContext, InvalidDomain, PreparedQueryCall, Responder, Step, Transport, Zone};
-use model::Str;
+use model::{Str, Tenancy};
 use parking_lot::RwLock;
 use state::ExecuteRequest;
 use tokio::{
@@ -69,9 +69,9 @@ pub(crate) struct DnsServer {
 
 /// Transport and source address of a query.
 #[derive(Clone, Copy, Debug)]
-struct QueryOrigin {
-    transport: Transport,
-    address: IpAddr,
+pub(crate) struct QueryOrigin {
+    pub(crate) transport: Transport,
+    pub(crate) address: IpAddr,
 }
 
 struct Shared {
@@ -155,11 +155,42 @@ impl DnsServer {
         *self.shared.zone.write() = (Arc::new(zone(settings)?), max_stale);
         Ok(())
     }
+
+    /// Answers a workload in `tenancy` from `context`. Returns `None` if the packet is not a query.
+    pub(crate) async fn answer_workload(
+        &self,
+        context: DnsContext,
+        tenancy: &Tenancy,
+        packet: &[u8],
+        origin: QueryOrigin,
+    ) -> Option<Vec<u8>> {
+        let (zone, max_stale) = self.shared.zone.read().clone();
+        let server = Shared {
+            source: Box::new(context),
+            node: self.shared.node.clone(),
+            zone: RwLock::new((Arc::new(zone.for_workload(tenancy)), max_stale)),
+            recursions: Arc::clone(&self.shared.recursions),
+            fetches: Arc::clone(&self.shared.fetches),
+        };
+        server.answer(packet, origin).await
+    }
 }
 
 impl Shared {
     fn zone(&self) -> Arc<Zone> {
         Arc::clone(&self.zone.read().0)
+    }
+
+    /// Returns the reply to a packet, or `None` if it is not a query.
+    async fn answer(&self, packet: &[u8], origin: QueryOrigin) -> Option<Vec<u8>> {
+        match self.handle_packet(packet, origin) {
+            Attempt { step: Step::Reply(reply), misses, .. } if misses.is_empty() => Some(reply),
+            Attempt { step: Step::Ignore, .. } => None,
+            attempt => match self.admit(&attempt) {
+                Ok(_permit) => self.complete(attempt, packet, origin).await,
+                Err(reply) => reply,
+            },
+        }
     }
 
     /// Processes a packet without waiting.

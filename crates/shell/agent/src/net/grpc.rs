@@ -1,5 +1,7 @@
 //! The gRPC listeners, which serve xDS and the server's routes over plaintext or TLS HTTP/2.
 
+pub(crate) mod admission;
+pub(crate) mod availability;
 pub(crate) mod limits;
 
 use std::{

@@ -44,13 +44,14 @@ impl<R: Rows> SharedRows<R> for CachedRows<R> {
     }
 }
 
-/// Dependencies of the DNS server. DNS requests carry no ACL token, so the agent's DNS token is
-/// used.
+/// Dependencies of the DNS server.
 #[derive(Clone, Debug)]
 pub(crate) struct DnsContext {
     pub(crate) cluster: ClusterClient,
     pub(crate) is_server: bool,
     pub(crate) tokens: AgentTokens,
+    /// The sender of a query over gRPC. Other queries carry no token, and use the agent's.
+    pub(crate) caller: Option<Caller>,
     /// Rate limiter. A DNS request that reads the store counts as one read.
     pub(crate) limiter: RateLimiter,
     pub(crate) metrics: Arc<Metrics>,
@@ -93,7 +94,11 @@ pub(super) trait TryLookup<Q: StoreQuery> {
 
 impl DnsContext {
     fn caller(&self) -> Caller {
-        if self.cluster.acls_enabled() { self.tokens.dns_caller() } else { Caller::ANONYMOUS }
+        if self.cluster.acls_enabled() {
+            self.caller.clone().unwrap_or_else(|| self.tokens.dns_caller())
+        } else {
+            Caller::ANONYMOUS
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use dns::{Step, Transport};
+use dns::Transport;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -16,7 +16,7 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{Attempt, QueryOrigin, Shared, framing::frame_message};
+use super::{QueryOrigin, Shared, framing::frame_message};
 use crate::Connections;
 
 /// Maximum number of connections per listener. Further connections wait in the accept backlog.
@@ -99,14 +99,7 @@ async fn serve_connection(
         };
         let mut packet = vec![0; length];
         timeout(MESSAGE_TIMEOUT, stream.read_exact(&mut packet)).await??;
-        let reply = match shared.handle_packet(&packet, origin) {
-            Attempt { step: Step::Reply(reply), misses, .. } if misses.is_empty() => Some(reply),
-            Attempt { step: Step::Ignore, .. } => None,
-            attempt => match shared.admit(&attempt) {
-                Ok(_permit) => shared.complete(attempt, &packet, origin).await,
-                Err(reply) => reply,
-            },
-        };
+        let reply = shared.answer(&packet, origin).await;
         // The packet was not a query: close the connection without a response.
         let Some(reply) = reply else { return Ok(()) };
         timeout(MESSAGE_TIMEOUT, stream.write_all(&frame_message(&reply)?)).await??;

@@ -1,0 +1,227 @@
+//! Decides whether this server should hold the streams of clients that can use any server, and
+//! lists the healthy servers.
+//!
+//! Such a client changes servers only when its streams end. One task observes the server, and the
+//! streams wait for its verdict, so an idle stream needs no timer.
+
+use std::{
+    fmt,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
+
+use model::{
+    Str,
+    member::{MemberStatus, Members, tag},
+    tenancy::DEFAULT,
+};
+use server::{Server, ServerStatus};
+use tokio::sync::watch;
+use tonic::Status;
+
+/// Age of the local store at which streams end. It exceeds an election, because a client's backoff
+/// grows with each move.
+const MAX_STORE_AGE: Duration = Duration::from_secs(15);
+const OBSERVATION_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct HealthyServer {
+    pub(crate) id: Str,
+    pub(crate) address: IpAddr,
+    pub(crate) wan_address: Option<Str>,
+    pub(crate) version: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    CatchingUp,
+    Serving,
+    NoLeader,
+    /// Final: the server is leaving or stopping.
+    Withdrawn,
+}
+
+impl State {
+    fn check(self) -> Result<(), Status> {
+        let cause = match self {
+            Self::Serving => return Ok(()),
+            Self::CatchingUp => "has not caught up with a leader yet".to_owned(),
+            Self::NoLeader => format!("has been out of sync with a leader for {MAX_STORE_AGE:?}"),
+            Self::Withdrawn => "is shutting down".to_owned(),
+        };
+        Err(Status::unavailable(format!("this server {cause}; try another server")))
+    }
+}
+
+struct Observation {
+    /// `None` until the server has caught up with a leader.
+    store_age: Option<Duration>,
+    servers: Vec<HealthyServer>,
+}
+
+type Observer = Box<dyn Fn() -> Observation + Send + Sync>;
+
+/// A handle to the verdict. Clones share it. A client agent is always available.
+#[derive(Clone)]
+pub(crate) struct Availability(Arc<Shared>);
+
+struct Shared {
+    /// `None` on a client agent.
+    observer: Option<Observer>,
+    state: watch::Sender<State>,
+    servers: watch::Sender<Vec<HealthyServer>>,
+}
+
+impl fmt::Debug for Availability {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Availability").field(&*self.0.state.borrow()).finish()
+    }
+}
+
+impl Availability {
+    pub(crate) fn new(server: Option<Server>, members: watch::Receiver<Members>) -> Self {
+        Self::with_observer(server.map(|server| -> Observer {
+            Box::new(move || {
+                let members = members.borrow().clone();
+                observe(&server, &members)
+            })
+        }))
+    }
+
+    fn with_observer(observer: Option<Observer>) -> Self {
+        let state = if observer.is_some() { State::CatchingUp } else { State::Serving };
+        let servers = watch::Sender::new(Vec::new());
+        Self(Arc::new(Shared { observer, state: watch::Sender::new(state), servers }))
+    }
+
+    /// Fails with `UNAVAILABLE` if a new stream belongs on another server.
+    pub(crate) fn check(&self) -> Result<(), Status> {
+        self.state().check()
+    }
+
+    /// Like [`Self::check`], but passes a server that has lost its leader.
+    pub(crate) fn check_stale(&self) -> Result<(), Status> {
+        match self.state() {
+            State::NoLeader => Ok(()),
+            state => state.check(),
+        }
+    }
+
+    /// Waits until open streams must end, and returns their status.
+    pub(crate) async fn ended(&self) -> Status {
+        let mut states = self.0.state.subscribe();
+        loop {
+            let state = *states.borrow_and_update();
+            if let Err(status) = state.check() {
+                return status;
+            }
+            // This cannot fail, because `self` holds the sender.
+            let _ = states.changed().await;
+        }
+    }
+
+    pub(crate) fn servers(&self) -> watch::Receiver<Vec<HealthyServer>> {
+        self.0.servers.subscribe()
+    }
+
+    /// Sends the clients away, because the server is about to leave or stop.
+    pub(crate) fn withdraw(&self) {
+        if self.0.observer.is_some() {
+            self.0.state.send_replace(State::Withdrawn);
+        }
+    }
+
+    /// Keeps the verdict and the list current. Never returns.
+    pub(crate) async fn monitor(&self) {
+        loop {
+            self.refresh();
+            tokio::time::sleep(OBSERVATION_INTERVAL).await;
+        }
+    }
+
+    fn state(&self) -> State {
+        let state = *self.0.state.borrow();
+        // A rejection lengthens the client's backoff, so it must not rest on an old observation.
+        if state != State::Serving {
+            self.refresh();
+        }
+        *self.0.state.borrow()
+    }
+
+    fn refresh(&self) {
+        let Some(observe) = &self.0.observer else { return };
+        // Observing under the lock keeps an older observation from replacing a newer one.
+        self.0.state.send_if_modified(|state| {
+            let Observation { store_age, servers } = observe();
+            self.0.servers.send_if_modified(|known| std::mem::replace(known, servers) != *known);
+            let next = match store_age {
+                _ if *state == State::Withdrawn => State::Withdrawn,
+                None => State::CatchingUp,
+                Some(age) if age >= MAX_STORE_AGE => State::NoLeader,
+                Some(_) => State::Serving,
+            };
+            std::mem::replace(state, next) != next
+        });
+    }
+}
+
+/// Lists the voters and read replicas that gossip reports alive. Clients send their tokens to these
+/// servers, so the list comes from the Raft configuration and not from the catalog.
+fn observe(server: &Server, members: &Members) -> Observation {
+    let status = server.local_status();
+    let store = server.store();
+    let healthy = |candidate: &ServerStatus| {
+        let member = members.get(&candidate.node)?;
+        let is_ready = candidate.is_voter || member.tag(tag::READ_REPLICA).is_some();
+        let is_alive =
+            member.status == MemberStatus::Alive && member.node_id() == Some(&*candidate.id);
+        let row = store.agent_node(DEFAULT, &candidate.node);
+        (is_ready && is_alive).then_some(HealthyServer {
+            id: candidate.id.clone(),
+            address: candidate.address.parse::<SocketAddr>().ok()?.ip(),
+            wan_address: row.and_then(|row| row.node.tagged_addresses.get("wan").cloned()),
+            version: member.tag(tag::BUILD)?.split(':').next()?.to_owned(),
+        })
+    };
+    let servers = status.cluster.servers.iter().filter_map(healthy).collect();
+    Observation { store_age: status.last_contact, servers }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+    use parking_lot::Mutex;
+    use tokio::time::Instant;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn streams_end_without_a_leader_and_when_the_server_leaves() {
+        let contact = Arc::new(Mutex::new(None::<Instant>));
+        let observed = Arc::clone(&contact);
+        let availability = Availability::with_observer(Some(Box::new(move || Observation {
+            store_age: observed.lock().map(|at| Instant::now().duration_since(at)),
+            servers: Vec::new(),
+        })));
+        assert!(availability.check_stale().unwrap_err().message().contains("not caught up"));
+
+        let start = Instant::now();
+        *contact.lock() = Some(start);
+        availability.check().unwrap();
+        tokio::select! {
+            () = availability.monitor() => unreachable!(),
+            status = availability.ended() => assert_eq!(status.code(), tonic::Code::Unavailable),
+        }
+        assert_eq!(Instant::now().duration_since(start).as_secs(), 15);
+        availability.check().unwrap_err();
+        availability.check_stale().unwrap();
+
+        *contact.lock() = Some(Instant::now());
+        availability.check().unwrap();
+        assert!(availability.ended().now_or_never().is_none());
+        availability.withdraw();
+        availability.check_stale().unwrap_err();
+        assert!(availability.ended().await.message().contains("shutting down"));
+    }
+}
