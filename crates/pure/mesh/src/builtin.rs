@@ -19,6 +19,8 @@ pub const TLS_FROM_FILES: &str =
     "the built-in proxy cannot originate TLS from a CAFile; use `consul connect envoy`";
 pub const INGRESS_GATEWAY: &str =
     "the built-in proxy cannot run an ingress gateway; use `consul connect envoy -gateway=ingress`";
+pub const API_GATEWAY: &str =
+    "the built-in proxy cannot run an API gateway; use `consul connect envoy -gateway=api`";
 
 /// An unsupported setting. Its `Display` is one line with the effect and the remedy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -83,8 +85,10 @@ pub fn unsupported(plan: &Plan) -> BTreeSet<Unsupported> {
 
 /// Returns the reason that the built-in proxy closes every connection of `chain`.
 pub fn closed_reason(plan: &Plan, chain: &FilterChain) -> Option<String> {
-    if plan.kind == ProxyKind::IngressGateway {
-        return Some(INGRESS_GATEWAY.to_owned());
+    match plan.kind {
+        ProxyKind::IngressGateway => return Some(INGRESS_GATEWAY.to_owned()),
+        ProxyKind::ApiGateway => return Some(API_GATEWAY.to_owned()),
+        ProxyKind::Sidecar | ProxyKind::MeshGateway | ProxyKind::TerminatingGateway => {}
     }
     let is_passthrough = match &chain.forwarding {
         Forwarding::Closed { reason } => return Some(reason.clone()),
@@ -104,6 +108,7 @@ pub fn closed_reason(plan: &Plan, chain: &FilterChain) -> Option<String> {
     match chain.tls.as_ref()? {
         DownstreamTls::Mutual { .. } => None,
         DownstreamTls::Server { .. } | DownstreamTls::Sds { .. } => Some(INGRESS_GATEWAY.into()),
+        DownstreamTls::Certificates { .. } => Some(API_GATEWAY.into()),
     }
 }
 

@@ -29,7 +29,8 @@ pub use endpoint_list::{Endpoint, EndpointList, Health};
 pub use endpoints::{Endpoints, EndpointsDelta, EndpointsQuery, UpstreamError};
 pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
 pub use listener::{
-    Authorization, ChainMatch, Direction, DownstreamTls, FilterChain, Forwarding, Listener,
+    Authorization, Certificate, CertificateSource, ChainMatch, Direction, DownstreamTls,
+    FilterChain, Forwarding, Listener,
 };
 pub use update::{Acknowledgement, DecodeError, DeltaCodec, Leaf, Message, StreamError, Update};
 
@@ -63,6 +64,7 @@ pub enum ProxyKind {
     MeshGateway,
     TerminatingGateway,
     IngressGateway,
+    ApiGateway,
 }
 
 /// The subject of a leaf certificate.
@@ -124,7 +126,7 @@ impl Plan {
             DownstreamTls::Mutual { identity, .. } | DownstreamTls::Server { identity, .. } => {
                 Some(identity)
             }
-            DownstreamTls::Sds { .. } => None,
+            DownstreamTls::Sds { .. } | DownstreamTls::Certificates { .. } => None,
         });
         let upstream = self.clusters.values().filter_map(|cluster| match cluster.tls.as_ref()? {
             UpstreamTls::Mutual { identity, .. } => Some(identity),

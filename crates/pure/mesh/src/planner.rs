@@ -21,6 +21,7 @@ mod endpoints;
 mod builder;
 mod chain;
 mod clusters;
+mod locality;
 
 mod exposed;
 mod public_listener;
@@ -28,6 +29,7 @@ mod upstreams;
 
 mod transparent;
 
+mod api_gateway;
 mod gateway;
 mod ingress_gateway;
 mod mesh_gateway;
@@ -36,7 +38,8 @@ mod terminating_gateway;
 mod ipv6;
 
 use model::{
-    ServiceKind, Str, acl::Required, intention::Service, mesh::central_config::merge_central_config,
+    ServiceKind, Str, acl::Required, catalog::Locality, intention::Service,
+    mesh::central_config::merge_central_config,
 };
 use serde::{Deserialize, Serialize};
 use state::{
@@ -102,7 +105,7 @@ pub enum PlanError {
     /// No service has this ID, or it is not a proxy.
     #[error("proxy {id:?} is not registered on node {node:?}")]
     ProxyNotRegistered { node: Str, id: Str },
-    #[error("proxies of kind {0:?} are not supported; use an ingress gateway")]
+    #[error("the servers do not support proxies of kind {0:?}; upgrade them")]
     UnsupportedKind(Str),
     #[error("the cluster has no certificate authority yet")]
     CaNotInitialized,
@@ -184,6 +187,7 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     if reader.missing_permission(&access.required_permission()).is_some() {
         return Err(PlanError::Denied(access));
     }
+    let is_built_in = query.implementation == Implementation::BuiltIn;
     let (kind, add_listeners): (_, fn(&mut Builder<'_>, &LocalProxy)) = match service.kind {
         ServiceKind::ConnectProxy => (ProxyKind::Sidecar, plan_sidecar),
         ServiceKind::MeshGateway => (ProxyKind::MeshGateway, mesh_gateway::plan),
@@ -191,18 +195,23 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
             (ProxyKind::TerminatingGateway, terminating_gateway::plan)
         }
         ServiceKind::IngressGateway => (ProxyKind::IngressGateway, ingress_gateway::plan),
+        ServiceKind::ApiGateway if is_built_in => {
+            (ProxyKind::ApiGateway, api_gateway::plan_for_built_in)
+        }
+        ServiceKind::ApiGateway => (ProxyKind::ApiGateway, api_gateway::plan),
         _ => return Err(PlanError::UnsupportedKind(service.kind.as_str().into())),
     };
-    let is_built_in = query.implementation == Implementation::BuiltIn;
     let mut builder =
         Builder::new(reader, kind, own, &query.datacenter, query.default, is_built_in)
             .ok_or(PlanError::CaNotInitialized)?;
     builder.configure(&service.proxy, &proxy.service.proxy);
+    builder.locality =
+        Locality::inherited(service.locality.as_ref(), node.locality.as_ref()).cloned();
     add_listeners(&mut builder, &proxy);
     ipv6::extend_listeners(&mut builder.plan, &proxy, is_built_in);
 
     // Sidecars and terminating gateways have already closed the chains of each protected service.
-    if matches!(kind, ProxyKind::MeshGateway | ProxyKind::IngressGateway) {
+    if matches!(kind, ProxyKind::MeshGateway | ProxyKind::IngressGateway | ProxyKind::ApiGateway) {
         builder.close_if_registration_is_unenforced();
     }
     Ok(builder.plan)

@@ -4,11 +4,14 @@ use std::time::Duration;
 
 use model::{
     Str,
-    config_entry::{HashPolicy, HeaderModifiers, HttpRouteMatch, RequestNormalization},
+    config_entry::{
+        HashPolicy, HeaderModifiers, HttpRouteMatch, JwtRequirement, RequestNormalization,
+    },
 };
 use serde::{Deserialize, Serialize};
 
 use super::cluster::Protocol;
+use crate::jwt::Provider;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -24,6 +27,9 @@ pub struct Http {
     pub normalization: Option<RequestNormalization>,
     /// `envoy_listener_tracing_json`.
     pub tracing_json: Option<Str>,
+    /// The providers that [`Route::jwt`] names. Only an API gateway has a list.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jwt_providers: Option<Vec<Provider>>,
 }
 
 /// Treatment of `x-forwarded-client-cert` in the forwarded request.
@@ -54,7 +60,7 @@ pub struct VirtualHost {
 pub struct Route {
     /// The default matches every request.
     pub matching: HttpRouteMatch,
-    /// Never empty.
+    /// Empty only with a `failure`.
     pub clusters: Vec<WeightedCluster>,
     /// Replacement for the matched prefix of the path. If empty, the path is not rewritten.
     pub prefix_rewrite: Str,
@@ -72,6 +78,12 @@ pub struct Route {
     pub request_headers: HeaderModifiers,
     pub response_headers: HeaderModifiers,
     pub hash_policies: Vec<HashPolicy>,
+    /// An API gateway's requirements. A request that does not meet all of them gets 403.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jwt: Vec<JwtRequirement>,
+    /// The reason for which an API gateway responds with 503 instead of forwarding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -109,6 +121,7 @@ impl Http {
             client_cert_header: ClientCertHeader::Sanitize,
             normalization: None,
             tracing_json: None,
+            jwt_providers: None,
         }
     }
 }

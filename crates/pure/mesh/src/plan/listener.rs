@@ -2,7 +2,11 @@
 
 use std::{collections::BTreeSet, net::IpAddr, time::Duration};
 
-use model::{PeerName, Str, config_entry::MeshDirectionalTls, intention::Service};
+use model::{
+    PeerName, Str,
+    config_entry::{MeshDirectionalTls, PrivateKey},
+    intention::Service,
+};
 use serde::{Deserialize, Serialize};
 
 use super::{Identity, http::Http};
@@ -87,6 +91,26 @@ pub enum DownstreamTls {
     Server { identity: Identity, parameters: MeshDirectionalTls },
     /// An ingress listener whose certificate comes from the operator's SDS server.
     Sds { cluster: Str, resource: Str, parameters: MeshDirectionalTls },
+    /// An API gateway's listener, which presents the certificate for the client's server name, or
+    /// else the first.
+    Certificates { certificates: Vec<Certificate>, parameters: MeshDirectionalTls },
+}
+
+/// A certificate from a config entry.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Certificate {
+    /// `KIND/PARTITION/NAMESPACE/NAME`.
+    pub name: Str,
+    pub source: CertificateSource,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CertificateSource {
+    /// PEM text. A plan has it only if its reader may also read the `inline-certificate` entry.
+    Inline { chain: Str, key: PrivateKey },
+    /// Paths on the gateway's machine.
+    Files { chain: Str, key: Str },
 }
 
 /// The intentions that decide each connection or, with [`Forwarding::Http`], each request.

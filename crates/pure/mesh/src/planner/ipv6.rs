@@ -51,7 +51,12 @@ fn ipv6_address(kind: ProxyKind, listener: &Listener, proxy: &LocalProxy) -> Opt
             opaque::text(config, "bind_address").is_some(),
             listener.filter_chains.iter().any(|chain| chain.authorization.is_some()),
         ),
-        _ => (gateway::has_bind_addresses(config), kind != ProxyKind::IngressGateway),
+        ProxyKind::IngressGateway | ProxyKind::ApiGateway => {
+            (gateway::has_bind_addresses(config), false)
+        }
+        ProxyKind::MeshGateway | ProxyKind::TerminatingGateway => {
+            (gateway::has_bind_addresses(config), true)
+        }
     };
     let wan = service.tagged_addresses.get("wan").map(|wan| &wan.address);
     let wan = wan.or_else(|| node.tagged_addresses.get("wan")).filter(|_| serves_peers);

@@ -18,11 +18,11 @@ use model::PeerName;
 use super::{
     access_log::AccessLogs,
     chain_match::Conditions,
-    client_cert, cluster, http,
+    client_cert, cluster, gateway_certificate, http,
     output::Output,
     rbac::{self, Layer},
     revocations::Revocations,
-    route,
+    route, route_jwt,
     secrets::{self, Secrets},
     tls,
 };
@@ -156,7 +156,8 @@ impl<'a> ListenerRenderer<'a> {
             }
             Forwarding::Http(settings) => {
                 let socket = self.transport_socket(chain, settings.protocol)?;
-                let (rbac, metadata) = self.authorization(chain, Layer::Http);
+                let (mut rbac, metadata) = self.authorization(chain, Layer::Http);
+                rbac.extend(route_jwt::filters(settings, self.output));
                 route::render(settings, self.output);
                 filters.push(http::filter(settings, stat_prefix, rbac, &self.logs, self.output));
                 (socket, metadata)
@@ -199,14 +200,23 @@ impl<'a> ListenerRenderer<'a> {
                 };
                 let owner = owner.unwrap_or(&chain.stat_prefix);
                 let callers = secrets::add_callers(owner, validator, self.output);
-                tls::downstream(certificate, Some(&callers), plan.tls.incoming.as_ref(), protocol)
+                tls::downstream(
+                    vec![certificate],
+                    Some(&callers),
+                    plan.tls.incoming.as_ref(),
+                    protocol,
+                )
             }
             DownstreamTls::Server { identity, parameters } => {
-                tls::downstream(leaf(identity)?, None, Some(parameters), protocol)
+                tls::downstream(vec![leaf(identity)?], None, Some(parameters), protocol)
             }
             DownstreamTls::Sds { cluster, resource, parameters } => {
                 let certificate = tls::operator_secret(cluster, resource);
-                tls::downstream(certificate, None, Some(parameters), protocol)
+                tls::downstream(vec![certificate], None, Some(parameters), protocol)
+            }
+            DownstreamTls::Certificates { certificates, parameters } => {
+                let certificates = gateway_certificate::add_all(certificates, self.output)?;
+                tls::downstream(certificates, None, Some(parameters), protocol)
             }
         }))
     }

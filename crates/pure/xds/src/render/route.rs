@@ -3,8 +3,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use mesh::{
+    jwt::Provider,
     plan::{Http, Route, VirtualHost, WeightedCluster},
-    request::route_problem,
+    request::{DOT_SEGMENT_PATTERN, route_problem},
 };
 use model::{
     Str,
@@ -15,6 +16,7 @@ use super::{
     format::{invalid_variable, is_token},
     matcher,
     output::Output,
+    route_jwt,
 };
 use crate::{
     proto::{
@@ -28,6 +30,7 @@ use crate::{
 const MAX_HEADER_BYTES: usize = 16_384;
 /// Envoy's limit on the headers that one route adds.
 const MAX_ADDED_HEADERS: usize = 1000;
+const INVALID_ROUTE: &str = "the route's configuration is invalid; see the agent's log\n";
 const STATUS_CONDITION: &str = "retriable-status-codes";
 
 /// The headers to add and the names to remove.
@@ -35,6 +38,7 @@ type Headers = (Vec<HeaderValueOption>, Vec<String>);
 
 struct RouteRenderer<'a> {
     name: &'a str,
+    jwt_providers: Option<&'a [Provider]>,
     output: &'a mut Output,
 }
 
@@ -44,7 +48,7 @@ pub(super) fn render(http: &Http, output: &mut Output) {
     if output.resources.get(ResourceType::Route, name).is_some() {
         return;
     }
-    let mut renderer = RouteRenderer { name, output };
+    let mut renderer = RouteRenderer { name, jwt_providers: http.jwt_providers.as_deref(), output };
     let mut seen = BTreeSet::new();
     let hosts = http.virtual_hosts.iter().filter_map(|host| renderer.virtual_host(host, &mut seen));
     let message =
@@ -71,7 +75,10 @@ impl RouteRenderer<'_> {
             Ok((request, response)) => {
                 (message.request_headers_to_add, message.request_headers_to_remove) = request;
                 (message.response_headers_to_add, message.response_headers_to_remove) = response;
-                message.routes = host.routes.iter().map(|route| self.route(route)).collect();
+                if host.routes.iter().any(|route| !route.jwt.is_empty()) {
+                    message.routes.push(deny_unresolved_paths());
+                }
+                message.routes.extend(host.routes.iter().map(|route| self.route(route)));
             }
             Err(problem) => {
                 message.routes = vec![self.failing(&HttpRouteMatch::default(), &problem)]
@@ -81,6 +88,10 @@ impl RouteRenderer<'_> {
     }
 
     fn route(&mut self, route: &Route) -> proto::Route {
+        if route.failure.is_some() {
+            // The plan has the warning.
+            return direct_response(&route.matching, 503, INVALID_ROUTE);
+        }
         self.forwarding(route).unwrap_or_else(|problem| self.failing(&route.matching, &problem))
     }
 
@@ -88,13 +99,7 @@ impl RouteRenderer<'_> {
     /// route would send those requests to the service of a later one.
     fn failing(&mut self, matching: &HttpRouteMatch, problem: &str) -> proto::Route {
         self.output.warn(format!("a route of {} answers 503: {problem}", self.name));
-        let body =
-            DataSource::inline("the route's configuration is invalid; see the agent's log\n");
-        proto::Route {
-            r#match: Some(route_match(&valid_conditions(matching))),
-            direct_response: Some(proto::DirectResponseAction { status: 503, body: Some(body) }),
-            ..Default::default()
-        }
+        direct_response(matching, 503, INVALID_ROUTE)
     }
 
     fn forwarding(&mut self, route: &Route) -> Result<proto::Route, String> {
@@ -133,6 +138,7 @@ impl RouteRenderer<'_> {
             r#match: Some(route_match(&route.matching)),
             route: Some(action),
             direct_response: None,
+            typed_per_filter_config: route_jwt::rules(&route.jwt, self.jwt_providers)?,
             request_headers_to_add: request.0,
             request_headers_to_remove: request.1,
             response_headers_to_add: response.0,
@@ -192,6 +198,21 @@ impl RouteRenderer<'_> {
         }
         Ok((added, remove.iter().map(Str::to_string).collect()))
     }
+}
+
+fn direct_response(matching: &HttpRouteMatch, status: u32, body: &str) -> proto::Route {
+    let body = Some(DataSource::inline(body));
+    proto::Route {
+        r#match: Some(route_match(&valid_conditions(matching))),
+        direct_response: Some(proto::DirectResponseAction { status, body }),
+        ..Default::default()
+    }
+}
+
+/// Denies the paths in which `..;` remains, which a backend may resolve to a protected one.
+fn deny_unresolved_paths() -> proto::Route {
+    let matching = HttpRouteMatch { path_regex: DOT_SEGMENT_PATTERN.into(), ..Default::default() };
+    direct_response(&matching, 403, "the path has a dot segment with parameters\n")
 }
 
 fn is_one_line(text: &str) -> bool {

@@ -101,7 +101,7 @@ fn files(ca: &str, cert: &str, key: &str, sni: &str) -> Result<CommonTlsContext,
 /// Returns the socket of a filter chain. With the secret `callers`, it requires a client
 /// certificate.
 pub(super) fn downstream(
-    certificate: SdsSecretConfig,
+    certificates: Vec<SdsSecretConfig>,
     callers: Option<&str>,
     settings: Option<&MeshDirectionalTls>,
     protocol: Protocol,
@@ -114,7 +114,7 @@ pub(super) fn downstream(
     let context = DownstreamTlsContext {
         common_tls_context: Some(CommonTlsContext {
             tls_params: settings.map(parameters),
-            tls_certificate_sds_secret_configs: vec![certificate],
+            tls_certificate_sds_secret_configs: certificates,
             validation_context_sds_secret_config: callers.map(secret),
             alpn_protocols,
             ..Default::default()

@@ -9,12 +9,13 @@ use crate::cluster::Cluster;
 #[tokio::test]
 async fn stores_ineffective_entry_with_warning() {
     let cluster = Cluster::with_config("").await;
-    let entry = json!({"Kind": "tcp-route", "Name": "edge", "Services": [{"Name": "db"}]});
+    let entry = json!({"Kind": "tcp-route", "Name": "edge", "Services": [{"Name": "db"}],
+        "Parents": [{"Name": "gateway", "Partition": "other"}]});
     let written = cluster.put("/v1/config", &entry.to_string()).await;
     assert_eq!((written.status, &*written.body), (200, "true"));
     assert_eq!(
         written.headers["x-consul-warning"],
-        "tcp-route \"edge\" is stored and has no effect: this version has no API gateway; use an ingress gateway"
+        "tcp-route \"edge\" has no effect on a gateway in another partition; write it in the gateway's partition"
     );
     let listed = cluster.get("/v1/config/tcp-route").await.json();
     assert_eq!(listed[0]["Services"][0]["Name"], "db");

@@ -1,0 +1,100 @@
+//! The certificates of an API gateway's listeners, as secrets.
+//!
+//! One TLS context lists them all, and Envoy chooses among them by SNI. Filter chains could not,
+//! because only Envoy can read the names in a file. It also watches the files of a secret.
+
+use mesh::plan::{Certificate, CertificateSource};
+use x509_parser::public_key::PublicKey;
+
+use super::{output::Output, tls};
+use crate::{
+    proto::{DataSource, SdsSecretConfig, Secret, TlsCertificate},
+    resource::ResourceType,
+};
+
+/// Adds the certificates that Envoy can serve, and refers to them. Fails if there is none.
+pub(super) fn add_all(
+    certificates: &[Certificate],
+    output: &mut Output,
+) -> Result<Vec<SdsSecretConfig>, &'static str> {
+    let mut references = Vec::new();
+    for Certificate { name, source } in certificates {
+        match message(source) {
+            Ok(certificate) => {
+                let tls_certificate = Some(certificate);
+                let secret =
+                    Secret { name: name.to_string(), tls_certificate, validation_context: None };
+                output.add(ResourceType::Secret, name, &secret);
+                references.push(tls::secret(name));
+            }
+            Err(problem) => output.warn(format!("{name:?} is not served: {problem}")),
+        }
+    }
+    if references.is_empty() { Err("it has no usable certificate") } else { Ok(references) }
+}
+
+fn message(source: &CertificateSource) -> Result<TlsCertificate, &'static str> {
+    let (chain, key) = match source {
+        CertificateSource::Inline { chain, key } => {
+            check_leaf(chain)?;
+            (DataSource::inline(&**chain), DataSource::inline(key.expose()))
+        }
+        CertificateSource::Files { chain, key } => {
+            // Envoy's rejection would quote a key that was given in place of its path.
+            let is_path = |text: &str| text.contains('/') && !text.contains(['\0', '\n']);
+            if !is_path(chain) || !is_path(key) {
+                return Err("Certificate and PrivateKey must be paths that include a directory");
+            }
+            (DataSource::file(chain), DataSource::file(key))
+        }
+    };
+    Ok(TlsCertificate { certificate_chain: Some(chain), private_key: Some(key) })
+}
+
+/// Checks what Envoy requires beyond a matching key, which the leader has verified.
+fn check_leaf(chain: &str) -> Result<(), &'static str> {
+    const INVALID: &str = "it is not a valid certificate; replace it";
+    let blocks = pem::parse_many(chain).map_err(|_| INVALID)?;
+    let block = blocks.iter().find(|block| block.tag() == "CERTIFICATE").ok_or(INVALID)?;
+    let (_, leaf) = x509_parser::parse_x509_certificate(block.contents()).map_err(|_| INVALID)?;
+    if !matches!(leaf.public_key().parsed(), Ok(PublicKey::RSA(_) | PublicKey::EC(_))) {
+        return Err("Envoy needs an RSA or ECDSA key; replace the certificate");
+    }
+    let has_name = matches!(leaf.subject_alternative_name(), Ok(Some(_)))
+        || leaf.subject().iter_common_name().next().is_some();
+    if has_name { Ok(()) } else { Err("it names no host; add a subject alternative name") }
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+
+    use super::*;
+
+    #[test]
+    fn leaf_needs_a_name_and_a_key_that_envoy_supports() {
+        let check = |names: &[String], key: &KeyPair| {
+            let mut params = CertificateParams::new(names).unwrap();
+            params.distinguished_name = DistinguishedName::new();
+            let der = params.self_signed(key).unwrap().der().to_vec();
+            check_leaf(&pem::encode(&pem::Pem::new("CERTIFICATE", der)))
+        };
+        let names = ["shop.example".to_owned()];
+        let ecdsa = KeyPair::generate().unwrap();
+        let ed25519 = KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
+        assert_eq!(check(&names, &ecdsa), Ok(()));
+        assert!(check(&[], &ecdsa).unwrap_err().contains("names no host"));
+        assert!(check(&names, &ed25519).unwrap_err().contains("RSA or ECDSA"));
+        assert!(check_leaf("text").is_err());
+    }
+
+    #[test]
+    fn key_in_place_of_its_path_reaches_neither_envoy_nor_a_warning() {
+        let source =
+            CertificateSource::Files { chain: "/a.pem".into(), key: "KEY\nse/cret".into() };
+        let mut output = Output::default();
+        assert!(add_all(&[Certificate { name: "shop".into(), source }], &mut output).is_err());
+        assert!(output.resources.of(ResourceType::Secret).is_empty());
+        assert!(!output.warnings.first().unwrap().contains("cret"));
+    }
+}
