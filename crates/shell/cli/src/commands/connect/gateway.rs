@@ -21,6 +21,7 @@ pub(super) enum GatewayKind {
     Mesh,
     Terminating,
     Ingress,
+    Api,
 }
 
 impl GatewayKind {
@@ -30,6 +31,7 @@ impl GatewayKind {
             Self::Mesh => "mesh-gateway",
             Self::Terminating => "terminating-gateway",
             Self::Ingress => "ingress-gateway",
+            Self::Api => "api-gateway",
         }
     }
 }
@@ -130,8 +132,8 @@ impl GatewayFlags {
         set.string(
             &mut self.gateway,
             "gateway",
-            "Run a gateway of this kind instead of a sidecar: mesh, terminating or ingress. \
-             An ingress gateway requires Envoy.",
+            "Run a gateway of this kind instead of a sidecar: mesh, terminating, ingress or api. \
+             Ingress and API gateways require Envoy.",
         );
         set.switch(&mut self.mesh_gateway, "mesh-gateway", "Deprecated form of -gateway=mesh.");
         set.string(
@@ -203,8 +205,8 @@ impl GatewayFlags {
             (_, true) => Err(Failure::new("Only one of -gateway and -mesh-gateway can be given")),
             ("terminating", _) => Ok(Some(GatewayKind::Terminating)),
             ("ingress", _) => Ok(Some(GatewayKind::Ingress)),
-            ("api", _) => Err(Failure::new("API gateways are not supported; use -gateway=ingress")),
-            _ => Err(Failure::new("-gateway must be mesh, terminating or ingress")),
+            ("api", _) => Ok(Some(GatewayKind::Api)),
+            _ => Err(Failure::new("-gateway must be mesh, terminating, ingress or api")),
         }
     }
 
@@ -242,13 +244,16 @@ impl GatewayFlags {
             "Kind": kind, "ID": gateway.id, "Name": gateway.service,
             "Address": lan.host, "Port": lan.port,
             "TaggedAddresses": tagged.map(|(tag, address)| (tag, address.to_json())).collect::<Value>(),
-            "Check": {
+        });
+        // An API gateway listens only on the ports of its config entry.
+        if gateway.kind != GatewayKind::Api {
+            body["Check"] = json!({
                 "Name": format!("{kind} listening"),
                 "TCP": lan.or_loopback().to_string(),
                 "Interval": "10s",
                 "DeregisterCriticalServiceAfter": self.deregister_after,
-            },
-        });
+            });
+        }
         if self.expose_servers {
             body["Meta"] = json!({"consul-wan-federation": "1"});
         }
@@ -354,6 +359,12 @@ mod tests {
     }
 
     #[test]
+    fn api_gateway_has_no_check_of_its_port() {
+        let body = register("-gateway=api").unwrap();
+        assert_eq!((&body["Kind"], &body["Check"]), (&json!("api-gateway"), &Value::Null));
+    }
+
+    #[test]
     fn binds_tagged_addresses_only_if_both_are_local() {
         let body = register("-gateway=mesh -address={{GetPrivateIP}}:1 -wan-address=[fd00::5]:2");
         let body = body.unwrap();
@@ -380,7 +391,7 @@ mod tests {
             ("-gateway=mesh -wan-address={{GetPublicIP}}:1", "matches no address"),
             ("-gateway=mesh -mesh-gateway", "Only one of"),
             ("-gateway=ingress -expose-servers", "requires -gateway=mesh"),
-            ("-gateway=api", "not supported"),
+            ("-gateway=egress", "ingress or api"),
             ("-gateway=other", "must be mesh"),
         ] {
             let error = register(line).unwrap_err();

@@ -12,7 +12,7 @@ mod web_server;
 use std::num::NonZeroUsize;
 use std::thread::available_parallelism;
 
-use mesh::builtin::INGRESS_GATEWAY;
+use mesh::builtin::{API_GATEWAY, INGRESS_GATEWAY};
 use proxy_session::{
     AgentClient, ProxySource, Registration, Session, SessionError, TokenStatus, Transport,
 };
@@ -253,6 +253,9 @@ impl Proxy {
     }
 
     fn check_gateway_flags(&self, kind: GatewayKind) -> Result<(), Failure> {
+        if kind == GatewayKind::Api {
+            return Err(Failure::new(format!("Invalid -gateway: {API_GATEWAY}")));
+        }
         if kind == GatewayKind::Ingress {
             return Err(Failure::new(format!("Invalid -gateway: {INGRESS_GATEWAY}")));
         }
