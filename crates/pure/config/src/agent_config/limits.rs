@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::request_limits::RequestLimits;
 use crate::error::ConfigError;
-use crate::read::{duration, duration_at_least, non_negative_int};
+use crate::read::{duration, duration_at_least, is_enabled, non_negative_int};
 use crate::settings::Settings;
 
 /// Upper bound for the configurable value size, in bytes. A value must fit in one Raft log entry.
@@ -40,7 +40,7 @@ pub struct Limits {
     pub requests: RequestLimits,
 }
 
-/// Timeouts from the `performance` section.
+/// Settings from the `performance` section.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Performance {
     /// `raft_multiplier`: factor for Raft's heartbeat and election timeouts, from 1 to 10.
@@ -55,6 +55,7 @@ pub struct Performance {
     /// `grpc_keepalive_timeout`: time to wait for the ping's acknowledgement; at least 1 s, 20 s by
     /// default.
     pub grpc_keepalive_timeout: Duration,
+    pub enable_xds_load_balancing: bool,
 }
 
 /// Graceful-leave behavior on SIGTERM and SIGINT.
@@ -108,6 +109,10 @@ impl Performance {
             rpc_hold_timeout: duration(settings, "performance.rpc_hold_timeout")?,
             grpc_keepalive_interval: keepalive("performance.grpc_keepalive_interval")?,
             grpc_keepalive_timeout: keepalive("performance.grpc_keepalive_timeout")?,
+            enable_xds_load_balancing: is_enabled(
+                settings,
+                "performance.enable_xds_load_balancing",
+            ),
         })
     }
 }

@@ -107,7 +107,10 @@ pub(super) const KEYS: &[Key] = &[
         "Time to wait for a gRPC keepalive acknowledgement. The minimum is 1s.",
     )
     .default("20s"),
-    key("performance.enable_xds_load_balancing", Bool, "Balances xDS streams across servers.")
-        .default("true")
-        .unimplemented("xDS load balancing"),
+    key(
+        "performance.enable_xds_load_balancing",
+        Bool,
+        "Moves proxies without an agent away from a server that has more than its share of them.",
+    )
+    .default("true"),
 ];
