@@ -37,6 +37,10 @@ pub struct ProxyStatus {
     /// cannot report its failure there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<Box<WithdrawnProxy>>,
+    /// For a proxy without an agent, the node name of the server that holds or last held its
+    /// stream. Such a proxy has no configuration check, so it gets calls despite a `problem`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub server: Option<String>,
 }
 
 /// The names of a proxy that the catalog lacks.
@@ -126,6 +130,7 @@ impl ProxyStatus {
             .chain(withdrawn.flat_map(|it| [&mut it.name, &mut it.kind, &mut it.service]))
             .chain([&mut self.software])
             .chain(&mut self.problem)
+            .chain(&mut self.server)
             .chain(&mut self.warnings)
             .chain(&mut self.hidden_upstreams);
         for text in texts.filter(|text| text.len() > Self::MAX_TEXT_BYTES) {
@@ -143,6 +148,7 @@ impl ProxyStatus {
             .chain(self.withdrawn.iter().flat_map(|it| [&it.name, &it.kind, &it.service]))
             .chain([&self.software])
             .chain(&self.problem)
+            .chain(&self.server)
             .chain(&self.warnings)
             .chain(&self.hidden_upstreams)
             .map(String::len)
