@@ -52,6 +52,7 @@ pub mod catalog;
 pub mod config_entry;
 pub mod connect;
 pub mod coordinate;
+pub mod envoy_extension;
 pub mod event;
 pub mod import_quota;
 pub mod intention;

@@ -8,8 +8,9 @@
 //! [`crate::Store::apply`] enforces are part of the log's meaning, and stay there.
 
 use model::{
-    KvEntry, Scope, TxnOperation,
+    ConfigEntry, KvEntry, Scope, TxnOperation,
     agent::{validate_instance, validate_instance_meta},
+    envoy_extension::validate_arguments,
     txn::{CatalogVerb, KvVerb, MAX_OPERATIONS},
 };
 
@@ -53,7 +54,8 @@ impl Command {
             }
             Self::ConfigPut { tenancy, entry, .. } => {
                 entry.set_tenancy(tenancy);
-                entry.normalize().map_err(invalid)
+                entry.normalize().map_err(invalid)?;
+                validate_extensions(entry)
             }
             Self::ServiceExportPut { export, .. } => {
                 validate_resource_name(&export.name)?;
@@ -227,6 +229,15 @@ fn require_field(label: &str, value: &str) -> Result<(), ValidationError> {
 
 fn reject(problem: Option<String>) -> Result<(), ValidationError> {
     problem.map_or(Ok(()), |text| Err(ValidationError::Invalid(text)))
+}
+
+fn validate_extensions(entry: &ConfigEntry) -> Result<(), ValidationError> {
+    let extensions = match entry {
+        ConfigEntry::ProxyDefaults(defaults) => &defaults.envoy_extensions,
+        ConfigEntry::ServiceDefaults(defaults) => &defaults.envoy_extensions,
+        _ => return Ok(()),
+    };
+    validate_arguments(extensions).map_err(invalid)
 }
 
 fn invalid(error: impl std::fmt::Display) -> ValidationError {

@@ -47,7 +47,7 @@ pub struct AccessLogs {
 pub struct EnvoyExtension {
     /// Name of a built-in Consul extension, such as `builtin/lua`.
     pub name: Str,
-    /// If `true`, a proxy receives no configuration when the extension cannot be applied.
+    /// If `true`, the listeners that the extension is for close when it cannot be applied.
     pub required: bool,
     /// Opaque extension settings. Serialized as `null` when absent.
     pub arguments: Option<Map<String, Value>>,

@@ -3,7 +3,7 @@
 use syntax::decoder::{Fields, Problem};
 
 use super::reading::{read_bool, read_opaque_object};
-use crate::catalog::EnvoyExtension;
+use crate::{catalog::EnvoyExtension, envoy_extension::find_malformed_constraint};
 
 const BUILTIN_EXTENSIONS: [&str; 6] = [
     "builtin/aws/lambda",
@@ -13,10 +13,6 @@ const BUILTIN_EXTENSIONS: [&str; 6] = [
     "builtin/property-override",
     "builtin/wasm",
 ];
-
-/// Version constraint operators. Two-character operators come first, so that `>=` is matched before
-/// `>`.
-const CONSTRAINT_OPERATORS: [&str; 7] = ["!=", ">=", "<=", "~>", "=", ">", "<"];
 
 pub(super) fn read_extensions(
     fields: &mut Fields<'_, '_>,
@@ -31,7 +27,8 @@ pub(super) fn read_extensions(
     })
 }
 
-/// Validates extension names and version constraints. Arguments are not checked.
+/// Validates extension names and version constraints. Arguments are checked only when an entry is
+/// submitted, so that stored entries stay readable.
 pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
     let problem = |(i, extension): (usize, &EnvoyExtension)| {
         let EnvoyExtension { name, envoy_version, consul_version, .. } = extension;
@@ -51,52 +48,4 @@ pub(super) fn extension_problems(extensions: &[EnvoyExtension]) -> Vec<String> {
         }
     };
     extensions.iter().enumerate().filter_map(problem).collect()
-}
-
-/// Returns the first malformed part of a comma-separated version constraint.
-fn find_malformed_constraint(text: &str) -> Option<&str> {
-    let is_constraint = |part: &&str| {
-        let part = part.trim();
-        let version = CONSTRAINT_OPERATORS
-            .iter()
-            .find_map(|operator| part.strip_prefix(operator))
-            .unwrap_or(part);
-        is_version(version.trim_start())
-    };
-    if text.is_empty() { None } else { text.split(',').find(|part| !is_constraint(part)) }
-}
-
-/// Returns `true` for dot-separated integers with optional pre-release and build parts, such as
-/// `1.2` or `v1.2.3-beta1+build`.
-fn is_version(text: &str) -> bool {
-    let text = text.strip_prefix('v').unwrap_or(text);
-    let (text, build) = text.split_once('+').map_or((text, None), |(rest, b)| (rest, Some(b)));
-    let end = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (numbers, release) = text.split_at(end);
-    let is_label = |label: &str| {
-        !label.is_empty() && label.chars().all(|c| c.is_ascii_alphanumeric() || "-~".contains(c))
-    };
-    let are_labels = |labels: &str| labels.split('.').all(is_label);
-    numbers.split('.').all(|number| !number.is_empty())
-        && (release.is_empty() || are_labels(release.strip_prefix('-').unwrap_or(release)))
-        && build.is_none_or(are_labels)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::find_malformed_constraint;
-
-    #[test]
-    fn constraint_syntax_matches_consul() {
-        for good in
-            ["", "1", ">= 1.15.0", "~>1.2, != v1.2.3-beta.1", "=1.0.0+ent", " < 2 ", "1.2rc1"]
-        {
-            assert_eq!(find_malformed_constraint(good), None, "{good}");
-        }
-        for (bad, part) in
-            [("x", "x"), (">= 1, ", " "), ("1..2", "1..2"), ("=> 1", "=> 1"), ("1.-", "1.-")]
-        {
-            assert_eq!(find_malformed_constraint(bad), Some(part));
-        }
-    }
 }

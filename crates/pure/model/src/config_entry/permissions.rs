@@ -7,6 +7,7 @@ use super::{
 use crate::{
     ServiceName, Str, Tenancy,
     acl::{Access, Names, Permission, Required, Resource},
+    catalog::EnvoyExtension,
 };
 
 /// Name of an entry kind that has no Rust type in this crate.
@@ -55,6 +56,14 @@ pub fn required_to_write(tenancy: &Tenancy, entry: &ConfigEntry) -> Required {
         ConfigEntry::ServiceSplitter(splitter) => {
             let targets = splitter.splits.iter();
             targets.map(|target| (&target.service, &target.namespace, &target.partition)).collect()
+        }
+        // Lua and Wasm run with the proxy's access to its machine, which is more than control of
+        // one service should grant.
+        ConfigEntry::ServiceDefaults(defaults)
+            if defaults.envoy_extensions.iter().any(EnvoyExtension::runs_code) =>
+        {
+            let on_mesh = entry_permission(tenancy, Mesh::KIND, &empty, Access::Write);
+            return Required::All(vec![on_entry, on_mesh]);
         }
         _ => return on_entry,
     };
@@ -108,6 +117,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn extension_that_runs_code_requires_mesh_write() {
+        let tenancy = Tenancy::default();
+        let required = |name: &str| {
+            let extensions = json!([{"Name": name}]);
+            let entry =
+                json!({"Kind": "service-defaults", "Name": "web", "EnvoyExtensions": extensions});
+            required_to_write(&tenancy, &ConfigEntry::decode(&entry).unwrap())
+        };
+        let service = Permission::named(Resource::Service, Access::Write, &tenancy, &"web".into());
+        assert_eq!(required("builtin/ext-authz"), service);
+        let both =
+            Required::All(vec![service, required_to_delete(&tenancy, Mesh::KIND, &"mesh".into())]);
+        assert_eq!(required("builtin/lua"), both);
+        assert_eq!(required("builtin/wasm"), both);
+    }
 
     #[test]
     fn write_requires_read_on_routing_targets() {

@@ -1,0 +1,169 @@
+//! The changes that an extension makes to a proxy.
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::{ServiceName, Str, Tenancy};
+
+/// The places at which a configuration names the cluster of its [`Server`], as JSON pointers.
+const CLUSTER_POINTERS: [&str; 4] = [
+    "/grpc_service/envoy_grpc/cluster_name",
+    "/common_config/grpc_service/envoy_grpc/cluster_name",
+    "/http_service/server_uri/cluster",
+    "/config/vm_config/code/remote/http_uri/cluster",
+];
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ExtensionError {
+    /// A config entry with this extension is rejected.
+    #[error("{0}")]
+    Invalid(String),
+    /// Consul may accept the extension, so it is stored, but no proxy applies it.
+    #[error("{0}")]
+    Unsupported(String),
+}
+
+/// One change, with the traffic that it is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Action {
+    pub traffic: Traffic,
+    /// The upstreams to which the change is limited. If empty, it applies to all.
+    pub upstreams: Vec<(Tenancy, ServiceName)>,
+    /// The server for which [`Change::set_cluster`] must be called.
+    pub server: Option<Server>,
+    pub change: Change,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    Inbound,
+    Outbound,
+}
+
+/// An authorization server, a log collector or the host of a Wasm module.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Server {
+    pub address: ServerAddress,
+    pub is_grpc: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ServerAddress {
+    Loopback { host: Str, port: u16 },
+    Service(Tenancy, ServiceName),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Change {
+    Filter(Box<Filter>),
+    AccessLog(EnvoyConfig),
+    Patch { resource: PatchedResource, edits: Vec<FieldEdit> },
+}
+
+/// A filter in its forms for HTTP and TCP filter chains, of which at least one is set.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Filter {
+    pub http: Option<EnvoyConfig>,
+    pub network: Option<EnvoyConfig>,
+    pub position: Position,
+}
+
+/// The place of a filter among the others, which are named as in Envoy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Position {
+    First,
+    /// After intentions, and directly before the filter that forwards the call.
+    Last,
+    BeforeFirst(Str),
+    AfterFirst(Str),
+    BeforeLast(Str),
+    AfterLast(Str),
+}
+
+/// The configuration of a filter or logger, in the JSON form of Envoy's API.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct EnvoyConfig {
+    pub name: String,
+    pub message_type: String,
+    pub fields: Map<String, Value>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PatchedResource {
+    Cluster,
+    Endpoints,
+    Listener,
+    Route,
+}
+
+/// The replacement of one field of a protobuf message.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct FieldEdit {
+    /// Field numbers, from the resource down.
+    pub path: Vec<u32>,
+    pub value: FieldValue,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FieldValue {
+    Absent,
+    EmptyMessage,
+    Varint(u64),
+    /// The bits of an `f64`.
+    Double(u64),
+    Strings(Vec<String>),
+}
+
+impl Action {
+    pub(super) const fn new(traffic: Traffic, change: Change, server: Option<Server>) -> Self {
+        Self { traffic, upstreams: Vec::new(), server, change }
+    }
+}
+
+impl Change {
+    /// Names the cluster through which Envoy reaches the action's server.
+    pub fn set_cluster(&mut self, cluster: &str) {
+        let configs = match self {
+            Self::Filter(filter) => [filter.http.as_mut(), filter.network.as_mut()],
+            Self::AccessLog(config) => [Some(config), None],
+            Self::Patch { .. } => return,
+        };
+        for config in configs.into_iter().flatten() {
+            let mut json = Value::Object(std::mem::take(&mut config.fields));
+            for pointer in CLUSTER_POINTERS {
+                if let Some(name) = json.pointer_mut(pointer) {
+                    *name = cluster.into();
+                }
+            }
+            config.fields = set_fields(json);
+        }
+    }
+}
+
+impl EnvoyConfig {
+    /// `name` is Envoy's, without the leading `envoy.`. It also names the package of `message`.
+    pub(super) fn new(name: &str, message: &str, json: Value) -> Self {
+        Self {
+            name: format!("envoy.{name}"),
+            message_type: format!("envoy.extensions.{name}.v3.{message}"),
+            fields: set_fields(json),
+        }
+    }
+
+    pub(super) fn filter(layer: &str, name: &str, message: &str, json: Value) -> Self {
+        Self::new(&format!("filters.{layer}.{name}"), message, json)
+    }
+}
+
+/// Returns the members of an object and of its nested objects that are not `null`.
+fn set_fields(json: Value) -> Map<String, Value> {
+    let Value::Object(mut fields) = json else { return Map::new() };
+    fields.retain(|_, value| !value.is_null());
+    for value in fields.values_mut().filter(|value| value.is_object()) {
+        *value = Value::Object(set_fields(value.take()));
+    }
+    fields
+}
