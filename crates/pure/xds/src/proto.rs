@@ -76,7 +76,7 @@ pub(crate) fn duration(duration: Duration) -> prost_types::Duration {
 }
 
 /// Converts a JSON object. The parser has already limited its depth.
-pub(crate) fn json_struct(object: &Map<String, Value>) -> prost_types::Struct {
+pub fn json_struct(object: &Map<String, Value>) -> prost_types::Struct {
     let fields = object.iter().map(|(key, value)| (key.clone(), json_value(value)));
     prost_types::Struct { fields: fields.collect() }
 }
