@@ -3,17 +3,17 @@
 mod ca_settings;
 mod server_name;
 mod spiffe_id;
+mod vault;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use ca_settings::{
-    CaKeyKind, CaSettings, CaSettingsError, KEY_PLACEHOLDER, PROVIDER_STATE_KEY, SigningLimit,
-};
+pub use ca_settings::{CaKeyKind, CaSettings, CaSettingsError, PROVIDER_STATE_KEY, SigningLimit};
 pub use server_name::{is_reserved_for_servers, peered_sni, service_sni};
 pub use spiffe_id::{MeshGatewayId, ServiceId, SpiffeId};
+pub use vault::{KEY_PLACEHOLDER, VaultSettings, VaultState, VaultStatus};
 
 use crate::{Secret, Str, Timestamp, shape};
 
@@ -26,7 +26,8 @@ pub struct CaRoot {
     pub id: String,
     pub name: String,
     pub serial_number: u64,
-    /// The subject key identifier, hex pairs joined by colons.
+    /// Subject key identifier of the certificate that signs leaves, which is the root or one of its
+    /// intermediates, as hex pairs joined by colons.
     #[serde(rename = "SigningKeyID")]
     pub signing_key_id: String,
     /// The cluster's trust domain without `.consul`.
@@ -65,13 +66,13 @@ pub struct CaRoots {
     pub roots: Vec<CaRoot>,
 }
 
-/// Replicated state of the built-in CA: the public roots, the active root's key and the settings.
+/// Replicated state of the CA: the public roots, the active root's key and the settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaState {
     /// The cluster's UUID, the first label of the trust domain.
     pub cluster_id: String,
     pub roots: Vec<CaRoot>,
-    /// PEM of the active root's private key.
+    /// PEM of the active root's private key; empty if Vault holds it.
     pub private_key: Secret<String>,
     /// The stored [`CaSettings::config`].
     #[serde(default = "ca_settings::default_config")]
@@ -82,11 +83,16 @@ pub struct CaState {
     /// Raft index at which the CA was initialized.
     #[serde(default)]
     pub create_index: u64,
+    /// `None` for the built-in provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vault: Option<Box<VaultState>>,
 }
 
 /// The CA configuration as returned by the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CaConfiguration {
+    #[serde(default)]
+    pub uses_vault: bool,
     pub config: BTreeMap<Str, Value>,
     /// Raft index at which the CA was initialized.
     pub create_index: u64,
@@ -110,7 +116,9 @@ impl CaState {
         let config = self.config.iter().map(|(name, value)| (name.to_string(), value.clone()));
         // The configuration was validated before it was stored, but a newer release may have stored
         // keys that this release rejects. Use the default settings in that case.
-        CaSettings::read("", &Value::Object(config.collect())).unwrap_or_default()
+        let common = CaSettings::read("", &Value::Object(config.collect())).unwrap_or_default();
+        let vault = self.vault.as_ref().map(|vault| Box::new(vault.settings.clone()));
+        CaSettings { vault, ..common }
     }
 
     /// Returns the public roots, as served by the API.

@@ -89,7 +89,8 @@ pub use apply::{
 };
 pub use apply_error::{AclApplyError, ApplyError};
 pub use apply_version::{
-    APPLY_VERSION, IMPORT_PATCHES_VERSION, UNVERIFIED_GATEWAYS_VERSION, WALL_CLOCK_VERSION,
+    APPLY_VERSION, IMPORT_PATCHES_VERSION, UNVERIFIED_GATEWAYS_VERSION, VAULT_CA_VERSION,
+    WALL_CLOCK_VERSION,
 };
 pub use archive::{
     Archive, ArchiveMeta, MAX_ARCHIVE_BYTES, MAX_STATE_BYTES, PreparedArchive, Record,

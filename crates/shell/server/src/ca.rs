@@ -87,6 +87,7 @@ impl CaManager {
             config,
             retired: BTreeMap::new(),
             create_index: 0,
+            vault: None,
         })
     }
 
@@ -325,6 +326,7 @@ mod tests {
             private_key: Secret::default(),
             config: CaSettings::default().config,
             create_index: 0,
+            vault: None,
         }
     }
 

@@ -8,6 +8,25 @@ use serde_json::{Map, Value};
 use crate::error::ConfigError;
 use crate::network::Network;
 use crate::settings::Settings;
+use crate::warning::Warning;
+
+/// The keys of `connect.ca_config` that only the Vault provider reads.
+pub(super) const VAULT_KEYS: [&str; 14] = [
+    "address",
+    "token",
+    "auth_method",
+    "namespace",
+    "root_pki_path",
+    "root_pki_namespace",
+    "intermediate_pki_path",
+    "intermediate_pki_namespace",
+    "ca_file",
+    "ca_path",
+    "cert_file",
+    "key_file",
+    "tls_server_name",
+    "tls_skip_verify",
+];
 
 /// The decision for connections that match no intention, set by `default_intention_policy`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,13 +83,15 @@ impl IntentionPolicy {
 
 impl ConnectConfig {
     pub(super) fn build(settings: &Settings) -> Result<Self, ConfigError> {
-        match settings.text("connect.ca_provider") {
-            None | Some("consul") => {}
-            Some(provider @ ("vault" | "aws-pca")) => {
+        let uses_vault = match settings.text("connect.ca_provider") {
+            None | Some("consul") => false,
+            Some("vault") => true,
+            Some(provider @ "aws-pca") => {
                 return Err(ConfigError::UnsupportedCaProvider(provider.to_owned()));
             }
             Some(other) => return Err(ConfigError::CaProvider(other.to_owned())),
-        }
+        };
+        let ca_config = collect_ca_config(settings, uses_vault);
         let key = "xds.allowed_cidrs";
         let networks = settings.strings(key).into_iter().map(|text| {
             Network::parse(text.trim()).ok_or_else(|| ConfigError::InvalidChoice {
@@ -85,7 +106,7 @@ impl ConnectConfig {
             enabled: settings.bool("connect.enabled").unwrap_or(true)
                 || settings.bool("auto_encrypt.allow_tls").unwrap_or(false),
             cluster_id: settings.text("connect.ca_config.cluster_id").map(str::to_owned),
-            ca: CaSettings::read("connect.ca_config", &collect_ca_config(settings))
+            ca: CaSettings::read_for_provider("connect.ca_config", &ca_config, uses_vault)
                 .map_err(ConfigError::CaConfig)?,
         })
     }
@@ -102,8 +123,19 @@ impl ConnectConfig {
     }
 }
 
+/// Warns about settings for Vault that the selected provider does not read.
+pub(super) fn unused_vault_settings(settings: &Settings) -> Option<Warning> {
+    if settings.text("connect.ca_provider") == Some("vault") {
+        return None;
+    }
+    let setting =
+        VAULT_KEYS.iter().find_map(|name| settings.get(&format!("connect.ca_config.{name}")))?;
+    let reason = "the built-in CA applies unless connect.ca_provider is \"vault\"".to_owned();
+    Some(Warning::ValueIgnored { key: setting.key.path, reason, origin: setting.origin.clone() })
+}
+
 /// Collects the [`CaSettings`] keys that are set or have a default.
-fn collect_ca_config(settings: &Settings) -> Value {
+fn collect_ca_config(settings: &Settings, uses_vault: bool) -> Value {
     const NAMES: [&str; 7] = [
         "intermediate_cert_ttl",
         "leaf_cert_ttl",
@@ -114,6 +146,7 @@ fn collect_ca_config(settings: &Settings) -> Value {
         "root_cert_ttl",
     ];
     let value = |name| Some(settings.get(&format!("connect.ca_config.{name}"))?.value.clone());
-    let entries = NAMES.into_iter().filter_map(|name| Some((name.to_owned(), value(name)?)));
+    let names = NAMES.into_iter().chain(VAULT_KEYS.into_iter().filter(|_| uses_vault));
+    let entries = names.filter_map(|name| Some((name.to_owned(), value(name)?)));
     Value::Object(entries.collect::<Map<_, _>>())
 }

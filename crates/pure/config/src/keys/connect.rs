@@ -25,10 +25,9 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "connect.ca_provider",
         String,
-        "CA provider. Only `consul`, the built-in CA, is supported.",
+        "CA provider of a new cluster: `consul`, the built-in CA, or `vault`.",
     )
-    .default("consul")
-    .no_op("`consul` is the only valid value"),
+    .default("consul"),
     key(
         "connect.ca_config.cluster_id",
         String,
@@ -51,10 +50,9 @@ pub(super) const KEYS: &[Key] = &[
     key(
         "connect.ca_config.intermediate_cert_ttl",
         Duration,
-        "Lifetime of intermediate certificates.",
+        "Lifetime of intermediate certificates, which only the `vault` provider uses.",
     )
-    .default("8760h")
-    .no_op("the CA signs leaf certificates directly with its root certificate"),
+    .default("8760h"),
     key(
         "connect.ca_config.root_cert_ttl",
         Duration,
@@ -85,8 +83,38 @@ pub(super) const KEYS: &[Key] = &[
         "Maximum number of leaf certificates signed concurrently.",
     )
     .unimplemented("a concurrency limit for certificate signing"),
+    key("connect.ca_config.address", String, "URL of Vault."),
+    key("connect.ca_config.token", Secret, "Vault token. Set either this or `auth_method`."),
+    key("connect.ca_config.auth_method", Any, "Login to Vault: `type`, `mount_path` and `params`."),
+    key(
+        "connect.ca_config.namespace",
+        String,
+        "Vault namespace of the login, and the default for both mounts.",
+    ),
+    key("connect.ca_config.root_pki_path", String, "Vault PKI mount that holds the root."),
+    key("connect.ca_config.root_pki_namespace", String, "Vault namespace of `root_pki_path`."),
+    key(
+        "connect.ca_config.intermediate_pki_path",
+        String,
+        "Vault PKI mount that signs leaf certificates. Each cluster needs its own.",
+    ),
+    key(
+        "connect.ca_config.intermediate_pki_namespace",
+        String,
+        "Vault namespace of `intermediate_pki_path`.",
+    ),
+    key("connect.ca_config.ca_file", String, "File with the CAs that verify Vault's certificate."),
+    key(
+        "connect.ca_config.ca_path",
+        String,
+        "Directory with the CAs that verify Vault's certificate.",
+    ),
+    key("connect.ca_config.cert_file", String, "Client certificate for Vault."),
+    key("connect.ca_config.key_file", String, "Private key of the client certificate for Vault."),
+    key("connect.ca_config.tls_server_name", String, "Name to verify in Vault's certificate."),
+    key("connect.ca_config.tls_skip_verify", Bool, "Accepts any certificate from Vault."),
     key("connect.ca_config.*", Any, "Settings for other CA providers.")
-        .unimplemented("other CA providers"),
+        .unimplemented("other CA providers, or CA settings in CamelCase"),
     key(
         "connect.enable_mesh_gateway_wan_federation",
         Bool,

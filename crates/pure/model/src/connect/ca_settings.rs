@@ -1,4 +1,4 @@
-//! Settings of the built-in CA, from `connect.ca_config` on the first server or from
+//! Settings of the CA, from `connect.ca_config` on the first server or from
 //! `/v1/connect/ca/configuration`.
 
 use std::{collections::BTreeMap, str::FromStr};
@@ -10,11 +10,8 @@ use syntax::{
     duration::GoDuration,
 };
 
+use super::vault::{KEY_PLACEHOLDER, VaultSettings};
 use crate::{Secret, Str, stored_times::duration_text};
-
-/// Placeholder returned instead of an operator-supplied private key. Submitting it in an update
-/// keeps the stored key.
-pub const KEY_PLACEHOLDER: &str = "(kept)";
 
 /// Config key whose value the API returns as the provider's `State`, as in Consul. The built-in CA
 /// has no other provider state.
@@ -68,6 +65,9 @@ pub struct CaSettings {
     /// The configuration as it is stored and returned by the API. It holds the operator's values
     /// under their canonical key names, with [`KEY_PLACEHOLDER`] in place of a private key.
     pub config: BTreeMap<Str, Value>,
+    /// The Vault provider's own settings, which `config` omits. `None` for the built-in provider.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub vault: Option<Box<VaultSettings>>,
 }
 
 /// Rate or concurrency limit for signing leaf certificates.
@@ -105,6 +105,8 @@ pub enum CaSettingsError {
     /// Unsupported key type or size.
     #[error("PrivateKeyType {0:?} with PrivateKeyBits {1} is not supported: {2}")]
     KeyKind(Str, u32, &'static str),
+    #[error("invalid settings for Vault: {0}")]
+    Vault(&'static str),
 }
 
 impl CaKeyKind {
@@ -150,6 +152,7 @@ impl Default for CaSettings {
             private_key: None,
             root_cert: None,
             config: default_config(),
+            vault: None,
         }
     }
 }
@@ -160,6 +163,22 @@ impl CaSettings {
     /// # Errors
     /// Returns the first problem. Messages never include the private key.
     pub fn read(path: &str, config: &Value) -> Result<Self, CaSettingsError> {
+        Self::read_for_provider(path, config, false)
+    }
+
+    /// Splits a Vault configuration that Consul has stored into [`Self::config`] and
+    /// [`Self::vault`]. Nothing is validated, because a restore must keep the CA in any case.
+    pub fn split_vault_config(config: &Value) -> (BTreeMap<Str, Value>, VaultSettings) {
+        let vault = VaultSettings::read(&mut Fields::new("", config, &mut Vec::new()));
+        (redacted_config(config, &Self::default()), vault)
+    }
+
+    /// Decodes like [`Self::read`], for either provider.
+    pub fn read_for_provider(
+        path: &str,
+        config: &Value,
+        uses_vault: bool,
+    ) -> Result<Self, CaSettingsError> {
         let mut problems = Vec::new();
         let (settings, kind, bits) = read_object(path, config, &mut problems, |fields| {
             // These keys appear in older configurations. They have no effect on the CA, in Consul
@@ -182,6 +201,7 @@ impl CaSettings {
                 root_cert: read_non_empty_string(fields, "RootCert")
                     .map(|pem| first_certificate(&pem).to_owned()),
                 config: BTreeMap::new(),
+                vault: uses_vault.then(|| Box::new(VaultSettings::read(fields))),
             };
             (settings, fields.text("PrivateKeyType"), fields.number::<u32>("PrivateKeyBits"))
         });
@@ -239,6 +259,12 @@ impl CaSettings {
     fn validated(self) -> Result<Self, CaSettingsError> {
         let leaf = self.leaf_cert_ttl;
         let intermediate = self.intermediate_cert_ttl;
+        if let Some(vault) = &self.vault {
+            vault.validate().map_err(CaSettingsError::Vault)?;
+            if self.private_key.is_some() || self.root_cert.is_some() {
+                return Err(CaSettingsError::Vault("remove PrivateKey and RootCert"));
+            }
+        }
         if self.private_key.is_none() && self.root_cert.is_some() {
             return Err(CaSettingsError::RootWithoutKey);
         }

@@ -290,8 +290,11 @@ impl Reader<'_> {
 
 fn read_ca_configuration(reader: &Reader<'_>) -> Option<CaConfiguration> {
     let ca = reader.ca()?;
+    let mut config = ca.config.clone();
+    config.extend(ca.vault.iter().flat_map(|vault| vault.settings.redacted()));
     Some(CaConfiguration {
-        config: ca.config.clone(),
+        uses_vault: ca.vault.is_some(),
+        config,
         create_index: ca.create_index,
         modify_index: reader.store.ca_index(),
     })

@@ -132,6 +132,7 @@ mod tests {
             config: CaSettings::default().config,
             retired: Default::default(),
             create_index: 0,
+            vault: None,
         };
         for _ in 0..40 {
             replace_root(&mut ca, root(), false, 1_000_000).unwrap();

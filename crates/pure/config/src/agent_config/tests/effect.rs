@@ -25,6 +25,9 @@ fn different_value(path: &str, kind: Kind, current: Option<&Value>) -> Value {
         "connect.ca_config.root_cert_ttl" => json!("9000h"),
         "connect.ca_config.private_key_type" => json!("rsa"),
         "connect.ca_config.private_key_bits" => json!(384),
+        "connect.ca_provider" => json!("consul"),
+        "connect.ca_config.address" => json!("https://other"),
+        "connect.ca_config.auth_method" => json!({"type": "aws", "mount_path": "other"}),
         "node_id" => json!("99999999-2222-3333-4444-555555555555"),
         "acl.down_policy" => json!("deny"),
         "serf_lan_allowed_cidrs" | "serf_wan_allowed_cidrs" => json!(["10.0.0.0/8"]),
@@ -76,6 +79,21 @@ fn base_settings() -> Settings {
     )
 }
 
+/// Returns settings under which the key at `path` is read.
+fn settings_for(path: &str) -> Settings {
+    let credentials = match path.strip_prefix("connect.ca_config.").unwrap_or(path) {
+        "token" | "connect.ca_provider" => r#"token = "t""#,
+        name if connect::VAULT_KEYS.contains(&name) => r#"auth_method { type = "aws" }"#,
+        _ => return base_settings(),
+    };
+    let text = format!(
+        r#"data_dir = "/d" connect {{ ca_provider = "vault" ca_config {{ {credentials}
+           address = "https://v" root_pki_path = "r" intermediate_pki_path = "i"
+           cert_file = "/c" key_file = "/k" }} }}"#
+    );
+    settings(&[], Format::Hcl, &text)
+}
+
 fn effective_config(settings: Settings) -> AgentConfig {
     let mut config = AgentConfig::build(settings, &test_environment()).unwrap().0;
     config.settings = Settings::new(false);
@@ -87,7 +105,7 @@ fn every_supported_key_has_an_effect() {
     for key in
         keys::all().filter(|key| key.support == Support::Supported && key.forwards_to.is_empty())
     {
-        let mut changed = base_settings();
+        let mut changed = settings_for(key.path);
         if matches!(key.path, "advertise_reconnect_timeout" | "auto_encrypt.tls") {
             changed.replace("server", json!(false));
         }

@@ -177,7 +177,12 @@ fn feature_errors_match_consul() {
         (
             CLIENT_FLAGS,
             "connect { ca_provider = \"vault\" }",
-            "connect.ca_provider \"vault\" is not supported by this version",
+            "connect.ca_config: invalid settings for Vault: Address must be a URL",
+        ),
+        (
+            CLIENT_FLAGS,
+            "connect { ca_provider = \"aws-pca\" }",
+            "connect.ca_provider \"aws-pca\" is not supported by this version",
         ),
     ];
     assert_errors(cases);

@@ -1,11 +1,11 @@
-//! Imports the CA from a Consul snapshot. The root certificate and its private key are preserved,
-//! so that the old cluster's certificates and peerings stay valid.
+//! Imports the CA from a Consul snapshot. The roots are preserved, with their key or Vault's
+//! settings, so that the old cluster's certificates and peerings stay valid.
 
 use std::collections::BTreeMap;
 
 use model::{
     Secret, Str, Timestamp,
-    connect::{CaRoot, CaSettings, CaState},
+    connect::{CaRoot, CaSettings, CaState, VaultState},
 };
 
 use super::{SnapshotImport, decode_row, to_json};
@@ -63,7 +63,10 @@ impl SnapshotImport<'_> {
         let is_secondary = |key: &&Value<'_>| !key.text("IntermediateCert").is_empty();
         let (secondary, primary): (Vec<_>, Vec<_>) =
             keys.iter().filter(matches_active_root).partition(is_secondary);
-        let Some(key) = primary.first().map(|key| key.text("PrivateKey")) else {
+        let uses_vault = config.text("Provider") == "vault" && active.is_some();
+        let key =
+            if uses_vault { Some("") } else { primary.first().map(|it| it.text("PrivateKey")) };
+        let Some(key) = key else {
             let provider = config.text("Provider");
             self.warn_new_ca(&if secondary.is_empty() {
 format!("the archive does not contain the CA private key (provider \"{provider}\")")
@@ -76,7 +79,19 @@ format!("the archive does not contain the CA private key (provider \"{provider}\
             let since = root.get("RotatedOutAt")?.json()?;
             Some((root.text("ID").to_owned(), serde_json::from_value(since).ok()?))
         };
-        let settings = config.get("Config").map(to_json).unwrap_or_default();
+        let mut settings = config.get("Config").map(to_json).unwrap_or_default();
+        let mut vault = None;
+        if uses_vault {
+            let (common, own) = CaSettings::split_vault_config(&settings);
+            if let Err(reason) = own.validate() {
+                self.warn(&format!(
+                    "the CA cannot sign until its settings for Vault are changed with consul \
+                     connect ca set-config: {reason}"
+                ));
+            }
+            settings = serde_json::json!(common);
+            vault = Some(Box::new(VaultState { settings: own, ..VaultState::default() }));
+        }
         if settings.is_object() && CaSettings::read("", &settings).is_err() {
             self.warn(
                 "changed: the CA configuration is not valid in this release, so the defaults apply; review it with consul connect ca get-config",
@@ -91,6 +106,7 @@ format!("the archive does not contain the CA private key (provider \"{provider}\
             roots: parsed_roots,
             config: settings,
             create_index: number("CreateIndex"),
+            vault,
         };
         let modify = number("ModifyIndex");
         self.write_at(modify, |tx| tx.put(|store| &mut store.ca, Key::of(&[]), ca));

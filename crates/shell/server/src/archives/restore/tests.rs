@@ -18,6 +18,7 @@ fn store(new_root: pki::NewRoot) -> Store {
         roots: vec![new_root.root],
         private_key: new_root.private_key,
         config: CaSettings::default().config,
+        vault: None,
         retired: std::collections::BTreeMap::new(),
         create_index: 0,
     });
