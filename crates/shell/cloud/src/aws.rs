@@ -9,6 +9,7 @@ mod profile;
 mod roles;
 mod service;
 mod signature;
+pub(crate) mod vault_login;
 
 use config::Discovery;
 

@@ -1,15 +1,17 @@
-//! Clients of the AWS and Kubernetes APIs: cloud auto-join for the agent, and AWS credentials and
-//! request signing for `consul login`.
+//! Clients of the AWS, Kubernetes and Vault APIs: cloud auto-join for the agent, AWS credentials
+//! and request signing for `consul login`, and the calls of the Vault CA provider.
 //!
 //! [`discover`] turns a `provider=...` value of `retry_join` into addresses. Environment variables
 //! come only from the [`Environment`] argument, so a test can point every endpoint at a mock.
-//! Errors omit credentials, response bodies and URL paths.
+//! Errors omit credentials. Except for Vault's, they also omit response bodies and URL paths.
 
 mod environment;
 mod request;
+mod tls;
 
 pub mod aws;
 mod kubernetes;
+pub mod vault;
 
 mod discover;
 

@@ -126,7 +126,7 @@ impl Request<'_> {
         self.send_once().await
     }
 
-    async fn send_once(&self) -> Result<Response, String> {
+    pub(crate) async fn send_once(&self) -> Result<Response, String> {
         let uri: Uri = self.url.parse().map_err(|_| "the endpoint is not a valid URL")?;
         let host = uri.host().unwrap_or_default();
         let outcome = tokio::time::timeout(self.timeout, self.exchange(&uri)).await;

@@ -1,9 +1,9 @@
 //! Certificates of client agents (`auto_encrypt`): CSR creation, and signing by the Connect CA.
 
-use std::{net::IpAddr, time::Duration};
+use std::net::IpAddr;
 
 use model::{
-    Secret, Str,
+    Str,
     connect::{CaRoot, is_reserved_for_servers, trust_domain},
     tenancy::DEFAULT,
 };
@@ -11,9 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_perc
 
 use crate::{
     leaf::SignError,
-    service_leaf::{
-        self, IssueError, ServiceKeyAndCsr, ServiceLeaf, VerifiedCsr, alternative_names,
-    },
+    service_leaf::{self, IssueError, ServiceKeyAndCsr, VerifiedCsr, alternative_names},
 };
 
 /// Host of the URI in a CSR. An agent learns the trust domain only from its certificate.
@@ -57,6 +55,11 @@ impl AgentId {
         format!("spiffe://{host}{prefix}/agent/client/dc/{datacenter}/id/{node}")
     }
 
+    /// Returns the URI in this agent's CSR.
+    pub(crate) fn requested_uri(&self) -> String {
+        self.to_uri(PLACEHOLDER_TRUST_DOMAIN)
+    }
+
     /// Generates a key and a CSR for this identity and the given additional names.
     ///
     /// # Errors
@@ -66,7 +69,7 @@ impl AgentId {
         dns_names: &[String],
         addresses: &[IpAddr],
     ) -> Result<ServiceKeyAndCsr, SignError> {
-        let uri = self.to_uri(PLACEHOLDER_TRUST_DOMAIN);
+        let uri = self.requested_uri();
         service_leaf::generate_csr(&uri, alternative_names(dns_names, addresses)?)
     }
 }
@@ -85,14 +88,12 @@ impl AgentCsr {
         Some(Self { id: AgentId::parse(&request.uri)?, request: request.clone() })
     }
 
-    pub(crate) fn issue(
+    pub(crate) fn approve(
         &self,
         root: &CaRoot,
-        root_key: &Secret<String>,
         datacenter: &str,
         now: u64,
-        ttl: Duration,
-    ) -> Result<ServiceLeaf, IssueError> {
+    ) -> Result<VerifiedCsr, IssueError> {
         let Self { id, request } = self;
         service_leaf::check_issuer(root, &id.datacenter, datacenter, now)?;
         if request.dns_names.len() + request.addresses.len() > MAX_NAMES {
@@ -103,19 +104,19 @@ impl AgentCsr {
         if let Some(name) = request.dns_names.iter().find(is_reserved) {
             return Err(IssueError::ReservedName(name.chars().take(255).collect()));
         }
-        let names = alternative_names(&request.dns_names, &request.addresses)?;
-        let key = &request.public_key_der;
-        Ok(service_leaf::sign(root, root_key, key, &id.to_uri(&host), names, now, ttl)?)
+        Ok(VerifiedCsr { uri: id.to_uri(&host), ..request.clone() })
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use model::connect::CaSettings;
     use proptest::prelude::*;
 
     use super::*;
-    use crate::{LeafCsr, new_root};
+    use crate::{LeafCsr, ServiceLeaf, new_root};
 
     const CLUSTER: &str = "aaaaaaaa-1111-1111-1111-111111111111";
     const NOW: u64 = 1_800_000_000;

@@ -101,7 +101,7 @@ fn key_type_and_bits(certificate: &X509Certificate<'_>) -> (&'static str, u32) {
     }
 }
 
-fn subject_key_identifier<'a>(certificate: &'a X509Certificate<'_>) -> &'a [u8] {
+pub(crate) fn subject_key_identifier<'a>(certificate: &'a X509Certificate<'_>) -> &'a [u8] {
     certificate
         .iter_extensions()
         .find_map(|extension| match extension.parsed_extension() {

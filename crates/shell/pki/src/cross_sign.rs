@@ -42,10 +42,15 @@ pub fn attach_cross_signed(
     now: u64,
 ) -> Result<(), SignError> {
     let copy = cross_sign(new, old, old_key, now)?;
-    let earlier = old.intermediate_certs.iter().filter(|pem| !cert_info::is_expired(pem, now));
+    attach_chain(copy, &old.intermediate_certs, new, now);
+    Ok(())
+}
+
+/// Stores the cross-signed `copy` of `new`, and the unexpired certificates of earlier rotations.
+pub(crate) fn attach_chain(copy: String, earlier: &[String], new: &mut CaRoot, now: u64) {
+    let earlier = earlier.iter().filter(|pem| !cert_info::is_expired(pem, now));
     new.intermediate_certs =
         std::iter::once(copy).chain(earlier.cloned()).take(MAX_CROSS_SIGNED_CERTS).collect();
-    Ok(())
 }
 
 /// Returns a PEM copy of the root certificate `new`, signed by `old` and valid for seven days from

@@ -1,15 +1,8 @@
 //! Certificates of mesh gateways and ingress gateways, signed by the Connect CA.
 
-use std::time::Duration;
+use model::connect::{CaRoot, MeshGatewayId, ServiceId, is_reserved_for_servers};
 
-use model::{
-    Secret,
-    connect::{CaRoot, MeshGatewayId, ServiceId, is_reserved_for_servers},
-};
-
-use crate::service_leaf::{
-    IssueError, ServiceLeaf, VerifiedCsr, alternative_names, check_issuer, check_trust_domain, sign,
-};
+use crate::service_leaf::{IssueError, VerifiedCsr, check_issuer, check_trust_domain};
 
 /// Limit for the DNS names of an ingress gateway's certificate.
 const MAX_INGRESS_NAMES: usize = 1_000;
@@ -31,18 +24,16 @@ pub struct IngressCsr {
 }
 
 impl MeshGatewayCsr {
-    pub(crate) fn issue(
+    pub(crate) fn approve(
         &self,
         root: &CaRoot,
-        root_key: &Secret<String>,
         datacenter: &str,
         now: u64,
-        ttl: Duration,
-    ) -> Result<ServiceLeaf, IssueError> {
+    ) -> Result<VerifiedCsr, IssueError> {
         let Self { id, request } = self;
         check_trust_domain(root, &id.host)?;
         check_issuer(root, &id.datacenter, datacenter, now)?;
-        Ok(sign(root, root_key, &request.public_key_der, &request.uri, Vec::new(), now, ttl)?)
+        Ok(VerifiedCsr { dns_names: Vec::new(), addresses: Vec::new(), ..request.clone() })
     }
 }
 
@@ -51,14 +42,12 @@ impl IngressCsr {
         &self.request.dns_names
     }
 
-    pub(crate) fn issue(
+    pub(crate) fn approve(
         &self,
         root: &CaRoot,
-        root_key: &Secret<String>,
         datacenter: &str,
         now: u64,
-        ttl: Duration,
-    ) -> Result<ServiceLeaf, IssueError> {
+    ) -> Result<VerifiedCsr, IssueError> {
         let Self { service, request } = self;
         check_trust_domain(root, &service.host)?;
         check_issuer(root, &service.datacenter, datacenter, now)?;
@@ -67,7 +56,6 @@ impl IngressCsr {
         {
             return Err(IssueError::IngressNames { limit: MAX_INGRESS_NAMES });
         }
-        let names = alternative_names(&request.dns_names, &[])?;
-        Ok(sign(root, root_key, &request.public_key_der, &request.uri, names, now, ttl)?)
+        Ok(VerifiedCsr { addresses: Vec::new(), ..request.clone() })
     }
 }

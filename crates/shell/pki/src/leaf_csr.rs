@@ -9,10 +9,9 @@ use model::{
 
 use crate::{
     agent_leaf::AgentCsr,
+    external_ca::ApprovedCsr,
     gateway_leaf::{IngressCsr, MeshGatewayCsr},
-    service_leaf::{
-        CsrError, IssueError, ServiceCsr, ServiceLeaf, VerifiedCsr, issue_service_leaf,
-    },
+    service_leaf::{CsrError, IssueError, ServiceCsr, ServiceLeaf, VerifiedCsr, sign},
 };
 
 /// A CSR for any kind of leaf certificate that agents request.
@@ -43,7 +42,7 @@ impl LeafCsr {
         }
     }
 
-    /// Signs the request. The arguments are those of [`issue_service_leaf`].
+    /// Signs the request. The arguments are those of [`crate::issue_service_leaf`].
     ///
     /// # Errors
     /// Fails as that function does, or if the request has a DNS name that identifies servers.
@@ -55,12 +54,26 @@ impl LeafCsr {
         now: u64,
         ttl: Duration,
     ) -> Result<ServiceLeaf, IssueError> {
-        match self {
-            Self::Service(csr) => issue_service_leaf(root, root_key, csr, datacenter, now, ttl),
-            Self::MeshGateway(csr) => csr.issue(root, root_key, datacenter, now, ttl),
-            Self::Ingress(csr) => csr.issue(root, root_key, datacenter, now, ttl),
-            Self::Agent(csr) => csr.issue(root, root_key, datacenter, now, ttl),
-        }
+        Ok(sign(root, root_key, &self.approve(root, datacenter, now)?.0, now, ttl)?)
+    }
+
+    /// Selects the names that the request may obtain, without signing it.
+    ///
+    /// # Errors
+    /// Fails for the requests that [`Self::issue`] rejects.
+    pub fn approve(
+        &self,
+        root: &CaRoot,
+        datacenter: &str,
+        now: u64,
+    ) -> Result<ApprovedCsr, IssueError> {
+        let approved = match self {
+            Self::Service(csr) => csr.approve(root, datacenter, now),
+            Self::MeshGateway(csr) => csr.approve(root, datacenter, now),
+            Self::Ingress(csr) => csr.approve(root, datacenter, now),
+            Self::Agent(csr) => csr.approve(root, datacenter, now),
+        };
+        approved.map(ApprovedCsr)
     }
 }
 

@@ -97,16 +97,38 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
         None => RootKey::generate(settings.key_kind)?,
     };
     let certificate = match &settings.root_cert {
-        Some(certificate) => import_root(certificate, &key, &trust_domain(&cluster_id), now)?,
+        Some(certificate) => import_root(certificate, Some(&key), &trust_domain(&cluster_id), now)?,
         None => {
             let lifetime = settings.root_cert_ttl.to_std().unwrap_or_default();
             root_params(&cluster_id, &key, lifetime, now)?.self_signed(&key.pair)?.pem()
         }
     };
+    let root = describe_root(ROOT_NAME, cluster_id, certificate)?;
+    if settings.root_cert.is_some() {
+        cross_sign(&root, &root, &key.pem, now)?;
+    }
+    Ok(NewRoot { root, private_key: key.pem })
+}
+
+/// Validates a root whose key is in Vault. `chain` holds the root's certificate, followed by those
+/// of the CAs above it, if any.
+pub fn vault_root(cluster_id: &str, chain: &str, now: u64) -> Result<CaRoot, RootError> {
+    let mut certificates = import_root(chain, None, &trust_domain(cluster_id), now)?;
+    for block in pem::parse_blocks(chain).skip(1) {
+        cert_info::parse(&block.contents)?;
+        let certificate = pem::encode(pem::CERTIFICATE, block.contents);
+        if !certificates.contains(&certificate) {
+            certificates.push_str(&certificate);
+        }
+    }
+    describe_root("Vault CA Primary Cert", cluster_id.to_ascii_lowercase(), certificates)
+}
+
+fn describe_root(name: &str, cluster_id: String, certificate: String) -> Result<CaRoot, RootError> {
     let info = describe_certificate(&certificate)?;
-    let root = CaRoot {
+    Ok(CaRoot {
         id: info.id,
-        name: ROOT_NAME.to_owned(),
+        name: name.to_owned(),
         serial_number: info.serial_number,
         signing_key_id: info.signing_key_id,
         external_trust_domain: cluster_id,
@@ -119,11 +141,7 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
         private_key_bits: info.private_key_bits,
         create_index: 0,
         modify_index: 0,
-    };
-    if settings.root_cert.is_some() {
-        cross_sign(&root, &root, &key.pem, now)?;
-    }
-    Ok(NewRoot { root, private_key: key.pem })
+    })
 }
 
 /// Validates an operator-provided root and returns its certificate as PEM. Only the first PEM block
@@ -131,7 +149,7 @@ pub fn new_root(cluster_id: &str, settings: &CaSettings, now: u64) -> Result<New
 /// contain a private key.
 fn import_root(
     text: &str,
-    key: &RootKey,
+    key: Option<&RootKey>,
     trust_domain: &str,
     now: u64,
 ) -> Result<String, RootError> {
@@ -141,7 +159,7 @@ fn import_root(
     if !certificate.is_ca() || usage.is_some_and(|usage| !usage.value.key_cert_sign()) {
         return Err(RootError::NotCa);
     }
-    if !key.is_key_of(&certificate) {
+    if key.is_some_and(|key| !key.is_key_of(&certificate)) {
         return Err(RootError::KeyMismatch);
     }
     let validity = certificate.validity();

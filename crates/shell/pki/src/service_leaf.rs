@@ -185,6 +185,22 @@ impl ServiceCsr {
         Ok(Self { service, uri, public_key_der })
     }
 
+    pub(crate) fn approve(
+        &self,
+        root: &CaRoot,
+        datacenter: &str,
+        now: u64,
+    ) -> Result<VerifiedCsr, IssueError> {
+        check_trust_domain(root, &self.service.host)?;
+        check_issuer(root, &self.service.datacenter, datacenter, now)?;
+        Ok(VerifiedCsr {
+            uri: self.uri.clone(),
+            dns_names: Vec::new(),
+            addresses: Vec::new(),
+            public_key_der: self.public_key_der.clone(),
+        })
+    }
+
     /// Returns the requested identity. The caller must authorize the sender for this service.
     pub const fn service(&self) -> &ServiceId {
         &self.service
@@ -229,7 +245,7 @@ impl VerifiedCsr {
     }
 }
 
-fn to_address(bytes: &[u8]) -> Option<IpAddr> {
+pub(crate) fn to_address(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from)).ok()
 }
@@ -250,10 +266,7 @@ pub fn issue_service_leaf(
     now: u64,
     ttl: Duration,
 ) -> Result<ServiceLeaf, IssueError> {
-    let ServiceId { host, datacenter: requested, .. } = &request.service;
-    check_trust_domain(root, host)?;
-    check_issuer(root, requested, datacenter, now)?;
-    Ok(sign(root, root_key, &request.public_key_der, &request.uri, Vec::new(), now, ttl)?)
+    Ok(sign(root, root_key, &request.approve(root, datacenter, now)?, now, ttl)?)
 }
 
 pub(crate) fn check_trust_domain(root: &CaRoot, host: &str) -> Result<(), IssueError> {
@@ -286,14 +299,14 @@ pub(crate) fn check_issuer(
 pub(crate) fn sign(
     root: &CaRoot,
     root_key: &Secret<String>,
-    public_key_der: &[u8],
-    uri: &str,
-    names: Vec<SanType>,
+    approved: &VerifiedCsr,
     now: u64,
     ttl: Duration,
 ) -> Result<ServiceLeaf, SignError> {
     let issuer = leaf::load_issuer(&root.root_cert, root_key)?;
-    let key = SubjectPublicKeyInfo::from_der(public_key_der)?;
+    let uri = approved.uri.as_str();
+    let names = alternative_names(&approved.dns_names, &approved.addresses)?;
+    let key = SubjectPublicKeyInfo::from_der(&approved.public_key_der)?;
     let mut params = leaf::base_params(&key)?;
     params.subject_alt_names = vec![SanType::URI(uri.try_into()?)];
     params.subject_alt_names.extend(names);

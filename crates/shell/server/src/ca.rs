@@ -9,14 +9,22 @@
 //! A rotation is a check-and-set on the index of the CA. The old root cross-signs the new one and
 //! stays trusted for two leaf lifetimes, after which the leader task removes it. Each server
 //! reissues its own certificate when the root changes or the certificate nears its expiry.
+//!
+//! With the Vault provider ([`vault`]), the store has no signing key, and holds one certificate for
+//! all servers.
 
 mod leaf;
 mod rotation;
 mod signing_limiter;
+mod vault;
+mod vault_issuer;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use model::{Timestamp, connect::CaState};
+use model::{
+    Timestamp,
+    connect::{CaState, VaultStatus},
+};
 use pki::{LeafCsr, PeeringCertificate};
 use raft::rt;
 use state::{Command, RequestId, TableId};
@@ -24,14 +32,17 @@ use uuid::Uuid;
 
 use crate::{
     RpcError,
+    error::invalid_request,
     replica::Replica,
     tasks::{RETRY_INTERVAL, Tasks, Term},
 };
-use rotation::{explain_too_large, updated_ca};
+use rotation::{active_root, explain_too_large, has_same_settings, updated_ca};
 use signing_limiter::SigningLimiter;
+use vault::{VaultProvider, stored_leaf};
 
 pub use leaf::{SignLeaf, SignedLeaf};
-pub use rotation::SetCa;
+pub use rotation::{SetCa, SetVaultCa};
+pub(crate) use vault::require_vault_support;
 
 /// Interval between renewal checks. Polling is needed because renewal follows the wall clock, which
 /// can jump after a suspend or an adjustment.
@@ -45,6 +56,7 @@ pub(crate) struct CaManager {
     replica: Replica,
     certificate: Arc<PeeringCertificate>,
     signing_limiter: SigningLimiter,
+    vault: VaultProvider,
 }
 
 impl CaManager {
@@ -52,6 +64,7 @@ impl CaManager {
         Self {
             certificate: Arc::new(PeeringCertificate::new()),
             signing_limiter: SigningLimiter::default(),
+            vault: VaultProvider::new(replica.clone()),
             replica,
         }
     }
@@ -59,7 +72,9 @@ impl CaManager {
     /// Creates the CA root if there is none, then issues this server's certificate.
     pub(crate) async fn initialize_ca(&self) -> Result<(), RpcError> {
         match self.replica.store().ca_state() {
-            Some(ca) => self.warn_on_key_mismatch(&ca),
+            Some(ca) => self.warn_on_mismatch(&ca),
+            // The leader task creates this CA, so that an election never waits for Vault.
+            None if self.replica.options().ca.vault.is_some() => return Ok(()),
             None => {
                 let ca = self.generate_ca().await?;
                 let root = ca.active_root().map(|root| root.id.clone()).unwrap_or_default();
@@ -91,7 +106,14 @@ impl CaManager {
         })
     }
 
-    fn warn_on_key_mismatch(&self, ca: &CaState) {
+    fn warn_on_mismatch(&self, ca: &CaState) {
+        let vault = &self.replica.options().ca.vault;
+        if vault.is_some() && *vault != ca.settings().vault {
+            tracing::warn!(
+                "the settings for Vault in connect.ca_config differ from the CA's and are ignored: \
+                 they apply only when a cluster first starts; use consul connect ca set-config"
+            );
+        }
         let configured = self.replica.options().ca.private_key.as_ref();
         let is_mismatched = |key| ca.active_root().is_some_and(|root| !pki::is_key_of(key, root));
         if configured.is_some_and(is_mismatched) {
@@ -108,8 +130,7 @@ impl CaManager {
         let ca = self.replica.store().ca_state();
         let ca =
             ca.ok_or_else(|| RpcError::Unavailable("CA has not finished initializing".into()))?;
-        let active =
-            ca.active_root().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
+        let active = active_root(&ca)?;
         let now = rt::unix_millis();
         if active.not_after.0.saturating_sub(Timestamp::from_millis(now).0)
             < ROOT_EXPIRY_WARNING_NANOS
@@ -119,6 +140,9 @@ impl CaManager {
                 "the CA root expires soon, and with it every certificate that it signed: rotate \
                  the root"
             );
+        }
+        if ca.vault.is_some() {
+            return self.install_stored_certificate(&ca);
         }
         let leaf = pki::issue_server_leaf(
             active,
@@ -130,6 +154,15 @@ impl CaManager {
         )
         .map_err(|error| RpcError::internal(&error))?;
         self.certificate().replace(&leaf).map_err(|error| RpcError::internal(&error))
+    }
+
+    fn install_stored_certificate(&self, ca: &CaState) -> Result<(), RpcError> {
+        let Some(leaf) = stored_leaf(ca) else { return Ok(()) };
+        self.certificate().replace(&leaf).map_err(|error| RpcError::internal(&error))
+    }
+
+    pub(crate) fn vault_status(&self) -> Option<VaultStatus> {
+        self.vault.status()
     }
 
     /// Issues this server's certificate once the CA exists, and again before it expires and after a
@@ -153,6 +186,9 @@ impl CaManager {
     fn renew_certificate_if_due(&self) -> Result<(), RpcError> {
         let now = rt::unix_millis() / 1_000;
         let Some(ca) = self.replica.store().ca_state() else { return Ok(()) };
+        if ca.vault.is_some() {
+            return self.install_stored_certificate(&ca);
+        }
         if !ca.active_root().is_some_and(|root| self.certificate().needs_renewal(root, now)) {
             return Ok(());
         }
@@ -162,8 +198,12 @@ impl CaManager {
         self.renew_certificate()
     }
 
-    /// Leader task: prunes old roots.
+    /// Leader task: prunes old roots, and runs the Vault provider.
     pub(crate) async fn maintain_roots(&self, term: &Term) {
+        tokio::join!(self.prune_periodically(term), term.run(self.vault.maintain()));
+    }
+
+    async fn prune_periodically(&self, term: &Term) {
         let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
         loop {
             let result = self.prune_old_roots(rt::unix_millis()).await;
@@ -206,7 +246,11 @@ impl CaManager {
                     .await,
             );
         }
-        let not_initialized = || RpcError::Unavailable("CA has not finished initializing".into());
+        let not_initialized = || {
+            let cause = self.vault_status().and_then(|status| status.error);
+            let cause = cause.map(|cause| format!(": {cause}")).unwrap_or_default();
+            RpcError::Unavailable(format!("CA has not finished initializing{cause}"))
+        };
         self.replica.store().ca_state().ok_or_else(not_initialized)
     }
 
@@ -215,26 +259,45 @@ impl CaManager {
     ///
     /// # Errors
     /// Fails without changing anything if the new root cannot be created or cross-signed.
-    pub(crate) async fn set_ca(&self, request: RequestId, params: SetCa) -> Result<(), RpcError> {
+    pub(crate) async fn set_ca(
+        &self,
+        request: RequestId,
+        mut params: SetCa,
+    ) -> Result<(), RpcError> {
         self.replica.wait_ready().await?;
         if self.replica.is_applied(request)? {
             return Ok(());
         }
         self.wait_for_ca().await?;
+        let _changing = self.vault.lock_changes().await;
         let store = self.replica.store();
         let (ca, index) = (store.ca_state(), store.ca_index());
         let ca = ca.ok_or_else(|| RpcError::Conflict("the CA was removed concurrently".into()))?;
         let is_stale = params.index.is_some_and(|expected| expected != index);
-        let now = rt::unix_millis();
-        // Key generation can take seconds, so it runs on a blocking thread.
-        let changed = rt::run_blocking(move || updated_ca(&ca, params, now)).await;
-        let Some(ca) = changed.map_err(|error| RpcError::internal(&error))?? else { return Ok(()) };
+        if let Some(vault) = &mut params.settings.vault {
+            let stored = ca.vault.as_ref().map(|stored| &stored.settings);
+            vault.keep_credentials(stored).map_err(invalid_request)?;
+        }
+        let changed = if ca.vault.is_none() && params.settings.vault.is_none() {
+            let now = rt::unix_millis();
+            // Key generation can take seconds, so it runs on a blocking thread.
+            let changed = rt::run_blocking(move || updated_ca(&ca, params, now)).await;
+            changed.map_err(|error| RpcError::internal(&error))??
+        } else if is_stale {
+            // A request that will be rejected must change nothing in Vault.
+            return if has_same_settings(&ca, &params.settings) {
+                Ok(())
+            } else {
+                Err(stale_index())
+            };
+        } else {
+            self.vault.updated_ca(&ca, params).await?
+        };
+        let Some(ca) = changed else { return Ok(()) };
         // Check the CAS index only after finding that the request changes something, so that
         // repeating an already applied request succeeds despite its outdated index.
         if is_stale {
-            let text =
-                "ModifyIndex did not match existing: read the current configuration and retry";
-            return Err(RpcError::Conflict(text.into()));
+            return Err(stale_index());
         }
         let root = ca.active_root().map(|root| root.id.clone());
         let before = store.ca_state().and_then(|ca| ca.active_root().map(|root| root.id.clone()));
@@ -265,18 +328,19 @@ impl CaManager {
         let ca = self.wait_for_ca().await?;
         let index = self.replica.store().index();
         let _permit = self.signing_limiter.acquire(ca.settings().signing_limit()).await?;
-        let (datacenter, now) =
-            (self.replica.options().datacenter.clone(), rt::unix_millis() / 1_000);
-        // RSA signing is slow, so it runs on a blocking thread.
-        let signed = rt::run_blocking(move || {
-            let root = ca.active_root().ok_or_else(|| "no CA root is active".to_owned())?;
-            let ttl = ca.settings().leaf_cert_ttl.to_std().unwrap_or_default();
-            request
-                .issue(root, &ca.private_key, &datacenter, now, ttl)
-                .map_err(|error| error.to_string())
-        });
-        let leaf = signed.await.map_err(|error| RpcError::internal(&error))?;
-        let leaf = leaf.map_err(RpcError::InvalidRequest)?;
+        let leaf = if ca.vault.is_some() {
+            self.vault.sign(&request, &params.csr_pem).await?
+        } else {
+            let datacenter = self.replica.options().datacenter.clone();
+            let now = rt::unix_millis() / 1_000;
+            // RSA signing is slow, so it runs on a blocking thread.
+            let signed = rt::run_blocking(move || {
+                let root = active_root(&ca)?;
+                let leaf = request.issue(root, &ca.private_key, &datacenter, now, leaf_ttl(&ca));
+                leaf.map_err(invalid_request)
+            });
+            signed.await.map_err(|error| RpcError::internal(&error))??
+        };
         Ok(SignedLeaf {
             chain_pem: leaf.chain_pem,
             uri: leaf.uri,
@@ -293,6 +357,28 @@ impl CaManager {
     pub(crate) const fn certificate(&self) -> &Arc<PeeringCertificate> {
         &self.certificate
     }
+}
+
+fn stale_index() -> RpcError {
+    let text = "ModifyIndex did not match existing: read the current configuration and retry";
+    RpcError::Conflict(text.into())
+}
+
+/// Waits until a restored CA has a certificate from Vault, which Consul's snapshots lack. Returns a
+/// warning if it gets none.
+pub(crate) async fn wait_for_vault_certificate(replica: &Replica) -> Option<String> {
+    let is_missing = || {
+        let ca = replica.store().ca_state().filter(|_| replica.options().connect);
+        ca.is_some_and(|ca| ca.vault.is_some() && stored_leaf(&ca).is_none())
+    };
+    let mut changes = replica.consensus().subscribe_to(&[TableId::Ca]);
+    let stored = async { while is_missing() && changes.next().await.is_some() {} };
+    drop(rt::timeout_at(rt::now() + replica.options().rpc_hold_timeout, stored).await);
+    is_missing().then(|| {
+        "the restored CA uses Vault, which has not signed the servers' certificate yet, so peers \
+         cannot connect; consul doctor shows the cause"
+            .to_owned()
+    })
 }
 
 fn leaf_ttl(ca: &CaState) -> Duration {

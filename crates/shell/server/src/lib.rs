@@ -10,7 +10,7 @@
 //! |---|---|---|
 //! | `Replica` | the Raft node; local reads and commits | |
 //! | `AclResolver` | caches of identities and compiled rules | |
-//! | `CaManager` | the server certificate, the signing limiter | |
+//! | `CaManager` | the server certificate, the signing limiter, the Vault client | |
 //! | `SessionManager` | TTL timers | |
 //! | `LoginManager` | keys of identity providers | `TokenWriter` |
 //! | `PeeringManager` | the registry of streams | `CaManager` |
@@ -63,7 +63,7 @@ pub use acl::{
 };
 pub use applications::dial_local_applications;
 pub use archives::{ArchiveUpload, RestoreOptions, SaveArchive, SavedArchive};
-pub use ca::{SetCa, SignLeaf, SignedLeaf};
+pub use ca::{SetCa, SetVaultCa, SignLeaf, SignedLeaf};
 pub use cluster_client::ClusterClient;
 pub use error::RpcError;
 pub use leader::request::TxnOutcome;

@@ -31,7 +31,7 @@ use crate::{
         AclObject, AclObjectWriter, BeginOidc, BootstrapAcl, LogIn, LoginCredential, LoginManager,
         SetAclObject, SetToken, TokenWriter,
     },
-    ca::{CaManager, SetCa, SignLeaf, SignedLeaf},
+    ca::{CaManager, SetCa, SetVaultCa, SignLeaf, SignedLeaf},
     forward::Effect,
     membership::{
         admission::{ApproveServer, ServerAdmission},
@@ -124,6 +124,8 @@ operations! {
     ChangeIntention => (),
     /// Updates the CA configuration, which may rotate the root.
     SetCa => (),
+    /// Updates the CA configuration to one with the Vault provider.
+    SetVaultCa => (),
     /// Creates a session and returns its ID.
     CreateSession => Str,
     /// Resets a session's TTL and returns the session, if it exists.
@@ -173,6 +175,7 @@ impl Operation {
             | Self::DeletePeering(_)
             | Self::ChangeIntention(_)
             | Self::SetCa(_)
+            | Self::SetVaultCa(_)
             | Self::CreateSession(_)
             | Self::SetPreparedQuery(_)
             | Self::SetAclObject(_)
@@ -224,7 +227,10 @@ impl Operation {
             // No ACL permission is needed: bootstrap succeeds only once, and a login carries its
             // own credential.
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
-            Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
+            Self::SetCa(_)
+            | Self::SetVaultCa(_)
+            | Self::RemoveServer(_)
+            | Self::TransferLeadership(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
         }
@@ -305,6 +311,9 @@ impl OperationRouter {
                 Outcome::ReportProxies(self.proxies.report(params)?)
             }
             Operation::SetCa(params) => Outcome::SetCa(self.ca.set_ca(request, params).await?),
+            Operation::SetVaultCa(params) => {
+                Outcome::SetVaultCa(self.ca.set_ca(request, params.0).await?)
+            }
             Operation::SignLeaf(params) => Outcome::SignLeaf(self.ca.sign_leaf(params).await?),
             Operation::SetAclObject(params) => {
                 Outcome::SetAclObject(self.acl_objects.set_acl_object(request, params).await?)

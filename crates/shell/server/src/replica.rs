@@ -141,7 +141,7 @@ impl Replica {
 
     /// Waits up to `rpc_hold_timeout` for the cluster's apply version to reach `version`. A new
     /// cluster agrees on its apply version shortly after its first election.
-    async fn wait_for_apply_version(&self, version: u32) {
+    pub(crate) async fn wait_for_apply_version(&self, version: u32) {
         let mut changes = self.consensus().subscribe();
         let agreed = async {
             while self.store().apply_version() < version && changes.next().await.is_some() {}

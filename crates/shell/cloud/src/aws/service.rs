@@ -67,14 +67,18 @@ impl<'s> Service<'s> {
             body: &body,
             headers: headers.iter().map(|&(name, value)| (name.into(), value.into())).collect(),
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let now = i64::try_from(now).ok().and_then(|now| GoTime::new(now, 0));
-        let time = now.unwrap_or(GoTime::ZERO).rfc3339().replace(['-', ':'], "");
-        let headers = signed_headers(&form, &self.credentials, &time);
+        let headers = signed_headers(&form, &self.credentials, &signing_time());
         let request = Request::new(Method::POST, &self.url);
         let tls = ca_bundle::load(self.environment)?;
         Request { headers, body, tls, proxy: Some(self.environment), ..request }.send().await
     }
+}
+
+/// Returns the current time in the format of a signature.
+pub(super) fn signing_time() -> String {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let now = i64::try_from(now).ok().and_then(|now| GoTime::new(now, 0));
+    now.unwrap_or(GoTime::ZERO).rfc3339().replace(['-', ':'], "")
 }
 
 async fn region(arguments: &Discovery, environment: &Environment) -> Result<String, String> {
@@ -92,7 +96,7 @@ async fn region(arguments: &Discovery, environment: &Environment) -> Result<Stri
     }
 }
 
-fn endpoint(service: &str, region: &str, environment: &Environment) -> String {
+pub(super) fn endpoint(service: &str, region: &str, environment: &Environment) -> String {
     let specific = format!("AWS_ENDPOINT_URL_{}", service.to_ascii_uppercase());
     let configured =
         environment.variable(&specific).or_else(|| environment.variable("AWS_ENDPOINT_URL"));

@@ -6,12 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use rustls::pki_types::{CertificateDer, pem::PemObject};
-use rustls::{ClientConfig, crypto::aws_lc_rs};
+use rustls::ClientConfig;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use crate::environment::Environment;
-use crate::request::system_roots;
+use crate::tls::tls_config;
 
 pub(super) struct Access {
     pub(super) server: String,
@@ -104,28 +103,4 @@ fn named<'y>(root: &'y Yaml, kind: &str, name: &Yaml) -> Option<&'y Yaml> {
     let entries = root.as_hash()?.get(&Yaml::String(format!("{kind}s")))?.as_vec()?;
     let entry = entries.iter().find(|entry| !name.is_badvalue() && entry["name"] == *name)?;
     entry.as_hash()?.get(&Yaml::String(kind.to_owned()))
-}
-
-/// Builds the TLS configuration. `identity` is a certificate chain with its key, in PEM.
-fn tls_config(
-    ca: Option<String>,
-    identity: Option<(String, String)>,
-    skip_verify: bool,
-) -> Result<Arc<ClientConfig>, String> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?;
-    let builder = if skip_verify {
-        pki::insecure::accept_any_server(builder)
-    } else {
-        let parse =
-            |pem: String| CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect();
-        pki::trust_certificates(builder, ca.map_or_else(system_roots, parse))
-            .map_err(|_| "the certificate authority is not a PEM certificate")?
-    };
-    let Some((chain, key)) = identity else { return Ok(Arc::new(builder.with_no_client_auth())) };
-    let identity = pki::OperatorChain::from_pem(chain.as_bytes())
-        .and_then(|chain| chain.with_key(key.as_bytes()))
-        .map_err(|error| format!("client certificate: {error}"))?;
-    Ok(Arc::new(builder.with_client_cert_resolver(identity.resolver())))
 }

@@ -6,7 +6,7 @@ use model::{
     connect::{CaRoot, CaRoots, CaSettings},
 };
 use serde_json::Value;
-use server::{RpcQuery, SetCa};
+use server::{RpcQuery, SetCa, SetVaultCa};
 use state::query;
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
     error::HttpError,
     request::decode::DECODE_FAILED,
     response::{cached::CacheStatus, reply::Reply},
-    shape::ca_configuration::{PROVIDER, ca_configuration},
+    shape::ca_configuration::{BUILT_IN, VAULT, ca_configuration},
 };
 
 /// The request body of `PUT /v1/connect/ca/configuration`.
@@ -66,9 +66,10 @@ async fn configure(call: &Call) -> Result<Reply, HttpError> {
             modify_index: fields.number("ModifyIndex"),
         }
     })?;
-    if &*body.provider != PROVIDER {
+    let uses_vault = &*body.provider == VAULT;
+    if !uses_vault && &*body.provider != BUILT_IN {
         let text = format!(
-            "could not initialize provider: unknown CA provider {:?}; only the built-in \"{PROVIDER}\" provider is supported",
+            "could not initialize provider: unknown CA provider {:?}; use \"{BUILT_IN}\" or \"{VAULT}\"",
             body.provider
         );
         return Err(HttpError::internal(text));
@@ -78,14 +79,18 @@ async fn configure(call: &Call) -> Result<Reply, HttpError> {
             "Provider State is read-only. It must be omitted or identical to the current value";
         return Err(HttpError::bad_request(text));
     }
-    let settings = CaSettings::read("Config", &body.config)
+    let settings = CaSettings::read_for_provider("Config", &body.config, uses_vault)
         .map_err(|error| HttpError::internal(format!("error configuring provider: {error}")))?;
     let request = SetCa {
         settings,
         without_cross_signing: body.without_cross_signing,
         index: (body.modify_index != 0).then_some(body.modify_index),
     };
-    call.operate(request).await?;
+    if uses_vault {
+        call.operate(SetVaultCa(request)).await?;
+    } else {
+        call.operate(request).await?;
+    }
     Ok(Reply::empty_ok())
 }
 

@@ -3,12 +3,13 @@
 use model::connect::{CaConfiguration, PROVIDER_STATE_KEY};
 use serde_json::{Value, json};
 
-/// The name of the built-in CA, which is the only supported provider.
-pub(crate) const PROVIDER: &str = "consul";
+/// The name of the built-in provider.
+pub(crate) const BUILT_IN: &str = "consul";
+pub(crate) const VAULT: &str = "vault";
 
 pub(crate) fn ca_configuration(stored: CaConfiguration) -> Value {
     json!({
-        "Provider": PROVIDER,
+        "Provider": if stored.uses_vault { VAULT } else { BUILT_IN },
         "Config": stored.config,
         "State": stored.config.get(PROVIDER_STATE_KEY),
         "ForceWithoutCrossSigning": false,

@@ -18,8 +18,14 @@ use state::{Archive, ArchiveError, Command, DEFAULT_NODE_GRACE_MS, Store, pack_f
 
 use super::{settle::settle, upload::LocalUpload};
 use crate::{
-    RpcError, acl::maintenance::write_builtin_acl, forward::Forwarder, initial_state::InitialState,
-    membership::self_registration::SelfRegistration, peers::PeeringManager, replica::Replica,
+    RpcError,
+    acl::maintenance::write_builtin_acl,
+    ca::{require_vault_support, wait_for_vault_certificate},
+    forward::Forwarder,
+    initial_state::InitialState,
+    membership::self_registration::SelfRegistration,
+    peers::PeeringManager,
+    replica::Replica,
     tasks::Tasks,
 };
 
@@ -159,12 +165,16 @@ impl SnapshotRestorer {
             };
             let absent_agents = agents.iter().filter(is_absent).count();
             warnings.extend(absent_agents_warning(absent_agents, node_grace, until));
-            Ok::<_, ArchiveError>((pack_for_log(&store), warnings))
+            let uses_vault = store.ca_state().is_some_and(|ca| ca.vault.is_some());
+            Ok::<_, ArchiveError>((pack_for_log(&store), warnings, uses_vault))
         });
         let prepared = prepared.await.map_err(|error| RpcError::internal(&error))?;
-        let (packed, mut warnings) = prepared
+        let (packed, mut warnings, uses_vault) = prepared
             .map_err(|error| RpcError::InvalidRequest(format!("nothing was restored: {error}")))?;
         let packed = packed.map_err(|error| RpcError::internal(&error))?;
+        if uses_vault {
+            require_vault_support(&self.replica).await?;
+        }
         let restore: Str = uuid::Uuid::new_v4().to_string().into();
         let restored = self.send_parts(&restore, packed, node_grace).await;
         if restored.is_err() {
@@ -177,6 +187,9 @@ impl SnapshotRestorer {
         }
         tracing::info!(index = self.replica.store().index(), "restored a snapshot");
         self.reinitialize().await;
+        if uses_vault {
+            warnings.extend(wait_for_vault_certificate(&self.replica).await);
+        }
         let index = self.replica.store().index();
         warnings.extend(settle(&self.replica, &self.forwarder, index).await);
         Ok(Restored { index, warnings })
@@ -294,7 +307,9 @@ pub(crate) fn nothing_restored(error: RpcError) -> RpcError {
 /// leader creates a new one. Returns a warning if the CA was discarded or its root has expired.
 fn discard_unusable_ca(store: &mut Store, now: Timestamp) -> Option<String> {
     let ca = store.ca_state()?;
-    let Some(root) = ca.active_root().filter(|root| pki::is_key_of(&ca.private_key, root)) else {
+    let Some(root) =
+        ca.active_root().filter(|root| ca.vault.is_some() || pki::is_key_of(&ca.private_key, root))
+    else {
         state::restore::discard_ca(store);
         return Some(
             "the CA in the archive cannot sign, because its key is of an unsupported type (such as P-224) or does not belong to its active root: this cluster has a new CA, and peers need new tokens".to_owned(),

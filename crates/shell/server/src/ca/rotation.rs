@@ -1,6 +1,6 @@
 //! CA configuration updates and root rotation.
 
-use model::connect::{CaSettings, CaState, KEY_PLACEHOLDER};
+use model::connect::{CaRoot, CaSettings, CaState, KEY_PLACEHOLDER};
 use pki::NewRoot;
 use serde::{Deserialize, Serialize};
 
@@ -15,6 +15,11 @@ pub struct SetCa {
     /// Check-and-set index: if set, it must equal the CA's modify index.
     pub index: Option<u64>,
 }
+
+/// A [`SetCa`] that selects Vault. It is a separate operation so that a server of an earlier release
+/// rejects it, instead of ignoring the provider and reporting success.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SetVaultCa(pub SetCa);
 
 /// Replaces the generic advice of a "too large" error with advice that applies to the CA.
 pub(super) fn explain_too_large(error: RpcError, roots: usize) -> RpcError {
@@ -45,10 +50,11 @@ pub(super) fn updated_ca(
 }
 
 /// Returns `true` if the settings equal the CA's once defaults are applied.
-fn has_same_settings(ca: &CaState, settings: &CaSettings) -> bool {
+pub(super) fn has_same_settings(ca: &CaState, settings: &CaSettings) -> bool {
     let key =
         ca.active_root().map_or(("", 0), |root| (&*root.private_key_type, root.private_key_bits));
-    settings.effective_config(key) == ca.settings().effective_config(key)
+    let stored = ca.settings();
+    settings.vault == stored.vault && settings.effective_config(key) == stored.effective_config(key)
 }
 
 /// Creates a new root if the settings require one. Returns `None` if the active root satisfies
@@ -58,8 +64,7 @@ fn create_root_if_needed(
     settings: &CaSettings,
     now: u64,
 ) -> Result<Option<NewRoot>, RpcError> {
-    let active =
-        ca.active_root().ok_or_else(|| RpcError::Internal("no CA root is active".into()))?;
+    let active = active_root(ca)?;
     let has_custom_key = ca.config.get("PrivateKey").is_some_and(|key| key == KEY_PLACEHOLDER);
     let mut settings = settings.clone();
     match settings.private_key.take() {
@@ -97,11 +102,26 @@ fn replace_root(
     now: u64,
 ) -> Result<(), RpcError> {
     if let Some(active) = ca.active_root().filter(|_| !without_cross_signing) {
-        pki::attach_cross_signed(active, &ca.private_key, &mut next.root, now / 1_000).map_err(|error| {
-            let text = format!("the old root cannot cross-sign the new one, and ForceWithoutCrossSigning is not set: {error}");
-            RpcError::InvalidRequest(text)
-        })?;
+        pki::attach_cross_signed(active, &ca.private_key, &mut next.root, now / 1_000)
+            .map_err(cross_sign_error)?;
     }
+    activate_root(ca, next, now);
+    Ok(())
+}
+
+pub(super) fn cross_sign_error(error: impl std::fmt::Display) -> RpcError {
+    RpcError::InvalidRequest(format!(
+        "the old root cannot cross-sign the new one, and ForceWithoutCrossSigning is not set: \
+         {error}"
+    ))
+}
+
+pub(super) fn active_root(ca: &CaState) -> Result<&CaRoot, RpcError> {
+    ca.active_root().ok_or_else(|| RpcError::Internal("no CA root is active".into()))
+}
+
+/// Makes `next` the active root, and retires the previous one at `now` (Unix milliseconds).
+pub(super) fn activate_root(ca: &mut CaState, next: NewRoot, now: u64) {
     // The new root may be a previously retired root, so remove any existing entry for it.
     ca.roots.retain(|root| root.id != next.root.id);
     ca.retired.remove(&next.root.id);
@@ -114,7 +134,6 @@ fn replace_root(
     ca.roots.iter_mut().for_each(|root| root.intermediate_certs.clear());
     ca.roots.push(next.root);
     ca.private_key = next.private_key;
-    Ok(())
 }
 
 #[cfg(test)]

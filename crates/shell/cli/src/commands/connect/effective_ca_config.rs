@@ -40,13 +40,23 @@ impl EffectiveCaConfig {
     /// indexes are ignored, because they change on every write.
     pub(super) fn is_equivalent_to(&self, other: &Self) -> bool {
         let fields = ["Provider", "Config"];
+        // Vault's credentials are hidden, so only the index shows that they have changed.
+        let is_written = self.configuration["ModifyIndex"] != other.configuration["ModifyIndex"];
+        if is_written && self.uses_vault() {
+            return false;
+        }
         self.root == other.root
             && fields.iter().all(|name| self.configuration[name] == other.configuration[name])
     }
 
+    fn uses_vault(&self) -> bool {
+        self.configuration["Provider"] == "vault"
+    }
+
     /// Returns how long a replaced root remains trusted, in hours.
     pub(super) fn overlap_hours(&self) -> Option<i64> {
-        let settings = CaSettings::read("Config", &self.configuration["Config"]).ok()?;
+        let config = &self.configuration["Config"];
+        let settings = CaSettings::read_for_provider("Config", config, self.uses_vault()).ok()?;
         Some(settings.root_overlap().0 / 3_600_000_000_000)
     }
 }

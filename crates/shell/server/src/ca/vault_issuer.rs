@@ -1,0 +1,188 @@
+//! The certificates that a cluster obtains from Vault: its root, the intermediate and the leaves.
+//! Each step first reads what Vault already has, so it can be interrupted and repeated.
+
+use std::sync::Arc;
+
+use cloud::vault::{CaSubject, PkiMount, VaultClient};
+use model::{
+    Timestamp,
+    connect::{CaRoot, CaSettings, VaultState, trust_domain},
+};
+use pki::{
+    ServiceLeaf,
+    external_ca::{self, ApprovedCsr, ExternalCaError},
+};
+use raft::rt;
+use syntax::duration::GoDuration;
+
+/// Time by which a certificate ends before its issuer. Vault rejects a later end, by its own clock.
+const ISSUER_MARGIN_SECS: u64 = 300;
+
+/// A client, and the settings of the certificates that it requests.
+pub(super) struct VaultIssuer {
+    pub(super) client: Arc<VaultClient>,
+    pub(super) settings: CaSettings,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LeafError {
+    #[error("{0}")]
+    Vault(String),
+    #[error("Vault's response was discarded: {0}")]
+    Discarded(ExternalCaError),
+}
+
+impl VaultIssuer {
+    /// Returns the root in Vault, after creating it if the mount is missing or empty.
+    pub(super) async fn root(&self, cluster_id: &str) -> Result<CaRoot, String> {
+        let mount = PkiMount::root(&self.client);
+        let ttl = seconds(self.settings.root_cert_ttl);
+        let found = mount.certificate().await?;
+        if found.is_none() {
+            mount.create(ttl).await?;
+        }
+        if found.is_none_or(|pem| pem.is_empty()) {
+            mount.generate_root(&self.subject(cluster_id, ttl)).await?;
+        }
+        pki::vault_root(cluster_id, &mount.chain().await?, now_secs())
+            .map_err(|error| format!("{error}; check the default issuer at RootPKIPath in Vault"))
+    }
+
+    fn subject(&self, cluster_id: &str, ttl: u64) -> CaSubject {
+        CaSubject {
+            common_name: format!("pri-{:08x}.vault.ca.{cluster_id:.8}.consul", rt::random() >> 32),
+            uri: format!("spiffe://{}", trust_domain(cluster_id)),
+            key_kind: self.settings.key_kind,
+            ttl,
+        }
+    }
+
+    /// Has the root in Vault, which must be `old`, cross-sign `new`.
+    pub(super) async fn cross_sign(&self, old: &CaRoot, new: &mut CaRoot) -> Result<(), String> {
+        let pem = external_ca::first_pem(&new.root_cert).map_err(|error| error.to_string())?;
+        let copy = PkiMount::root(&self.client).cross_sign(&pem).await?;
+        external_ca::attach_copy(old, &copy, new, now_secs()).map_err(|error| error.to_string())
+    }
+
+    /// Records Vault's intermediate in `root` if it belongs there. Returns `false` if it does not,
+    /// or is due for renewal.
+    pub(super) async fn adopt_intermediate(&self, root: &mut CaRoot) -> Result<bool, String> {
+        let mount = PkiMount::intermediate(&self.client);
+        let Some(found) = mount.certificate().await? else {
+            mount.create(seconds(self.settings.intermediate_cert_ttl)).await?;
+            return Ok(false);
+        };
+        let now = now_secs();
+        Ok(external_ca::set_signing_intermediate(root, &found, now).is_ok()
+            && external_ca::signing_intermediate(root)
+                .is_some_and(|it| !is_due(it.not_before, it.not_after, root.not_after, now)))
+    }
+
+    pub(super) async fn replace_intermediate(&self, root: &mut CaRoot) -> Result<(), String> {
+        let signer = PkiMount::root(&self.client);
+        // An intermediate of another root would displace the one that still works.
+        let found = signer.certificate().await?.unwrap_or_default();
+        if !pki::describe_certificate(&found).is_ok_and(|found| found.id == root.id) {
+            return Err(
+                "the intermediate cannot be renewed, because RootPKIPath in Vault no longer \
+                        holds the cluster's root; restore it, or rotate the root with consul \
+                        connect ca set-config"
+                    .to_owned(),
+            );
+        }
+        let ttl = lifetime(self.settings.intermediate_cert_ttl, root.not_after, now_secs())?;
+        let subject = self.subject(&root.external_trust_domain, ttl);
+        let mount = PkiMount::intermediate(&self.client);
+        let pem = mount.generate_intermediate(signer, &subject).await?;
+        external_ca::set_signing_intermediate(root, &pem, now_secs())
+            .map_err(|it| it.to_string())?;
+        tracing::info!("created the intermediate CA {} in Vault", root.signing_key_id);
+        Ok(())
+    }
+
+    pub(super) async fn sign(
+        &self,
+        root: &CaRoot,
+        csr_pem: &str,
+        approved: &ApprovedCsr,
+    ) -> Result<ServiceLeaf, LeafError> {
+        let end = external_ca::signing_intermediate(root).map_or(root.not_after, |it| it.not_after);
+        let ttl =
+            lifetime(self.settings.leaf_cert_ttl, end, now_secs()).map_err(LeafError::Vault)?;
+        let signed = PkiMount::intermediate(&self.client).sign_leaf(csr_pem, ttl).await;
+        let (leaf, issuer) = signed.map_err(LeafError::Vault)?;
+        approved.accept(&leaf, &issuer, root, now_secs()).map_err(LeafError::Discarded)
+    }
+
+    /// Returns the provider's state with a new server certificate, which proves that Vault signs.
+    pub(super) async fn certify_servers(
+        &self,
+        root: &CaRoot,
+        datacenter: &str,
+    ) -> Result<Box<VaultState>, String> {
+        let mount = PkiMount::intermediate(&self.client);
+        // The role may be managed in Vault, so a failure matters only if signing fails too.
+        let role = mount.write_leaf_role(seconds(self.settings.leaf_cert_ttl)).await;
+        let (key, approved) = external_ca::server_csr(root, datacenter)?;
+        let leaf = self.sign(root, &key.csr_pem, &approved).await.map_err(|error| match role {
+            Err(cause) if cause != error.to_string() => format!("{error}; also, {cause}"),
+            _ => error.to_string(),
+        })?;
+        Ok(Box::new(VaultState {
+            settings: self.client.settings().clone(),
+            server_chain: leaf.chain_pem,
+            server_key: key.private_key,
+        }))
+    }
+}
+
+pub(super) fn now_secs() -> u64 {
+    rt::unix_millis() / 1_000
+}
+
+pub(super) fn seconds(duration: GoDuration) -> u64 {
+    duration.to_std().unwrap_or_default().as_secs()
+}
+
+fn unix_secs(time: Timestamp) -> u64 {
+    u64::try_from(time.0 / 1_000_000_000).unwrap_or_default()
+}
+
+/// Returns `true` if a certificate is past half of its life, and a new one would last longer.
+pub(super) fn is_due(start: Timestamp, end: Timestamp, issuer_end: Timestamp, now: u64) -> bool {
+    let [start, end, issuer_end] = [start, end, issuer_end].map(unix_secs);
+    now >= end || (now > start.midpoint(end) && end + 2 * ISSUER_MARGIN_SECS < issuer_end)
+}
+
+/// Returns the seconds to request, limited by the issuer's expiry.
+fn lifetime(wanted: GoDuration, issuer_end: Timestamp, now: u64) -> Result<u64, String> {
+    match unix_secs(issuer_end).saturating_sub(now + ISSUER_MARGIN_SECS) {
+        0 => Err(format!(
+            "the CA certificate in Vault is valid only until {issuer_end}; set a new RootPKIPath \
+             with consul connect ca set-config"
+        )),
+        remaining => Ok(remaining.min(seconds(wanted))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const fn at(seconds: u64) -> Timestamp {
+        Timestamp::from_millis(seconds * 1_000)
+    }
+
+    #[test]
+    fn renewal_is_due_at_half_life_unless_the_issuer_ends_too() {
+        let due = |issuer_end, now| is_due(at(0), at(10_000), at(issuer_end), now);
+        assert!(!due(90_000, 5_000) && due(90_000, 5_001));
+        assert!(!due(10_300, 9_000) && due(10_300, 10_000));
+    }
+
+    #[test]
+    fn certificates_end_before_their_issuer() {
+        let granted = |now| lifetime(GoDuration::from_secs(3_600), at(10_000), now).ok();
+        assert_eq!([0, 9_000, 9_700].map(granted), [Some(3_600), Some(700), None]);
+    }
+}
