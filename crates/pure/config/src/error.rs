@@ -143,7 +143,7 @@ pub enum ConfigError {
     CaProvider(String),
     /// `connect.ca_provider` is a Consul provider that this version does not implement.
     #[error(
-        "connect.ca_provider {0:?} is not supported by this version; use \"consul\", the built-in CA"
+        "connect.ca_provider {0:?} is not supported by this version; use \"consul\" or \"vault\""
     )]
     UnsupportedCaProvider(String),
     #[error("encrypt has invalid key: {0}")]

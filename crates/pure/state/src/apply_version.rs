@@ -18,6 +18,9 @@ pub(crate) const LOCALITY_VERSION: u32 = 8;
 /// First version that stores the JWT providers of API gateways and their routes.
 const GATEWAY_JWT_VERSION: u32 = 8;
 
+/// First version with the Vault CA provider. An earlier release would drop its settings.
+pub const VAULT_CA_VERSION: u32 = 8;
+
 /// First version in which a deleted peering leaves a tombstone until the peer is notified, and a
 /// terminated peering's name can be reused.
 pub(crate) const PEERING_TOMBSTONES_VERSION: u32 = 3;
@@ -170,6 +173,10 @@ impl Command {
         }
         if matches!(self, Self::ConfigPut { entry, .. } if entry.has_gateway_jwt_providers()) {
             return GATEWAY_JWT_VERSION;
+        }
+        if matches!(self, Self::CaInitialise(ca) | Self::CaReplace { ca, .. } if ca.vault.is_some())
+        {
+            return VAULT_CA_VERSION;
         }
         let uses_groups = match self {
             Self::ConfigPut { entry: ConfigEntry::SamenessGroup(_), .. } => true,

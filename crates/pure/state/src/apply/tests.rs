@@ -475,6 +475,7 @@ fn ca_replace_is_check_and_set() {
         private_key: secret("k"),
         config: [("LeafCertTTL".into(), leaf_ttl.into())].into(),
         retired: Default::default(),
+        vault: None,
         create_index: 0,
     };
     let replace = |ca, index| Command::CaReplace { ca, index };
