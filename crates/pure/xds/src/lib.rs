@@ -8,5 +8,5 @@ mod render;
 mod session;
 
 pub use render::Renderer;
-pub use resource::{Changes, Resource, ResourceType, Resources, Version};
+pub use resource::{Changes, Fallback, Resource, ResourceType, Resources, Version};
 pub use session::{Progress, Receipt, RejectedResource, Rejection, Session, TooManySubscriptions};

@@ -104,6 +104,17 @@ pub struct Resource {
     /// Set for a cluster that fails over between other clusters. Envoy activates it at once, even
     /// if those still wait for their endpoints.
     pub is_aggregate: bool,
+    /// The version to send if Envoy rejects this one. It may have a fallback of its own.
+    pub fallback: Option<Box<(Fallback, Self)>>,
+}
+
+/// The kinds of replacement for a resource with Envoy extensions, which only Envoy can validate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fallback {
+    /// Has only the protective extensions, and serves calls.
+    WithoutOptional,
+    /// Serves no calls.
+    Closed,
 }
 
 impl Resource {
@@ -112,7 +123,14 @@ impl Resource {
     }
 
     pub(crate) fn from_encoded(name: Str, encoded: Bytes, children: Vec<Str>) -> Self {
-        Self { name, version: Version::of(&encoded), encoded, children, is_aggregate: false }
+        let version = Version::of(&encoded);
+        Self { name, version, encoded, children, is_aggregate: false, fallback: None }
+    }
+
+    /// Sets the fallback. The version covers it, so that a change of only the fallback is sent.
+    pub(crate) fn with_fallback(self, kind: Fallback, fallback: Self) -> Self {
+        let version = Version::of(&[self.version.hash, fallback.version.hash].concat());
+        Self { version, fallback: Some(Box::new((kind, fallback))), ..self }
     }
 
     /// Returns the resource as an element of a response, which shares the encoded bytes.

@@ -28,7 +28,7 @@ use std::time::Duration;
 use self::subscription::{Batch, Subscription};
 use crate::{
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
-    resource::{Changes, ResourceType, Resources},
+    resource::{Changes, Fallback, ResourceType, Resources},
 };
 
 /// Maximum time for which routes and aggregate clusters are held back until Envoy acknowledges the
@@ -90,8 +90,10 @@ pub struct Rejection {
 pub struct RejectedResource<'s> {
     pub name: &'s str,
     /// `true` if Envoy rejected a response that had only this resource. Otherwise the session is
-    /// still resending smaller groups to find the invalid resource.
+    /// still resending smaller groups to find the invalid resource, or is sending its fallbacks.
     pub is_at_fault: bool,
+    /// The replacement that Envoy has accepted. Without one, Envoy keeps the previous version.
+    pub fallback: Option<Fallback>,
     /// The last rejection of its type.
     pub rejection: &'s Rejection,
 }

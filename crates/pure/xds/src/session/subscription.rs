@@ -4,10 +4,13 @@
 //! A rejection does not say which resource was at fault, and Envoy may have applied the others or
 //! not. Every resource of a rejected response is therefore sent again, in halves, until each is
 //! accepted or has been rejected alone. One bad resource thus never blocks the others.
+//!
+//! A resource that is rejected alone is followed by its fallbacks, until Envoy accepts one. It
+//! remains rejected, and so is offered again later.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    mem,
+    iter, mem,
     time::Duration,
 };
 
@@ -16,7 +19,7 @@ use model::Str;
 use super::{RejectedResource, Rejection, TooManySubscriptions};
 use crate::{
     proto::DeltaDiscoveryRequest,
-    resource::{Resource, ResourceType, Resources, Version},
+    resource::{Fallback, Resource, ResourceType, Resources, Version},
 };
 
 /// Maximum total size of the subscribed names of one type, in bytes.
@@ -58,6 +61,10 @@ pub(super) struct Subscription {
     /// Groups of rejected names, each to be sent as one response.
     retries: VecDeque<Vec<Str>>,
     retry_at: Option<Duration>,
+    /// Rejected names for which a fallback must be sent, with its index.
+    due_fallbacks: BTreeMap<Str, usize>,
+    /// The fallbacks that Envoy runs. Only those whose name is still in `rejected` count.
+    accepted_fallbacks: BTreeMap<Str, Fallback>,
 }
 
 /// One unanswered response, or several consecutive ones that were merged.
@@ -66,6 +73,10 @@ struct InFlight {
     last_nonce: u64,
     sent_at: Duration,
     names: Vec<Str>,
+    /// Set if the response has only a fallback.
+    fallback: Option<Fallback>,
+    /// Index of the fallback to send if the response has one resource and is rejected.
+    next_fallback: Option<usize>,
 }
 
 /// The content of one response.
@@ -97,6 +108,8 @@ impl Subscription {
             rejection: None,
             retries: VecDeque::new(),
             retry_at: None,
+            due_fallbacks: BTreeMap::new(),
+            accepted_fallbacks: BTreeMap::new(),
         };
         if request.resource_names_subscribe.is_empty() {
             this.subscribe_to_all(resources);
@@ -234,6 +247,9 @@ impl Subscription {
 
         // Rejected resources are retried only when there is nothing new to send.
         if !mem::take(&mut self.needs_first_response) && names.is_empty() {
+            if let Some(fallback) = self.next_fallback(resources, nonce, now) {
+                return Some(Batch { upserts: vec![fallback], removals: Vec::new() });
+            }
             names = self.next_retry(now)?;
         }
         let mut batch = Batch { upserts: Vec::new(), removals: Vec::new() };
@@ -246,8 +262,43 @@ impl Subscription {
                 batch.removals.push(name.clone());
             }
         }
-        self.track(InFlight { last_nonce: nonce, sent_at: now, names });
+        let next_fallback = batch.upserts.iter().any(|it| it.fallback.is_some()).then_some(0);
+        self.track(InFlight {
+            last_nonce: nonce,
+            sent_at: now,
+            names,
+            fallback: None,
+            next_fallback,
+        });
         Some(batch)
+    }
+
+    /// Returns a fallback that is due, and records it as sent with `nonce`.
+    fn next_fallback<'r>(
+        &mut self,
+        resources: &'r Resources,
+        nonce: u64,
+        now: Duration,
+    ) -> Option<&'r Resource> {
+        // A response in flight may have a corrected version, which the fallback must not replace.
+        while self.in_flight.is_empty() {
+            let (name, index) = self.due_fallbacks.pop_first()?;
+            let rejected =
+                resources.get(self.kind, &name).filter(|_| self.rejected.contains(&name));
+            let first = rejected.and_then(|resource| resource.fallback.as_deref());
+            let mut fallbacks = iter::successors(first, |it| it.1.fallback.as_deref());
+            if let Some((kind, resource)) = fallbacks.nth(index) {
+                self.track(InFlight {
+                    last_nonce: nonce,
+                    sent_at: now,
+                    names: vec![name],
+                    fallback: Some(*kind),
+                    next_fallback: resource.fallback.is_some().then_some(index + 1),
+                });
+                return Some(resource);
+            }
+        }
+        None
     }
 
     fn is_replaced_by_aggregate(&self, name: &str, resources: &Resources) -> bool {
@@ -286,6 +337,8 @@ impl Subscription {
     fn track(&mut self, response: InFlight) {
         if self.in_flight.len() == MAX_IN_FLIGHT
             && let Some(oldest) = self.in_flight.pop_front()
+            // The name of a fallback stays rejected, whatever Envoy answers.
+            && oldest.fallback.is_none()
             && let Some(next) = self.in_flight.front_mut()
         {
             let names = oldest.names.into_iter().chain(mem::take(&mut next.names));
@@ -317,8 +370,11 @@ impl Subscription {
     fn settle_up_to(&mut self, nonce: u64) {
         self.answered_nonce = nonce;
         while let Some(accepted) = self.in_flight.pop_front_if(|first| first.last_nonce <= nonce) {
-            for name in &accepted.names {
-                self.rejected.remove(name);
+            for name in accepted.names {
+                match accepted.fallback {
+                    Some(kind) => _ = self.accepted_fallbacks.insert(name, kind),
+                    None => _ = self.rejected.remove(&name),
+                }
             }
         }
     }
@@ -331,9 +387,10 @@ impl Subscription {
 
         // Envoy responds in order, so the earlier responses count as accepted.
         self.settle_up_to(nonce - 1);
-        let InFlight { last_nonce, mut names, .. } = self.in_flight.pop_front()?;
+        let InFlight { last_nonce, mut names, next_fallback, .. } = self.in_flight.pop_front()?;
         self.answered_nonce = last_nonce;
         self.at_fault.retain(|name| self.rejected.contains(name));
+        self.accepted_fallbacks.retain(|name, _| self.rejected.contains(name));
         // A removal that was rejected alone is given up, so that removed names cannot accumulate.
         let repeats_removals = names.len() > 1 && self.is_removable();
         names.retain(|name| {
@@ -351,14 +408,19 @@ impl Subscription {
         for name in &names {
             self.sent.insert(name.clone(), None);
             self.rejected.insert(name.clone());
+            self.due_fallbacks.remove(name);
         }
 
         // Bisect the response until the invalid resource is rejected alone.
         if names.len() > 1 {
             self.retries.push_back(names.split_off(names.len() / 2));
             self.retries.push_back(names);
-        } else {
-            self.at_fault.extend(names);
+        } else if let Some(name) = names.pop() {
+            match next_fallback {
+                Some(index) => _ = self.due_fallbacks.insert(name.clone(), index),
+                None => _ = self.accepted_fallbacks.remove(&name),
+            }
+            self.at_fault.insert(name);
         }
         self.retry_at.get_or_insert(now + RETRY_INTERVAL);
         // Envoy quotes a resource that fails validation, and a secret holds a private key.
@@ -374,8 +436,17 @@ impl Subscription {
 
     pub(super) fn rejected_resources(&self) -> impl Iterator<Item = RejectedResource<'_>> {
         self.rejected.iter().filter_map(|name| {
-            let is_at_fault = self.at_fault.contains(name);
-            Some(RejectedResource { name, is_at_fault, rejection: self.rejection.as_ref()? })
+            let is_replacing = |it: &InFlight| it.fallback.is_some() && it.names.contains(name);
+            let is_at_fault = self.at_fault.contains(name)
+                && !self.due_fallbacks.contains_key(name)
+                && !self.in_flight.iter().any(is_replacing);
+            let fallback = self.accepted_fallbacks.get(name).copied();
+            Some(RejectedResource {
+                name,
+                is_at_fault,
+                fallback,
+                rejection: self.rejection.as_ref()?,
+            })
         })
     }
 
@@ -396,6 +467,7 @@ impl Subscription {
         !self.needs_first_response
             && self.upserts.is_empty()
             && self.in_flight.is_empty()
+            && self.due_fallbacks.is_empty()
             && self.retries.iter().flatten().all(|name| !self.rejected.contains(name))
     }
 

@@ -177,6 +177,42 @@ impl Pair {
 }
 
 #[test]
+fn rejected_resource_is_replaced_by_its_first_valid_fallback() {
+    for (reduced, expected, content) in
+        [(2, Fallback::WithoutOptional, 2), (BAD, Fallback::Closed, 3)]
+    {
+        let version = |content| resource(Listener, "a", content);
+        let with = |content, kind, next| Resource {
+            fallback: Some(Box::new((kind, next))),
+            ..version(content)
+        };
+        let mut pair = Pair::synced();
+        let reduced = with(reduced, Fallback::Closed, version(3));
+        pair.resources.insert(Listener, with(BAD, Fallback::WithoutOptional, reduced));
+        pair.session.invalidate(&Changes::from([(Listener, "a".into())]), &pair.resources);
+        pair.poll();
+        // The second round is the periodic retry.
+        for _ in 0..2 {
+            assert!(matches!(pair.answer_one(), Some(Receipt::Rejected(_))));
+            assert!(pair.session.rejected_resources().all(|it| !it.is_at_fault));
+            pair.answer_all();
+            assert_eq!(pair.envoy[&(Listener, "a".into())], version(content).version.to_string());
+            let rejected =
+                pair.session.rejected_resources().map(|it| (it.is_at_fault, it.fallback));
+            assert_eq!(rejected.collect::<Vec<_>>(), [(true, Some(expected))]);
+            pair.advance(RETRY_INTERVAL);
+        }
+
+        // No fallback follows a correction that was sent before the rejection arrived.
+        pair.set(Listener, "a", Some(4));
+        pair.advance(RETRY_INTERVAL);
+        pair.answer_all();
+        assert!(pair.has_current(Listener, "a"));
+        assert_eq!(pair.progress(), Progress::Synced);
+    }
+}
+
+#[test]
 fn wildcards_are_answered_even_if_empty() {
     let mut pair = Pair::default();
     pair.connect();

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use checks::Outcome;
 use mesh::plan::{Forwarding, Plan, ProxyKind};
 use model::Str;
-use xds::{RejectedResource, Rejection, ResourceType};
+use xds::{Fallback, RejectedResource, Rejection, ResourceType};
 
 /// The resources that inbound calls need.
 #[derive(Debug)]
@@ -56,11 +56,13 @@ impl InboundResources {
         };
         let worst = rejected.max_by_key(rank).filter(|it| it.is_at_fault)?;
         let Rejection { kind, message } = worst.rejection;
-        let output = format!(
-            "Envoy rejected the {kind:?} {:?}, so the calls that need it fail or follow its \
-             previous version: {message}",
-            worst.name
-        );
+        let consequence = match worst.fallback {
+            Some(Fallback::WithoutOptional) => "it runs without its optional Envoy extensions",
+            Some(Fallback::Closed) => "it is closed until its Envoy extensions can be applied",
+            None => "the calls that need it fail or follow its previous version",
+        };
+        let output =
+            format!("Envoy rejected the {kind:?} {:?}, so {consequence}: {message}", worst.name);
         Some(if self.is_critical(&worst, has_served) {
             Outcome::critical(output)
         } else {
@@ -73,6 +75,9 @@ impl InboundResources {
             Self::All => true,
             Self::Named(names) => names.contains(resource.name),
         };
+        if let Some(fallback) = resource.fallback {
+            return is_inbound && fallback == Fallback::Closed;
+        }
         // The previous version of an extension or a listener may admit a caller that is now denied.
         match resource.rejection.kind {
             ResourceType::Extension => true,
@@ -111,7 +116,7 @@ mod tests {
                 .collect();
             let resources =
                 rejected.iter().zip(&rejections).map(|(&(_, name, is_at_fault), rejection)| {
-                    RejectedResource { name, is_at_fault, rejection }
+                    RejectedResource { name, is_at_fault, fallback: None, rejection }
                 });
             let status = sidecar.evaluate(resources, has_served).map(|outcome| outcome.status);
             assert_eq!(status, expected, "{rejected:?}");
