@@ -14,13 +14,13 @@ use model::{
 use serde_json::Value;
 
 use super::{
-    builder::{Builder, unenforced_extension},
+    builder::Builder,
     names,
     opaque::{self, Config},
     public_listener::handshake_timeout,
 };
 use crate::{
-    plan::{ChainMatch, Cluster, Direction, Discovery, FilterChain, Forwarding, Listener},
+    plan::{ChainMatch, Cluster, Direction, Discovery, FilterChain, Listener},
     sidecar::{BindAddress, HostPort},
 };
 
@@ -103,25 +103,18 @@ fn object(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
     blocks.iter().filter_map(Value::as_object).flatten()
 }
 
-/// Adds a listener. A gateway with a protective extension closes every connection.
 pub(super) fn add_listener(
     builder: &mut Builder<'_>,
     service: &NodeService,
     Bind { name, address }: Bind,
     direction: Direction,
-    mut filter_chains: Vec<FilterChain>,
+    filter_chains: Vec<FilterChain>,
 ) {
     if address.port == 0 {
         return builder.warn(format!("listener {name:?} is ignored: it has no valid port"));
     }
     for key in IGNORED_KEYS.iter().filter(|key| service.proxy.config.contains_key(**key)) {
         builder.warn(format!("{key} has no effect: it is not supported"));
-    }
-    if let Some(extension) = service.proxy.envoy_extensions.iter().find(|it| it.is_protective()) {
-        let reason = unenforced_extension(extension, "service-defaults and proxy-defaults");
-        for chain in &mut filter_chains {
-            chain.forwarding = Forwarding::Closed { reason: reason.clone() };
-        }
     }
     let address = BindAddress::Tcp(address);
     builder.add_listener(Listener {

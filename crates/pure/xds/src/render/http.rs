@@ -82,6 +82,12 @@ pub(super) fn filter(
     Filter::inline("envoy.filters.network.http_connection_manager", Any::pack(type_name, &manager))
 }
 
+/// Returns a filter that stores the caller's identity in the dynamic metadata `consul`.
+pub(super) fn caller_metadata_filter() -> Filter {
+    let request_rules = CALLER_METADATA.iter().zip(1..).map(caller_metadata).collect();
+    http_filter("header_to_metadata", "Config", &proto::HeaderToMetadata { request_rules })
+}
+
 fn http_filter(name: &str, message: &str, config: &impl proto::Message) -> Filter {
     let config = Any::pack(&format!("envoy.extensions.filters.http.{name}.v3.{message}"), config);
     Filter::inline(&format!("envoy.filters.http.{name}"), config)

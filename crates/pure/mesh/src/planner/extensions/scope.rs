@@ -1,0 +1,95 @@
+//! The parts of a plan that an extension's action is for.
+
+use std::collections::BTreeSet;
+
+use model::{
+    Str,
+    envoy_extension::{Action, Change, PatchedResource, Traffic},
+};
+
+use crate::{
+    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Listener, Plan, ProxyKind},
+    planner::{builder::Builder, gateway},
+};
+
+pub(super) struct Scope {
+    pub(super) traffic: Traffic,
+    /// The statistics prefixes that identify the chains of the selected upstreams. If empty, all
+    /// chains are selected.
+    upstreams: Vec<Str>,
+}
+
+impl Scope {
+    pub(super) const fn all(traffic: Traffic) -> Self {
+        Self { traffic, upstreams: Vec::new() }
+    }
+
+    pub(super) fn of(builder: &Builder<'_>, action: &Action) -> Self {
+        let upstreams = action.upstreams.iter();
+        let prefixes =
+            upstreams.map(|(at, name)| gateway::stat_prefix(builder, "upstream.", at, name));
+        Self { traffic: action.traffic, upstreams: prefixes.collect() }
+    }
+
+    /// A gateway's listeners have both directions. Exposed paths have neither, because they bypass
+    /// authorization by design.
+    pub(super) fn has_listener(&self, kind: ProxyKind, listener: &Listener) -> bool {
+        match self.traffic {
+            _ if kind != ProxyKind::Sidecar => true,
+            Traffic::Inbound => listener.filter_chains.iter().any(|it| it.authorization.is_some()),
+            Traffic::Outbound => listener.direction == Direction::Outbound,
+        }
+    }
+
+    /// Returns `false` for a chain that is already closed.
+    pub(super) fn has_chain(&self, chain: &FilterChain) -> bool {
+        !matches!(chain.forwarding, Forwarding::Closed { .. })
+            && (self.upstreams.is_empty() || self.upstreams.contains(&chain.stat_prefix))
+    }
+
+    /// Returns the names of the resources that `change` applies to.
+    pub(super) fn resources(&self, plan: &Plan, change: &Change) -> BTreeSet<Str> {
+        let resource = match change {
+            Change::Patch { resource, .. } => *resource,
+            Change::Filter(_) | Change::AccessLog(_) => PatchedResource::Listener,
+        };
+        let mut names = BTreeSet::new();
+        for listener in plan.listeners.iter().filter(|it| self.has_listener(plan.kind, it)) {
+            for chain in listener.filter_chains.iter().filter(|it| self.has_chain(it)) {
+                match (resource, &chain.forwarding) {
+                    // The listener of a transparent proxy belongs to no single upstream.
+                    (PatchedResource::Listener, _)
+                        if self.upstreams.is_empty() || chain.matching == ChainMatch::Any =>
+                    {
+                        names.insert(listener.name.clone());
+                    }
+                    (PatchedResource::Route, Forwarding::Http(http)) => {
+                        names.insert(http.route_name.clone());
+                    }
+                    (PatchedResource::Cluster | PatchedResource::Endpoints, forwarding) => {
+                        names.extend(clusters(plan, forwarding));
+                    }
+                    _ => {}
+                }
+            }
+        }
+        names
+    }
+}
+
+/// Returns the clusters that a chain's calls can reach. A failover cluster has no settings of its
+/// own, so its members are returned instead.
+fn clusters(plan: &Plan, forwarding: &Forwarding) -> Vec<Str> {
+    let members = |name: &Str| match plan.clusters.get(name).map(|cluster| &cluster.discovery) {
+        Some(Discovery::Failover(members)) => members.clone(),
+        _ => vec![name.clone()],
+    };
+    match forwarding {
+        Forwarding::Tcp { cluster, .. } => members(cluster),
+        Forwarding::Http(http) => {
+            let routes = http.virtual_hosts.iter().flat_map(|host| &host.routes);
+            routes.flat_map(|route| &route.clusters).flat_map(|it| members(&it.cluster)).collect()
+        }
+        Forwarding::Closed { .. } => Vec::new(),
+    }
+}

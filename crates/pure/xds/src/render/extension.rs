@@ -1,0 +1,197 @@
+//! Applies a plan's Envoy extensions to the rendered resources.
+//!
+//! Only Envoy can tell whether a script compiles or a module loads, and it keeps the previous
+//! version of what it rejects. Each changed resource therefore gets fallbacks: first a version
+//! without the optional extensions, and then, if there are protective ones, a closed version.
+
+use std::collections::BTreeMap;
+
+use mesh::plan::{Extension, Plan};
+use model::{
+    Str,
+    envoy_extension::{Change, EnvoyConfig, PatchedResource, Position},
+};
+
+use super::{http, output::Output, patch};
+use crate::{
+    proto::{
+        AccessLog, Any, Filter, FilterChain, HttpConnectionManager, Listener, Message, TcpProxy,
+        TypedStruct, json_struct,
+    },
+    resource::{Fallback, Resource, ResourceType},
+};
+
+const TCP_PROXY: &str = "envoy.filters.network.tcp_proxy";
+const HTTP_RBAC: &str = "envoy.filters.http.rbac";
+const NETWORK_RBAC: &str = "envoy.filters.network.rbac";
+/// The prefixes of discovered filters, with the names by which `InsertOptions` refers to them.
+const DISCOVERED_FILTERS: [(&str, &str); 3] = [
+    ("intentions/http/", HTTP_RBAC),
+    ("intentions/tcp/", NETWORK_RBAC),
+    ("jwt/", "envoy.filters.http.jwt_authn"),
+];
+
+pub(super) fn apply_all(plan: &Plan, output: &mut Output) {
+    let mut by_resource: BTreeMap<(ResourceType, &Str), Vec<&Extension>> = BTreeMap::new();
+    for extension in &plan.extensions {
+        let kind = match extension.change {
+            Change::Patch { resource: PatchedResource::Cluster, .. } => ResourceType::Cluster,
+            Change::Patch { resource: PatchedResource::Endpoints, .. } => ResourceType::Endpoints,
+            Change::Patch { resource: PatchedResource::Route, .. } => ResourceType::Route,
+            _ => ResourceType::Listener,
+        };
+        for name in &extension.resources {
+            by_resource.entry((kind, name)).or_default().push(extension);
+        }
+    }
+    for ((kind, name), all) in by_resource {
+        let Some(base) = output.resources.get(kind, name).cloned() else { continue };
+        let resource = extend_with_fallbacks(kind, &base, &all, output).unwrap_or_else(|| {
+            output.warn(format!("{name} is closed: its Envoy extensions cannot be applied"));
+            closed(kind, &base)
+        });
+        output.resources.insert(kind, resource);
+    }
+}
+
+fn extend_with_fallbacks(
+    kind: ResourceType,
+    base: &Resource,
+    all: &[&Extension],
+    output: &mut Output,
+) -> Option<Resource> {
+    let protective: Vec<&Extension> = all.iter().copied().filter(|it| it.is_protective).collect();
+    let complete = extend(kind, base, all, output)?;
+    if protective.len() == all.len() {
+        return Some(complete.with_fallback(Fallback::Closed, closed(kind, base)));
+    }
+    let reduced = if protective.is_empty() {
+        base.clone()
+    } else {
+        extend_with_fallbacks(kind, base, &protective, &mut Output::default())?
+    };
+    Some(complete.with_fallback(Fallback::WithoutOptional, reduced))
+}
+
+/// Returns a version of the resource through which no call passes.
+fn closed(kind: ResourceType, base: &Resource) -> Resource {
+    if kind != ResourceType::Listener {
+        // A string encodes as field 1, which is the name of a cluster, of endpoints and of routes.
+        return Resource::new(base.name.clone(), &base.name.to_string(), Vec::new());
+    }
+    let listener = Listener {
+        filter_chains: vec![FilterChain::default()],
+        default_filter_chain: None,
+        ..Listener::decode(base.encoded.clone()).unwrap_or_default()
+    };
+    Resource::new(base.name.clone(), &listener, Vec::new())
+}
+
+fn extend(
+    kind: ResourceType,
+    base: &Resource,
+    extensions: &[&Extension],
+    output: &mut Output,
+) -> Option<Resource> {
+    let is_patch = |extension: &&Extension| matches!(extension.change, Change::Patch { .. });
+    let mut encoded = base.encoded.clone();
+    if kind == ResourceType::Listener && !extensions.iter().all(is_patch) {
+        let mut listener = Listener::decode(encoded).ok()?;
+        let chains = listener.filter_chains.iter_mut().chain(&mut listener.default_filter_chain);
+        for chain in chains.filter(|chain| !chain.filters.is_empty()) {
+            extend_chain(&mut chain.filters, extensions, output)?;
+        }
+        encoded = listener.encode_to_vec().into();
+    }
+
+    // Patches come last, because decoding would drop the fields that they add.
+    for extension in extensions {
+        let Change::Patch { edits, .. } = &extension.change else { continue };
+        for edit in edits {
+            encoded = patch::set_field(&encoded, &edit.path, &edit.value)?.into();
+        }
+    }
+    let resource = Resource::from_encoded(base.name.clone(), encoded, base.children.clone());
+    Some(Resource { is_aggregate: base.is_aggregate, ..resource })
+}
+
+/// Adds filters and loggers to a chain whose last filter is a TCP proxy or a connection manager.
+fn extend_chain(
+    filters: &mut Vec<Filter>,
+    extensions: &[&Extension],
+    output: &mut Output,
+) -> Option<()> {
+    let logs = extensions.iter().filter_map(|extension| {
+        let Change::AccessLog(config) = &extension.change else { return None };
+        let typed_config = Some(pack(config));
+        Some(AccessLog { name: config.name.clone(), filter: None, typed_config })
+    });
+    let last = filters.last_mut()?;
+    let config = &mut last.typed_config.as_mut()?.value;
+    if last.name == TCP_PROXY {
+        let mut proxy = TcpProxy::decode(config.clone()).ok()?;
+        proxy.access_log.extend(logs);
+        *config = proxy.encode_to_vec().into();
+        insert_filters(filters, extensions, false, output);
+        return Some(());
+    }
+    let mut manager = HttpConnectionManager::decode(config.clone()).ok()?;
+    manager.access_log.extend(logs);
+    // Authorization servers, scripts and log formats expect the caller in Consul's metadata.
+    if let Some(index) = manager.http_filters.iter().rposition(|it| it.name == HTTP_RBAC) {
+        manager.http_filters.insert(index + 1, http::caller_metadata_filter());
+    }
+    insert_filters(&mut manager.http_filters, extensions, true, output);
+    *config = manager.encode_to_vec().into();
+    Some(())
+}
+
+fn insert_filters(
+    filters: &mut Vec<Filter>,
+    extensions: &[&Extension],
+    is_http: bool,
+    output: &mut Output,
+) {
+    for extension in extensions {
+        let Change::Filter(filter) = &extension.change else { continue };
+        let config = if is_http { &filter.http } else { &filter.network };
+        // The planner has closed the chains that need a filter for another protocol.
+        let Some(config) = config else { continue };
+        let index = locate(filters, &filter.position).unwrap_or_else(|| {
+            output.warn(format!(
+                "Envoy extension {:?} runs last: no filter has its InsertOptions.FilterName",
+                extension.name
+            ));
+            filters.len()
+        });
+        // Envoy requires that the filter which forwards the call stays last.
+        let index = index.min(filters.len().saturating_sub(1));
+        filters.insert(index, Filter::inline(&config.name, pack(config)));
+    }
+}
+
+fn locate(filters: &[Filter], position: &Position) -> Option<usize> {
+    let first = |name: &str| filters.iter().position(|filter| envoy_name(filter) == name);
+    let last = |name: &str| filters.iter().rposition(|filter| envoy_name(filter) == name);
+    // Intentions take two filters, which count as one so that nothing runs between them.
+    let is_rbac = |name: &str| matches!(name, HTTP_RBAC | NETWORK_RBAC);
+    match position {
+        Position::First => Some(0),
+        Position::Last => Some(filters.len()),
+        Position::BeforeLast(name) if !is_rbac(name) => last(name),
+        Position::AfterFirst(name) if !is_rbac(name) => Some(first(name)? + 1),
+        Position::BeforeFirst(name) | Position::BeforeLast(name) => first(name),
+        Position::AfterFirst(name) | Position::AfterLast(name) => Some(last(name)? + 1),
+    }
+}
+
+fn envoy_name(filter: &Filter) -> &str {
+    let found = DISCOVERED_FILTERS.into_iter().find(|(prefix, _)| filter.name.starts_with(prefix));
+    found.map_or(filter.name.as_str(), |(_, name)| name)
+}
+
+fn pack(config: &EnvoyConfig) -> Any {
+    let type_url = format!("type.googleapis.com/{}", config.message_type);
+    let json = TypedStruct { type_url, value: Some(json_struct(&config.fields)) };
+    Any::pack("xds.type.v3.TypedStruct", &json)
+}
