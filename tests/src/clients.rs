@@ -3,6 +3,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::OnceLock;
 
 use crate::agent::{Agent, AgentSpec};
 use crate::poll::{self, WAIT_TIMEOUT};
@@ -38,7 +39,20 @@ pub fn prepare() -> Result<Clients, String> {
     )?;
     programs::install_node_modules(&dir.join("javascript"))?;
     let haproxy = programs::find_or_unpack("haproxy", &install_dir.join("debian"))?;
+    build_dataplane()?;
     Ok(Clients { dir, python, haproxy })
+}
+
+/// Builds `tests/clients/dataplane` unless it is up to date, and returns the path of the program.
+pub fn build_dataplane() -> Result<PathBuf, String> {
+    static PATH: OnceLock<Result<PathBuf, String>> = OnceLock::new();
+    let build = || {
+        let path = project::root().join("target/clients/dataplane");
+        let mut go = Command::new("go");
+        go.args(["build", "-buildvcs=false", "-o"]).arg(&path);
+        run(go.current_dir(project::root().join("tests/clients/dataplane"))).map(|()| path)
+    };
+    PATH.get_or_init(build).clone()
 }
 
 impl Clients {

@@ -1,6 +1,7 @@
 //! Tests of ACL enforcement on the DNS and gRPC ports under a default-deny policy.
 
 mod busy;
+mod dataplane;
 mod dns_lookups;
 mod methods;
 

@@ -1,4 +1,4 @@
-//! Tests every gRPC method with every ACL token. Only peering secrets grant access.
+//! Tests every peering method with every ACL token. Only peering secrets grant access.
 
 use std::fs;
 
@@ -32,7 +32,7 @@ fn declared_methods() -> Vec<String> {
     declared.map(|(name, _)| name.to_owned()).collect()
 }
 
-async fn connect_channel(agent: &Agent) -> Channel {
+pub(super) async fn connect_channel(agent: &Agent) -> Channel {
     let address = format!("http://127.0.0.1:{}", agent.config().ports.grpc.unwrap());
     Endpoint::from_shared(address).unwrap().connect().await.unwrap()
 }
@@ -101,12 +101,9 @@ async fn methods_require_peering_secret_not_acl_token() {
 async fn other_consul_grpc_services_are_unimplemented() {
     let agent = start_default_deny(ALL_RULES).await;
     for path in [
-        "/hashicorp.consul.acl.ACLService/Login",
+        "/hashicorp.consul.acl.ACLService/Unknown",
         "/hashicorp.consul.connectca.ConnectCAService/Sign",
-        "/hashicorp.consul.dataplane.DataplaneService/GetEnvoyBootstrapParams",
-        "/hashicorp.consul.dns.DNSService/Query",
         "/hashicorp.consul.resource.ResourceService/List",
-        "/hashicorp.consul.serverdiscovery.ServerDiscoveryService/WatchServers",
         "/envoy.service.discovery.v3.AggregatedDiscoveryService/StreamAggregatedResources",
     ] {
         let mut client = Grpc::new(connect_channel(&agent).await);
