@@ -21,6 +21,44 @@ pub enum SigningKey {
     Ed25519(Vec<u8>),
 }
 
+impl SigningKey {
+    /// Parses a JSON Web Key. Returns `None` unless it is a public key for signatures.
+    pub fn from_jwk(key: &Value) -> Option<Self> {
+        if key["use"].as_str().is_some_and(|purpose| purpose != "sig") {
+            return None;
+        }
+        let number = |name: &str| {
+            let bytes = URL_SAFE_NO_PAD.decode(key[name].as_str()?.trim_end_matches('=')).ok()?;
+            Some(bytes).filter(|bytes| !bytes.is_empty())
+        };
+        match key["kty"].as_str()? {
+            "RSA" => {
+                let strip_leading_zeros = |bytes: Vec<u8>| -> Vec<u8> {
+                    bytes.into_iter().skip_while(|byte| *byte == 0).collect()
+                };
+                Some(Self::Rsa {
+                    modulus: strip_leading_zeros(number("n")?),
+                    exponent: strip_leading_zeros(number("e")?),
+                })
+            }
+            "EC" => {
+                let length = match key["crv"].as_str()? {
+                    "P-256" => 32,
+                    "P-384" => 48,
+                    "P-521" => 66,
+                    _ => return None,
+                };
+                let x = number("x")?;
+                let y = number("y")?;
+                let is_point = x.len() == length && y.len() == length;
+                is_point.then(|| Self::Ecdsa([vec![4], x, y].concat()))
+            }
+            "OKP" if key["crv"] == "Ed25519" => Some(Self::Ed25519(number("x")?)),
+            _ => None,
+        }
+    }
+}
+
 /// A JWKS, as served at a provider's `jwks_uri`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet {
@@ -34,8 +72,9 @@ impl KeySet {
     /// signatures.
     pub fn from_jwks(jwks: &Value) -> Self {
         let keys = jwks["keys"].as_array().into_iter().flatten().take(MAX_KEYS);
-        let keys =
-            keys.filter_map(|key| Some((key["kid"].as_str().map(str::to_owned), parse_jwk(key)?)));
+        let keys = keys.filter_map(|key| {
+            Some((key["kid"].as_str().map(str::to_owned), SigningKey::from_jwk(key)?))
+        });
         Self { keys: keys.collect(), algorithms: Vec::new() }
     }
 
@@ -55,41 +94,6 @@ impl KeySet {
             _ => true,
         };
         self.keys.iter().filter(move |(name, _)| matches_key_id(name)).map(|(_, key)| key)
-    }
-}
-
-fn parse_jwk(key: &Value) -> Option<SigningKey> {
-    if key["use"].as_str().is_some_and(|purpose| purpose != "sig") {
-        return None;
-    }
-    let number = |name: &str| {
-        let bytes = URL_SAFE_NO_PAD.decode(key[name].as_str()?.trim_end_matches('=')).ok()?;
-        Some(bytes).filter(|bytes| !bytes.is_empty())
-    };
-    match key["kty"].as_str()? {
-        "RSA" => {
-            let strip_leading_zeros = |bytes: Vec<u8>| -> Vec<u8> {
-                bytes.into_iter().skip_while(|byte| *byte == 0).collect()
-            };
-            Some(SigningKey::Rsa {
-                modulus: strip_leading_zeros(number("n")?),
-                exponent: strip_leading_zeros(number("e")?),
-            })
-        }
-        "EC" => {
-            let length = match key["crv"].as_str()? {
-                "P-256" => 32,
-                "P-384" => 48,
-                "P-521" => 66,
-                _ => return None,
-            };
-            let x = number("x")?;
-            let y = number("y")?;
-            let is_point = x.len() == length && y.len() == length;
-            is_point.then(|| SigningKey::Ecdsa([vec![4], x, y].concat()))
-        }
-        "OKP" if key["crv"] == "Ed25519" => Some(SigningKey::Ed25519(number("x")?)),
-        _ => None,
     }
 }
 

@@ -3,7 +3,7 @@
 use model::intention::Caller;
 use serde::{Deserialize, Serialize};
 
-use crate::{rule::Rule, trust::Trust};
+use crate::{jwt, rule::Rule, trust::Trust};
 
 /// Policy for connections that match no intention. Callers from a peer are allowed by default only
 /// if the policy is explicitly set to allow.
@@ -81,6 +81,10 @@ pub(crate) fn decide_any(rules: &[Rule], names: &[Caller], default: DefaultPolic
 }
 
 fn match_reason(rule: &Rule) -> String {
+    if let Some(required) = rule.jwt.as_ref().filter(|_| rule.decides_requests()) {
+        let required = jwt::describe(required);
+        return format!("Matched L7 intention, which requires {required} in each request: {rule}");
+    }
     let layer = if rule.source.permissions.is_empty() { "L4" } else { "L7" };
     format!("Matched {layer} intention: {rule}")
 }

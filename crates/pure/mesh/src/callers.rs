@@ -9,24 +9,25 @@ use model::{
         Access::{Read, Write},
         Permission, Required, Resource,
     },
-    config_entry::{Entries, EntryKind, RequestNormalization, ServiceIntentions},
+    config_entry::{Entries, RequestNormalization},
     intention::{Caller, Service},
 };
 use serde::{Deserialize, Serialize};
 use state::{
     Reader,
-    query::{IntentionsTo, KeyListPolicy, LeaderView, Query},
+    query::{KeyListPolicy, LeaderView, Query},
 };
 
 use crate::{
     authorize::{Decision, DefaultPolicy, authorize, decide},
-    inbound::{rules_for, trust_for},
+    inbound::{jwt_providers_for, rules_for, trust_for},
+    plan::Protocol,
     request::{Access, Normalizer},
     rule::Rule,
     trust::Trust,
 };
 
-const REQUIRES_JWT: &str = "An intention of the service requires a JWT, which is not supported";
+const OLD_SERVER: &str = "an intention requires a JWT; upgrade the servers to enforce it";
 
 /// The intentions and trust bundles that govern connections to one service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,9 +40,15 @@ pub struct InboundPolicy {
     /// Settings from the `mesh` config entry, which apply before intentions see a request.
     #[serde(default)]
     pub normalization: RequestNormalization,
-    /// `true` if an intention requires a JWT. The service's proxies then admit no caller.
+    /// `true` if an intention requires a JWT. An agent of 0.3 then denies every caller.
     #[serde(default)]
     pub requires_jwt: bool,
+    /// `true` if `rules` carry their JWT requirements, which a server of 0.3 omits.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_jwt_rules: bool,
+    /// The reason that the JWT requirements cannot be enforced, so that no caller is admitted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jwt_problem: Option<String>,
     /// `true` if the server that ran the query denies the calls that match no intention.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub servers_deny: bool,
@@ -56,17 +63,28 @@ impl InboundPolicy {
             .mesh(&service.tenancy.partition)
             .and_then(|mesh| mesh.http.as_ref()?.incoming.as_ref()?.request_normalization.clone())
             .unwrap_or_default();
-        let entries = reader.query_unfiltered(&IntentionsTo { services: vec![service.clone()] });
-        let mut entries = entries.iter().filter_map(|entry| ServiceIntentions::of(entry));
-        let requires_jwt = entries.any(|entry| !entry.jwt_providers().is_empty());
-        Self { rules, trust, normalization, requires_jwt, servers_deny: false }
+        let requires_jwt = rules.iter().flat_map(Rule::jwt_requirements).next().is_some();
+        let providers = || jwt_providers_for(reader, service, &rules, is_http(reader, service));
+        let jwt_problem = requires_jwt.then(providers).and_then(Result::err);
+        let has_jwt_rules = requires_jwt;
+        Self {
+            rules,
+            trust,
+            normalization,
+            requires_jwt,
+            has_jwt_rules,
+            jwt_problem,
+            servers_deny: false,
+        }
     }
 
     /// Authorizes a connection by the URI in the caller's certificate, as the proxies do.
     pub fn authorize(&self, uri: &str, default: DefaultPolicy) -> Decision {
         let default = default.with_servers_default(self.servers_deny);
+        if let Err(reason) = self.check_open() {
+            return deny(reason);
+        }
         match &self.trust {
-            _ if self.requires_jwt => deny(REQUIRES_JWT.into()),
             Some(trust) => authorize(&self.rules, uri, trust, default),
             None => deny("the cluster has no certificate authority yet".into()),
         }
@@ -80,10 +98,13 @@ impl InboundPolicy {
         self.check_caller(caller).map_or_else(deny, |()| decide(&self.rules, caller, default))
     }
 
-    /// Authorizes a request like [`Self::authorize`], evaluating L7 permissions.
+    /// Authorizes a request like [`Self::authorize`], evaluating L7 permissions. It is denied if
+    /// it needs a JWT, because only the proxies have the keys.
     pub fn authorize_request(&self, uri: &str, head: Parts, default: DefaultPolicy) -> Decision {
         match self.trust.as_ref().map(|trust| trust.callers(uri)) {
-            Some(Ok(names)) if !self.requires_jwt => self.decide_for_names(&names, head, default),
+            Some(Ok(names)) if self.check_open().is_ok() => {
+                self.decide_for_names(&names, head, default)
+            }
             _ => self.authorize(uri, default),
         }
     }
@@ -108,10 +129,14 @@ impl InboundPolicy {
         }
     }
 
+    fn check_open(&self) -> Result<(), String> {
+        let outdated = (self.requires_jwt && !self.has_jwt_rules).then_some(OLD_SERVER);
+        let problem = self.jwt_problem.as_deref().or(outdated);
+        problem.map_or(Ok(()), |problem| Err(format!("The service admits no caller: {problem}")))
+    }
+
     fn check_caller(&self, caller: &Caller) -> Result<(), String> {
-        if self.requires_jwt {
-            return Err(REQUIRES_JWT.into());
-        }
+        self.check_open()?;
         let peer = &caller.peer;
         let is_exported = |trust: &Trust| trust.callers.iter().any(|name| name.matches(peer));
         if peer.is_local() || self.trust.as_ref().is_some_and(is_exported) {
@@ -172,6 +197,13 @@ impl Query for CallersQuery {
     fn row_count(_: &Self::Output) -> usize {
         0
     }
+}
+
+/// Returns `true` if config entries give the service an HTTP protocol.
+fn is_http(reader: &Reader<'_>, Service { name, tenancy }: &Service) -> bool {
+    let own = reader.service_defaults(tenancy, name).map(|it| it.protocol.clone());
+    let global = || reader.proxy_defaults(&tenancy.partition).map(|it| it.protocol());
+    Protocol::from(&own.filter(|it| !it.is_empty()).or_else(global).unwrap_or_default()).is_http()
 }
 
 fn deny(reason: String) -> Decision {

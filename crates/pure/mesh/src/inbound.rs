@@ -17,6 +17,7 @@ use state::{
 };
 
 use crate::{
+    jwt::{self, Provider},
     plan::UpstreamError,
     rule::{Rule, rules},
     trust::Trust,
@@ -26,6 +27,28 @@ use crate::{
 pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
     let entries = reader.query_unfiltered(&query::IntentionsTo { services: vec![service.clone()] });
     rules(entries.iter().map(|entry| &**entry), service)
+}
+
+/// Returns the JWT providers that the `rules` of `service` name, or the reason that its proxies must
+/// admit no caller.
+pub(crate) fn jwt_providers_for(
+    reader: &Reader<'_>,
+    service: &Service,
+    rules: &[Rule],
+    is_http: bool,
+) -> Result<Vec<Provider>, String> {
+    let Some(first) = rules.iter().find(|rule| rule.jwt_requirements().next().is_some()) else {
+        return Ok(Vec::new());
+    };
+    if !is_http {
+        return Err(format!(
+            "service-intentions {:?} requires a JWT, which a TCP connection cannot carry; set an \
+             HTTP protocol in service-defaults or proxy-defaults, or remove JWT from the entry",
+            first.destination
+        ));
+    }
+    let requirements: Vec<_> = rules.iter().flat_map(Rule::jwt_requirements).collect();
+    jwt::providers(reader, &service.tenancy.partition, &requirements)
 }
 
 /// Returns the CA roots trusted for callers of `service`: the local roots and the roots of each

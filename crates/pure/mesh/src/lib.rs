@@ -23,6 +23,7 @@ pub mod identity;
 mod trust;
 
 // Authorization.
+pub mod jwt;
 mod rule;
 
 mod authorize;
@@ -45,7 +46,7 @@ mod callers;
 
 pub use authorize::{Decision, DefaultPolicy, authorize, decide};
 pub use callers::{CallersQuery, InboundPolicy};
-pub use choose::{choose, choose_by_hash};
+pub use choose::{choose, choose_by_hash, choose_nearest};
 pub use inbound::{rules_for, trust_for};
 pub use rule::{Rule, rules};
 pub use sidecar::{

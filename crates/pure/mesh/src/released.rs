@@ -164,6 +164,10 @@ fn project(reader: &Reader<'_>, plan: &Plan, sidecar: Sidecar) -> ReleasedPlan {
             warnings.push(format!("the public listener is closed: {reason}"));
             None
         }
+        Some(((_, authorization, _), _)) if !authorization.jwt_providers.is_empty() => {
+            warnings.push("the public listener is closed: JWTs need a newer proxy".to_owned());
+            None
+        }
         Some(((peers, authorization, _), listen)) => {
             trust.callers.clone_from(peers);
             Some(Inbound {

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, fmt};
 
 use model::{
     ConfigEntry, Str,
-    config_entry::{Action, EntryTenancy, Source},
+    config_entry::{Action, EntryTenancy, JwtRequirement, Source},
     intention::{Caller, Service, iter_intentions, matches_name, sort_intentions},
 };
 use serde::{Deserialize, Serialize};
@@ -20,6 +20,9 @@ pub struct Rule {
     pub tenancy: EntryTenancy,
     /// The source and its action or permissions.
     pub source: Source,
+    /// The entry's requirement for every request that the rule allows. It names a provider.
+    #[serde(rename = "JWT", default, skip_serializing_if = "Option::is_none")]
+    pub jwt: Option<JwtRequirement>,
 }
 
 /// Returns the intentions in `entries` that apply to `destination`, in precedence order.
@@ -42,6 +45,7 @@ pub fn rules<'e>(
             destination: intention.entry.name.clone(),
             tenancy: intention.entry.tenancy.clone(),
             source: intention.source.clone(),
+            jwt: intention.entry.jwt.clone().filter(|jwt| !jwt.providers.is_empty()),
         })
         .collect()
 }
@@ -57,10 +61,25 @@ impl Rule {
                 .tenancy_matches(&caller.service)
     }
 
-    /// Returns `true` if the rule's action is `allow`. A rule with L7 permissions applies to
-    /// individual requests, so this method returns `false` for it.
+    /// Returns `true` if the rule allows a whole connection, which one that
+    /// [decides requests](Self::decides_requests) never does.
     pub fn allows(&self) -> bool {
+        self.has_allow_action() && self.jwt.is_none()
+    }
+
+    /// Returns `true` if the rule has L7 permissions, or allows only the requests with a JWT.
+    pub fn decides_requests(&self) -> bool {
+        !self.source.permissions.is_empty() || self.has_allow_action() && self.jwt.is_some()
+    }
+
+    fn has_allow_action(&self) -> bool {
         self.source.action == Some(Action::Allow)
+    }
+
+    /// Returns the requirements that name a provider: those of the permissions, then the entry's.
+    pub fn jwt_requirements(&self) -> impl Iterator<Item = &JwtRequirement> {
+        let own = self.source.permissions.iter().filter_map(|it| it.jwt.as_ref());
+        own.chain(&self.jwt).filter(|jwt| !jwt.providers.is_empty())
     }
 
     /// Returns the index of the first L7 permission that matches every request. The first match
@@ -76,6 +95,9 @@ impl Rule {
 
     /// Returns `false` if the L7 permissions deny every request.
     pub fn may_allow_request(&self, allows_by_default: bool) -> bool {
+        if self.has_allow_action() {
+            return true;
+        }
         let last = self.catch_all_permission();
         let mut consulted =
             self.source.permissions.iter().take(last.map_or(usize::MAX, |at| at + 1));
@@ -98,7 +120,7 @@ impl fmt::Display for Rule {
             write!(f, "ID: {}, ", self.source.legacy_id)?;
         }
         write!(f, "Precedence: {}, ", self.source.precedence)?;
-        match (self.source.permissions.len(), self.allows()) {
+        match (self.source.permissions.len(), self.has_allow_action()) {
             (0, true) => f.write_str("Action: ALLOW)"),
             (0, false) => f.write_str("Action: DENY)"),
             (count, _) => write!(f, "Permissions: {count})"),

@@ -2,6 +2,7 @@
 
 use auth::{Jwt, SigningKey};
 use aws_lc_rs::{
+    hmac,
     rand::SystemRandom,
     signature::{self, RsaKeyPair, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey},
 };
@@ -67,6 +68,18 @@ pub fn is_signed_by(jwt: &Jwt, key: &SigningKey) -> bool {
                     .is_ok()
         }
     }
+}
+
+/// Verifies a JWT's HMAC. `secret` must be a shared secret, never a public key.
+pub fn has_valid_hmac(jwt: &Jwt, secret: &[u8]) -> bool {
+    let algorithm = match &*jwt.algorithm {
+        "HS256" => hmac::HMAC_SHA256,
+        "HS384" => hmac::HMAC_SHA384,
+        "HS512" => hmac::HMAC_SHA512,
+        _ => return false,
+    };
+    let key = hmac::Key::new(algorithm, secret);
+    hmac::verify(&key, jwt.signing_input.as_bytes(), &jwt.signature).is_ok()
 }
 
 /// Signs `message` with a PEM-encoded RSA private key (PKCS #8 or PKCS #1). Returns `None` if

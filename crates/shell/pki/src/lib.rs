@@ -72,7 +72,7 @@ pub use client_hello::client_hello;
 pub use cross_sign::attach_cross_signed;
 pub use gateway_leaf::{IngressCsr, MeshGatewayCsr};
 pub use https_client::https_client_config;
-pub use jwt_key::{is_signed_by, parse_signing_key, sign_rs256};
+pub use jwt_key::{has_valid_hmac, is_signed_by, parse_signing_key, sign_rs256};
 pub use leaf::{ServerLeaf, SignError, is_key_of, issue_server_leaf};
 pub use leaf_csr::LeafCsr;
 pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};

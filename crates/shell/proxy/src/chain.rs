@@ -55,7 +55,7 @@ impl Chain {
         }
         Arc::new(Self {
             config: config.clone(),
-            http: HttpRules::new(config, &trust),
+            http: HttpRules::new(config, &trust, previous.and_then(|it| it.http.as_ref())),
             trust,
             stats: Arc::clone(stats),
             tls,

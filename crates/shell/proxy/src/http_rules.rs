@@ -7,9 +7,12 @@ use mesh::{
 };
 use model::Str;
 
+use crate::jwt::JwtVerifier;
+
 #[derive(Debug)]
 pub(crate) struct HttpRules {
     pub(crate) normalizer: Option<Normalizer>,
+    pub(crate) jwt: Option<JwtVerifier>,
     /// `None` if the chain does not identify its callers.
     pub(crate) authorizer: Option<Authorizer>,
     pub(crate) router: Router,
@@ -21,12 +24,19 @@ pub(crate) struct HttpRules {
 
 impl HttpRules {
     /// Returns `None` unless the chain forwards HTTP.
-    pub(crate) fn new(config: &FilterChain, trust: &Trust) -> Option<Self> {
+    pub(crate) fn new(
+        config: &FilterChain,
+        trust: &Trust,
+        previous: Option<&Self>,
+    ) -> Option<Self> {
         let Forwarding::Http(http) = &config.forwarding else { return None };
         let identifies_callers = config.authorization.is_some()
             || matches!(config.tls, Some(DownstreamTls::Mutual { .. }));
         Some(Self {
             normalizer: http.normalization.as_ref().map(Normalizer::new),
+            jwt: config.authorization.as_ref().and_then(|it| {
+                JwtVerifier::new(&it.jwt_providers, previous.and_then(|old| old.jwt.as_ref()))
+            }),
             authorizer: identifies_callers
                 .then(|| Authorizer::new(config.authorization.clone(), trust.clone())),
             router: Router::new(http),

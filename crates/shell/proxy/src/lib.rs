@@ -58,6 +58,8 @@ mod relay;
 mod stream;
 
 // The running form of a plan.
+mod jwt;
+
 mod http_rules;
 mod tls;
 

@@ -132,7 +132,7 @@ fn may_call(builder: &Builder<'_>, service: &Service) -> bool {
         return false;
     }
     match rules_for(builder.reader, service).iter().find(|rule| rule.matches_caller(&caller)) {
-        Some(rule) => rule.allows() || !rule.source.permissions.is_empty(),
+        Some(rule) => rule.allows() || rule.decides_requests(),
         None => builder.default.allows(),
     }
 }

@@ -3,12 +3,15 @@
 //! The first rule that matches the caller applies. If it has permissions, the first one that
 //! matches the request decides. If none does, the default policy decides, and never a later rule.
 //! A path that the application may resolve further is denied before any permission sees it.
+//!
+//! JWTs play no part in matching. A request that would be allowed is denied unless it meets the
+//! requirements of both the entry and the permission.
 
 use std::sync::Arc;
 
 use http::{HeaderMap, request::Parts};
 use model::{
-    config_entry::{Action, HeaderPermission, IntentionPermission},
+    config_entry::{Action, HeaderPermission, IntentionPermission, JwtRequirement},
     connect::SpiffeId,
     intention::Caller,
 };
@@ -21,6 +24,7 @@ use super::{
 };
 use crate::{
     authorize::{Decision, DefaultPolicy, decide_any},
+    jwt::unmet_reason,
     plan::Authorization,
     rule::Rule,
     trust::Trust,
@@ -43,7 +47,22 @@ pub struct Access(Grant);
 #[derive(Clone, Debug)]
 enum Grant {
     Constant(Decision),
-    ByRequest { permissions: Arc<[Permission]>, default: bool, index: usize, rule: String },
+    ByRequest {
+        permissions: Arc<[Permission]>,
+        default: bool,
+        index: usize,
+        rule: String,
+        jwt: Option<JwtRequirement>,
+    },
+}
+
+/// The step that decided a request.
+enum Cause {
+    Caller,
+    DotSegment,
+    Permission(usize),
+    NoPermission,
+    UnmetJwt(String),
 }
 
 /// The permissions of a rule, or the reason that they cannot be enforced.
@@ -53,6 +72,7 @@ type Compiled = Result<Arc<[Permission]>, String>;
 struct Permission {
     allows: bool,
     conditions: Conditions,
+    jwt: Option<JwtRequirement>,
 }
 
 impl Authorizer {
@@ -136,14 +156,15 @@ impl Access {
     ) -> Self {
         let decision = decide_any(rules, names, default);
         let matched = decision.rule.and_then(|index| Some((index, rules.get(index)?)));
-        let Some((index, rule)) = matched.filter(|(_, rule)| !rule.source.permissions.is_empty())
-        else {
+        let Some((index, rule)) = matched.filter(|(_, rule)| rule.decides_requests()) else {
             return Self(Grant::Constant(decision));
         };
         Self(match compiled(index, rule) {
             Ok(permissions) => {
-                let default = decide_any(&[], names, default).allowed;
-                Grant::ByRequest { permissions, default, index, rule: rule.to_string() }
+                // Without permissions, the rule's own action allows every request.
+                let default = permissions.is_empty() || decide_any(&[], names, default).allowed;
+                let jwt = rule.jwt.clone();
+                Grant::ByRequest { permissions, default, index, rule: rule.to_string(), jwt }
             }
             Err(problem) => Grant::Constant(Decision {
                 allowed: false,
@@ -153,36 +174,45 @@ impl Access {
         })
     }
 
-    /// Decides a normalized request without allocating.
+    /// Decides a normalized request. Only a JWT requirement makes it allocate.
     pub fn allows(&self, head: &Parts) -> bool {
-        match &self.0 {
-            Grant::Constant(decision) => decision.allowed,
-            Grant::ByRequest { .. } if has_dot_segment(head.uri.path()) => false,
-            Grant::ByRequest { permissions, default, .. } => permissions
-                .iter()
-                .find(|permission| permission.conditions.matches(head))
-                .map_or(*default, |permission| permission.allows),
-        }
+        self.evaluate(head).0
     }
 
     /// Decides a normalized request like [`Self::allows`], and gives the reason.
     pub fn decide(&self, head: &Parts) -> Decision {
-        let (permissions, index, rule) = match &self.0 {
+        let (index, rule) = match &self.0 {
             Grant::Constant(decision) => return decision.clone(),
-            Grant::ByRequest { permissions, index, rule, .. } => (permissions, *index, rule),
+            Grant::ByRequest { index, rule, .. } => (*index, rule),
         };
-        let reason = match permissions.iter().position(|item| item.conditions.matches(head)) {
-            _ if has_dot_segment(head.uri.path()) => {
-                format!(
-                    "The path has a dot segment with parameters, denied by L7 intention: {rule}"
-                )
-            }
-            Some(position) => format!("Matched Permissions[{position}] of L7 intention: {rule}"),
-            None => {
-                format!("Matched no permission, so the default applies, in L7 intention: {rule}")
-            }
+        let (allowed, cause) = self.evaluate(head);
+        let cause = match cause {
+            Cause::Caller => "Matched".into(),
+            Cause::DotSegment => "The path has a dot segment with parameters, denied by".into(),
+            Cause::Permission(position) => format!("Matched Permissions[{position}] of"),
+            Cause::NoPermission => "Matched no permission, so the default applies, in".into(),
+            Cause::UnmetJwt(reason) => format!("The request {reason}, in"),
         };
-        Decision { allowed: self.allows(head), reason, rule: Some(index) }
+        Decision { allowed, reason: format!("{cause} L7 intention: {rule}"), rule: Some(index) }
+    }
+
+    fn evaluate(&self, head: &Parts) -> (bool, Cause) {
+        let (permissions, default, jwt) = match &self.0 {
+            Grant::Constant(decision) => return (decision.allowed, Cause::Caller),
+            Grant::ByRequest { permissions, default, jwt, .. } => (permissions, *default, jwt),
+        };
+        let matched = permissions.iter().enumerate().find(|(_, it)| it.conditions.matches(head));
+        let (allows, cause) = match matched {
+            _ if permissions.is_empty() => (default, Cause::Caller),
+            _ if has_dot_segment(head.uri.path()) => (false, Cause::DotSegment),
+            Some((position, permission)) => (permission.allows, Cause::Permission(position)),
+            None => (default, Cause::NoPermission),
+        };
+        let required = jwt.iter().chain(matched.and_then(|(_, it)| it.jwt.as_ref()));
+        match required.filter(|_| allows).find_map(|it| unmet_reason(it, head)) {
+            Some(reason) => (false, Cause::UnmetJwt(reason)),
+            None => (allows, cause),
+        }
     }
 
     /// Returns `true` if no request of the caller can be allowed.
@@ -215,9 +245,6 @@ fn compile(rule: &Rule) -> Compiled {
 
 impl Permission {
     fn new(permission: &IntentionPermission, compiler: &mut Compiler) -> Result<Self, String> {
-        if permission.jwt.as_ref().is_some_and(|jwt| !jwt.providers.is_empty()) {
-            return Err("requires a JWT, which is not supported".into());
-        }
         let http = permission.http.as_ref().ok_or("has no HTTP conditions")?;
         let path = TextSpec {
             exact: &http.path_exact,
@@ -237,6 +264,7 @@ impl Permission {
         Ok(Self {
             allows: permission.action == Some(Action::Allow),
             conditions: Conditions { path, headers, methods },
+            jwt: permission.jwt.clone(),
         })
     }
 }
@@ -273,14 +301,17 @@ mod tests {
         entry.normalize().unwrap();
         let destination = Service::in_default_tenancy("db");
         let rules = crate::rule::rules([&entry], &destination);
-        Authorizer::new(Some(Authorization { destination, rules, default }), trust())
+        Authorizer::new(
+            Some(Authorization { destination, rules, default, jwt_providers: Vec::new() }),
+            trust(),
+        )
     }
 
     #[test]
     fn unenforceable_permission_denies_its_source() {
         for second in [
             json!({"Action": "deny", "HTTP": {"PathRegex": "/(?!a)"}}),
-            json!({"Action": "allow", "HTTP": {"PathExact": "/a"}, "JWT": {"Providers": [{"Name": "p"}]}}),
+            json!({"Action": "allow", "HTTP": {"Header": [{"Name": "a", "Regex": "(?!a)"}]}}),
         ] {
             let first = json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}});
             let sources = json!([{"Name": "web", "Permissions": [first, second]}]);

@@ -22,10 +22,10 @@ fn config_entry_warns_of_ignored_settings() {
     let header = |value: &str| json!({"Splits": [{"Weight": 100, "RequestHeaders": {"Set": {"x-from": value}}}]});
     let tls = |max: &str| json!({"TLS": {"Incoming": {"TLSMinVersion": "TLSv1_0", "TLSMaxVersion": max}}});
     let jwt = json!({
-        "JWT": {"Providers": [{"Name": "okta"}]}, "Sources": [{"Name": "web", "Action": "allow"}],
+        "JSONWebKeySet": {"Local": {"Filename": "keys.json"}}, "CacheConfig": {"Size": 5},
     });
     let cases = [
-        ("service-intentions", jwt, "no connections until you remove JWT,"),
+        ("jwt-provider", jwt, "no proxy applies CacheConfig"),
         ("service-defaults", extension("builtin/ext-authz"), "you remove EnvoyExtensions,"),
         ("proxy-defaults", extension("builtin/lua"), "but no proxy applies EnvoyExtensions"),
         ("service-resolver", failover(json!({"Datacenter": "dc2"})), "calls another datacenter"),

@@ -23,7 +23,7 @@ entry! {
     pub struct JwtIssuer {
         /// Keys that verify token signatures.
         key_set: Option<JsonWebKeySet> as "JSONWebKeySet" unless "is_zero",
-        /// Required `iss` claim. Empty accepts any issuer.
+        /// Required `iss` claim. A provider without one accepts no token.
         issuer: Str as "Issuer" unless "is_zero",
         /// Accepted `aud` values. Empty accepts any audience.
         audiences: Vec<Str> as "Audiences" unless "is_zero",
@@ -70,7 +70,7 @@ settings! {
 
     /// Settings for the cache of verified tokens.
     pub struct JwtCache {
-        /// Maximum number of cached tokens. Zero disables the cache.
+        /// Maximum number of cached tokens. As in Consul, no proxy applies it.
         size: i64 as "Size" unless "is_zero",
     }
 }

@@ -12,15 +12,15 @@ mod permission;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mesh::{DefaultPolicy, Rule, Trust, plan::Authorization};
-use model::{Str, config_entry::IntentionPermission};
+use mesh::{DefaultPolicy, Rule, Trust, jwt::Provider, plan::Authorization};
+use model::Str;
 
 pub(super) use self::grants::Grants;
 use self::{
     caller::{Callers, Pattern},
     grants::Grant,
 };
-use super::output::Output;
+use super::{jwt, output::Output};
 use crate::{
     proto::{
         Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, Message, NetworkRbac,
@@ -31,7 +31,7 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layer {
-    /// Decides connections. An intention with permissions denies them.
+    /// Decides connections. An intention with permissions or a JWT denies them.
     Network,
     /// Decides requests, whose caller a mesh gateway may name.
     Http,
@@ -42,7 +42,7 @@ pub(super) enum Layer {
 enum Verdict<'a> {
     Allow,
     Deny,
-    ByRequest(&'a [IntentionPermission]),
+    ByRequest(&'a Rule),
 }
 
 impl Layer {
@@ -164,13 +164,17 @@ pub(super) fn rules(
                 }
             }
             Verdict::Deny => restricted.push(pattern),
-            Verdict::ByRequest(permissions) => {
-                if let Some(permission) = permission::allowed(permissions, default_allows(pattern))
-                {
-                    grant = Grant::Requests(Version::of(&permission.encode_to_vec()));
+            Verdict::ByRequest(rule) => {
+                let providers = &authorization.jwt_providers;
+                let own = request_policies(rule, default_allows(pattern), providers);
+                if !own.is_empty() {
+                    let encoded: Vec<u8> = own.iter().flat_map(Message::encode_to_vec).collect();
+                    grant = Grant::Requests(Version::of(&encoded));
+                }
+                for policy in own {
                     let principals = vec![callers.principal_except(pattern, &exceptions())];
                     let name = format!("consul-intentions-layer7-{}", policies.len());
-                    policies.insert(name, policy(permission, principals));
+                    policies.insert(name, Policy { principals, ..policy });
                 }
                 restricted.push(pattern);
             }
@@ -187,16 +191,30 @@ pub(super) fn rules(
     (Rbac { policies }, grants)
 }
 
+/// Returns the policies of an intention that decides requests, without their principals. A policy
+/// has one condition, so each JWT requirement needs its own.
+fn request_policies(rule: &Rule, default_allows: bool, providers: &[Provider]) -> Vec<Policy> {
+    let groups = match &rule.source.permissions[..] {
+        [] => vec![(None, permission::any())],
+        permissions => permission::allowed_by_jwt(permissions, default_allows),
+    };
+    let policies = groups.into_iter().map(|(own, requests)| {
+        let required: Vec<_> = rule.jwt.iter().chain(own).collect();
+        Policy { condition: jwt::condition(&required, providers), ..policy(requests, Vec::new()) }
+    });
+    policies.collect()
+}
+
 fn policy(permission: Permission, principals: Vec<Principal>) -> Policy {
     Policy { permissions: vec![permission], principals, condition: None }
 }
 
 fn verdict<'a>(rule: &'a Rule, layer: Layer, output: &mut Output) -> Verdict<'a> {
-    if layer == Layer::Network || rule.source.permissions.is_empty() {
+    if layer == Layer::Network || !rule.decides_requests() {
         return if rule.allows() { Verdict::Allow } else { Verdict::Deny };
     }
     match rule.permissions_problem() {
-        None => Verdict::ByRequest(&rule.source.permissions),
+        None => Verdict::ByRequest(rule),
         Some(problem) => {
             output.warn(format!("the intention {rule} denies every request: {problem}"));
             Verdict::Deny

@@ -70,7 +70,9 @@ impl Revocations {
             (Some(extension), Some(version)) => {
                 extension.last_revocation = extension.last_revocation.or(version.revocation);
             }
-            _ => self.revoke(&current.name),
+            (Some(_), None) => self.revoke(&current.name),
+            // The extension holds no intentions.
+            (None, _) => {}
         }
     }
 

@@ -1,5 +1,7 @@
 //! `/v1/config…`: config entries.
 
+mod jwt_check;
+
 use std::sync::Arc;
 
 use http::{Method, StatusCode};
@@ -9,6 +11,7 @@ use model::{
 };
 use state::{Command, query};
 
+use self::jwt_check::JwtCheck;
 use super::exports;
 use crate::{
     call::Call,
@@ -48,11 +51,18 @@ pub(super) async fn put(call: Call) -> Result<Reply, HttpError> {
         }
         _ => (None, None),
     };
+    let jwt_check = match &command {
+        Command::ConfigPut { tenancy, entry, .. } => JwtCheck::of(entry, tenancy),
+        _ => None,
+    };
     let applied = call.apply_command(command).await?.is_success();
     let mut warnings = match exports.filter(|_| applied) {
         Some(exports) => exports::ineffective_export_warnings(&call, &exports).await,
         None => no_effect_warning.filter(|_| applied).into_iter().collect(),
     };
+    if let Some(check) = jwt_check.filter(|_| applied) {
+        warnings.extend(check.warning(&call).await);
+    }
     warnings
         .extend(value.as_object().filter(|_| applied).and_then(syntax::whitespace::first_warning));
     Ok(warnings.iter().fold(call.json(&applied)?, |reply, warning| reply.with_warning(warning)))

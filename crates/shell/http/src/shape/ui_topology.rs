@@ -139,18 +139,21 @@ impl TopologyInputs<'_> {
     }
 
     /// Evaluates intentions for a connection between local services. Intentions with L7 permissions
-    /// are enforced per request.
+    /// or a JWT are enforced per request.
     fn evaluate_intentions(&self, source: ServiceKey<'_>, destination: ServiceKey<'_>) -> Decision {
         let service = |[name, namespace, _]: ServiceKey<'_>| Service {
             name: name.into(),
             tenancy: Tenancy { partition: self.partition.clone(), namespace: namespace.into() },
         };
         let matched = find_match(self.intentions, &service(source), &service(destination));
+        let needs_jwt = matched.is_some_and(|it| {
+            it.allows() && it.entry.jwt.as_ref().is_some_and(|jwt| !jwt.providers.is_empty())
+        });
         Decision {
             default_allow: self.default_allows,
-            allowed: matched.map_or(self.default_allows, |intention| intention.allows()),
-            has_permissions: matched
-                .is_some_and(|intention| !intention.source.permissions.is_empty()),
+            allowed: !needs_jwt && matched.map_or(self.default_allows, |it| it.allows()),
+            has_permissions: needs_jwt
+                || matched.is_some_and(|intention| !intention.source.permissions.is_empty()),
             external_source: matched
                 .and_then(|intention| intention.entry.meta.get("external-source").cloned())
                 .unwrap_or_default(),

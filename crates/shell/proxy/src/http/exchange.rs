@@ -95,7 +95,7 @@ impl Session {
         let mut is_body_abandoned = !body.is_end_stream();
         let chain = self.chain.current();
         let result = match chain.as_ref().and_then(|chain| Some((chain, chain.http.as_ref()?))) {
-            Some((chain, rules)) => match self.admit(chain, rules, &mut head) {
+            Some((chain, rules)) => match self.admit(chain, rules, &mut head).await {
                 Ok(target) => {
                     self.forward(rules, &mut head, target.as_deref(), body, &mut is_body_abandoned)
                         .await
@@ -130,7 +130,7 @@ impl Session {
     ///
     /// Returns the original target if it is not a plain path and no intention or route depends on
     /// the path. That target is forwarded verbatim, so that the application can be a forward proxy.
-    fn admit(
+    async fn admit(
         &self,
         chain: &Arc<Chain>,
         rules: &HttpRules,
@@ -149,6 +149,10 @@ impl Session {
         };
         if let Some(normalizer) = &rules.normalizer {
             normalizer.apply(head)?;
+        }
+        if let Some(verifier) = &rules.jwt {
+            // Boxed, so that it does not enlarge the future of every other request.
+            Box::pin(verifier.verify(head)).await;
         }
         self.client.authorize(chain, head).map_err(|denial| {
             chain.stats.count_denial();

@@ -5,9 +5,9 @@
 //! shadow mode, and a constant filter after it denies each request that was not found allowed.
 
 use super::permission;
-use crate::proto::{
-    Any, Call, Constant, Expression, Filter, HttpRbac, Policy, Principal, Rbac, Selection,
-    Variable, expression::Kind, principal::Identifier,
+use crate::{
+    proto::{Any, Filter, HttpRbac, Policy, Principal, Rbac, principal::Identifier},
+    render::cel,
 };
 
 pub(super) const HTTP_FILTER_TYPE: &str = "envoy.extensions.filters.http.rbac.v3.RBAC";
@@ -15,26 +15,13 @@ pub(super) const HTTP_FILTER_TYPE: &str = "envoy.extensions.filters.http.rbac.v3
 const NAME: &str = "envoy.filters.http.rbac";
 
 pub(super) fn filter() -> Filter {
+    let is_allowed = cel::compare_metadata(&[NAME, "shadow_engine_result"], cel::EQUALS, "allowed");
     let policy = Policy {
         permissions: vec![permission::any()],
         principals: vec![Principal { identifier: Some(Identifier::Any(true)) }],
-        condition: Some(is_allowed()),
+        condition: Some(is_allowed),
     };
     let rules = Rbac { policies: [("consul-intentions".into(), policy)].into() };
     let config = HttpRbac { rules: Some(rules), shadow_rules: None };
     Filter::inline(NAME, Any::pack(HTTP_FILTER_TYPE, &config))
-}
-
-/// Returns `metadata.filter_metadata[NAME]["shadow_engine_result"] == "allowed"` in CEL, because
-/// Envoy has no metadata matcher that is both old enough and not deprecated. A missing key denies.
-fn is_allowed() -> Expression {
-    let of = |kind| Expression { kind: Some(kind) };
-    let call = |function: &str, left, text: &str| {
-        let right = of(Kind::ConstExpr(Constant { string_value: Some(text.into()) }));
-        of(Kind::CallExpr(Call { function: function.into(), args: vec![left, right] }))
-    };
-    let operand = Some(Box::new(of(Kind::IdentExpr(Variable { name: "metadata".into() }))));
-    let all = Selection { operand, field: "filter_metadata".into() };
-    let own = call("_[_]", of(Kind::SelectExpr(Box::new(all))), NAME);
-    call("_==_", call("_[_]", own, "shadow_engine_result"), "allowed")
 }

@@ -8,7 +8,7 @@ use crate::resource::Version;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Grant {
     Nothing,
-    /// The requests that match the RBAC permission with this hash.
+    /// The requests that match the RBAC permissions and conditions with this hash.
     Requests(Version),
     Everything,
 }

@@ -1,7 +1,7 @@
-//! The L7 permissions of an intention as one RBAC permission.
+//! The L7 permissions of an intention as RBAC permissions.
 
 use mesh::request::DOT_SEGMENT_PATTERN;
-use model::config_entry::{Action, HeaderPermission, IntentionPermission};
+use model::config_entry::{Action, HeaderPermission, IntentionPermission, JwtRequirement};
 
 use crate::{
     proto::{
@@ -15,17 +15,35 @@ pub(super) const fn any() -> Permission {
     wrap(Rule::Any(true))
 }
 
-/// Returns the requests that `permissions` allow, or `None` if there are none. The first matching
-/// permission decides, and `default_allows` if there is none. A path with `..;` is never allowed.
-pub(super) fn allowed(
+/// Returns the requests that `permissions` allow, grouped by the JWT that the deciding permission
+/// requires. The first matching permission decides, and `default_allows` if there is none.
+pub(super) fn allowed_by_jwt(
     permissions: &[IntentionPermission],
     default_allows: bool,
+) -> Vec<(Option<&JwtRequirement>, Permission)> {
+    let mut requirements = vec![None];
+    for jwt in permissions.iter().map(|permission| permission.jwt.as_ref()) {
+        if !requirements.contains(&jwt) {
+            requirements.push(jwt);
+        }
+    }
+    let groups = requirements.into_iter();
+    groups.filter_map(|jwt| Some((jwt, allowed(permissions, default_allows, jwt)?))).collect()
+}
+
+/// Returns the requests of one group, or `None` if there are none. The permissions of other groups
+/// count as denials. A path with `..;` is never allowed.
+fn allowed(
+    permissions: &[IntentionPermission],
+    default_allows: bool,
+    jwt: Option<&JwtRequirement>,
 ) -> Option<Permission> {
     let step = |permission: &IntentionPermission| {
-        (conditions(permission), permission.action == Some(Action::Allow))
+        let allows = permission.action == Some(Action::Allow) && permission.jwt.as_ref() == jwt;
+        (conditions(permission), allows)
     };
-    let steps = permissions.iter().map(step).chain(default_allows.then(|| (any(), true)));
-    let allowed = first_match(&steps.collect::<Vec<_>>())?;
+    let default = (default_allows && jwt.is_none()).then(|| (any(), true));
+    let allowed = first_match(&permissions.iter().map(step).chain(default).collect::<Vec<_>>())?;
     let path = Some(matcher::string(matcher::regex(DOT_SEGMENT_PATTERN.into()), false));
     let is_resolved = wrap(Rule::NotRule(Box::new(wrap(Rule::UrlPath(PathMatcher { path })))));
     combine(Rule::AndRules, [allowed, is_resolved].into_iter())

@@ -1,0 +1,67 @@
+//! Verifies the JWTs of a request, for the intentions that decide it afterwards.
+
+mod key_cache;
+
+use std::{sync::Arc, time::UNIX_EPOCH};
+
+use http::request::Parts;
+use mesh::jwt::{Key, Provider, Token, Verified};
+
+use self::key_cache::KeyCache;
+
+/// The JWT providers of a filter chain, with their keys.
+#[derive(Debug)]
+pub(crate) struct JwtVerifier(Vec<(Provider, Arc<KeyCache>)>);
+
+impl JwtVerifier {
+    /// Returns `None` without providers. Keeps the keys that `previous` has from the same sources.
+    pub(crate) fn new(providers: &[Provider], previous: Option<&Self>) -> Option<Self> {
+        let with_cache = |provider: &Provider| {
+            let mut earlier = previous.into_iter().flat_map(|it| &it.0);
+            let same = earlier.find(|(other, _)| other.keys == provider.keys);
+            (provider.clone(), same.map(|(_, cache)| Arc::clone(cache)).unwrap_or_default())
+        };
+        (!providers.is_empty()).then(|| Self(providers.iter().map(with_cache).collect()))
+    }
+
+    /// Stores each provider's result in the request, and edits the headers as it prescribes.
+    pub(crate) async fn verify(&self, head: &mut Parts) {
+        // The application trusts these headers, so a caller must not be able to set them.
+        for name in self.0.iter().filter_map(|(provider, _)| provider.payload_header.as_deref()) {
+            head.headers.remove(name);
+        }
+        let mut verified = Verified::default();
+        for (provider, cache) in &self.0 {
+            for token in provider.tokens(head) {
+                let result = verify_token(provider, cache, &token, head, &mut verified).await;
+                if let Err(reason) = result {
+                    verified.0.entry(provider.name.clone()).or_insert(Err(reason));
+                    break;
+                }
+            }
+        }
+        head.extensions.insert(verified);
+    }
+}
+
+async fn verify_token(
+    provider: &Provider,
+    cache: &KeyCache,
+    token: &Token<'_>,
+    head: &mut Parts,
+    verified: &mut Verified,
+) -> Result<(), String> {
+    let now = UNIX_EPOCH.elapsed().map_err(|_| "the proxy's clock is before 1970")?;
+    let jwt = provider.check(token, now.as_secs())?;
+    let keys = cache.get(provider).await?;
+    let is_signed = keys.candidates(&jwt).any(|key| match key {
+        Key::Public(key) => pki::is_signed_by(&jwt, key),
+        Key::Hmac(secret) => pki::has_valid_hmac(&jwt, secret.expose()),
+    });
+    if !is_signed {
+        return Err("no key matches the token's signature, key ID and algorithm".into());
+    }
+    provider.accept(token, &jwt, head);
+    verified.0.insert(provider.name.clone(), Ok(jwt.claims));
+    Ok(())
+}
