@@ -274,11 +274,10 @@ fn split_route(splits: &[ChainSplit], resolved: &BTreeMap<&Str, Resolved>) -> Op
     let used = splits.iter().filter(|split| split.weight.hundredths() > 0);
     let used: Vec<(&ChainSplit, &Resolved)> =
         used.filter_map(|split| Some((split, resolved.get(&split.next_node)?))).collect();
-    // A route has one timeout, which must not cut short a request that any split allows.
-    let timeout = used.iter().map(|(_, to)| to.timeout).max_by_key(|timeout| match *timeout {
-        Some(Duration::ZERO) => Duration::MAX,
-        timeout => timeout.unwrap_or(DEFAULT_REQUEST_TIMEOUT),
-    })?;
+    if used.is_empty() {
+        return None;
+    }
+    let timeout = longest_timeout(used.iter().map(|(_, to)| to.timeout));
     let clusters = used.into_iter().map(|(split, to)| WeightedCluster {
         cluster: to.cluster.clone(),
         weight: split.weight.hundredths(),
@@ -288,7 +287,15 @@ fn split_route(splits: &[ChainSplit], resolved: &BTreeMap<&Str, Resolved>) -> Op
     Some(Route { clusters: clusters.collect(), timeout, ..Route::default() })
 }
 
-fn apply_destination(route: &mut Route, destination: &RouteDestination) {
+/// Returns a route's only timeout, which must not cut short a request that any destination allows.
+pub(super) fn longest_timeout(all: impl Iterator<Item = Option<Duration>>) -> Option<Duration> {
+    all.max_by_key(|timeout| match *timeout {
+        Some(Duration::ZERO) => Duration::MAX,
+        timeout => timeout.unwrap_or(DEFAULT_REQUEST_TIMEOUT),
+    })?
+}
+
+pub(super) fn apply_destination(route: &mut Route, destination: &RouteDestination) {
     route.prefix_rewrite = destination.prefix_rewrite.clone();
     route.timeout = route_timeout(destination.request_timeout.0).or(route.timeout);
     route.idle_timeout = route_timeout(destination.idle_timeout.0);
