@@ -16,6 +16,7 @@ mod builtin;
 mod consul;
 mod continuity;
 mod control_plane;
+mod dataplane;
 mod default_intention;
 mod differential;
 mod ecosystem;
