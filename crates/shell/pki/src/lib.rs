@@ -13,7 +13,9 @@
 //! - **RPC between agents.** [`RpcTlsConfig`] configures both ends and derives a role from the
 //!   caller's certificate. [`LeafCsr`] signs the certificates of client agents.
 //!
-//! It also verifies JWT signatures for auth methods.
+//! [`external_ca`] checks and chains the certificates that Vault signs in place of a local key.
+//!
+//! The crate also verifies JWT signatures for auth methods.
 //!
 //! This is the only crate that uses rcgen, x509-parser and aws-lc directly. It reads no files, and
 //! issuance takes the time as an argument (rustls handshakes use the system clock). Randomness is
@@ -44,6 +46,7 @@ mod tls;
 // Service mesh certificates and mutual TLS.
 mod agent_leaf;
 mod client_hello;
+pub mod external_ca;
 mod gateway_leaf;
 mod leaf_csr;
 mod service_leaf;
@@ -78,7 +81,7 @@ pub use leaf_csr::LeafCsr;
 pub use listener::{ListenerConfigs, ListenerSettings, ListenerTls};
 pub use name::{ServerNameError, parse_server_name, peering_server_name, trust_domain};
 pub use operator::{ClientCaBundle, OperatorChain, OperatorError, OperatorIdentity};
-pub use root::{NewRoot, RootError, new_root};
+pub use root::{NewRoot, RootError, new_root, vault_root};
 pub use root_key::RootKeyError;
 pub use rpc_tls::{RpcRole, RpcSettings, RpcTlsConfig, RpcTlsError};
 pub use server_verifier::{describe_verification_error, trust_certificates};
