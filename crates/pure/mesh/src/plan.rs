@@ -7,6 +7,7 @@
 mod cluster;
 mod endpoint_list;
 mod endpoints;
+mod extension;
 mod http;
 mod listener;
 pub(crate) mod projection;
@@ -27,6 +28,7 @@ pub use cluster::{Cluster, Discovery, Protocol, UpstreamTls};
 pub(crate) use endpoint_list::mix;
 pub use endpoint_list::{Endpoint, EndpointList, Health};
 pub use endpoints::{Endpoints, EndpointsDelta, EndpointsQuery, UpstreamError};
+pub use extension::Extension;
 pub use http::{ClientCertHeader, Http, Route, VirtualHost, WeightedCluster};
 pub use listener::{
     Authorization, Certificate, CertificateSource, ChainMatch, Direction, DownstreamTls,
@@ -54,6 +56,9 @@ pub struct Plan {
     /// Clusters by the name that Consul gives them. Every cluster that the plan names is present.
     pub clusters: BTreeMap<Str, Cluster>,
     pub access_logs: AccessLogs,
+    /// In the order in which they are applied.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub extensions: Vec<Extension>,
     /// Settings that have no effect with any proxy, one line each.
     pub warnings: Vec<String>,
 }

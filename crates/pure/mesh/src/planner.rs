@@ -35,6 +35,7 @@ mod ingress_gateway;
 mod mesh_gateway;
 mod terminating_gateway;
 
+mod extensions;
 mod ipv6;
 
 use model::{
@@ -68,6 +69,12 @@ pub struct PlanQuery {
     /// The agent's `enable_central_service_config`. If `false`, the registration is used as it is.
     pub merges_central_config: bool,
     pub implementation: Implementation,
+    /// `false` in the query of an agent that would ignore [`Plan::extensions`].
+    #[serde(default)]
+    pub applies_extensions: bool,
+    /// For example `1.36.2`, if it is known.
+    #[serde(default)]
+    pub envoy_version: Option<Str>,
 }
 
 /// The program that runs a plan. The built-in proxy has its own default timeouts. If a discovery
@@ -87,6 +94,8 @@ impl PlanQuery {
             default,
             merges_central_config: true,
             implementation: Implementation::Envoy,
+            applies_extensions: true,
+            envoy_version: None,
         }
     }
 
@@ -204,16 +213,17 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     let mut builder =
         Builder::new(reader, kind, own, &query.datacenter, query.default, is_built_in)
             .ok_or(PlanError::CaNotInitialized)?;
-    builder.configure(&service.proxy, &proxy.service.proxy);
+    builder.configure(&proxy.service.proxy);
     builder.locality =
         Locality::inherited(service.locality.as_ref(), node.locality.as_ref()).cloned();
     add_listeners(&mut builder, &proxy);
     ipv6::extend_listeners(&mut builder.plan, &proxy, is_built_in);
-
-    // Sidecars and terminating gateways have already closed the chains of each protected service.
-    if matches!(kind, ProxyKind::MeshGateway | ProxyKind::IngressGateway | ProxyKind::ApiGateway) {
-        builder.close_if_registration_is_unenforced();
-    }
+    let runtime = extensions::Runtime {
+        is_built_in,
+        applies_extensions: query.applies_extensions,
+        envoy_version: query.envoy_version.as_deref(),
+    };
+    extensions::add(&mut builder, &service.proxy, &proxy.service.proxy, &runtime);
     Ok(builder.plan)
 }
 

@@ -21,6 +21,7 @@ mod certificate;
 mod chain_match;
 mod client_cert;
 mod cluster;
+mod extension;
 mod format;
 mod gateway_certificate;
 mod http;
@@ -28,6 +29,7 @@ mod inputs;
 mod listener;
 mod matcher;
 mod output;
+mod patch;
 mod rbac;
 mod revocations;
 mod route;
@@ -177,6 +179,7 @@ impl Renderer {
         let revocations = &mut self.revocations;
         listener::render_all(&plan, &self.secrets, denies_all, revocations, &mut output);
         revocations.apply_to_versions(&mut output.resources);
+        extension::apply_all(&plan, &mut output);
 
         // Remove the resources that were not rendered again, and store the new and changed ones.
         let mut changes = Changes::new();
@@ -211,6 +214,7 @@ impl Renderer {
                 changes.insert((kind, name.clone()));
             }
         }
+        extension::apply_all(plan, &mut output);
         self.store(&output, &mut changes);
         changes
     }
