@@ -12,6 +12,7 @@ mod http;
 mod listener;
 pub(crate) mod projection;
 mod update;
+mod wire_chain;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -37,6 +37,7 @@ mod terminating_gateway;
 
 mod extensions;
 mod ipv6;
+mod jwt;
 
 use model::{
     ServiceKind, Str, acl::Required, catalog::Locality, intention::Service,
@@ -217,6 +218,7 @@ pub fn plan(reader: &Reader<'_>, query: &PlanQuery) -> Result<Plan, PlanError> {
     builder.locality =
         Locality::inherited(service.locality.as_ref(), node.locality.as_ref()).cloned();
     add_listeners(&mut builder, &proxy);
+    jwt::apply(&mut builder);
     ipv6::extend_listeners(&mut builder.plan, &proxy, is_built_in);
     let runtime = extensions::Runtime {
         is_built_in,

@@ -17,6 +17,7 @@
 //! reject is never passed on: it is replaced by a configuration that fails closed, with a warning.
 
 mod access_log;
+mod cel;
 mod certificate;
 mod chain_match;
 mod client_cert;
@@ -26,6 +27,7 @@ mod format;
 mod gateway_certificate;
 mod http;
 mod inputs;
+mod jwt;
 mod listener;
 mod matcher;
 mod output;

@@ -10,7 +10,7 @@ use model::{
 use serde::{Deserialize, Serialize};
 
 use super::{Identity, http::Http};
-use crate::{authorize::DefaultPolicy, rule::Rule, sidecar::BindAddress};
+use crate::{authorize::DefaultPolicy, jwt::Provider, rule::Rule, sidecar::BindAddress};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -34,8 +34,8 @@ pub enum Direction {
     Unspecified,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+/// `wire_chain` implements its encoding.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FilterChain {
     pub matching: ChainMatch,
     /// `None` forwards the bytes as they arrive, whether or not they are encrypted.
@@ -121,6 +121,9 @@ pub struct Authorization {
     /// In precedence order.
     pub rules: Vec<Rule>,
     pub default: DefaultPolicy,
+    /// The providers that `rules` name, in the order in which proxies try them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub jwt_providers: Vec<Provider>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use model::PeerName;
 use super::{
     access_log::AccessLogs,
     chain_match::Conditions,
-    client_cert, cluster, gateway_certificate, http,
+    client_cert, cluster, gateway_certificate, http, jwt,
     output::Output,
     rbac::{self, Layer},
     revocations::Revocations,
@@ -237,7 +237,10 @@ impl<'a> ListenerRenderer<'a> {
             _ => Default::default(),
         };
         let destination = secrets::service_path(&authorization.destination);
-        let (name, filters) = rbac::filters(&destination, rules, layer, self.output);
+        let (name, mut filters) = rbac::filters(&destination, rules, layer, self.output);
+        if layer == Layer::Http && !authorization.jwt_providers.is_empty() {
+            filters.insert(0, jwt::filter(&destination, &authorization.jwt_providers, self.output));
+        }
         (filters, self.revocations.record(&name, grants))
     }
 }

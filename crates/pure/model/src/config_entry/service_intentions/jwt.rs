@@ -27,7 +27,7 @@ settings! {
     pub struct JwtClaim {
         /// Path of the claim in the token's payload.
         path: Vec<Str> as "Path" unless "is_zero",
-        /// Expected value of the claim. If the claim is a list, the list must contain this value.
+        /// Expected value of the claim, which must be a string. As in Consul, a list never matches.
         value: Str as "Value" unless "is_zero",
     }
 }
