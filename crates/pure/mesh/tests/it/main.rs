@@ -1,5 +1,6 @@
 //! Tests of plans and authorization against a real state store.
 
+mod api_gateway;
 mod built_in;
 mod calls;
 mod chains;
