@@ -32,7 +32,7 @@ impl ConfigEntry {
         Some(format!("{} {:?} {problem}", self.kind(), &**self.name()))
     }
 
-    /// Describes a setting of an API gateway or route that stops traffic although its status is good.
+    /// Describes a setting of an API gateway or route that stops traffic despite a good status.
     fn gateway_problem(&self) -> Option<&'static str> {
         if self.gateway_jwt_requirements().iter().any(|jwt| jwt.providers.is_empty()) {
             return Some(

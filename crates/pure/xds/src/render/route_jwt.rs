@@ -1,8 +1,8 @@
 //! The JWT requirements of an API gateway's routes.
 //!
 //! Each route carries its own RBAC rules, so a route and its protection change together. The
-//! filters are present even while no route has a requirement: routes reach open connections at once,
-//! whereas a new filter would reach only new ones.
+//! filters are present even while no route has a requirement: routes reach open connections at
+//! once, whereas a new filter would reach only new ones.
 
 use std::collections::BTreeMap;
 

@@ -112,7 +112,7 @@ impl<'e> Hosts<'e> {
         builder: &Builder<'_>,
         requirements: &[JwtRequirement],
     ) -> Result<(), String> {
-        // Consul Community Edition and our earlier servers store a requirement without its providers.
+        // Consul Community Edition and earlier releases drop the providers of a requirement.
         if requirements.iter().any(|requirement| requirement.providers.is_empty()) {
             return Err(
                 "its JWT requirement names no provider; add Providers, or remove JWT".into()
@@ -155,7 +155,7 @@ impl<'e> Hosts<'e> {
         });
         Http {
             virtual_hosts: virtual_hosts.collect(),
-            // The backend's sidecar normalizes paths, so the rules must see the same path as it does.
+            // The backend's sidecar normalizes paths, and the rules must see the same path.
             normalization: builder.normalization(),
             tracing_json: builder.tracing_json.clone(),
             jwt_providers: Some(self.providers.into_values().collect()),

@@ -167,7 +167,7 @@ pub(super) fn jwt_requirements(
             inherited.retain(|claim| provider.verify_claims.iter().all(|it| it.path != claim.path));
             provider.verify_claims.extend(inherited);
         }
-        // The backend is chosen after authorization, so the default applies if any backend needs it.
+        // The backend is chosen after authorization, so the default applies if any needs it.
         let inherits = |backend: &HttpService| backend.filters.jwt.is_none();
         if rule.filters.jwt.is_none() && rule.services.iter().any(inherits) {
             own.extend(default.cloned());
