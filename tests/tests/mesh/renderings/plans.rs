@@ -111,8 +111,10 @@ pub(super) fn mutual(identity: Identity) -> Option<DownstreamTls> {
 }
 
 pub(super) fn intentions(sources: Value) -> Option<Authorization> {
-    let rule = |source| Rule { destination: "api".into(), tenancy: Default::default(), source };
+    let rule =
+        |source| Rule { destination: "api".into(), tenancy: Default::default(), source, jwt: None };
     Some(Authorization {
+        jwt_providers: Vec::new(),
         destination: Service::in_default_tenancy("api"),
         rules: from_value::<Vec<_>>(sources).unwrap().into_iter().map(rule).collect(),
         default: DefaultPolicy::Implied(false),

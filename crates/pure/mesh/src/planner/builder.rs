@@ -8,12 +8,12 @@ use std::{
 use model::{
     PeerName, ProxyMode, ServiceName, Str, Tenancy,
     catalog::{ConnectProxy, EnvoyExtension},
-    config_entry::{Entries, EntryKind, MeshHttp, RequestNormalization, ServiceIntentions},
+    config_entry::{Entries, MeshHttp, RequestNormalization},
     connect::ServiceId,
     intention::Service,
     peering::TrustBundle,
 };
-use state::{Reader, query::IntentionsTo};
+use state::Reader;
 
 use super::opaque;
 use crate::{
@@ -209,23 +209,18 @@ impl<'r> Builder<'r> {
                 self.warn(format!("intention {rule} denies every request: {problem}"));
             }
         }
-        Authorization { destination: service.clone(), rules, default: self.default }
+        Authorization {
+            destination: service.clone(),
+            rules,
+            default: self.default,
+            jwt_providers: Vec::new(),
+        }
     }
 
     /// Returns the reason to close the filter chain of `service`, if a setting protects the service
     /// in a way that no proxy enforces.
     pub(super) fn unenforced_protection(&self, service: &Service) -> Option<String> {
         let Service { name, tenancy } = service;
-        let query = IntentionsTo { services: vec![service.clone()] };
-        let entries = self.reader.query_unfiltered(&query);
-        let mut intentions = entries.iter().filter_map(|entry| ServiceIntentions::of(entry));
-        if let Some(entry) = intentions.find(|entry| !entry.jwt_providers().is_empty()) {
-            return Some(format!(
-                "service-intentions {:?} requires a JWT, which this version cannot verify; remove \
-                 JWT from the entry",
-                entry.name
-            ));
-        }
         let global = self.reader.proxy_defaults(&tenancy.partition).map(|it| &it.envoy_extensions);
         let own = self.reader.service_defaults(tenancy, name).map(|it| &it.envoy_extensions);
         let extension = global.into_iter().chain(own).flatten().find(|it| it.is_protective());

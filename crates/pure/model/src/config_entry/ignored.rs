@@ -60,8 +60,7 @@ const SERVICE_DEFAULTS: &[Setting] = &[
     ("UpstreamConfig.Defaults.Limits", has_zero, ZeroLimit),
     ("UpstreamConfig.Overrides.Limits", has_zero, ZeroLimit),
 ];
-const INTENTIONS: &[Setting] =
-    &[("JWT", is_set, ClosesListener), ("Sources.Permissions.JWT", is_set, ClosesListener)];
+const JWT_PROVIDER: &[Setting] = &[("CacheConfig", is_set, Ignored)];
 const RESOLVER: &[Setting] = &[
     ("Redirect.Datacenter", is_set, NamesDatacenter),
     ("Failover.*.Datacenters", is_set, NamesDatacenter),
@@ -134,7 +133,7 @@ impl ConfigEntry {
         let tables: &[&[Setting]] = match self {
             Self::ProxyDefaults(_) => &[PROXIES, PROXY_DEFAULTS],
             Self::ServiceDefaults(_) => &[PROXIES, SERVICE_DEFAULTS],
-            Self::ServiceIntentions(_) => &[INTENTIONS],
+            Self::JwtIssuer(_) => &[JWT_PROVIDER],
             Self::ServiceResolver(_) => &[RESOLVER],
             Self::ServiceRouter(_) => &[ROUTER],
             Self::ServiceSplitter(_) => &[SPLITTER],

@@ -50,6 +50,7 @@ pub(crate) fn leaf(key: &str) -> (Identity, Option<Arc<Leaf>>) {
 
 pub(crate) fn rule(source: Value) -> Rule {
     Rule {
+        jwt: None,
         destination: "api".into(),
         tenancy: Default::default(),
         source: from_value(source).unwrap(),
@@ -94,6 +95,7 @@ pub(crate) fn plan() -> Plan {
         matching: ChainMatch::Any,
         tls: Some(DownstreamTls::Mutual { identity: identity(), peers: [].into() }),
         authorization: Some(Authorization {
+            jwt_providers: Vec::new(),
             destination: Service::in_default_tenancy("api"),
             rules: Vec::new(),
             default: DefaultPolicy::Implied(true),

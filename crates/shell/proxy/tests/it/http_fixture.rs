@@ -79,7 +79,8 @@ pub(crate) fn require_intention(plan: &mut Plan, allows: bool) {
     let default = DefaultPolicy::Explicit(allows);
     http(plan).client_cert_header = plan::ClientCertHeader::AppendForward;
     let chain = chain(plan);
-    chain.authorization = Some(Authorization { destination, rules: Vec::new(), default });
+    chain.authorization =
+        Some(Authorization { jwt_providers: Vec::new(), destination, rules: Vec::new(), default });
     chain.tls = Some(DownstreamTls::Mutual { identity: db_identity(), peers: [].into() });
 }
 

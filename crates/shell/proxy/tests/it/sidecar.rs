@@ -193,6 +193,7 @@ pub(crate) fn allow_all_plan(
     public.filter_chains.push(FilterChain {
         tls: Some(DownstreamTls::Mutual { identity: own_identity(&plan), peers: BTreeSet::new() }),
         authorization: Some(Authorization {
+            jwt_providers: Vec::new(),
             destination: Service::in_default_tenancy(service),
             rules: Vec::new(),
             default: DefaultPolicy::Implied(true),
