@@ -113,6 +113,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "A certificate of {{ $labels.instance }} has expired or is not valid yet. Run consul doctor."
+      - alert: ConsulCaCannotSign
+        expr: consul_doctor_findings{code="ca.cannot-sign"} > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "The mesh CA of {{ $labels.instance }} cannot sign certificates. Run consul doctor."
+      - alert: ConsulCaAtRisk
+        expr: consul_doctor_findings{code="ca.at-risk"} > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The mesh CA of {{ $labels.instance }} cannot renew its Vault token or intermediate. Run consul doctor."
       - alert: ConsulTokenExpiring
         expr: consul_doctor_findings{code=~"(agent-)?token[.]expiring"} > 0
         for: 5m

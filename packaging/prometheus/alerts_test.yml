@@ -247,6 +247,30 @@ tests:
               summary: "A certificate of s1 has expired or is not valid yet. Run consul doctor."
   - interval: 1m
     input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="ca.cannot-sign"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="ca.cannot-sign"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulCaCannotSign, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulCaCannotSign
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: a, instance: s1, code: ca.cannot-sign }
+            exp_annotations:
+              summary: "The mesh CA of s1 cannot sign certificates. Run consul doctor."
+  - interval: 1m
+    input_series:
+      - { series: 'consul_doctor_findings{job="a", instance="s1", code="ca.at-risk"}', values: 1+0x90 }
+      - { series: 'consul_doctor_findings{job="a", instance="s2", code="ca.at-risk"}', values: 0+0x90 }
+    alert_rule_test:
+      - { alertname: ConsulCaAtRisk, eval_time: 0m, exp_alerts: [] }
+      - alertname: ConsulCaAtRisk
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: a, instance: s1, code: ca.at-risk }
+            exp_annotations:
+              summary: "The mesh CA of s1 cannot renew its Vault token or intermediate. Run consul doctor."
+  - interval: 1m
+    input_series:
       - { series: 'consul_doctor_findings{job="a", instance="s1", code="agent-token.expiring"}', values: 1+0x90 }
       - { series: 'consul_doctor_findings{job="a", instance="s1", code="token.expiring"}', values: 1+0x90 }
       - { series: 'consul_doctor_findings{job="a", instance="s2", code="agent-token.expiring"}', values: 0+0x90 }

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub enum Effect {
     Allow,
     Deny,
-    /// L7 permissions decide each request by its path, method or headers.
+    /// Each request is decided by its path, method, headers or JWT.
     L7,
 }
 
@@ -44,7 +44,7 @@ impl Verdict {
         match rule {
             None => Self::DefaultPolicy,
             Some(rule) if rule.allows() => Self::Intention(Effect::Allow),
-            Some(rule) if rule.source.permissions.is_empty() => Self::Intention(Effect::Deny),
+            Some(rule) if !rule.decides_requests() => Self::Intention(Effect::Deny),
             Some(rule) if rule.may_allow_request(false) => Self::Intention(Effect::L7),
             Some(rule) if rule.may_allow_request(true) => Self::NoPermissionAllows,
             Some(_) => Self::EveryRequestDenied,
@@ -74,6 +74,11 @@ impl Verdict {
             Self::NotInMesh | Self::Elsewhere | Self::Hidden => None,
         }
     }
+}
+
+/// Returns `true` if some of the requests that `rule` allows need a JWT.
+pub(crate) fn needs_jwt(rule: &Rule) -> bool {
+    rule.decides_requests() && rule.jwt_requirements().any(|it| !it.providers.is_empty())
 }
 
 /// Returns `true` if a destination's `rules` admit any service of `peer`.

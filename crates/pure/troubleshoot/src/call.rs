@@ -19,6 +19,7 @@ mod vantage;
 pub mod dial;
 pub mod dns;
 pub mod endpoints;
+pub mod gateway;
 pub mod peering;
 pub mod route;
 pub mod sidecar;

@@ -9,6 +9,7 @@ pub mod admission;
 pub mod agents;
 pub mod catalog;
 mod clock;
+pub mod dataplanes;
 mod default_intention;
 pub mod node;
 pub mod pool;
@@ -16,6 +17,7 @@ mod quorum;
 pub mod stored_data;
 pub mod sync;
 pub mod tokens;
+pub mod vault;
 mod versions;
 
 #[cfg(test)]

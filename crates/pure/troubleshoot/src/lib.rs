@@ -9,6 +9,7 @@ pub mod authorization;
 pub mod call;
 pub mod cluster;
 pub mod destination;
+mod extensions;
 mod health;
 mod maintenance;
 pub mod peerings;

@@ -12,12 +12,12 @@ pub mod upstreams;
 use std::sync::Arc;
 
 use model::{
-    CheckServiceNode, CheckStatus, Elapsed, NodeName, Scope, ServiceKind, ServiceName, Str,
+    CheckServiceNode, CheckStatus, Elapsed, Node, NodeName, Scope, ServiceKind, ServiceName, Str,
     Tenancy, Timestamp,
     acl::{Access::Read, Permission, Required, Resource},
     agent::ScopedId,
     catalog::{SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX},
-    mesh::proxy_status::{ConfigState, ProxyStatus},
+    mesh::proxy_status::ProxyStatus,
     tenancy::namespace_matches,
 };
 use serde::{Deserialize, Serialize};
@@ -35,12 +35,15 @@ pub(crate) const PROXY_CHECK_PREFIX: &str = "_proxy_config:";
 /// Type of the check with which a sidecar repeats the health of its application.
 pub(crate) const ALIAS_CHECK: &str = "alias";
 
-/// Returns the state that the proxy's agent reports, unless that report is missing or outdated.
-pub(crate) fn reported_config_state(
-    leader: &dyn LeaderView,
-    proxy: &CheckServiceNode,
-) -> Option<ConfigState> {
-    leader.proxy_status(proxy).filter(|report| !report.is_expired).map(|report| report.status.state)
+/// Returns `true` for a node that the Kubernetes controllers register. No agent runs on it.
+pub(crate) fn is_synthetic(node: &Node) -> bool {
+    node.meta.iter().any(|(key, value)| &**key == "synthetic-node" && &**value == "true")
+}
+
+/// Returns `true` if a server configures the proxy, or is expected to.
+pub(crate) fn is_agentless(proxy: &CheckServiceNode, last_report: Option<&ProxyStatus>) -> bool {
+    !proxy.service.kind.is_typical()
+        && last_report.map_or_else(|| is_synthetic(&proxy.node), |it| it.server.is_some())
 }
 
 /// Query for the proxies of a partition that the caller may read, by namespace, name, node and ID.
@@ -66,12 +69,16 @@ pub struct ProxyReport {
     pub kind: ServiceKind,
     /// The service that a sidecar represents, or a gateway's own name.
     pub service: ServiceName,
-    /// `true` if checks probe the proxy itself, and none of them is critical.
+    /// `true` if checks probe the proxy itself, and none of them is critical. A proxy without an
+    /// agent needs no check.
     pub passes_checks: bool,
     /// The last report. It describes the present only if `silence` is `None`.
     pub last_report: Option<Arc<ProxyStatus>>,
     pub reported_at: Option<Timestamp>,
     pub silence: Option<Silence>,
+    /// `true` if a server, not an agent on its node, configures the proxy.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub agentless: bool,
 }
 
 /// A [`ProxyReport`] with its findings at one moment.
@@ -105,6 +112,7 @@ impl ProxyReport {
                 !check.service_id.is_empty() && &*check.kind != ALIAS_CHECK && !is_maintenance
             })
         };
+        let agentless = is_agentless(instance, reported.as_ref().map(|it| &*it.status));
         let silence = match &reported {
             _ if has_failed => Some(Silence::AgentFailed),
             Some(reported) => reported.is_expired.then_some(Silence::Expired),
@@ -123,7 +131,9 @@ impl ProxyReport {
             name: row.service.clone(),
             kind: row.kind.clone(),
             service: service.clone(),
-            passes_checks: own_checks().next().is_some() && own_checks().all(|(_, fails)| !fails),
+            passes_checks: (agentless || own_checks().next().is_some())
+                && own_checks().all(|(_, fails)| !fails),
+            agentless,
             reported_at: reported.as_ref().map(|reported| reported.reported_at),
             last_report: reported.map(|reported| reported.status),
             silence,
@@ -161,6 +171,7 @@ impl ProxyReport {
             age: self.age(now),
             passes_checks: self.passes_checks,
             start_arguments: self.start_arguments(),
+            is_agentless: self.agentless,
         };
         findings::evaluate(&facts, now)
     }
@@ -195,6 +206,7 @@ pub fn local_findings(id: &str, status: &ProxyStatus, now: Timestamp) -> Vec<Fin
         age: None,
         passes_checks: false,
         start_arguments: format!("-proxy-id {}", quoted(id)),
+        is_agentless: false,
     };
     findings::evaluate(&facts, now)
 }
@@ -237,6 +249,7 @@ impl ProxyStatusQuery {
                 last_report: Some(reported.status),
                 reported_at: Some(reported.reported_at),
                 silence: None,
+                agentless: false,
             })
         });
         reports.collect()

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mesh::plan::{Discovery, Endpoint, Endpoints, EndpointsQuery, Health, UpstreamError};
 use model::{
     CheckServiceNode, CheckStatus, ConfigEntry, HealthCheck,
-    catalog::{NODE_MAINTENANCE, SERVICE_MAINTENANCE_PREFIX},
+    catalog::{NODE_MAINTENANCE, Proximity, SERVICE_MAINTENANCE_PREFIX},
 };
 
 use super::{
@@ -96,6 +96,25 @@ pub fn usable(member: &Member, endpoints: &Endpoints) -> Finding {
     } else {
         Finding::ok("import", format!("{description} is imported ({count})"))
     }
+}
+
+/// Reports the endpoints that get the calls of a cluster that prefers those near the caller.
+pub fn locality(member: &Member, found: &Endpoints) -> Option<Finding> {
+    let own = member.cluster.preferred_locality.as_ref()?;
+    let used = found.endpoints.nearest(own)?;
+    let description = &member.cluster.description;
+    let summary = match used {
+        Proximity::Zone => format!("calls from {own} to {description} stay in their zone"),
+        Proximity::Region => format!("calls from {own} to {description} stay in their region"),
+        Proximity::Elsewhere => {
+            format!("calls from {own} to {description} go to other or unknown regions")
+        }
+    };
+    Some(if found.endpoints.iter().any(|it| it.proximity(own) < used) {
+        Finding::warning("route.locality", summary + ", but no nearer instance is healthy")
+    } else {
+        Finding::ok("route", summary)
+    })
 }
 
 /// Reports a cluster that the sidecar's own token may not read.

@@ -46,6 +46,19 @@ impl Member {
 }
 
 impl Branch {
+    /// Resolves the cluster `name` of a plan.
+    pub(super) fn new(plan: &Plan, name: &Str, share: String, known: &[Target]) -> Option<Self> {
+        let cluster = plan.clusters.get(name)?;
+        let members: Vec<Member> = match &cluster.discovery {
+            Discovery::Failover(names) => {
+                let clusters = names.iter().filter_map(|name| plan.clusters.get(name));
+                clusters.map(|cluster| Member::new(cluster, known)).collect()
+            }
+            _ => vec![Member::new(cluster, known)],
+        };
+        (!members.is_empty()).then_some(Self { share, members })
+    }
+
     /// Returns the lines that tie a fault of this branch to the call for `destination`.
     pub fn context(&self, destination: &Target) -> Vec<String> {
         let share = if self.share.is_empty() { "calls" } else { self.share.as_str() };
@@ -71,17 +84,7 @@ impl Branch {
 
 /// Lists the branches of a filter chain. `known` holds the targets of the discovery chain.
 pub fn branches(plan: &Plan, forwarding: &Forwarding, known: &[Target]) -> Vec<Branch> {
-    let branch = |share: String, name: &Str| {
-        let cluster = plan.clusters.get(name)?;
-        let members: Vec<Member> = match &cluster.discovery {
-            Discovery::Failover(names) => {
-                let clusters = names.iter().filter_map(|name| plan.clusters.get(name));
-                clusters.map(|cluster| Member::new(cluster, known)).collect()
-            }
-            _ => vec![Member::new(cluster, known)],
-        };
-        (!members.is_empty()).then_some(Branch { share, members })
-    };
+    let branch = |share: String, name: &Str| Branch::new(plan, name, share, known);
     match forwarding {
         Forwarding::Closed { .. } => Vec::new(),
         Forwarding::Tcp { cluster, .. } => branch(String::new(), cluster).into_iter().collect(),

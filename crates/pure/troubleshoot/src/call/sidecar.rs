@@ -5,7 +5,7 @@
 
 use mesh::HostPort;
 use model::{
-    CheckServiceNode,
+    CheckServiceNode, ServiceKind, Str,
     mesh::proxy_status::{ConfigState, ProxyStatus},
 };
 use syntax::shell::quoted;
@@ -30,6 +30,15 @@ pub enum Liveness {
 /// Returns the address of the sidecar's public listener, if the agent can dial it.
 pub fn public_address(sidecar: &CheckServiceNode, vantage: Vantage<'_>) -> Option<HostPort> {
     let (address, port) = sidecar.dial_address(false);
+    dialable(sidecar, vantage, address, port)
+}
+
+pub(super) fn dialable(
+    sidecar: &CheckServiceNode,
+    vantage: Vantage<'_>,
+    address: &Str,
+    port: u16,
+) -> Option<HostPort> {
     let is_meaningful = vantage.shares_machine(&sidecar.node) || !is_loopback(address);
     (port != 0 && is_meaningful && !is_link_local(address))
         .then(|| HostPort { address: address.clone(), port })
@@ -50,7 +59,8 @@ impl SidecarFacts<'_> {
     /// Adapts the findings of the sidecar's status to its outbound calls.
     pub fn evaluate(&self, mut findings: Vec<Finding>) -> Vec<Finding> {
         let CheckServiceNode { node, service, .. } = self.sidecar;
-        let subject = format!("sidecar {} on node {}", service.id, node.node);
+        let role = if self.is_gateway() { "gateway" } else { "sidecar" };
+        let subject = format!("{role} {} on node {}", service.id, node.node);
         // In these states, another program may have the port.
         let may_lack_port = self.status.is_none_or(|status| {
             matches!(status.state, ConfigState::NeverConnected | ConfigState::Rejected)
@@ -75,8 +85,20 @@ impl SidecarFacts<'_> {
         findings
     }
 
+    fn is_gateway(&self) -> bool {
+        self.sidecar.service.kind == ServiceKind::ApiGateway
+    }
+
     fn adapt(&self, finding: &mut Finding) {
         match finding.code.as_str() {
+            // The gateway's token may see less than that of the trace, whose plan then has a route
+            // that the gateway lacks.
+            "proxy.closed" | "proxy.unsupported"
+                if self.is_gateway() && finding.status == Status::Warning =>
+            {
+                finding.status = Status::Unknown;
+            }
+            "proxy.closed" if self.is_gateway() => {}
             // Outbound calls do not use the public listener, and a closed upstream listener is
             // reported by the upstream's hop.
             "proxy.closed" if self.status.is_some_and(|status| status.leaf.is_some()) => {
@@ -92,7 +114,10 @@ impl SidecarFacts<'_> {
             ),
             "proxy.token-rejected" => {
                 self.downgrade_if_running(finding);
-                *finding = with_new_token(std::mem::take(finding), self.source);
+                // A dataplane logs in, and a gateway needs more than a service identity.
+                if !self.is_gateway() && self.status.is_none_or(|it| it.server.is_none()) {
+                    *finding = with_new_token(std::mem::take(finding), self.source);
+                }
             }
             "proxy.disconnected" => self.downgrade_if_running(finding),
             _ => {}

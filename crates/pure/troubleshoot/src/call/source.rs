@@ -4,7 +4,10 @@ use model::{CheckServiceNode, NodeName, ServiceKind, Str};
 use syntax::{shell::quoted, spelling::closest};
 
 use super::{target::Target, trail::CallRequest, vantage::Vantage};
-use crate::report::{Finding, Status};
+use crate::{
+    proxies::is_synthetic,
+    report::{Finding, Status},
+};
 
 /// Maximum number of the source's sidecars that one trace follows.
 pub const MAX_SIDECARS: usize = 16;
@@ -26,7 +29,7 @@ pub struct SourceFacts {
 /// The step of a trace that follows the source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// Follow these sidecars. Those on the agent's machine come first, because the agent's own
+    /// Follow these sidecars or API gateways. Those on the agent's machine come first, because its
     /// connections take the same route as theirs.
     Sidecars(Vec<CheckServiceNode>),
     /// Skip to the destination, because the source's configuration is not known.
@@ -50,6 +53,13 @@ pub fn check(
         .proxies
         .retain(|it| is_selected(&it.node.node) && it.service.kind == ServiceKind::ConnectProxy);
     facts.has_unregistered_proxy &= is_selected(vantage.node);
+    let mut role = "sidecar";
+    if facts.proxies.is_empty() {
+        let gateways =
+            facts.instances.iter().filter(|it| it.service.kind == ServiceKind::ApiGateway);
+        facts.proxies.extend(gateways.cloned());
+        role = "API gateway instance";
+    }
     if facts.proxies.is_empty() {
         let (finding, next) = without_sidecar(request, vantage, &facts);
         return (vec![finding], next);
@@ -59,7 +69,7 @@ pub fn check(
     sidecars.sort_by_key(|sidecar| !vantage.shares_machine(&sidecar.node));
     let count = sidecars.len();
     let plural = if count == 1 { "" } else { "s" };
-    let mut findings = vec![Finding::ok("source", format!("{source} has {count} sidecar{plural}"))];
+    let mut findings = vec![Finding::ok("source", format!("{source} has {count} {role}{plural}"))];
     let is_bare = |it: &&CheckServiceNode| sidecars.iter().all(|own| own.node.node != it.node.node);
     if facts.may_be_filtered {
         findings.push(hidden(&source, "every"));
@@ -70,7 +80,7 @@ pub fn check(
     }
     if count > MAX_SIDECARS {
         sidecars.truncate(MAX_SIDECARS);
-        let summary = format!("only {MAX_SIDECARS} of the {count} sidecars are checked");
+        let summary = format!("only {MAX_SIDECARS} of the {count} {role}s are checked");
         findings.push(
             Finding::unknown("source.too-many", summary).detail("Select the others with -node."),
         );
@@ -167,7 +177,11 @@ fn unregistered(status: Status, request: &CallRequest) -> Finding {
 
 fn no_sidecar(status: Status, source: &Target, instance: &CheckServiceNode) -> Finding {
     let summary = format!("{source} has no sidecar on node {}", instance.node.node);
-    Finding::new(status, "source.no-sidecar", summary)
+    let finding = Finding::new(status, "source.no-sidecar", summary);
+    if is_synthetic(&instance.node) {
+        return finding.detail("Annotate its pods with consul.hashicorp.com/connect-inject=true.");
+    }
+    finding
         .detail("Add `connect { sidecar_service {} }` to its definition, and register it again.")
         .detail(format!(
             "Then start the sidecar with `consul connect proxy{} -sidecar-for {}`, or with `consul \

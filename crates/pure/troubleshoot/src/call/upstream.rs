@@ -4,7 +4,7 @@ use std::{net::IpAddr, time::Duration};
 
 use mesh::{
     Sidecar, UpstreamSpec,
-    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Plan, Protocol},
+    plan::{ChainMatch, Direction, Discovery, FilterChain, Forwarding, Listener, Plan, Protocol},
 };
 use model::{
     CheckServiceNode, Str, Tenancy,
@@ -21,7 +21,11 @@ use super::{
     target::{Nearby, Target},
     trail::{CallRequest, Verdict},
 };
-use crate::report::{Finding, Status};
+use crate::{
+    extensions,
+    proxies::is_synthetic,
+    report::{Finding, Status},
+};
 
 /// Maximum number of upstreams that a finding lists.
 const MAX_LISTED: usize = 10;
@@ -42,6 +46,8 @@ pub struct UpstreamFacts<'f> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     pub finding: Finding,
+    /// Rules of the proxy that can refuse some of the calls.
+    pub conditions: Vec<Finding>,
     pub branches: Vec<Branch>,
     /// The address of the upstream's listener; `None` for a transparent proxy.
     pub listener: Option<String>,
@@ -81,6 +87,7 @@ impl Found {
 struct OutboundChain<'p> {
     /// `None` for the transparent listener.
     upstream: Option<UpstreamSpec>,
+    listener: &'p Listener,
     chain: &'p FilterChain,
 }
 
@@ -122,8 +129,11 @@ impl<'f> UpstreamFacts<'f> {
         {
             let upstream = upstreams.iter().find(|upstream| upstream.listen == listener.address);
             let chains = listener.filter_chains.iter();
-            outbound_chains
-                .extend(chains.map(|chain| OutboundChain { upstream: upstream.cloned(), chain }));
+            outbound_chains.extend(chains.map(|chain| OutboundChain {
+                upstream: upstream.cloned(),
+                listener,
+                chain,
+            }));
         }
         outbound_chains
     }
@@ -162,9 +172,12 @@ impl<'f> UpstreamFacts<'f> {
             .detail("The rules of `consul connect redirect-traffic` cannot be checked from here."),
             _ => Finding::ok("upstream", format!("{source} calls {destination} {way}")),
         };
+        let conditions = extensions::of_listener(&source, self.plan, outbound_chain.listener)
+            .into_iter()
+            .collect();
         let listener = outbound_chain.upstream.as_ref().map(|upstream| upstream.listen.to_string());
         let Forwarding::Http(http) = &outbound_chain.chain.forwarding else {
-            return Found { finding, branches, listener, protocol: Protocol::Tcp };
+            return Found { finding, conditions, branches, listener, protocol: Protocol::Tcp };
         };
         let routes = http.virtual_hosts.iter().flat_map(|host| &host.routes);
         let timeout = routes.filter_map(|route| route.timeout).filter(|it| !it.is_zero()).min();
@@ -178,7 +191,7 @@ impl<'f> UpstreamFacts<'f> {
                  service-router.",
             );
         }
-        Found { finding, branches, listener, protocol: http.protocol }
+        Found { finding, conditions, branches, listener, protocol: http.protocol }
     }
 
     /// Explains that [`Self::find`] found nothing.
@@ -267,6 +280,11 @@ impl<'f> UpstreamFacts<'f> {
                 listed.iter().take(MAX_LISTED).map(Target::to_string).collect();
             let more = if listed.len() > MAX_LISTED { ", and more" } else { "" };
             finding = finding.detail(format!("Its upstreams are: {}{more}.", names.join(", ")));
+        }
+        if is_synthetic(&self.sidecar.node) {
+            return finding.detail(
+                "Add it to the pod annotation consul.hashicorp.com/connect-service-upstreams.",
+            );
         }
         let exporter = nearby.exporters.first().filter(|_| nearby.lacks(&service.name));
         let peer = if peer.is_empty() { exporter.unwrap_or(peer) } else { peer };

@@ -4,7 +4,7 @@ use model::Node;
 use syntax::shell::quoted;
 
 use super::trail::CallRequest;
-use crate::{address::is_loopback, report::Finding};
+use crate::{address::is_loopback, proxies::is_synthetic, report::Finding};
 
 /// Maximum number of nodes that a finding lists.
 const MAX_LISTED: usize = 5;
@@ -32,25 +32,39 @@ impl Vantage<'_> {
         is_loopback(self.address)
     }
 
-    /// Reports those of the source's `nodes` whose network this agent cannot test.
+    /// Reports those of the source's `nodes` whose network this agent cannot test. `agentless`
+    /// lists nodes on which the command is known not to be available.
     pub fn untested<'n>(
         self,
         request: &CallRequest,
         nodes: impl IntoIterator<Item = &'n Node>,
+        agentless: &[&Node],
     ) -> Option<Finding> {
-        let others = nodes.into_iter().filter(|node| !self.shares_machine(node));
-        let mut names: Vec<&str> = others.map(|node| &*node.node).collect();
+        let others: Vec<&Node> =
+            nodes.into_iter().filter(|node| !self.shares_machine(node)).collect();
+        if others.is_empty() {
+            return None;
+        }
+        let mut names: Vec<&str> = others.iter().map(|node| &*node.node).collect();
         names.sort_unstable();
         names.dedup();
-        let first = *names.first()?;
         let plural = if names.len() == 1 { "" } else { "s" };
         let more = if names.len() > MAX_LISTED { ", and more" } else { "" };
         names.truncate(MAX_LISTED);
         let summary =
             format!("the network from node{plural} {}{more} was not tested", names.join(", "));
+        let finding = Finding::unknown("reach.other-node", summary);
+        let with_agent = others.iter().filter(|it| !is_synthetic(it) && !agentless.contains(it));
+        let Some(first) = with_agent.map(|node| node.node.as_str()).min() else {
+            return Some(finding.detail(format!(
+                "The connections were made from node {}, which a firewall or network policy may \
+                 treat differently. No agent runs beside the source, so test with a real call.",
+                self.node
+            )));
+        };
         let flag =
             if request.uses_dns { "-dns".to_owned() } else { format!("-node={}", quoted(first)) };
-        let finding = Finding::unknown("reach.other-node", summary).detail(format!(
+        let finding = finding.detail(format!(
             "The connections were made from node {}, which a firewall may treat differently. Run \
              the command on node {first} to test from there.",
             self.node

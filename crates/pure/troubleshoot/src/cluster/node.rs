@@ -30,12 +30,14 @@ const GOSSIP_UNENCRYPTED: &str = "settings.gossip-unencrypted";
 const REMOTE_SCRIPTS: &str = "settings.remote-scripts";
 
 /// The codes for which every agent reports a gauge.
-pub const GAUGE_CODES: [&str; 18] = [
+pub const GAUGE_CODES: [&str; 20] = [
     CANNOT_WRITE,
     DISK_LOW,
     DISK_NOT_CHECKED,
     CERTIFICATE_EXPIRING,
     CERTIFICATE_INVALID,
+    super::vault::CANNOT_SIGN,
+    super::vault::AT_RISK,
     tokens::EXPIRING,
     TOKEN_EXPIRING,
     TOKEN_REJECTED,

@@ -45,10 +45,11 @@ fn evaluate(
     let effect = authorization::Verdict::of(rule).effect(allows_by_default);
     let Some(rule) = rule else {
         return if effect == Some(Effect::Allow) {
-            Access { verdict: Verdict::AllowedByDefault, evidence: Vec::new() }
+            Access { verdict: Verdict::AllowedByDefault, needs_jwt: false, evidence: Vec::new() }
         } else {
             Access {
                 verdict: Verdict::DeniedByDefault,
+                needs_jwt: false,
                 evidence: near_misses(reader, source, destination),
             }
         };
@@ -61,6 +62,9 @@ fn evaluate(
         _ => Verdict::NoRequestAllowed,
     };
     let mut evidence = vec![format!("Intention: {rule}")];
+    let required = rule.jwt.iter().filter(|_| verdict == Verdict::PerRequest);
+    evidence
+        .extend(required.map(|jwt| format!("The entry requires {}.", mesh::jwt::describe(jwt))));
     evidence.extend(permissions.iter().take(MAX_LINES).map(describe_permission));
     if permissions.len() > MAX_LINES {
         evidence.push(format!("and {} more permissions", permissions.len() - MAX_LINES));
@@ -74,7 +78,8 @@ fn evaluate(
     if verdict == Verdict::Denied {
         evidence.extend(near_misses(reader, source, destination));
     }
-    Access { verdict, evidence }
+    let needs_jwt = verdict == Verdict::PerRequest && authorization::needs_jwt(rule);
+    Access { verdict, needs_jwt, evidence }
 }
 
 fn near_misses(reader: &Reader<'_>, source: &Caller, destination: &Service) -> Vec<String> {
@@ -122,6 +127,9 @@ fn describe_permission(permission: &IntentionPermission) -> String {
         conditions.extend(paths.map(|(kind, path)| format!("{kind} {path}")));
         conditions.extend(http.header.iter().map(|header| format!("header {}", header.name)));
     }
+    // A permission that denies applies with or without the token.
+    let jwt = permission.jwt.iter().filter(|_| permission.action == Some(Action::Allow));
+    conditions.extend(jwt.filter(|it| !it.providers.is_empty()).map(mesh::jwt::describe));
     let effect = if permission.action == Some(Action::Allow) { "Allows" } else { "Denies" };
     if conditions.is_empty() {
         format!("{effect} every request.")

@@ -27,6 +27,7 @@ pub(crate) struct ProxyCondition {
 impl ProxyCondition {
     pub(crate) fn of(proxy: &CheckServiceNode, leader: &dyn LeaderView) -> Self {
         let path = Rows::of_proxy(proxy, leader).diagnose();
+        let is_agentless = path.internal.as_ref().is_some_and(|it| it.is_agentless);
         Self {
             is_in_service: path.is_in_service,
             fails_own_check: matches!(
@@ -39,6 +40,16 @@ impl ProxyCondition {
                 )
             ),
             reported_fault: match path.fault {
+                Some(Fault::Disconnected) if is_agentless => {
+                    Some("it is disconnected from the servers")
+                }
+                Some(Fault::Unresponsive) if is_agentless => {
+                    Some("it does not respond to the servers")
+                }
+                Some(Fault::ProxyConfig) if path.is_in_service => {
+                    Some("it has no working configuration")
+                }
+                Some(Fault::LeafExpired) => Some("its leaf certificate has expired"),
                 Some(Fault::Disconnected) => Some("it is disconnected from its agent"),
                 Some(Fault::Unresponsive) => Some("it does not respond to its agent"),
                 _ => None,

@@ -90,10 +90,13 @@ impl Facts {
             is_destination: target.is_destination,
             is_registered: target.is_registered,
             is_empty_subset: target.is_empty_subset,
-            requires_jwt: target.requires_jwt,
+            is_closed_by_jwt: target.is_closed_by_jwt,
             paths: restricted_paths(&target.paths, target.is_destination),
-            access: (target.access.as_ref())
-                .map(|access| Access { verdict: access.verdict, evidence: Vec::new() }),
+            access: (target.access.as_ref()).map(|access| Access {
+                verdict: access.verdict,
+                needs_jwt: access.needs_jwt,
+                evidence: Vec::new(),
+            }),
             hints: Vec::new(),
         };
         Self {

@@ -48,12 +48,13 @@ pub(super) struct Target {
     pub(super) is_registered: bool,
     /// `true` if the service has instances, but the chain selects a subset without any.
     pub(super) is_empty_subset: bool,
-    /// `true` if an intention requires a JWT, which closes every inbound listener.
-    pub(super) requires_jwt: bool,
+    /// `true` if an intention's JWT rule cannot be enforced, which closes every inbound listener.
+    #[serde(rename = "RequiresJwt")]
+    pub(super) is_closed_by_jwt: bool,
     pub(super) paths: Paths,
     /// `None` if the token may not read the service.
     pub(super) access: Option<Access>,
-    /// Advice about a missing registration. Never sent to a peer.
+    /// Advice about a missing registration or a JWT rule. Never sent to a peer.
     pub(super) hints: Vec<String>,
 }
 
@@ -123,6 +124,11 @@ pub(super) enum Fault {
     NoCheck,
     /// The sidecar forwards to an address that was neither checked nor dialed.
     OtherAddress,
+    LeafExpired,
+    /// The proxy has no agent, and no server reports its status.
+    Unreported,
+    /// An Envoy extension of the proxy can refuse calls.
+    Extension,
     /// A fault that only a later version knows.
     #[serde(other)]
     Other,
@@ -135,6 +141,8 @@ pub(super) struct Internal {
     /// Check output, a maintenance reason, or the addresses concerned.
     pub(super) evidence: Vec<String>,
     pub(super) application: Option<Application>,
+    #[serde(default)]
+    pub(super) is_agentless: bool,
 }
 
 /// An application that can be dialed from its sidecar's machine.
@@ -151,6 +159,9 @@ pub(super) struct Application {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Access {
     pub(super) verdict: Verdict,
+    /// `true` if some or all of the allowed requests need a JWT.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) needs_jwt: bool,
     /// The deciding intention, its permissions and near misses. Never sent to a peer.
     pub(super) evidence: Vec<String>,
 }
@@ -185,6 +196,8 @@ impl Fault {
                 | Self::ConfigWarning
                 | Self::NoCheck
                 | Self::OtherAddress
+                | Self::Unreported
+                | Self::Extension
                 | Self::Other
         )
     }
@@ -205,7 +218,10 @@ impl Path {
             || application.node_address.parse::<IpAddr>().is_ok_and(|node| {
                 node == host.address || (node.is_loopback() && host.address.is_loopback())
             });
-        let is_undecided = matches!(self.fault, None | Some(Fault::NoCheck | Fault::OtherAddress));
+        let is_undecided = matches!(
+            self.fault,
+            None | Some(Fault::NoCheck | Fault::OtherAddress | Fault::Extension)
+        );
         (is_same_machine && self.is_in_service && is_undecided)
             .then(|| SocketAddr::new(application.ip, application.port))
     }
@@ -218,7 +234,7 @@ impl Facts {
         let is_admitted = |target: &&Target| {
             let verdict = target.access.as_ref().map(|access| access.verdict);
             self.consumer.is_local()
-                || (!target.requires_jwt && verdict.is_some_and(Verdict::admits))
+                || (!target.is_closed_by_jwt && verdict.is_some_and(Verdict::admits))
         };
         let paths = self.targets.iter().filter(is_admitted).flat_map(|it| &it.paths.listed);
         let addresses: BTreeSet<_> = paths.filter_map(|path| path.application_on(host)).collect();
@@ -233,7 +249,7 @@ impl Facts {
             let is_registered_port =
                 internal.application.as_ref().is_some_and(|it| it.is_registered_port);
             path.fault = match (is_accepted, is_registered_port) {
-                (true, _) => None,
+                (true, _) => path.fault.filter(|fault| *fault == Fault::Extension),
                 (false, true) => Some(Fault::Refused),
                 (false, false) => Some(Fault::WrongPort),
             };

@@ -149,11 +149,12 @@ impl View<'_> {
             None => format!("a target of {destination}"),
         };
         let namespace = name.as_ref().map_or(DEFAULT, |name| &*name.namespace);
-        let mut findings = if target.requires_jwt {
+        let mut findings = if target.is_closed_by_jwt {
             let summary = format!("the sidecars of {label} close every connection");
-            vec![Finding::broken("listener.closed", summary).detail(
+            let details = target.hints.clone();
+            vec![Finding { details, ..Finding::broken("listener.closed", summary) }.detail(
                 "A service-intentions entry requires a JWT, which cannot be verified. Remove JWT \
-                 from the entry.",
+                 from the entry, or give the service an HTTP protocol and a usable jwt-provider.",
             )]
         } else if target.paths.is_hidden || target.paths.total > 0 {
             evaluate(&target.paths, Owner { label: &label, namespace })
@@ -238,6 +239,14 @@ impl View<'_> {
                 ),
                 "Add a permission that allows the requests to the service-intentions entry, before \
                  those that deny them.",
+            ),
+            Verdict::PerRequest if access.needs_jwt => (
+                Finding::unknown(
+                    "intention.jwt",
+                    format!("an intention requires a JWT for {call}"),
+                ),
+                "A request that needs a JWT gets status 403 without a valid one, or if the sidecar \
+                 cannot load the provider's keys. Neither is checked.",
             ),
             Verdict::PerRequest => (
                 Finding::unknown(

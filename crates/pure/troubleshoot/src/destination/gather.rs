@@ -31,6 +31,7 @@ use super::{
 };
 use crate::{
     address::ServerMachines,
+    extensions::Filters,
     proxies::{ProxyReport, ProxyStatusQuery},
 };
 
@@ -251,7 +252,7 @@ impl DestinationQuery {
             is_destination: name.case_folded() == self.name().case_folded(),
             is_registered: false,
             is_empty_subset: false,
-            requires_jwt: false,
+            is_closed_by_jwt: false,
             paths: Paths { is_hidden: true, ..Paths::default() },
             access: None,
             hints: Vec::new(),
@@ -261,7 +262,12 @@ impl DestinationQuery {
         }
         let service = Service { name: name.name.clone(), tenancy: self.tenancy(&name.namespace) };
         target.name = Some(name.clone());
-        target.requires_jwt = InboundPolicy::read(reader, &service).requires_jwt;
+        if let Some(problem) = InboundPolicy::read(reader, &service).jwt_problem {
+            target.is_closed_by_jwt = true;
+            if self.may_read(reader, Resource::Intention, &name.namespace, name.name.as_shared()) {
+                target.hints.push(problem);
+            }
+        }
 
         let instances = reader.exported_instances(self.partition(), name);
         let sidecars = reader.sidecars(self.partition(), name);
@@ -273,6 +279,7 @@ impl DestinationQuery {
         let is_http = protocol(defaults, reader.proxy_defaults(self.partition())).is_http_like();
         let only_passing = subset.only_passing;
         let is_selected = selector(subset);
+        let filters = Filters::read(reader, &service);
         let rows = |kind, proxy, application| Rows {
             kind,
             proxy,
@@ -281,6 +288,7 @@ impl DestinationQuery {
             leader,
             only_passing,
             is_http,
+            extensions: &filters,
         };
         let applications = Applications::new(&instances);
         let has_sidecars = !sidecars.is_empty();

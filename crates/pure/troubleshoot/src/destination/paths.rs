@@ -11,9 +11,10 @@ use state::query::LeaderView;
 use super::facts::{Application, Fault, Internal, MAX_PATHS, Path, PathKind, Paths};
 use crate::{
     address::{ServerMachines, is_loopback, shares_node_address},
+    extensions::Filters,
     health::{failing_status, gets_calls},
     maintenance::is_maintenance,
-    proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, reported_config_state},
+    proxies::{ALIAS_CHECK, PROXY_CHECK_PREFIX, is_agentless},
 };
 
 /// Maximum length of check output or of a maintenance reason, in characters.
@@ -30,6 +31,8 @@ pub(super) struct Rows<'r> {
     pub(super) only_passing: bool,
     /// `true` for HTTP, with which a sidecar accepts connections without dialing its application.
     pub(super) is_http: bool,
+    /// The central extensions of the service behind the proxy.
+    pub(super) extensions: &'r Filters,
 }
 
 type Found<'r> = (Fault, &'r CheckServiceNode, String);
@@ -63,6 +66,7 @@ impl<'r> Rows<'r> {
             leader,
             only_passing: false,
             is_http: false,
+            extensions: Filters::NONE,
         }
     }
 
@@ -77,8 +81,9 @@ impl<'r> Rows<'r> {
         };
         // These faults are inconclusive, so they come last and cannot hide a certain one.
         let found = found.or_else(|| self.bound_to_loopback());
-        let found =
-            found.or_else(|| self.config_warning()).or_else(|| self.unverified_application());
+        let found = found.or_else(|| self.config_warning()).or_else(|| self.extension());
+        let found = found.or_else(|| self.unverified_application());
+        let report = self.leader.proxy_status(self.proxy);
         let at_fault = found.as_ref().map_or(self.proxy, |(_, row, _)| *row);
         Path {
             kind: self.kind,
@@ -90,6 +95,7 @@ impl<'r> Rows<'r> {
                 proxy_id: self.proxy.service.id.clone(),
                 evidence: found.map(|(.., evidence)| evidence).into_iter().collect(),
                 application: self.dialable_application(),
+                is_agentless: is_agentless(self.proxy, report.as_ref().map(|it| &*it.status)),
             }),
         }
     }
@@ -172,12 +178,33 @@ impl<'r> Rows<'r> {
     /// Returns the fault that the proxy's agent reports. Health checks can miss it: a TCP check
     /// also passes if the proxy is frozen, or if another program has its port.
     fn status(self) -> Option<Found<'r>> {
-        let fault = match reported_config_state(self.leader, self.proxy)? {
-            ConfigState::Unresponsive => Fault::Unresponsive,
-            ConfigState::Disconnected => Fault::Disconnected,
-            _ => return None,
+        let report = self.leader.proxy_status(self.proxy);
+        let has_no_agent = is_agentless(self.proxy, report.as_ref().map(|it| &*it.status));
+        let found = |fault, problem: Option<&String>| {
+            let pointer = || "`consul troubleshoot proxies` shows its status.".to_owned();
+            Some((fault, self.proxy, problem.cloned().unwrap_or_else(pointer)))
         };
-        Some((fault, self.proxy, "`consul troubleshoot proxies` shows its status.".to_owned()))
+        let Some(status) = report.filter(|it| !it.is_expired).map(|it| it.status) else {
+            return if has_no_agent { found(Fault::Unreported, None) } else { None };
+        };
+        let problem = status.problem.as_ref();
+        let has_expired = status.leaf.is_some_and(|it| it.valid_before.0 <= self.leader.now().0);
+        match status.state {
+            ConfigState::Unresponsive => found(Fault::Unresponsive, None),
+            ConfigState::Disconnected => found(Fault::Disconnected, None),
+            _ if has_expired => found(Fault::LeafExpired, None),
+            // An agent reports the other faults through a check, which a server does not add.
+            _ if !has_no_agent => None,
+            ConfigState::Denied => found(Fault::ProxyConfig, problem),
+            _ if status.problem_is_critical => found(Fault::ProxyConfig, problem),
+            ConfigState::Rejected => found(Fault::ConfigWarning, problem),
+            _ => found(Fault::ConfigWarning, Some(problem?)),
+        }
+    }
+
+    fn extension(self) -> Option<Found<'r>> {
+        let names = self.extensions.inbound(&self.proxy.service)?;
+        Some((Fault::Extension, self.proxy, format!("It runs {names}.")))
     }
 
     fn config_warning(self) -> Option<Found<'r>> {

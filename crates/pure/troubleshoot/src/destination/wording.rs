@@ -8,7 +8,7 @@ use model::{
 use syntax::shell::quoted;
 
 use super::facts::{Fault, Path, PathKind};
-use crate::{maintenance, report::Finding};
+use crate::{extensions, maintenance, report::Finding};
 
 /// The call that is diagnosed, as the cluster that reports the findings names it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,108 +72,141 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
         _ => format!("the {kind} of {service}"),
     };
     let application = format!("the application of {service}{on_node}");
-    let end_maintenance = format!("When the work is done, end it through the agent of {node}.");
-    let (code, summary, advice): (String, String, &str) = match fault {
+    let is_agentless = path.internal.as_ref().is_some_and(|it| it.is_agentless);
+    let control = if is_agentless { "the servers" } else { "its agent" };
+    let (code, summary): (String, String) = match fault {
         Fault::NodeMaintenance => (
             "node.maintenance".into(),
             format!("{proxy} gets no calls, because {node} is in maintenance"),
-            &end_maintenance,
         ),
-        Fault::NodeDown => (
-            "node.down".into(),
-            format!("{proxy} gets no calls, because a check of {node} fails"),
-            "Start the node's agent if it has stopped, or fix the cause of the failing check.",
-        ),
-        Fault::ProxyMaintenance => (
-            format!("{hop}.maintenance"),
-            format!("{proxy}{on_node} is in maintenance"),
-            &end_maintenance,
-        ),
-        Fault::ListenerClosed => (
-            "listener.closed".into(),
-            format!("{proxy}{on_node} closes every connection"),
-            "A protective setting, such as an Envoy extension, cannot be enforced. Remove it.",
-        ),
-        Fault::ProxyConfig => (
-            format!("{hop}.config"),
-            format!("{proxy}{on_node} has no working configuration"),
-            "Its token was rejected, or it rejected its configuration. Fix that and restart it.",
-        ),
+        Fault::NodeDown => {
+            ("node.down".into(), format!("{proxy} gets no calls, because a check of {node} fails"))
+        }
+        Fault::ProxyMaintenance => {
+            (format!("{hop}.maintenance"), format!("{proxy}{on_node} is in maintenance"))
+        }
+        Fault::ListenerClosed => {
+            ("listener.closed".into(), format!("{proxy}{on_node} closes every connection"))
+        }
+        Fault::ProxyConfig => {
+            (format!("{hop}.config"), format!("{proxy}{on_node} has no working configuration"))
+        }
         Fault::ConfigWarning => (
             format!("{hop}.config"),
             format!("{proxy}{on_node} serves only a part of its configuration"),
-            "The call may need the missing part. The proxy's _proxy_config check names it.",
         ),
-        Fault::ProxyDown => (
-            format!("{hop}.down"),
-            format!("{proxy}{on_node} is down"),
-            "Start it with `consul connect envoy` or `consul connect proxy`.",
-        ),
+        Fault::ProxyDown => (format!("{hop}.down"), format!("{proxy}{on_node} is down")),
         Fault::Withdrawn => (
             format!("{hop}.config"),
             format!("{proxy}{on_node} is out of service, because its token was rejected"),
-            "Register it again with a valid token, and restart it.",
         ),
         Fault::Unresponsive => (
             format!("{hop}.unresponsive"),
-            format!("{proxy}{on_node} gets calls, but does not respond to its agent"),
-            "It may be frozen or overloaded. See its log, or restart it.",
+            format!("{proxy}{on_node} gets calls, but does not respond to {control}"),
         ),
         Fault::Disconnected => (
             format!("{hop}.disconnected"),
-            format!("{proxy}{on_node} gets calls, but is disconnected from its agent"),
-            "It runs without updates, or it has stopped. Restart it, and check that no other \
-             program has its port.",
+            format!("{proxy}{on_node} gets calls, but is disconnected from {control}"),
         ),
         Fault::BoundToLoopback => (
             format!("{hop}.bind-address"),
             format!("{proxy}{on_node} listens on loopback, but is registered elsewhere"),
-            "Remove bind_address from the proxy's config, and register the service again.",
         ),
         Fault::Loopback => (
             format!("{hop}.loopback"),
             format!("{proxy}{on_node} is exported with a loopback address"),
-            "A caller on another machine dials itself. Register an address that it can reach, or \
-             none to use the node's.",
         ),
-        Fault::Maintenance => (
-            "application.maintenance".into(),
-            format!("{service}{on_node} is in maintenance"),
-            &end_maintenance,
-        ),
-        Fault::ApplicationDown => (
-            "application.down".into(),
-            format!("{application} fails its health check"),
-            "Start the application, or fix the cause of the failing check.",
-        ),
-        Fault::Refused => (
-            "application.refused".into(),
-            format!("{application} is not listening"),
-            "Start the application, or correct the sidecar's local_service_address.",
-        ),
+        Fault::Maintenance => {
+            ("application.maintenance".into(), format!("{service}{on_node} is in maintenance"))
+        }
+        Fault::ApplicationDown => {
+            ("application.down".into(), format!("{application} fails its health check"))
+        }
+        Fault::Refused => ("application.refused".into(), format!("{application} is not listening")),
         Fault::WrongPort => (
             "application.port".into(),
             format!("{proxy}{on_node} forwards to a closed port that is not the instance's"),
-            "Correct local_service_port, and register the service again.",
         ),
         Fault::NoCheck => (
             "application.unchecked".into(),
             format!("the state of {application} is unknown: it has no health check"),
-            "Add a health check.",
         ),
         Fault::OtherAddress => (
             "application.unchecked".into(),
             format!("{proxy}{on_node} forwards to an address that no check is known to cover"),
-            "Check that the application listens at local_service_address and local_service_port. A \
-             trace on that node dials it.",
+        ),
+        Fault::LeafExpired => (
+            format!("{hop}.leaf-expired"),
+            format!("{proxy}{on_node} gets calls, but its leaf certificate has expired"),
+        ),
+        Fault::Unreported => (
+            format!("{hop}.unreported"),
+            format!("{proxy}{on_node} gets calls, but no server reports a stream from it"),
+        ),
+        Fault::Extension => (
+            "extension.inbound".into(),
+            format!("{proxy} runs an Envoy extension that can refuse calls"),
         ),
         Fault::Other => (
             "destination.unchecked".into(),
             format!("{proxy}{on_node} has a problem that this version does not know"),
-            "Upgrade this cluster, or diagnose the call in the destination's cluster.",
         ),
     };
-    (code, summary, advice.to_owned())
+    (code, summary, advise(fault, &node, is_agentless))
+}
+
+fn advise(fault: Fault, node: &str, is_agentless: bool) -> String {
+    let advice = match fault {
+        Fault::NodeMaintenance | Fault::ProxyMaintenance | Fault::Maintenance => {
+            return format!("When the work is done, end it through the agent of {node}.");
+        }
+        Fault::NodeDown => {
+            "Start the node's agent if it has stopped, or fix the cause of the failing check."
+        }
+        Fault::ListenerClosed => {
+            "A protective setting, such as an Envoy extension, cannot be enforced. Remove it, or \
+             correct it."
+        }
+        Fault::ProxyConfig => {
+            "Its token was rejected, or it rejected its configuration. Fix that and restart it."
+        }
+        Fault::ConfigWarning => {
+            "The call may need the missing part. `consul troubleshoot proxies` names it."
+        }
+        Fault::ProxyDown => {
+            if is_agentless {
+                "Start its consul-dataplane, or see why its pod is not ready."
+            } else {
+                "Start it with `consul connect envoy` or `consul connect proxy`."
+            }
+        }
+        Fault::Withdrawn => "Register it again with a valid token, and restart it.",
+        Fault::Unresponsive => "It may be frozen or overloaded. See its log, or restart it.",
+        Fault::Disconnected => {
+            "It runs without updates, or it has stopped. Restart it, and check that no other \
+             program has its port."
+        }
+        Fault::BoundToLoopback => {
+            "Remove bind_address from the proxy's config, and register the service again."
+        }
+        Fault::Loopback => {
+            "A caller on another machine dials itself. Register an address that it can reach, or \
+             none to use the node's."
+        }
+        Fault::ApplicationDown => "Start the application, or fix the cause of the failing check.",
+        Fault::Refused => "Start the application, or correct the sidecar's local_service_address.",
+        Fault::WrongPort => "Correct local_service_port, and register the service again.",
+        Fault::NoCheck => "Add a health check.",
+        Fault::OtherAddress => {
+            "Check that the application listens at local_service_address and local_service_port. A \
+             trace on that node dials it."
+        }
+        Fault::LeafExpired => "Run `consul doctor` to see whether the CA can sign.",
+        Fault::Unreported => "It may run without updates. See the log of its consul-dataplane.",
+        Fault::Extension => extensions::ADVICE,
+        Fault::Other => "Upgrade this cluster, or diagnose the call in the destination's cluster.",
+    };
+    advice.to_owned()
 }
 
 fn maintenance_command(path: &Path, fault: Fault, namespace: &str) -> Option<String> {

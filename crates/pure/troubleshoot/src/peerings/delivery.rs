@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use model::{Str, Tenancy, intention::Service, peering::Finding};
 use state::{Reader, exports::is_mesh_service};
 
-use super::{DiagnosisInput, Findings, services::display_name};
+use super::{DiagnosisInput, Findings, intentions::requires_jwt, services::display_name};
 use crate::{destination::delivery_findings, report::Status};
 
 /// Maximum number of causes that one finding lists.
@@ -49,10 +49,14 @@ pub(super) fn add_findings(reader: &Reader<'_>, input: &DiagnosisInput<'_>, foun
         if explained.contains(&name) || !is_mesh_service(reader, &peering.partition, &export) {
             continue;
         }
-        let tenancy = Tenancy { partition: peering.partition.clone(), namespace: export.namespace };
-        let service = Service { name: export.name, tenancy };
+        let tenancy =
+            Tenancy { partition: peering.partition.clone(), namespace: export.namespace.clone() };
+        let service = Service { name: export.name.clone(), tenancy };
         let hops = delivery_findings(reader, input.leader, &peering.name, service, &datacenter);
         let worst = Status::of(&hops);
+        if worst != Status::Broken && requires_jwt(reader, input, &export) {
+            unknown.add(&name, format!("an intention requires a JWT for calls to {name}"));
+        }
         for hop in hops.into_iter().filter(|hop| hop.status == worst) {
             match hop.status {
                 Status::Broken => broken.add(&name, hop.summary),

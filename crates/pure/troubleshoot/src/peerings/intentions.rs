@@ -5,7 +5,7 @@ use peering::Export;
 use state::{Reader, exports::is_mesh_service};
 
 use super::{DiagnosisInput, Findings, services::display_name};
-use crate::authorization::admits_peer;
+use crate::authorization::{admits_peer, needs_jwt};
 
 /// Adds the exports in the mesh that no service of the peer may call. That may be intended, so it
 /// is only informational unless it applies to every export.
@@ -49,6 +49,23 @@ pub(super) fn find_unenforced(
     };
     let services: Vec<Str> = outside.iter().filter(has_intention).map(display_name).collect();
     (!services.is_empty()).then_some(Finding::ExportsOutsideMesh { services })
+}
+
+/// Returns `true` if some of the peer's requests to the export need a JWT.
+pub(super) fn requires_jwt(
+    reader: &Reader<'_>,
+    input: &DiagnosisInput<'_>,
+    service: &QualifiedName,
+) -> bool {
+    let peering = &input.row.peering;
+    let partition = &*peering.partition;
+    let datacenter = &Str::from(input.local_name);
+    let export = Export { reader, datacenter, partition, service };
+    let targets =
+        if reader.mesh_gateways(partition).is_empty() { None } else { export.target_names() };
+    let targets = targets.unwrap_or_else(|| vec![service.clone()]);
+    let mut all = targets.iter().flat_map(|target| rules(reader, input, target));
+    all.any(|rule| rule.source.peer.matches(&peering.name) && needs_jwt(&rule))
 }
 
 fn rules(

@@ -34,6 +34,7 @@ pub(super) struct Facts<'a> {
     pub(super) passes_checks: bool,
     /// Arguments of `consul connect envoy` and `consul connect proxy`.
     pub(super) start_arguments: String,
+    pub(super) is_agentless: bool,
 }
 
 /// Returns the time from `earlier` to `later`, or zero if they are reversed.
@@ -67,6 +68,18 @@ pub(super) fn evaluate(facts: &Facts<'_>, now: Timestamp) -> Vec<Finding> {
 
 fn silence(facts: &Facts<'_>) -> Finding {
     let (code, cause, advice) = match facts.silence {
+        Some(Silence::Expired) if facts.is_agentless => (
+            "proxy.silent",
+            "its server has stopped reporting",
+            "It should move to another server within a minute. If not, see the log of its \
+             consul-dataplane.",
+        ),
+        Some(Silence::NotReported) | None if facts.is_agentless => (
+            "proxy.unreported",
+            "no server has reported a stream from it",
+            "See the log of its consul-dataplane, which must reach the servers' gRPC port. After \
+             all servers have restarted, reports arrive within a minute.",
+        ),
         Some(Silence::AgentFailed) => (
             "proxy.agent-failed",
             "its agent has failed",
@@ -118,6 +131,19 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
                 .detail(options)
                 .detail("If it runs already, see its log.")
         }
+        ConfigState::Disconnected if facts.is_agentless => {
+            new(Status::Broken, "proxy.disconnected", "is disconnected from the servers")
+                .detail("It has stopped, or runs without updates.")
+                .detail("See the log of its consul-dataplane, or restart it.")
+        }
+        ConfigState::Denied if facts.is_agentless => {
+            new(Status::Broken, "proxy.token-rejected", "has a rejected token")
+                .detail("consul-dataplane logs in only when it starts, so restart it.")
+        }
+        ConfigState::Pending if facts.is_agentless && status.problem.is_none() => {
+            new(Status::Unknown, "proxy.pending", "may not run its latest configuration")
+                .detail("If this lasts, see the logs of its consul-dataplane and of its server.")
+        }
         ConfigState::Disconnected => {
             new(Status::Broken, "proxy.disconnected", "is disconnected from its agent")
                 .detail("It has stopped, or runs without updates.")
@@ -165,6 +191,11 @@ fn configuration(facts: &Facts<'_>, status: &ProxyStatus) -> Finding {
     if let Some(cause) = status.problem.as_ref().or_else(|| rejection.map(|one| &one.message)) {
         finding.details.insert(0, cause.clone());
     }
+    if let Some(server) = &status.server {
+        let verb = if status.connected { "is" } else { "was last" };
+        finding =
+            finding.detail(format!("It has no agent, and {verb} configured by server {server}."));
+    }
     if let Some(end) = status.draining_until {
         finding = finding.detail(format!(
             "It is draining after a denial: a denied caller can use its open connections until {end}."
@@ -193,9 +224,10 @@ fn leaf_expiry(subject: &str, leaf: LeafValidity, now: Timestamp) -> Option<Find
     } else {
         return None;
     };
-    Some(
-        finding.detail("A connected proxy gets a new one. The agent's log gives the cause if not."),
-    )
+    Some(finding.detail(
+        "A connected proxy gets a new one. If not, run `consul doctor`, and see the log \
+         of its agent or server.",
+    ))
 }
 
 #[cfg(test)]
@@ -214,6 +246,7 @@ mod tests {
             age: Some(Elapsed(90_000)),
             passes_checks: false,
             start_arguments: "-proxy-id p".into(),
+            is_agentless: false,
         }
     }
 
@@ -262,6 +295,18 @@ mod tests {
             let findings = evaluate(&Facts { silence: Some(silence), ..facts(&status) }, NOW);
             assert_eq!(Status::of(&findings), Status::Unknown);
             assert_eq!(findings[0].details[0], "Last reported 1 min 30 s ago: current.");
+        }
+    }
+
+    #[test]
+    fn advice_for_a_dataplane_needs_no_agent() {
+        for state in [ConfigState::Disconnected, ConfigState::Denied, ConfigState::Pending] {
+            for silence in [None, Some(Silence::Expired), Some(Silence::NotReported)] {
+                let status = in_state(state);
+                let facts = Facts { silence, is_agentless: true, ..facts(&status) };
+                let text = format!("{:?}", evaluate(&facts, NOW));
+                assert!(text.contains("consul-dataplane") && !text.contains("agent"), "{text}");
+            }
         }
     }
 

@@ -21,7 +21,7 @@ use super::{
     proxies::{ProxyFault, ProxyRow},
 };
 use crate::{
-    authorization::Verdict,
+    authorization::{self, Verdict},
     destination::delivery_findings,
     quota,
     report::{Finding, Status},
@@ -50,6 +50,9 @@ pub struct Call {
     /// `true` if a quota is the stream's only problem, so that `quota_fault` is its whole effect.
     #[serde(default)]
     pub has_only_quota_trouble: bool,
+    /// `true` if the deciding intention or the source's route requires a JWT for some requests.
+    #[serde(default)]
+    pub needs_jwt: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -177,6 +180,7 @@ impl<'l> Calls<'l> {
         }
         let to = &link.destination;
         let is_remote = to.is_remote();
+        let mut needs_jwt = link.needs_jwt;
         let verdict = if to.is_hidden() {
             Verdict::Hidden
         } else if link.origin == Origin::Linked {
@@ -186,7 +190,9 @@ impl<'l> Calls<'l> {
         } else if is_remote || to.is_query {
             Verdict::Elsewhere
         } else if to.is_readable(reader) {
-            self.decide(reader, &link)
+            let (verdict, has_jwt_rule) = self.decide(reader, &link);
+            needs_jwt |= has_jwt_rule;
+            verdict
         } else {
             Verdict::Hidden
         };
@@ -237,6 +243,7 @@ impl<'l> Calls<'l> {
             delivery_faults,
             quota_fault,
             has_only_quota_trouble,
+            needs_jwt,
         }
     }
 
@@ -304,12 +311,13 @@ impl<'l> Calls<'l> {
     }
 
     /// Decides as the destination's proxies do, with all intentions. `service:read` on the
-    /// destination entitles a token to the decision, as in `consul intention check`.
-    fn decide(&mut self, reader: &Reader<'_>, link: &Link) -> Verdict {
+    /// destination entitles a token to the decision, as in `consul intention check`. The flag is
+    /// set if the deciding intention requires a JWT.
+    fn decide(&mut self, reader: &Reader<'_>, link: &Link) -> (Verdict, bool) {
         let from = &link.source;
         let to = &link.destination;
         if !to.is_wildcard() && !self.is_exported(reader, from, to) {
-            return Verdict::NotExported;
+            return (Verdict::NotExported, false);
         }
         let rules = self.rules.entry(to.key()).or_insert_with(|| {
             let service = Service { name: to.name.clone(), tenancy: to.tenancy() };
@@ -322,7 +330,8 @@ impl<'l> Calls<'l> {
         };
         let service = Service { name: from.name.clone(), tenancy };
         let caller = Caller { peer: from.peer.clone(), service };
-        Verdict::for_caller(rules, &caller)
+        let rule = rules.iter().find(|rule| rule.matches_caller(&caller));
+        (Verdict::of(rule), rule.is_some_and(authorization::needs_jwt))
     }
 
     /// Returns `true` if `to` is exported to the peer or partition of `from`, or need not be.

@@ -7,6 +7,7 @@ use model::{
     acl::{Access, Names, Permission, Required, Resource},
     catalog::selectors::InstanceFilter,
     config_entry::{Entries, Subset},
+    intention::Service,
     mesh::discovery_chain::ChainTarget,
 };
 use serde::{Deserialize, Serialize};
@@ -17,6 +18,7 @@ use super::{
     sidecars::{Sidecars, is_sidecar, mesh_endpoints_query},
 };
 use crate::{
+    extensions::Filters,
     health::{Availability, Health, gets_calls},
     report::Status,
 };
@@ -249,6 +251,9 @@ pub struct Party {
     pub presence: Presence,
     /// The worst fault of the service's local sidecars, or of the gateway that it is.
     pub proxy_fault: Option<ProxyFault>,
+    /// Names of the Envoy extensions that can refuse the calls that the service makes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outbound_extensions: Option<String>,
 }
 
 impl Party {
@@ -258,7 +263,13 @@ impl Party {
     }
 
     pub fn new(service: ServiceRef, presence: Presence) -> Self {
-        Self { service, kind: ServiceKind::Typical, presence, proxy_fault: None }
+        Self {
+            service,
+            kind: ServiceKind::Typical,
+            presence,
+            proxy_fault: None,
+            outbound_extensions: None,
+        }
     }
 }
 
@@ -347,6 +358,9 @@ fn read(
             row.report.partition == service.partition
                 && row.serves(&service.namespace, &service.name)
         });
+        let own = Service { name: service.name.clone(), tenancy: service.tenancy() };
+        let filters = Filters::read(reader, &own);
+        party.outbound_extensions = proxies.clone().find_map(|it| filters.outbound(&it.service));
         let rows = proxies.map(|proxy| ProxyRow::new(proxy, leader));
         party.proxy_fault = ProxyFault::of(rows.chain(withdrawn.cloned()));
     }

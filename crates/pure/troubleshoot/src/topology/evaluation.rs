@@ -70,6 +70,9 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     if let Some(DeliveryFault { status, summary }) = &call.quota_fault {
         reasons.push(reason(state_of(call, *status), "Import quota", sentence(summary)));
     }
+    if call.needs_jwt {
+        reasons.push(reason(Unknown, "Needs JWT", "Some or all requests need a valid JWT."));
+    }
     reasons.extend(peering(call, context));
     reasons.extend(delivery_reasons(call, context));
     for subset in &call.empty_subsets {
@@ -82,6 +85,10 @@ pub fn evaluate(call: &Call, context: &CallContext<'_>) -> Vec<Reason> {
     reasons.extend(call.destination.proxy_fault.iter().map(|it| receiver_reason(call, it)));
     if call.source.service.peer.is_local() {
         reasons.extend(source_reason(call));
+        reasons.extend(call.source.outbound_extensions.iter().map(|names| {
+            let text = format!("The source's proxy runs {names}, which can refuse calls.");
+            reason(Unknown, "Extension", text)
+        }));
         reasons.extend(call.source.proxy_fault.iter().map(|it| proxy_reason(it, fault(call))));
     }
     // The sort is stable: within one state, a denial comes first and any other decision last.
@@ -156,6 +163,7 @@ fn authorization(call: &Call, allows_by_default: bool) -> Option<Reason> {
             reason(Available, "Allowed", text)
         }
         (_, Some(Effect::Allow)) => return None,
+        (_, Some(Effect::L7)) if call.needs_jwt => return None,
         (_, Some(Effect::L7)) => reason(Unknown, "L7 rules", "L7 permissions decide each request."),
         (Verdict::Intention(_), _) => denied("An intention denies the call."),
         (Verdict::EveryRequestDenied, _) => denied("An L7 permission denies every request."),

@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{
     MeshGatewayMode, NodeService, ProxyMode, Scope, ServiceKind, ServiceName, Str, Tenancy,
     catalog::{CompoundServiceName, Upstream},
-    config_entry::{Entries, Subset},
+    config_entry::{ApiGateway, Entries, EntryKind, HttpRoute, HttpRouteRule, Subset},
     intention::iter_intentions,
     mesh::central_config::merge_central_config,
+    mesh::config_graph::gateway_routes,
     mesh::discovery_chain::{Chain, ChainError, ChainNode, ChainRequest, Overrides, ServiceId},
     tenancy::default_name,
 };
@@ -27,7 +28,7 @@ pub enum Origin {
     Routed(ServiceName),
     /// The destination is a failover target in the discovery chain of this upstream.
     Failover(ServiceName),
-    /// The discovery chain of the upstream does not compile, for this reason.
+    /// The discovery chain of the upstream does not compile, or a route is not attached.
     BrokenChain(Str),
     /// The source is a terminating gateway, and the destination one of its linked services.
     Linked,
@@ -47,11 +48,20 @@ pub struct Link {
     pub mode: MeshGatewayMode,
     /// The destination's subsets that get a part of the traffic, with their names.
     pub subsets: Vec<(Str, Subset)>,
+    /// `true` if the source is an API gateway that requires a JWT for some of the requests.
+    pub needs_jwt: bool,
 }
 
 impl Link {
     pub fn new(source: ServiceRef, destination: ServiceRef, origin: Origin) -> Self {
-        Self { source, destination, origin, mode: MeshGatewayMode::Unset, subsets: Vec::new() }
+        Self {
+            source,
+            destination,
+            origin,
+            mode: MeshGatewayMode::Unset,
+            subsets: Vec::new(),
+            needs_jwt: false,
+        }
     }
 }
 
@@ -119,11 +129,14 @@ impl Links {
             if link.gateway_kind == ServiceKind::IngressGateway {
                 let link = Link::new(source, destination, Origin::Upstream);
                 all.extend(chains.expand(reader, link));
-            } else if focus.is_some_and(|focus| focus.key() == source.key()) {
+            } else if link.gateway_kind == ServiceKind::TerminatingGateway
+                && focus.is_some_and(|focus| focus.key() == source.key())
+            {
                 // On other pages, a terminating gateway is a hop of the calls that it serves.
                 all.push(Link::new(source, destination, Origin::Linked));
             }
         }
+        all.extend(api_gateway_links(reader, partition, &mut chains));
         all.retain(is_wanted);
         // The other sources declare their calls as upstreams.
         let lacks_upstreams = |source: &ServiceRef| {
@@ -137,6 +150,39 @@ impl Links {
         all.retain(is_wanted);
         Self { all: merge_duplicates(all), is_transparent: focus.is_some_and(is_transparent) }
     }
+}
+
+/// Returns the links from the partition's API gateways to the backends of their routes.
+fn api_gateway_links(reader: &Reader<'_>, partition: &Str, chains: &mut Chains) -> Vec<Link> {
+    let local = |ServiceId { tenancy, name }: &ServiceId| {
+        ServiceRef::new("", &tenancy.partition, &tenancy.namespace, name)
+    };
+    let mut links = Vec::new();
+    for gateway in reader.all_of_kind::<ApiGateway>() {
+        let at = &gateway.tenancy;
+        let source =
+            ServiceRef::new("", at.partition(), at.namespace(), &gateway.name.clone().into());
+        if source.partition != *partition || !source.is_readable(reader) {
+            continue;
+        }
+        for route in gateway_routes(reader, gateway) {
+            let rules = HttpRoute::of(route.entry).into_iter().flat_map(|it| it.rules.iter());
+            let needs_jwt = rules
+                .flat_map(HttpRouteRule::jwt_requirements)
+                .chain(route.listeners.iter().flat_map(|it| it.jwt_requirements()))
+                .any(|it| !it.providers.is_empty());
+            for backend in &route.services {
+                let link = Link::new(source.clone(), local(backend), Origin::Upstream);
+                if route.listeners.is_empty() {
+                    let reason = "its route entry fits no listener of the gateway";
+                    links.push(Link { origin: Origin::BrokenChain(reason.into()), ..link });
+                } else {
+                    links.extend(chains.expand(reader, Link { needs_jwt, ..link }));
+                }
+            }
+        }
+    }
+    links
 }
 
 /// Replaces each end that the token may not read with one nameless service. A source in a peer is
@@ -162,6 +208,7 @@ fn merge_duplicates(mut links: Vec<Link>) -> Vec<Link> {
         if link.mode == MeshGatewayMode::Local {
             first.mode = link.mode;
         }
+        first.needs_jwt |= link.needs_jwt;
         for subset in link.subsets {
             if first.subsets.iter().all(|(name, _)| *name != subset.0) {
                 first.subsets.push(subset);
@@ -271,6 +318,7 @@ impl Chains {
             self.reach.entry(upstream.key()).or_insert_with(|| reach(reader, upstream, datacenter));
         let to_link = |target: &Link| Link {
             source: link.source.clone(),
+            needs_jwt: link.needs_jwt,
             mode: if link.mode.is_empty() { &target.mode } else { &link.mode }.clone(),
             ..target.clone()
         };

@@ -85,14 +85,17 @@ pub struct ProxyFault {
 impl ProxyFault {
     pub(super) fn of(proxies: impl IntoIterator<Item = ProxyRow>) -> Option<Self> {
         // An ignored setting that protects traffic closes the listener, which is another finding.
-        let affects_calls =
-            |finding: &Finding| finding.status != Status::Ok && finding.code != "proxy.unsupported";
+        // The warnings of an API gateway are about routes that do not work.
+        let affects_calls = |finding: &Finding, kind: &ServiceKind| {
+            finding.status != Status::Ok
+                && (finding.code != "proxy.unsupported" || *kind == ServiceKind::ApiGateway)
+        };
         // A known fault tells the operator more than an unknown status, so it ranks higher.
         let weight = |status: Status| (status != Status::Unknown, status.severity());
         let mut worst = None::<Finding>;
         let mut is_total = true;
         for ProxyRow { report, findings, .. } in proxies {
-            let finding = findings.into_iter().find(affects_calls);
+            let finding = findings.into_iter().find(|it| affects_calls(it, &report.kind));
             let may_serve = report.current().is_some_and(|status| {
                 matches!(status.state, ConfigState::Rejected | ConfigState::Current)
             });

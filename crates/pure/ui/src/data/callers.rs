@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use model::{
     ConfigEntry, PeerName, ServiceName, Str, Tenancy,
     acl::{Access, Permission, Resource},
-    config_entry::permissions::required_to_read,
+    config_entry::{JwtRequirement, permissions::required_to_read},
     intention::{Caller, Intention, Service, iter_intentions, sort_intentions},
 };
 use serde::{Deserialize, Serialize};
@@ -70,7 +70,10 @@ impl Callers {
                 return Decision::NotExported;
             }
             overrider.map_or(Decision::Applies, |overrider| {
-                Decision::OverriddenBy(Box::new(Rule::new(overrider)))
+                // The token may not be entitled to this entry's providers and claims.
+                let rule = Rule::new(overrider);
+                let jwt = rule.jwt.as_ref().map(|_| JwtRequirement::default());
+                Decision::OverriddenBy(Box::new(Rule { jwt, ..rule }))
             })
         };
         let rows: Vec<CallerRow> = all
@@ -137,7 +140,7 @@ impl PeerCallers {
                 rule.source_name().into()
             };
             has_wildcard |= &*name == WILDCARD;
-            rules.push((name, rule.effect));
+            rules.push((name, if rule.allows_only_with_jwt() { Effect::L7 } else { rule.effect }));
         }
         let covers_all_namespaces =
             all.iter().any(|intention| &*intention.source.namespace == WILDCARD);

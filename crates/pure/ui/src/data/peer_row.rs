@@ -19,6 +19,8 @@ pub struct PeerRow {
     pub is_dialer: bool,
     /// The peer's datacenter; empty until the peer reports it.
     pub datacenter: Str,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub region: Option<Str>,
     /// Time of the last message from the peer.
     pub last_contact: Option<Timestamp>,
     /// The latest confirmation that imported data is current.
@@ -48,6 +50,7 @@ impl PeerRow {
             state: peering.state,
             is_dialer: row.is_dialer(),
             datacenter: peering.remote.datacenter.clone(),
+            region: peering.remote.locality.as_ref().map(|it| it.region.clone()),
             last_contact: [status.last_heartbeat, status.last_receive, confirmed_at]
                 .into_iter()
                 .max()

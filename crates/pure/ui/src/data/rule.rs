@@ -5,7 +5,7 @@ use std::sync::Arc;
 use model::{
     ConfigEntry, PeerName, ServiceName, Str,
     acl::{Access, Permission, Resource},
-    config_entry::IntentionPermission,
+    config_entry::{IntentionPermission, JwtRequirement},
     intention::{Intention, Service, sorted_by_precedence},
     tenancy::DEFAULT,
 };
@@ -36,6 +36,9 @@ pub struct Rule {
     pub effect: Effect,
     /// L7 permissions, in the order in which they are evaluated.
     pub permissions: Vec<IntentionPermission>,
+    /// The JWT that the destination's entry requires of every request that it allows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub jwt: Option<JwtRequirement>,
     pub description: Str,
     /// The permission needed to edit the intention, if the caller lacks it.
     pub missing_permission: Option<Str>,
@@ -78,9 +81,15 @@ impl Rule {
             },
             sameness_group: intention.source.sameness_group.clone(),
             permissions: intention.source.permissions.clone(),
+            jwt: intention.entry.jwt.clone().filter(|jwt| !jwt.providers.is_empty()),
             description: intention.source.description.clone(),
             missing_permission: None,
         }
+    }
+
+    /// Returns `true` if the action is `allow`, but only for requests with a JWT.
+    pub(crate) fn allows_only_with_jwt(&self) -> bool {
+        self.effect == Effect::Allow && self.jwt.is_some()
     }
 
     /// Returns the HTML `id` of the row.

@@ -5,7 +5,7 @@ use troubleshoot::authorization::Effect;
 
 use super::{
     cluster::ClusterLabel,
-    rule::{display_name, effect_badge},
+    rule::{display_name, effect_badge, rule_badge},
 };
 use crate::{
     context::{Badge, RenderContext, Tone},
@@ -83,9 +83,9 @@ fn caller_row(context: &RenderContext<'_>, CallerRow { rule, decision }: &Caller
             let reason = "L7 permissions decide each request";
             (effect_badge(rule.effect), reason.to_owned())
         }
-        Some(Decision::Applies) => (effect_badge(rule.effect), format_intention(rule)),
+        Some(Decision::Applies) => (rule_badge(rule), format_intention(rule)),
         Some(Decision::OverriddenBy(other)) => (
-            effect_badge(other.effect),
+            rule_badge(other),
             format!("{} is overridden by {}", format_intention(rule), format_intention(other)),
         ),
         Some(Decision::NotExported) => {
@@ -113,6 +113,7 @@ fn caller_row(context: &RenderContext<'_>, CallerRow { rule, decision }: &Caller
 /// Formats an intention as `web → db (allow)`.
 fn format_intention(rule: &Rule) -> String {
     let action = match rule.effect {
+        Effect::Allow if rule.jwt.is_some() => "allow with a JWT",
         Effect::Allow => "allow",
         Effect::Deny => "deny",
         Effect::L7 => "L7",

@@ -13,9 +13,9 @@ use super::{
     delete::DeleteDialog,
     footer::ListFooter,
     form_error::FormError,
-    l7::{PermissionFields, PermissionList},
+    l7::{PermissionFields, PermissionList, describe_jwt},
     menu::Menu,
-    rule::{display_name, effect_badge},
+    rule::{display_name, rule_badge},
 };
 use crate::{
     command::Commands,
@@ -42,6 +42,10 @@ pub(super) struct View<'a> {
     /// JSON of the source and destination of the stored intention in the form; empty if none.
     loaded: String,
     description: &'a str,
+    /// The JWT that the entry of the edited intention requires.
+    entry_jwt: Option<String>,
+    /// `true` if one of the edited intention's permissions requires a JWT.
+    has_permission_jwt: bool,
     may_write: bool,
     bar: FilterBar,
     is_filtered: bool,
@@ -60,6 +64,7 @@ struct Row<'a> {
     cluster: ClusterLabel,
     mark: Badge,
     permissions: PermissionList,
+    jwt: Option<String>,
     menu: Menu,
 }
 
@@ -74,9 +79,9 @@ impl<'a> View<'a> {
             list.matches(&rule.peer, [&*rule.source, &*rule.destination, &*rule.description])
         };
         let mut rules: Vec<&Rule> = data.rules.iter().filter(matches_search).collect();
-        let badges = rules.iter().map(|rule| effect_badge(rule.effect));
+        let badges = rules.iter().map(|rule| rule_badge(rule));
         let statuses: Vec<_> = badges.map(|badge| (badge.word, badge.tone)).collect();
-        rules.retain(|rule| list.matches_status(effect_badge(rule.effect).word));
+        rules.retain(|rule| list.matches_status(rule_badge(rule).word));
         let footer = ListFooter::paginate(context, &mut rules);
         let deleted = match context.dialog() {
             Some(Dialog::Delete(id)) => {
@@ -117,6 +122,8 @@ impl<'a> View<'a> {
                 .map(|_| serde_json::json!([&*draft.peer, &*draft.source, &*draft.destination]))
                 .map_or_else(String::new, |names| names.to_string()),
             description,
+            entry_jwt: edited.and_then(|rule| rule.jwt.as_ref()).map(describe_jwt),
+            has_permission_jwt: permissions.iter().any(|it| it.jwt.is_some()),
             may_write,
             context,
             icons: ICONS,
@@ -180,8 +187,9 @@ fn row<'a>(context: &RenderContext<'_>, rule: &'a Rule) -> Row<'a> {
             group => format!("{} (sameness group {group})", display_name(&rule.source_name())),
         },
         permissions: PermissionList::new(&rule.permissions),
+        jwt: rule.jwt.as_ref().filter(|_| rule.effect != Effect::Deny).map(describe_jwt),
         cluster: ClusterLabel::new(context, &rule.peer),
-        mark: effect_badge(rule.effect),
+        mark: rule_badge(rule),
         menu,
         id,
     }
@@ -207,7 +215,11 @@ fn delete_dialog(context: &RenderContext<'_>, rule: &Rule) -> DeleteDialog {
                 "Unless another intention or default_intention_policy allows them, connections from the peer will be denied."
             }
         },
-        consequences: Vec::new(),
+        consequences: Vec::from_iter(rule.jwt.as_ref().map(|_| {
+            "The default policy requires no JWT. Deleting the destination's last intention also \
+             deletes its JWT requirement."
+                .to_owned()
+        })),
         back_url: context.href("intentions"),
         then: context.href("intentions"),
         message: "Deleted the intention".to_owned(),
@@ -258,6 +270,6 @@ fn commands(context: &RenderContext<'_>, draft: &IntentionDraft, action: &str) -
         .append_bound("call", quoted(&context.url(&api_path)))
         .with_note(
             "This file replaces all intentions for the destination, so include its existing \
-             sources.",
+             sources and JWT requirements.",
         )
 }

@@ -1,7 +1,9 @@
 //! L7 permissions in words, and the fields that edit them.
 
 use askama::{Template, filters::HtmlSafe};
-use model::config_entry::{Action, HeaderPermission, IntentionPermission, JwtProvider};
+use model::config_entry::{
+    Action, HeaderPermission, IntentionPermission, JwtProvider, JwtRequirement,
+};
 
 use super::joined;
 
@@ -67,12 +69,18 @@ fn conditions(permission: &IntentionPermission) -> Vec<String> {
         }
         conditions.extend(http.header.iter().map(header_condition));
     }
-    let providers = permission.jwt.iter().flat_map(|jwt| &jwt.providers);
-    let providers: Vec<String> = providers.map(provider_condition).collect();
-    if !providers.is_empty() {
-        conditions.push(format!("the request has a JWT from {}", providers.join(" or ")));
+    // A permission that denies applies with or without the token.
+    if let Some(jwt) = permission.jwt.as_ref().filter(|jwt| !jwt.providers.is_empty())
+        && permission.action == Some(Action::Allow)
+    {
+        conditions.push(format!("the request has {}; deny without it", describe_jwt(jwt)));
     }
     conditions
+}
+
+pub(super) fn describe_jwt(jwt: &JwtRequirement) -> String {
+    let providers: Vec<String> = jwt.providers.iter().map(provider_condition).collect();
+    format!("a JWT from {}", providers.join(" or "))
 }
 
 fn header_condition(header: &HeaderPermission) -> String {
@@ -115,7 +123,7 @@ mod tests {
     #[test]
     fn describes_every_match_field() {
         let permission = json!({
-            "Action": "deny",
+            "Action": "allow",
             "HTTP": {"PathRegex": "/v[12]", "Methods": ["GET", "PUT"], "Header": [
                 {"Name": "a", "Present": true, "Invert": true},
                 {"Name": "b", "Suffix": "x", "IgnoreCase": true},
@@ -133,7 +141,7 @@ mod tests {
                 "the header a is absent",
                 "the header b ends with \"x\" (ignoring case)",
                 "the header c does not contain \"y\"",
-                "the request has a JWT from okta (perms.role = \"admin\")",
+                "the request has a JWT from okta (perms.role = \"admin\"); deny without it",
             ]
         );
     }

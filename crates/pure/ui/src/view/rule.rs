@@ -2,7 +2,10 @@
 
 use troubleshoot::authorization::Effect;
 
-use crate::context::{Badge, Tone};
+use crate::{
+    context::{Badge, Tone},
+    data::Rule,
+};
 
 /// Returns the badge for an intention's effect.
 pub(super) const fn effect_badge(effect: Effect) -> Badge {
@@ -10,6 +13,14 @@ pub(super) const fn effect_badge(effect: Effect) -> Badge {
         Effect::Allow => Badge::wide(Tone::Rule, "allow", "Allow"),
         Effect::Deny => Badge::wide(Tone::Rule, "deny", "Deny"),
         Effect::L7 => Badge::wide(Tone::Rule, "partly", "L7 rules"),
+    }
+}
+
+pub(super) fn rule_badge(rule: &Rule) -> Badge {
+    if rule.allows_only_with_jwt() {
+        Badge::wide(Tone::Rule, "partly", "With JWT")
+    } else {
+        effect_badge(rule.effect)
     }
 }
 

@@ -83,6 +83,7 @@ pub(super) async fn trace(
         tracer.conclude(target, verdict.with_context(&context)).await?;
     } else {
         tracer.trail.push(endpoints::usable(member, found))?;
+        tracer.trail.extend(endpoints::locality(member, found))?;
         tracer.trail.extend(endpoints::limits(member))?;
         for verdict in Box::pin(dial(tracer, origin, member, target, found)).await? {
             tracer.conclude(target, verdict.with_context(&context)).await?;

@@ -41,7 +41,7 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let nodes = || sources.iter().map(|instance| &*instance.node);
     // The agent that was asked stands for the source, unless the source runs only elsewhere.
     let is_here = nodes().any(|node| vantage.shares_machine(node));
-    let untested = vantage.untested(request, nodes()).filter(|_| !is_here);
+    let untested = vantage.untested(request, nodes(), &[]).filter(|_| !is_here);
     let mut dials = tracer.dial(target, dns::addresses(&instances), None).await;
     dials.is_caller_elsewhere = untested.is_some();
     tracer.trail.extend(dials.verdicts().iter().map(|verdict| verdict.finding().clone()))?;

@@ -4,11 +4,13 @@ use std::{net::IpAddr, sync::Arc};
 
 use futures_util::future::join_all;
 use mesh::{
-    plan::{Plan, Protocol},
+    HostPort,
+    plan::{Plan, Protocol, ProxyKind},
     planner::{Implementation, PlanError, PlanQuery, ProxyRef},
 };
 use model::{
-    CheckServiceNode, ServiceKind,
+    CheckServiceNode, ServiceKind, Tenancy,
+    acl::{Access, Names, Permission, Required, Resource},
     agent::ScopedId,
     catalog::SIDECAR_SUFFIX,
     mesh::{
@@ -21,6 +23,7 @@ use state::query::VirtualAddressGet;
 use troubleshoot::{
     call::{
         Stopped, Target,
+        gateway::{self, GatewayFacts},
         route::{self, Branch},
         sidecar::{self, Liveness, SidecarFacts},
         source::{self, Next, SourceFacts},
@@ -73,16 +76,49 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
         }
         Next::Stop => return Ok(()),
     };
-    let probe = |row| Box::pin(probe::liveness(sidecar::public_address(row, vantage)));
-    let probes: Vec<_> = rows.iter().map(probe).collect();
+    let mut probes = Vec::new();
+    for row in &rows {
+        probes.push(Box::pin(probe::liveness(probe_address(tracer, row).await)));
+    }
     let responses = join_all(probes).await;
     let reports = tracer.try_read(&query).await.unwrap_or_default();
     let mut traced = Vec::new();
+    let mut agentless = Vec::new();
     for (row, liveness) in rows.iter().zip(responses) {
         let sidecar = running(tracer, row, &reports, &liveness);
+        if reports.iter().any(|it| it.agentless && it.node == row.node.node) {
+            agentless.push(&*row.node);
+        }
         Box::pin(trace_sidecar(tracer, &sidecar, &routing, &mut traced)).await?;
     }
-    tracer.trail.extend(vantage.untested(request, rows.iter().map(|row| &*row.node)))
+    tracer.trail.extend(vantage.untested(request, rows.iter().map(|row| &*row.node), &agentless))
+}
+
+/// Returns the address at which the agent can test whether a proxy responds.
+async fn probe_address(tracer: &mut Tracer<'_>, row: &CheckServiceNode) -> Option<HostPort> {
+    if row.service.kind != ServiceKind::ApiGateway {
+        return sidecar::public_address(row, tracer.vantage());
+    }
+    let query = tracer.agent.proxy_configs().plan_query(ProxyRef::Registered {
+        tenancy: tracer.request.source.tenancy.clone(),
+        node: row.node.node.clone(),
+        id: row.service.effective_id().clone(),
+    });
+    let plan = tracer.try_read(&query).await.ok()?.ok()?;
+    gateway::probe_address(row, &plan, tracer.vantage())
+}
+
+/// Returns `true` if the token may read every certificate and backend of an API gateway.
+fn sees_all_routes(tracer: &Tracer<'_>) -> bool {
+    let partition = &tracer.request.source.tenancy.partition;
+    let mesh = Permission::unnamed(Resource::Mesh, Access::Read, &Tenancy::of_partition(partition));
+    let services = Required::Permission(Permission {
+        resource: Resource::Service,
+        access: Access::Read,
+        names: Names::Every,
+        tenancy: tracer.request.destination.service.tenancy.clone(),
+    });
+    tracer.agent.cluster().require(tracer.caller, &Required::All(vec![mesh, services])).is_ok()
 }
 
 /// Follows the branches of one sidecar, apart from those that another has `traced`.
@@ -109,28 +145,38 @@ async fn trace_sidecar(
     let row = sidecar.row;
     let virtual_ip = routing.virtual_ip;
     let facts = UpstreamFacts { sidecar: row, plan: &plan, destination, known: &known, virtual_ip };
-    let found = facts.find();
+    let is_gateway = plan.kind == ProxyKind::ApiGateway;
+    let routes = GatewayFacts { plan: &plan, destination, known: &known };
+    let found = if is_gateway { routes.find() } else { facts.find() };
     let rejection = found.as_ref().zip(status).and_then(|(found, status)| found.rejection(status));
     findings.retain(|finding| rejection.is_none() || finding.code != "proxy.rejected");
     tracer.trail.extend(findings.into_iter().chain(rejection))?;
     let Some(found) = found else {
         // A misspelled peer would otherwise be reported as a missing upstream.
         tracer.check_peering(destination).await?;
+        if is_gateway {
+            let finding = routes.missing(sees_all_routes(tracer));
+            return tracer.trail.push(finding);
+        }
         let nearby = tracer.nearby(destination).await?;
         return tracer.conclude(destination, facts.missing(&nearby)).await;
     };
     tracer.trail.push(found.finding.clone())?;
+    tracer.trail.extend(found.conditions.iter().cloned())?;
     tracer
         .trail
         .extend(routing.protocol.and_then(|own| found.protocol_conflict(destination, own)))?;
-    tracer.trail.extend(route::describe(destination, &found.branches))?;
+    // The shares of a gateway's branches depend on its routes, so only a single one is described.
+    if !is_gateway || found.branches.len() == 1 {
+        tracer.trail.extend(route::describe(destination, &found.branches))?;
+    }
     let origin = Origin {
         is_elsewhere: !tracer.vantage().shares_machine(&row.node),
         plan: &plan,
         hidden_upstreams: status.map_or(&[][..], |it| &it.hidden_upstreams[..]),
         chain_error: routing.chain_error.as_deref(),
     };
-    if found.listener.is_none() && !origin.is_elsewhere {
+    if found.listener.is_none() && !is_gateway && !origin.is_elsewhere {
         dns::check_token(tracer, None).await?;
     }
     for branch in found.branches {

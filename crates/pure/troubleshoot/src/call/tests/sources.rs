@@ -122,11 +122,20 @@ fn closed_listener_stops_no_call_but_a_missing_or_expired_certificate_does() {
 fn network_of_another_machine_is_unknown() {
     let node = Cluster::with_upstreams(&json!([])).instances("web", true).remove(0).node;
     let mut request = request();
-    assert_eq!(HERE.untested(&request, [&*node]), None);
-    assert_eq!(Vantage { address: HERE.address, ..ELSEWHERE }.untested(&request, [&*node]), None);
+    assert_eq!(HERE.untested(&request, [&*node], &[]), None);
+    assert_eq!(
+        Vantage { address: HERE.address, ..ELSEWHERE }.untested(&request, [&*node], &[]),
+        None
+    );
     request.source.tenancy.namespace = "shop".into();
-    let finding = ELSEWHERE.untested(&request, [&*node]).unwrap();
+    let finding = ELSEWHERE.untested(&request, [&*node], &[]).unwrap();
     assert_eq!(finding.status, Status::Unknown);
     let command = "consul troubleshoot call -node=node-1 shop/web peer:east/default/api";
     assert_eq!(finding.commands, [command]);
+
+    let synthetic =
+        json!({"Node": "k-virtual", "Address": "127.0.0.1", "Meta": {"synthetic-node": "true"}});
+    let synthetic: model::Node = serde_json::from_value(synthetic).unwrap();
+    let finding = ELSEWHERE.untested(&request, [&*node, &synthetic], &[&node]).unwrap();
+    assert_eq!((finding.status, finding.commands.len()), (Status::Unknown, 0));
 }

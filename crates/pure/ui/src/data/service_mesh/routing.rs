@@ -50,6 +50,9 @@ pub struct Split {
     pub settings: Vec<String>,
     /// The primary target, followed by the failover targets.
     pub targets: Vec<Target>,
+    /// `true` if the order of the failover targets depends on the caller's region.
+    #[serde(default)]
+    pub is_ordered_by_locality: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,14 +165,24 @@ impl Walk<'_> {
             }
         }
         let order = resolver.failover.as_ref().and_then(|failover| failover.policy.as_ref());
+        let is_ordered_by_locality =
+            targets.len() > 2 && order.is_some_and(|it| it.orders_by_locality());
+        let primary = chain.targets.get(&resolver.target);
+        let preference = primary.and_then(|it| it.prioritize_by_locality.as_ref());
         let settings = [
             duration("Connect timeout", &resolver.connect_timeout),
             duration("Request timeout", &resolver.request_timeout),
             load_balancer.as_ref().and_then(|it| labeled("Load balancer", &it.policy)),
             order.and_then(|policy| labeled("Failover policy", &policy.mode)),
+            order
+                .filter(|it| it.orders_by_locality())
+                .and_then(|it| labeled("Regions", &it.regions.join(", "))),
+            preference
+                .filter(|it| it.is_enabled())
+                .map(|_| "Prefers the caller's zone, then its region".to_owned()),
         ];
         let settings = settings.into_iter().flatten().collect();
-        (!targets.is_empty()).then_some(Split { weight, settings, targets })
+        (!targets.is_empty()).then_some(Split { weight, settings, targets, is_ordered_by_locality })
     }
 }
 

@@ -59,7 +59,11 @@ impl CallRow {
         let is_named = from.is_in_catalog() && to.is_in_catalog();
         let is_measured = is_named && from.peer.is_local();
         let is_failover = matches!(call.origin, Origin::Failover(_));
-        let is_checkable = is_named && call.source.kind.is_typical();
+        let is_checkable = is_named
+            && matches!(
+                call.source.kind,
+                model::ServiceKind::Typical | model::ServiceKind::ApiGateway
+            );
         Self {
             id: element_id("call", &[names(from), names(to)].concat()),
             state: reasons.first().map_or(AVAILABLE, |reason| state_badge(reason.state)),

@@ -1,7 +1,7 @@
 //! The page of one service instance.
 
 use askama::Template;
-use model::{CheckServiceNode, Str};
+use model::{CheckServiceNode, Str, catalog::Locality};
 use troubleshoot::topology::Health;
 
 use super::{call::CallRow, proxies::ProxyTable};
@@ -78,11 +78,14 @@ impl<'a> View<'a> {
 fn facts(data: &Instance) -> Vec<(&'static str, String)> {
     let service = &data.instance.service;
     let (weights, proxy) = (&service.weights, &service.proxy);
+    let locality =
+        Locality::inherited(service.locality.as_ref(), data.instance.node.locality.as_ref());
     let mut facts = vec![
         ("Address", address(&data.instance.node, service)),
         ("Kind", service.kind.as_str().replace('-', " ")),
         ("Sidecar of", proxy.destination_service_name.to_string()),
         ("Mesh", if service.connect.native { "Native" } else { "" }.to_owned()),
+        ("Locality", locality.map(ToString::to_string).unwrap_or_default()),
         ("Weights", format!("{} passing, {} warning", weights.passing, weights.warning)),
         ("Tags", joined(&service.tags)),
     ];

@@ -87,9 +87,11 @@ fn split_row<'a>(context: &RenderContext<'_>, split: &'a Split) -> SplitRow<'a> 
         let is_up = !is_down && matches!(label.presence, Presence::Known { .. });
         let role = match position {
             0 => "Primary".to_owned(),
+            _ if split.is_ordered_by_locality => "Failover, ordered by region".to_owned(),
             _ => format!("Failover {position}"),
         };
-        targets.push(TargetRow { target, label, role, is_active: earlier_are_down && is_up });
+        let is_next = earlier_are_down && (position == 0 || !split.is_ordered_by_locality);
+        targets.push(TargetRow { target, label, role, is_active: is_next && is_up });
         earlier_are_down &= is_down;
     }
     SplitRow { split, percent: percent(split.weight), targets, is_down: earlier_are_down }

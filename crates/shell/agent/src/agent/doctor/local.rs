@@ -9,14 +9,16 @@ use model::{
     acl::{Access, DefaultPolicy, Names, Permission, Resource},
     release::Build,
 };
-use server::{LocalStatus, RpcError, Server, ServerHealth, ServerStatus};
+use server::{LocalStatus, ReadOptions, RpcError, Server, ServerHealth, ServerStatus};
 use state::query::{CaRootsGet, NamespaceList, PartitionList};
 use troubleshoot::{
     cluster::{
         agents::{AgentReport, RaftProblem, RaftServer, RaftView},
+        dataplanes,
         node::{self, Configuration, Disk, Exposure, NodeFacts, OpenFiles, TokenState, Validity},
-        tokens,
+        tokens, vault,
     },
+    proxies::ProxyStatusQuery,
     report::Finding,
 };
 
@@ -82,6 +84,7 @@ pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
         findings.extend(troubleshoot::cluster::catalog::findings(&server.store(), &|required| {
             agent.cluster().require(caller, required).is_ok()
         }));
+        findings.extend(Box::pin(dataplane_findings(agent, server, caller)).await);
     }
     AgentReport {
         node_id: agent.node_id().to_owned(),
@@ -94,6 +97,20 @@ pub(super) async fn report(agent: &Agent, caller: &Caller) -> AgentReport {
         raft: agent.server().zip(status).map(|(server, status)| raft_view(server, &status)),
         findings,
     }
+}
+
+async fn dataplane_findings(agent: &Agent, server: &Server, caller: &Caller) -> Vec<Finding> {
+    let partitions = server.store().query(&PartitionList);
+    let mut proxies = Vec::new();
+    for partition in &partitions {
+        let query =
+            ProxyStatusQuery { tenancy: Tenancy::all_namespaces(&partition.name), service: None };
+        match agent.cluster().query(caller, &query, ReadOptions::STALE).await {
+            Ok(read) => proxies.extend(read.result.into_value()),
+            Err(error) => return vec![dataplanes::unreadable(&error.to_string())],
+        }
+    }
+    dataplanes::findings(&proxies, agent.cluster().now())
 }
 
 /// Checks this agent as far as `caller` may read it.
@@ -124,6 +141,7 @@ pub(crate) async fn inspect(agent: &Agent, caller: &Caller, lookup: TokenLookup)
         configuration: may_read.then(|| configuration(agent, now, is_current, checks_dns)),
     };
     let mut findings = node::findings(&facts);
+    findings.extend(leader.and_then(|server| vault::finding(&server.vault_status()?, now)));
     if let Some(server) = leader.filter(|_| agent.cluster().acls_enabled()) {
         findings.extend(token_findings(server, caller, now));
         let tls = &agent.config().tls;

@@ -1,0 +1,44 @@
+//! Summarizes the proxies without an agent. The servers configure them, and no health check shows a
+//! fault of that configuration, so they keep getting calls.
+
+use model::Timestamp;
+
+use super::MAX_LISTED;
+use crate::{
+    proxies::ProxyReport,
+    report::{Finding, Status},
+};
+
+const UNCHECKED: &str = "dataplane.unchecked";
+
+/// Reports the proxies that pass their checks, but are broken or have no status.
+pub fn findings(proxies: &[ProxyReport], now: Timestamp) -> Vec<Finding> {
+    let mut failing = Vec::new();
+    let mut unknown = Vec::new();
+    let in_service = || proxies.iter().filter(|it| it.agentless && it.passes_checks);
+    for proxy in in_service() {
+        let Some(worst) = proxy.findings(now).into_iter().next() else { continue };
+        match worst.status {
+            Status::Unknown => unknown.push(worst.summary),
+            Status::Broken | Status::Warning if worst.code != "proxy.unsupported" => {
+                failing.push(worst.summary);
+            }
+            _ => {}
+        }
+    }
+    let total = in_service().count();
+    let report = |status, code: &str, state: &str, mut details: Vec<String>| {
+        let count = details.len();
+        details.truncate(MAX_LISTED);
+        let summary = format!("{state} for {count} of {total} proxies without an agent");
+        let finding = Finding { details, ..Finding::new(status, code, summary) };
+        (count > 0).then(|| finding.detail("For the causes, run consul troubleshoot proxies."))
+    };
+    let failing = report(Status::Warning, "dataplane.failing", "a fault is reported", failing);
+    let unknown = report(Status::Unknown, UNCHECKED, "the status is unknown", unknown);
+    failing.into_iter().chain(unknown).collect()
+}
+
+pub fn unreadable(cause: &str) -> Finding {
+    Finding::unknown(UNCHECKED, format!("the proxies without an agent were not checked: {cause}"))
+}

@@ -1,0 +1,117 @@
+//! Evaluates the Vault CA provider, and the time for which the mesh works without it.
+
+use model::{Timestamp, connect::VaultStatus};
+
+use super::{format_span, seconds_between};
+use crate::report::Finding;
+
+/// Code of a CA that signs no certificate.
+pub const CANNOT_SIGN: &str = "ca.cannot-sign";
+/// Code of a CA that signs, but whose token or intermediate certificate will not be renewed.
+pub const AT_RISK: &str = "ca.at-risk";
+/// Remaining life at which a token that cannot be renewed is reported, in seconds.
+const TOKEN_NOTICE_SECONDS: u64 = 7 * 86_400;
+
+pub fn finding(vault: &VaultStatus, now: Timestamp) -> Option<Finding> {
+    let expiry = |subject: &str, at: Timestamp| match seconds_between(now, at) {
+        0 => format!("{subject} expired on {at}."),
+        left => format!("{subject} expires in {}, on {at}.", format_span(left)),
+    };
+    let token = vault.token_expires.filter(|at| seconds_between(now, *at) < TOKEN_NOTICE_SECONDS);
+    let mut finding = match &vault.error {
+        None if !vault.is_checked => {
+            let summary = format!("the leader has yet to check Vault at {}", vault.address);
+            return Some(
+                Finding::unknown("ca.unchecked", summary).detail("Run this again shortly."),
+            );
+        }
+        None => {
+            let finding = Finding::warning(AT_RISK, "the mesh CA's Vault token cannot be renewed");
+            return Some(finding.detail(expiry("It", token?)).detail(
+                "Set a periodic token or an auth method with consul connect ca set-config.",
+            ));
+        }
+        Some(error) if vault.can_sign => {
+            Finding::warning(AT_RISK, "the mesh CA signs, but a renewal fails").detail(error)
+        }
+        Some(error) => {
+            Finding::broken(CANNOT_SIGN, "the mesh CA cannot sign certificates").detail(error)
+        }
+    };
+    let Some(intermediate) = vault.intermediate_expires else {
+        return Some(
+            finding.detail("The CA is not initialized, so no proxy or peering can start."),
+        );
+    };
+    if !vault.can_sign {
+        finding.details.push(leaf_outlook(vault, now));
+        finding.details.push(match vault.peering_certificate_expires {
+            Some(at) => expiry("The certificate with which the servers accept peers", at),
+            None => "The servers have no certificate with which to accept peers.".to_owned(),
+        });
+    }
+    finding.details.extend(token.map(|at| expiry("The Vault token", at)));
+    Some(finding.detail(expiry("The intermediate certificate", intermediate)))
+}
+
+/// A leaf certificate is renewed by 90% of its lifetime, so each had at least 10% left when signing
+/// began to fail. A leader knows only of failures in its own term, so that may have been earlier.
+fn leaf_outlook(vault: &VaultStatus, now: Timestamp) -> String {
+    let elapsed = vault.failing_since.map_or(0, |since| seconds_between(since, now));
+    let first = (vault.leaf_ttl_secs / 10).saturating_sub(elapsed);
+    let outlook = match (first, vault.leaf_ttl_secs.saturating_sub(elapsed)) {
+        (_, 0) => "have expired".to_owned(),
+        (0, last) => format!("are expiring now, the last within {}", format_span(last)),
+        (_, last) => format!("last for {} to {}", format_span(first), format_span(last)),
+    };
+    format!(
+        "New proxies may get no certificate. Those of running proxies {outlook}, counted from the \
+         first failure that this leader saw; consul troubleshoot proxies lists each expiry."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hour(count: i64) -> Timestamp {
+        Timestamp(count * 3_600_000_000_000)
+    }
+
+    fn working() -> VaultStatus {
+        VaultStatus {
+            is_checked: true,
+            can_sign: true,
+            leaf_ttl_secs: 40 * 3_600,
+            peering_certificate_expires: Some(hour(30)),
+            intermediate_expires: Some(hour(2_400)),
+            ..VaultStatus::default()
+        }
+    }
+
+    #[test]
+    fn sealed_vault_is_broken_and_counts_down_the_certificates() {
+        let error = Some("Vault is sealed".to_owned());
+        let sealed =
+            VaultStatus { error, can_sign: false, failing_since: Some(hour(0)), ..working() };
+        for (now, leaves, peering) in [
+            (1, "last for 3 hours to 39 hours", "expires in 29 hours"),
+            (10, "expiring now, the last within 30 hours", "expires in 20 hours"),
+            (41, "have expired", "expired on"),
+        ] {
+            let found = finding(&sealed, hour(now)).unwrap();
+            assert!(found.is_broken() && found.details[0] == "Vault is sealed");
+            assert!(found.details[1].contains(leaves), "{found:?}");
+            assert!(found.details[2].contains(peering), "{found:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_checked_vault_with_a_lasting_token_has_no_finding() {
+        let code = |vault: VaultStatus| finding(&vault, hour(0)).unwrap_or_default().code;
+        assert_eq!(code(VaultStatus { token_expires: Some(hour(200)), ..working() }), "");
+        assert_eq!(code(VaultStatus { token_expires: Some(hour(100)), ..working() }), AT_RISK);
+        assert_eq!(code(VaultStatus { error: Some("denied".into()), ..working() }), AT_RISK);
+        assert_eq!(code(VaultStatus::default()), "ca.unchecked");
+    }
+}
