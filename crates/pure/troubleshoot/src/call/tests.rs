@@ -3,6 +3,7 @@
 mod cluster;
 mod dead_ends;
 mod dials;
+mod gateways;
 mod hops;
 mod routes;
 mod sources;

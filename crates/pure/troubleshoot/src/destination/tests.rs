@@ -24,6 +24,8 @@ use state::{
 use super::{disclosure::MAX_REPLY_BYTES, *};
 use crate::report::{Finding, Status};
 
+mod features;
+
 const DENY: DefaultPolicy = DefaultPolicy::Implied(false);
 
 /// The cluster `east`, which runs `api` and calls its peer `west`.

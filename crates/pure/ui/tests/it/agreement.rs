@@ -84,11 +84,28 @@ fn intention(action: &str) -> Value {
 }
 
 fn require_jwt(sample: &mut SampleCluster) {
-    sample.write_config_entry(&json!({"Kind": "jwt-provider", "Name": "sso",
+    sample.write_config_entry(&json!({"Kind": "jwt-provider", "Name": "sso", "Issuer": "sso",
         "JSONWebKeySet": {"Local": {"Filename": "keys.json"}}}));
     let mut entry = intention("allow");
     entry["JWT"] = json!({"Providers": [{"Name": "sso"}]});
     sample.write_config_entry(&entry);
+}
+
+fn require_jwt_over_http(sample: &mut SampleCluster) {
+    sample
+        .write_config_entry(&json!({"Kind": "service-defaults", "Name": "db", "Protocol": "http"}));
+    require_jwt(sample);
+}
+
+fn add_lua(sample: &mut SampleCluster, service: &str, listener: &str) {
+    let lua = json!({"Name": "builtin/lua", "Arguments": {"Listener": listener, "Script": "--"}});
+    sample.write_config_entry(&json!({"Kind": "service-defaults", "Name": service,
+        "Protocol": "http", "EnvoyExtensions": [lua]}));
+}
+
+fn deny_dataplane(sample: &mut SampleCluster) {
+    let status = ProxyStatus { state: ConfigState::Denied, server: Some("s1".into()), ..running() };
+    sample.proxies.insert("first".to_owned(), status);
 }
 
 fn freeze_gateway(sample: &mut SampleCluster) {
@@ -311,6 +328,7 @@ fn all_three_agree_on_a_call_to_an_export() {
         (freeze_gateway, Broken, "gateway.unresponsive", IMPAIRED),
         (select_empty_subset, Broken, "destination.empty-subset", IMPAIRED),
         (require_jwt, Broken, "listener.closed", "WARNING"),
+        (deny_dataplane, Broken, "sidecar.config", IMPAIRED),
         // Partial health.
         (|it| application(it, "warning"), Status::Ok, "", "OK"),
         (|it| sidecar(it, "first", "warning"), Status::Ok, "", "OK"),
@@ -324,6 +342,9 @@ fn all_three_agree_on_a_call_to_an_export() {
         (forward_to_other_port, Unknown, "application.unchecked", "UNKNOWN"),
         (bind_to_loopback, Unknown, "sidecar.bind-address", "UNKNOWN"),
         (disconnect, Unknown, "sidecar.disconnected", IMPAIRED),
+        (require_jwt_over_http, Unknown, "intention.jwt", "UNKNOWN"),
+        (|it| add_lua(it, "db", "inbound"), Unknown, "extension.inbound", "UNKNOWN"),
+        (|it| add_lua(it, "db", "outbound"), Status::Ok, "", "OK"),
         // Intentions.
         (|it| it.write_config_entry(&intention("deny")), Broken, "intention.denied", "WARNING"),
         (|it| override_wildcard(it, "deny", "allow"), Broken, "intention.denied", "WARNING"),
@@ -444,6 +465,39 @@ fn all_three_name_the_import_quota() {
         assert_eq!(peerings::label(&diagnosis), label, "{diagnosis:?}");
         assert_eq!(diagnosis.findings.len(), 1, "{diagnosis:?}");
         assert!(diagnosis.summary.contains("import quota"), "{diagnosis:?}");
+    }
+}
+
+#[test]
+fn topology_names_an_outbound_extension() {
+    let mut sample = importer(&["passing"]);
+    add_lua(&mut sample, "web", "outbound");
+    assert!(call(&sample.html("fra1/topology"), OUTBOUND).contains("runs builtin/lua"));
+}
+
+#[test]
+fn topology_shows_the_routes_of_an_api_gateway() {
+    let mut sample = cluster(require_jwt_over_http);
+    assert!(sample.html("fra1/intentions").contains("Requests need a JWT from sso."));
+    sample.write_config_entry(&json!({"Kind": "service-intentions", "Name": "db",
+        "Sources": [{"Name": "edge", "Action": "allow"}]}));
+    register(
+        &mut sample,
+        json!({"ID": "edge", "Service": "edge", "Kind": "api-gateway"}),
+        "passing",
+    );
+    sample.proxies.insert("edge".to_owned(), running());
+    sample.write_config_entry(&json!({"Kind": "api-gateway", "Name": "edge",
+        "Listeners": [{"Name": "http", "Port": 8080, "Protocol": "http"}]}));
+    let jwt = json!({"JWT": {"Providers": [{"Name": "sso"}]}});
+    for (listener, filters, state) in
+        [("http", json!({}), "Available"), ("http", jwt, "Unknown"), ("other", json!({}), "Broken")]
+    {
+        sample.write_config_entry(&json!({"Kind": "http-route", "Name": "all",
+            "Parents": [{"Name": "edge", "SectionName": listener}],
+            "Rules": [{"Filters": filters, "Services": [{"Name": "db"}]}]}));
+        let row = call(&sample.html("fra1/services/db/topology"), "edge");
+        assert!(row.starts_with(state), "{row}");
     }
 }
 

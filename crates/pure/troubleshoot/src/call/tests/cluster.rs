@@ -130,9 +130,9 @@ impl Cluster {
         })
     }
 
-    fn plan(&self) -> Plan {
+    pub(super) fn plan(&self, id: &str) -> Plan {
         let node = "node-1".into();
-        let id = "web-sidecar-proxy".into();
+        let id = id.into();
         let proxy = ProxyRef::Registered { tenancy: Tenancy::default(), node, id };
         let query = PlanQuery::new(proxy, "dc1".into(), DefaultPolicy::Implied(true));
         planner::plan(&Reader::new(&self.store), &query).unwrap()
@@ -145,7 +145,7 @@ impl Cluster {
         nearby: &Nearby,
     ) -> Result<Found, Box<Finding>> {
         let sidecars = self.instances("web", true);
-        let plan = self.plan();
+        let plan = self.plan("web-sidecar-proxy");
         let sidecar = &sidecars[0];
         let destination = &known[0];
         let facts = UpstreamFacts { sidecar, plan: &plan, destination, known, virtual_ip: None };
