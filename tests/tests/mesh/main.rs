@@ -25,6 +25,7 @@ mod edge;
 mod faults;
 mod gateways;
 mod intentions;
+mod locality;
 mod namespaces;
 mod proxy_status;
 mod renderings;
