@@ -10,6 +10,7 @@ mod edge_gateways;
 mod endpoint_deltas;
 mod gateway_fixture;
 mod ipv6;
+mod locality;
 mod mesh_gateway;
 mod plans;
 mod registrations;
