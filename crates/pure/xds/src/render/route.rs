@@ -75,7 +75,9 @@ impl RouteRenderer<'_> {
             Ok((request, response)) => {
                 (message.request_headers_to_add, message.request_headers_to_remove) = request;
                 (message.response_headers_to_add, message.response_headers_to_remove) = response;
-                if host.routes.iter().any(|route| !route.jwt.is_empty()) {
+                // A failing route may stand in for one that requires a JWT.
+                if host.routes.iter().any(|route| !route.jwt.is_empty() || route.failure.is_some())
+                {
                     message.routes.push(deny_unresolved_paths());
                 }
                 message.routes.extend(host.routes.iter().map(|route| self.route(route)));

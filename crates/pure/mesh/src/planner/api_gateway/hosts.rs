@@ -84,10 +84,12 @@ impl<'e> Hosts<'e> {
                 .unwrap_or_else(|reason| Route { failure: Some(reason), ..Route::default() });
             for matching in rule::matches(settings) {
                 let failure = template.failure.clone().or_else(|| route_problem(&matching));
-                if let Some(reason) = &failure {
+                let planned = if let Some(reason) = &failure {
                     builder.warn(format!("{subject} gives 503: {reason}"));
-                }
-                let planned = Route { matching, failure, ..template.clone() };
+                    Route { matching, failure, ..Route::default() }
+                } else {
+                    Route { matching, ..template.clone() }
+                };
                 self.reserve(size(&planned).saturating_mul(hostnames.len()), &subject)?;
                 for hostname in &hostnames {
                     self.routes.entry(hostname.clone()).or_default().push(planned.clone());
