@@ -207,3 +207,6 @@ fn is_issued_by(child: &str, parent: &str) -> bool {
     child.issuer().as_raw() == parent.subject().as_raw()
         && authority.is_none_or(|authority| key.is_empty() || authority.0 == key)
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,5 +1,6 @@
-//! Tests cloud auto-join against mocks on loopback. No test may reach a real endpoint.
+//! Tests auto-join and Vault against mocks on loopback. No test may reach a real endpoint.
 
 mod aws;
 mod kubernetes;
 mod mock;
+mod vault;

@@ -58,6 +58,16 @@ impl Mock {
         value: &str,
         responses: &[(u16, &str)],
     ) -> (Result<Vec<String>, String>, Vec<String>) {
+        let discovery = Discovery::parse(value).unwrap();
+        self.serve(Box::pin(cloud::discover(&discovery, &self.environment)), responses).await
+    }
+
+    /// Runs `client`, and returns its result with the text of each request.
+    pub(crate) async fn serve<T>(
+        &self,
+        client: impl Future<Output = T>,
+        responses: &[(u16, &str)],
+    ) -> (T, Vec<String>) {
         let mut requests = Vec::new();
         let serve = async {
             for response in responses.iter().chain(std::iter::repeat(&(500, ""))) {
@@ -72,9 +82,8 @@ impl Mock {
                 }
             }
         };
-        let discovery = Discovery::parse(value).unwrap();
         let result = tokio::select! {
-            result = cloud::discover(&discovery, &self.environment) => result,
+            result = client => result,
             () = serve => unreachable!(),
         };
         (result, requests)

@@ -16,8 +16,8 @@ pub struct SetCa {
     pub index: Option<u64>,
 }
 
-/// A [`SetCa`] that selects Vault. It is a separate operation so that a server of an earlier release
-/// rejects it, instead of ignoring the provider and reporting success.
+/// A [`SetCa`] that selects Vault. It is a separate operation so that a server of an earlier
+/// release rejects it, instead of ignoring the provider and reporting success.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetVaultCa(pub SetCa);
 

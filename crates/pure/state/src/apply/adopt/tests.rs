@@ -65,6 +65,35 @@ fn encode_state(kind: u8, row: &[u8]) -> Vec<u8> {
     [b"\x81\xa9LastIndex\x01", &[kind][..], row].concat()
 }
 
+#[test]
+fn keeps_a_vault_ca_even_if_its_login_is_unsupported() {
+    let root = serde_json::json!({
+        "ID": "aa", "Name": "", "SerialNumber": 1, "SigningKeyID": "bb", "ExternalTrustDomain": "c",
+        "NotBefore": "2026-01-01T00:00:00Z", "NotAfter": "2036-01-01T00:00:00Z", "RootCert": "root",
+        "IntermediateCerts": ["signer"], "Active": true, "PrivateKeyType": "ec",
+        "PrivateKeyBits": 256,
+    });
+    for (login, warnings) in [("jwt", 0), ("gcp", 1)] {
+        let config = serde_json::json!({"ClusterID": "c", "Provider": "vault", "Config": {
+            "Address": "https://v", "RootPKIPath": "r", "IntermediatePKIPath": "i", "Unknown": 1,
+            "LeafCertTTL": "2h",
+            "auth_method": {"type": login, "params": {"role": "ca", "jwt": "hunter2"}},
+        }});
+        let mut state = encode_state(kinds::CA_ROOT, &rmp_serde::to_vec_named(&root).unwrap());
+        state.push(kinds::CA_CONFIG);
+        state.extend(rmp_serde::to_vec_named(&config).unwrap());
+        let restored = import_consul_snapshot(1, &state).unwrap();
+        assert_eq!(restored.warnings.iter().filter(|it| it.contains("CA")).count(), warnings);
+        let ca = restored.store.ca_state().unwrap();
+        assert_eq!(ca.active_root().unwrap().intermediate_certs, ["signer"]);
+        assert_eq!(ca.settings().leaf_cert_ttl.to_string(), "2h0m0s");
+        assert_eq!(ca.settings().vault.unwrap().param("jwt"), Some("hunter2"));
+        let shown = restored.store.query(&query::CaConfigurationGet).unwrap();
+        assert!(shown.uses_vault && !format!("{shown:?} {ca:?}").contains("hunter2"));
+        assert_eq!(crate::Command::CaInitialise((*ca).clone()).since(), crate::VAULT_CA_VERSION);
+    }
+}
+
 /// Regression test for acl/A-42 in `tests/inventory/acl.md`.
 #[test]
 fn skips_token_without_accessor() {

@@ -1,0 +1,48 @@
+//! A snapshot of a Consul cluster that uses Vault.
+
+use product_tests::binary;
+use product_tests::mesh::{self, ClusterSpec};
+use product_tests::scratch::Scratch;
+
+use super::pair::{CONFIGURATION, Services, active_root, assert_hidden, cli, wait_until_synced};
+use super::server::Vault;
+
+#[test]
+#[ignore = "run by `cargo xtask test --ecosystem` with CONSUL_ORACLE"]
+fn restored_snapshot_keeps_its_provider_roots_and_peering() {
+    let scratch = Scratch::new("vault-restore").unwrap();
+    let vault = Vault::start(&scratch);
+    vault.create_mounts();
+    let hcl = vault.hcl(&vault.root_token);
+    let hcl = hcl.replace("token = ", "intermediate_cert_ttl = \"2000h\"  token = ");
+    let old_scratch = Scratch::new("vault-consul").unwrap();
+    let old = ClusterSpec::new("east").with_binary(&binary::oracle()).with_hcl(&hcl);
+    let old = old.start(&old_scratch);
+    let west = ClusterSpec::new("west").start(&scratch);
+    mesh::peer(&old, &west);
+    let root = active_root(&old);
+    let archive = scratch.path("east.snap");
+    let archive = archive.to_str().unwrap();
+    cli(&old, &["snapshot", "save", archive]).unwrap();
+
+    // The new server takes the port that the peer dials, and has no settings for Vault.
+    let mut east = ClusterSpec::new("east").start(&scratch);
+    let port = old.agent().spec.grpc_tls_port;
+    drop(old);
+    east.datacenter.take(&east.node).process.kill().unwrap();
+    east.datacenter.specs.get_mut(&east.node).unwrap().grpc_tls_port = port;
+    east.datacenter.launch(&east.node);
+    east.wait_for("/v1/status/leader", |leader| leader != "");
+    let printed = cli(&east, &["snapshot", "restore", archive]).unwrap();
+    assert!(!printed.contains("CA"), "{printed}");
+
+    assert_eq!(east.get(CONFIGURATION)["Provider"], "vault");
+    let restored = active_root(&east);
+    for field in ["ID", "RootCert", "IntermediateCerts", "SigningKeyID", "ExternalTrustDomain"] {
+        assert_eq!(restored[field], root[field], "{field}");
+    }
+    wait_until_synced(&west, "east");
+    let services = [Services::start(&east, "west"), Services::start(&west, "east")];
+    services.iter().for_each(Services::wait_for_calls);
+    assert_hidden(&east, &vault.root_token);
+}
