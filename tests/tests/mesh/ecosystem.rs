@@ -2,3 +2,4 @@
 //! `cargo xtask test --ecosystem` runs them.
 
 mod image;
+mod vault;
