@@ -49,6 +49,7 @@ pub(super) fn empty_plan(home: &TestCa, east: &TestCa) -> Plan {
         listeners: Vec::new(),
         clusters: [].into(),
         access_logs: Default::default(),
+        extensions: Vec::new(),
         warnings: Vec::new(),
     }
 }

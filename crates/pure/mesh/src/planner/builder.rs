@@ -7,7 +7,7 @@ use std::{
 
 use model::{
     PeerName, ProxyMode, ServiceName, Str, Tenancy,
-    catalog::{ConnectProxy, EnvoyExtension},
+    catalog::ConnectProxy,
     config_entry::{Entries, MeshHttp, RequestNormalization},
     connect::ServiceId,
     intention::Service,
@@ -20,8 +20,8 @@ use crate::{
     authorize::DefaultPolicy,
     inbound::{consumer_peers, local_trust, peer_bundle, rules_for},
     plan::{
-        Authorization, ClientCertHeader, Cluster, DownstreamTls, Forwarding, Identity, Listener,
-        Plan, ProxyKind, UpstreamError,
+        Authorization, ClientCertHeader, Cluster, DownstreamTls, Identity, Listener, Plan,
+        ProxyKind, UpstreamError,
     },
     sidecar::ServiceAccess,
 };
@@ -35,8 +35,6 @@ pub(super) struct Builder<'r> {
     /// `envoy_listener_tracing_json`, for every HTTP filter chain.
     pub(super) tracing_json: Option<Str>,
     pub(super) locality: Option<model::catalog::Locality>,
-    /// Set if the proxy's own registration has a protective Envoy extension.
-    unenforced_registration: Option<String>,
 }
 
 impl<'r> Builder<'r> {
@@ -61,6 +59,7 @@ impl<'r> Builder<'r> {
             listeners: Vec::new(),
             clusters: BTreeMap::new(),
             access_logs: Default::default(),
+            extensions: Vec::new(),
             warnings: Vec::new(),
         };
         Some(Self {
@@ -70,33 +69,15 @@ impl<'r> Builder<'r> {
             is_built_in_sidecar: is_built_in && kind == ProxyKind::Sidecar,
             tracing_json: None,
             locality: None,
-            unenforced_registration: None,
         })
     }
 
     /// Applies the settings of every kind of proxy. `merged` includes central configuration.
-    pub(super) fn configure(&mut self, registered: &ConnectProxy, merged: &ConnectProxy) {
+    pub(super) fn configure(&mut self, merged: &ConnectProxy) {
         self.plan.access_logs = merged.access_logs.clone();
         self.tracing_json = opaque::text(&merged.config, "envoy_listener_tracing_json");
         if merged.config.contains_key("xds_fetch_timeout_ms") {
             self.warn("xds_fetch_timeout_ms has no effect: it is not supported".to_owned());
-        }
-        let extensions = registered.envoy_extensions.iter().chain(&merged.envoy_extensions);
-        for EnvoyExtension { name, .. } in extensions.filter(|it| !it.is_protective()) {
-            self.warn(format!("Envoy extension {name:?} has no effect: it is not supported"));
-        }
-        // Check the registration itself, because merging replaces its extensions and could hide one
-        // that protects the service.
-        let protective = registered.envoy_extensions.iter().find(|it| it.is_protective());
-        self.unenforced_registration =
-            protective.map(|it| unenforced_extension(it, "the proxy's registration"));
-    }
-
-    /// Closes every filter chain if the registration has a protective Envoy extension.
-    pub(super) fn close_if_registration_is_unenforced(&mut self) {
-        let Some(reason) = &self.unenforced_registration else { return };
-        for chain in self.plan.listeners.iter_mut().flat_map(|it| &mut it.filter_chains) {
-            chain.forwarding = Forwarding::Closed { reason: reason.clone() };
         }
     }
 
@@ -217,18 +198,6 @@ impl<'r> Builder<'r> {
         }
     }
 
-    /// Returns the reason to close the filter chain of `service`, if a setting protects the service
-    /// in a way that no proxy enforces.
-    pub(super) fn unenforced_protection(&self, service: &Service) -> Option<String> {
-        let Service { name, tenancy } = service;
-        let global = self.reader.proxy_defaults(&tenancy.partition).map(|it| &it.envoy_extensions);
-        let own = self.reader.service_defaults(tenancy, name).map(|it| &it.envoy_extensions);
-        let extension = global.into_iter().chain(own).flatten().find(|it| it.is_protective());
-        let central =
-            extension.map(|it| unenforced_extension(it, "service-defaults and proxy-defaults"));
-        central.or_else(|| self.unenforced_registration.clone())
-    }
-
     /// Returns the normalization of inbound requests, which is on by default.
     pub(super) fn normalization(&self) -> Option<RequestNormalization> {
         let incoming = self.mesh_http().and_then(|http| http.incoming.as_ref());
@@ -247,14 +216,4 @@ impl<'r> Builder<'r> {
     fn mesh_http(&self) -> Option<&MeshHttp> {
         self.reader.mesh(&self.plan.tenancy.partition)?.http.as_ref()
     }
-}
-
-pub(super) fn unenforced_extension(
-    EnvoyExtension { name, .. }: &EnvoyExtension,
-    origin: &str,
-) -> String {
-    format!(
-        "Envoy extension {name:?} is required or authorizes callers, and this version cannot apply \
-         it; remove it from {origin}"
-    )
 }

@@ -161,10 +161,7 @@ impl Linked<'_> {
         let timeout = timeout.filter(|timeout| !timeout.is_zero());
         let route =
             Route { rewrites_host, timeout, hash_policies, ..Route::to_cluster(cluster.clone()) };
-        let mut forwarding = match builder.unenforced_protection(&self.service) {
-            Some(reason) => Forwarding::Closed { reason },
-            None => builder.forwarding(self.protocol, &cluster, vec![route]),
-        };
+        let mut forwarding = builder.forwarding(self.protocol, &cluster, vec![route]);
         if let Forwarding::Http(http) = &mut forwarding {
             http.client_cert_header = builder.client_cert_header();
             http.normalization = builder.normalization();

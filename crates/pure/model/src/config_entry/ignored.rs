@@ -31,8 +31,10 @@ use Effect::{
 type Setting = (&'static str, fn(&Value) -> bool, Effect);
 
 const PROXIES: &[Setting] = &[
-    ("EnvoyExtensions", is_protective, ClosesListener),
-    ("EnvoyExtensions", |extension| extension.is_object() && !is_protective(extension), Ignored),
+    ("EnvoyExtensions", |it| extension_effect(it) == Some(ClosesListener), ClosesListener),
+    ("EnvoyExtensions", |it| extension_effect(it) == Some(ClosesBuiltIn), ClosesBuiltIn),
+    ("EnvoyExtensions", |it| extension_effect(it) == Some(Ignored), Ignored),
+    ("EnvoyExtensions", |it| extension_effect(it) == Some(NeedsEnvoy), NeedsEnvoy),
     ("Mode", |mode| mode == "transparent", NeedsEnvoy),
     ("TransparentProxy", is_set, NeedsEnvoy),
     ("MutualTLSMode", |mode| mode == "permissive", NeedsEnvoy),
@@ -180,8 +182,14 @@ fn has_zero(limits: &Value) -> bool {
     any_at(limits, "*", |limit| limit.as_i64() == Some(0))
 }
 
-fn is_protective(extension: &Value) -> bool {
-    serde_json::from_value::<EnvoyExtension>(extension.clone()).is_ok_and(|it| it.is_protective())
+fn extension_effect(json: &Value) -> Option<Effect> {
+    let extension: EnvoyExtension = serde_json::from_value(json.clone()).ok()?;
+    Some(match (extension.actions().is_ok(), extension.is_protective()) {
+        (true, true) => ClosesBuiltIn,
+        (true, false) => NeedsEnvoy,
+        (false, true) => ClosesListener,
+        (false, false) => Ignored,
+    })
 }
 
 fn is_outdated_tls(tls: &Value) -> bool {

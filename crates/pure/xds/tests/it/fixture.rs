@@ -122,6 +122,7 @@ pub(crate) fn plan() -> Plan {
         listeners: vec![listener],
         clusters: ["db", "cache"].map(|name| (name.into(), upstream(name))).into(),
         access_logs: Default::default(),
+        extensions: Vec::new(),
         warnings: Vec::new(),
     }
 }

@@ -134,6 +134,7 @@ impl HttpProxy {
             listeners: vec![listener],
             clusters: [("app".into(), static_cluster(&[app.local_addr().unwrap().port()]))].into(),
             access_logs: Default::default(),
+            extensions: Vec::new(),
             warnings: Vec::new(),
         };
         let (updates, receiver) = mpsc::channel(1);

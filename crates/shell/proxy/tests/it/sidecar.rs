@@ -132,6 +132,7 @@ pub(crate) fn empty_plan(service: &str, cluster: &Cluster) -> Plan {
         listeners: Vec::new(),
         clusters: BTreeMap::new(),
         access_logs: Default::default(),
+        extensions: Vec::new(),
         warnings: Vec::new(),
     }
 }

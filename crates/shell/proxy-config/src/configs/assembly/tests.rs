@@ -58,6 +58,7 @@ fn plan(upstreams: &[(&str, &str)]) -> Plan {
         listeners: Vec::new(),
         clusters: upstreams.iter().map(cluster).collect(),
         access_logs: Default::default(),
+        extensions: Vec::new(),
         warnings: Vec::new(),
     }
 }
