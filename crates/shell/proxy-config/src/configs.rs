@@ -1,9 +1,10 @@
-//! The source of proxy configurations, and of the status of local proxies.
+//! The source of proxy configurations, and of the status of the proxies.
 
 mod assembly;
 mod feed;
 mod follow;
 mod progress;
+mod proxy_key;
 mod status;
 mod watch;
 
@@ -33,6 +34,7 @@ use self::{feed::Feeds, follow::Sources, status::StatusBoard};
 use crate::{leaf_certs::LeafCertCache, registry::ProxyRegistry};
 
 pub use self::{
+    proxy_key::CatalogProxy,
     status::Delivery,
     watch::{ConfigWatch, ProxySource},
 };
@@ -48,6 +50,9 @@ struct Shared {
     cluster: ClusterClient,
     feeds: Arc<Feeds>,
     statuses: Arc<StatusBoard>,
+    /// Separate from `statuses`, because its reports do not depend on the agent token.
+    catalog_statuses: Arc<StatusBoard>,
+    is_server: bool,
     /// Set while reports do not reach the leader. Feeds do not show that: their reads may be stale.
     is_cut_off: AtomicBool,
     local: Arc<dyn ProxyRegistry>,
@@ -70,7 +75,10 @@ impl ProxyConfigs {
     ) -> Self {
         let startup = Arc::clone(&config.borrow());
         let sources = Arc::new(Sources::new(cluster.clone(), leaf_certs, startup.server));
-        let statuses = StatusBoard::new(Arc::clone(&local), tasks.clone(), stopping.clone());
+        let board =
+            || Arc::new(StatusBoard::new(Arc::clone(&local), tasks.clone(), stopping.clone()));
+        let statuses = board();
+        let catalog_statuses = board();
         let feeds = Feeds::new(stopping, move |feed| {
             tasks.spawn(Arc::clone(&sources).follow(feed));
         });
@@ -78,7 +86,9 @@ impl ProxyConfigs {
             servers_deny: cluster.watch_default_denial(),
             cluster,
             feeds,
-            statuses: Arc::new(statuses),
+            statuses,
+            catalog_statuses,
+            is_server: startup.server,
             is_cut_off: AtomicBool::new(false),
             local,
             config,
@@ -153,5 +163,24 @@ impl ProxyConfigs {
     /// Waits until a status may have changed since the previous call. Only one task may wait.
     pub async fn status_changed(&self) {
         self.shared.statuses.changed.notified().await;
+    }
+
+    /// Returns the status of each proxy of another node that has had a stream here, ordered by
+    /// node. Forgets those that have neither a stream nor a registration.
+    pub fn catalog_statuses(
+        &self,
+        is_registered: &dyn Fn(&CatalogProxy) -> bool,
+    ) -> Vec<(CatalogProxy, ProxyStatus)> {
+        self.shared.catalog_statuses.list_catalog_proxies(is_registered)
+    }
+
+    /// Like [`Self::status_deadline`], for [`Self::catalog_statuses`].
+    pub fn catalog_status_deadline(&self) -> Option<Instant> {
+        self.shared.catalog_statuses.deadline(Instant::now())
+    }
+
+    /// Like [`Self::status_changed`], for [`Self::catalog_statuses`].
+    pub async fn catalog_status_changed(&self) {
+        self.shared.catalog_statuses.changed.notified().await;
     }
 }

@@ -9,6 +9,9 @@
 //! keeps it current. Proxies with the same token share it. A change wakes only the feed's
 //! subscribers, which note its ID and read the value when their proxy is ready for an update.
 //!
+//! On a server, tokens with the same permissions also share endpoints. Each stream watches its own
+//! token, and changes feeds when its permissions change.
+//!
 //! The servers authorize every read, so a proxy loses its configuration only when a server rejects
 //! its token. While no server answers, the feeds keep their values.
 //!
@@ -25,6 +28,6 @@ mod registry;
 mod wall_clock;
 
 pub use ads::{AdsStream, EnvoyProxy};
-pub use configs::{ConfigWatch, Delivery, ProxyConfigs, ProxySource};
+pub use configs::{CatalogProxy, ConfigWatch, Delivery, ProxyConfigs, ProxySource};
 pub use leaf_certs::{Leaf, LeafCertCache, run_renewals};
 pub use registry::{ProxyRegistration, ProxyRegistry};

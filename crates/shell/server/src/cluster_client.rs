@@ -206,6 +206,20 @@ impl ClusterClient {
         }
     }
 
+    /// Runs a query on a server for all tokens that have this [`Identity::authorizer`]. The caller
+    /// must pass the result only to those whose identity is still current.
+    pub fn query_with<'a>(
+        &'a self,
+        authorizer: &'a Arc<model::acl::Authorizer>,
+        query: AnyQuery<'a>,
+        options: ReadOptions,
+    ) -> BoxFuture<'a, Result<WithMeta<AnyResult>, RpcError>> {
+        match &self.backend {
+            Backend::Local(local) => Box::pin(local.query_with(authorizer, query.0, options)),
+            Backend::Remote(_) => Box::pin(async { Err(RpcError::NotCached) }),
+        }
+    }
+
     /// Runs a query like [`Self::query`], for the UI's pages, which are not listed as an
     /// [`RpcQuery`]; see [`Self::serve_pages`].
     ///

@@ -13,7 +13,10 @@ mod writes;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
-use model::{Caller, acl::Required};
+use model::{
+    Caller,
+    acl::{Authorizer, Required},
+};
 use raft::rt;
 use state::{ExecuteRequest, query::KeyListPolicy};
 
@@ -103,6 +106,23 @@ impl LocalBackend {
             let identity = self.reauthorize(caller, query, identity)?;
             Ok(engine.filter(query, read, &identity))
         })
+    }
+
+    pub(crate) async fn query_with(
+        &self,
+        authorizer: &Arc<Authorizer>,
+        query: &dyn ErasedQuery,
+        options: ReadOptions,
+    ) -> Result<WithMeta<AnyResult>, RpcError> {
+        let identity = Identity::with_authorizer(authorizer);
+        identity
+            .authorize(&Caller::ANONYMOUS, &query.required_permissions(self.key_list_policy()))?;
+        let mut passed = self.barrier.pass(options.consistency).await?;
+        let mut polled = None;
+        if self.queries.wait(query, options, &mut polled).await {
+            passed = self.barrier.pass(options.consistency).await?;
+        }
+        Ok(self.queries.filter(query, self.queries.read(query, polled, passed), &identity))
     }
 
     pub(crate) fn query_stale(

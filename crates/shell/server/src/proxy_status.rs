@@ -9,6 +9,9 @@
 //! restart lost, and lets a status expire when its agent falls silent. No row is ever retracted:
 //! readers start from the catalog, so they never see the row of a deregistered proxy. The exception
 //! is a row that its agent has marked as withdrawn from the catalog.
+//!
+//! A proxy without an agent is reported by each server that has held its stream. The leader keeps
+//! the report of the newest stream.
 
 mod table;
 
@@ -18,6 +21,7 @@ use model::{
     CheckServiceNode, NodeName, Scope, Str, Tenancy,
     acl::{Access::Write, Permission, Required, Resource},
     agent::ScopedId,
+    member::MemberStatus,
     mesh::proxy_status::{ProxyStatus, ReportedStatus},
     tenancy::ALL_NAMESPACES,
 };
@@ -35,13 +39,15 @@ use state::{
 use self::table::{ProxyKey, Row, Table};
 use crate::{
     RpcError,
-    forward::{Forwarder, Leader, LeaderRoute, Route},
+    forward::{Failure, Forwarder, Leader, LeaderRoute, Route},
     peers::StreamOverlay,
     replica::Replica,
     tasks::Tasks,
 };
 
 pub(crate) const CHANGES_METHOD: &str = "proxies.changes";
+/// Method by which a server reports on proxies of any node. It takes a list of [`ReportProxies`].
+pub(crate) const STREAMS_METHOD: &str = "proxies.streams";
 
 /// Maximum length of a name in a report, in bytes.
 const MAX_NAME_BYTES: usize = 1_024;
@@ -113,15 +119,59 @@ impl ProxyStatuses {
         let row = &proxy.service;
         let key =
             ProxyKey::new(&row.partition, &proxy.node.node, &row.namespace, row.effective_id());
-        self.table.lock().get(&key, rt::now()).filter(|_| row.peer_name.is_local())
+        let mut reported =
+            self.table.lock().get(&key, rt::now()).filter(|_| row.peer_name.is_local())?;
+        // A stream ends with its server, which cannot report that.
+        reported.is_expired |= reported.status.server.as_deref().is_some_and(|it| self.is_down(it));
+        Some(reported)
+    }
+
+    fn is_down(&self, server: &str) -> bool {
+        let members = self.replica.options().links.gossip.members();
+        members.borrow().get(server).is_some_and(|member| member.status != MemberStatus::Alive)
     }
 
     pub(crate) fn withdrawn(&self, partition: &str) -> Vec<(Str, ScopedId, ReportedStatus)> {
         self.table.lock().withdrawn(partition, rt::now())
     }
 
-    /// Records an authorized report on the leader.
-    pub(crate) fn report(&self, report: ReportProxies) -> Result<(), RpcError> {
+    /// Records an agent's authorized report on the leader.
+    pub(crate) fn report(&self, mut report: ReportProxies) -> Result<(), RpcError> {
+        for (_, _, status) in &mut report.proxies {
+            status.server = None;
+        }
+        self.record(report)
+    }
+
+    /// Sends this server's reports on the streams that it holds to the leader.
+    pub(crate) async fn send_streams(
+        &self,
+        forwarder: &Forwarder,
+        mut reports: Vec<ReportProxies>,
+    ) -> Result<(), RpcError> {
+        for (_, _, status) in reports.iter_mut().flat_map(|report| &mut report.proxies) {
+            status.server = Some(self.replica.options().node_name.to_string());
+        }
+        let Some(Leader::Remote(leader)) = LeaderRoute(&self.replica).target() else {
+            return self.record_streams(reports);
+        };
+        let call = forwarder.call::<_, ()>(leader, STREAMS_METHOD, &reports);
+        match rt::timeout_at(rt::now() + MAX_WAIT, call).await {
+            Ok(Ok(())) => Ok(()),
+            Ok(Err(Failure::Failed(error))) => Err(error),
+            Ok(Err(_)) | Err(_) => Err(RpcError::NoLeader),
+        }
+    }
+
+    /// Serves [`STREAMS_METHOD`] on the leader.
+    pub(crate) fn record_streams(&self, reports: Vec<ReportProxies>) -> Result<(), RpcError> {
+        if !self.replica.is_leader() {
+            return Err(RpcError::NoLeader);
+        }
+        reports.into_iter().try_for_each(|report| self.record(report))
+    }
+
+    fn record(&self, report: ReportProxies) -> Result<(), RpcError> {
         let ReportProxies { partition, node, valid_for, proxies } = report;
         if proxies.len() > ReportProxies::MAX_PROXIES {
             return Err(RpcError::TooLarge(format!(
@@ -148,7 +198,7 @@ impl ProxyStatuses {
             let registered = self.registered(&partition, &node);
             rows.retain(|row| registered.contains(&row.key));
         }
-        self.insert(rows);
+        self.insert(rows, Table::offer);
         Ok(())
     }
 
@@ -160,11 +210,11 @@ impl ProxyStatuses {
         rows.map(|row| ProxyKey::new(partition, node, &row.namespace, row.effective_id())).collect()
     }
 
-    fn insert(&self, rows: Vec<Row>) {
+    fn insert(&self, rows: Vec<Row>, insert: fn(&mut Table, Row, rt::Instant) -> bool) {
         let (mut table, now) = (self.table.lock(), rt::now());
         let mut has_changed = false;
         for row in rows {
-            has_changed |= table.insert(row, now);
+            has_changed |= insert(&mut table, row, now);
         }
         self.sequence.send_replace(table.sequence());
         drop(table);
@@ -232,7 +282,7 @@ impl ProxyStatuses {
     async fn fetch(&self, forwarder: &Forwarder, after: Cursor) -> Option<Cursor> {
         let Leader::Remote(leader) = LeaderRoute(&self.replica).target()? else { return None };
         let Changes { next, rows } = forwarder.call(leader, CHANGES_METHOD, &after).await.ok()?;
-        self.insert(rows);
+        self.insert(rows, Table::insert);
         Some(next)
     }
 }

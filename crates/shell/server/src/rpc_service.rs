@@ -141,6 +141,14 @@ impl RpcService {
                 unary(body, |after| async move { backend.operations.proxies.changes(after).await })
                     .boxed()
             }
+            proxy_status::STREAMS_METHOD => {
+                peer.require_server(method)?;
+                unary(
+                    body,
+                    |reports| async move { backend.operations.proxies.record_streams(reports) },
+                )
+                .boxed()
+            }
             _ if method.starts_with(crate::peers::RPC_PREFIX) => {
                 peer.require_server(method)?;
                 backend.peerings.serve_rpc(method, body)?
@@ -160,6 +168,7 @@ fn require_claim(peer: &Peer, method: &str) -> Result<(), Rejection> {
 fn withhold_catalog_data(registration: &mut model::catalog::Registration) {
     registration.node.meta = Default::default();
     registration.node.tagged_addresses = Default::default();
+    registration.node.locality = None;
     registration.service = None;
     registration.checks.clear();
 }

@@ -24,7 +24,7 @@ use crate::{
     },
     operation::{CoordinateBatcher, OperationRouter},
     peers::{PeeringManager, grpc},
-    proxy_status::ProxyStatuses,
+    proxy_status::{ProxyStatuses, ReportProxies},
     read::{barrier::ReadBarrier, engine::QueryEngine},
     replica::Replica,
     rpc_service::RpcService,
@@ -184,6 +184,18 @@ impl Server {
         self.rpc_service.backend.operations.admission.findings()
     }
 
+    /// Tells the leader the status of the proxies without an agent whose streams this server holds.
+    ///
+    /// # Errors
+    /// Fails if no leader responds, or the leader runs a release without such reports.
+    pub fn report_streams(
+        &self,
+        reports: Vec<ReportProxies>,
+    ) -> BoxFuture<'_, Result<(), RpcError>> {
+        let backend = &self.rpc_service.backend;
+        Box::pin(backend.operations.proxies.send_streams(&backend.forwarder, reports))
+    }
+
     /// Returns the services for the gRPC ports. The listener may be plaintext or TLS.
     pub fn grpc_routes(&self) -> Routes {
         grpc::routes(&self.peerings)
@@ -193,6 +205,11 @@ impl Server {
     /// initialized.
     pub fn certificate(&self) -> &Arc<PeeringCertificate> {
         self.ca.certificate()
+    }
+
+    /// Returns the status of the Vault CA provider, if this server leads and the CA uses Vault.
+    pub fn vault_status(&self) -> Option<model::connect::VaultStatus> {
+        self.ca.vault_status()
     }
 
     pub fn options(&self) -> &ServerOptions {

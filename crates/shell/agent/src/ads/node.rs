@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use mesh::planner::ProxyRef;
-use model::{Tenancy, agent::ScopedId, tenancy::DEFAULT};
+use model::{agent::ScopedId, tenancy::DEFAULT};
 use prost_types::value::Kind;
-use proxy_config::ProxySource;
+use proxy_config::{CatalogProxy, ProxySource};
 use tonic::Status;
 use xds::{bootstrap::DRAIN_TIME_KEY, proto::Node};
 
@@ -65,11 +64,7 @@ pub(super) fn identify(node: Option<Node>, agent: &model::Node) -> Result<Connec
     let source = if is_local {
         ProxySource::Local(id.clone())
     } else {
-        ProxySource::Other(Box::new(ProxyRef::Registered {
-            tenancy: Tenancy { partition: partition.into(), namespace: id.namespace.clone() },
-            node: node_name.into(),
-            id: id.id.clone(),
-        }))
+        ProxySource::Catalog(CatalogProxy::new(partition, node_name, id.clone()))
     };
     let seconds = metadata(DRAIN_TIME_KEY).and_then(|text| text.parse().ok());
     let drain_time = Duration::from_secs(seconds.unwrap_or(ENVOY_DRAIN_SECONDS).into());

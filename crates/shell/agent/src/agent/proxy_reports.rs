@@ -1,10 +1,13 @@
 //! Reports the status of this agent's proxies to the leader: changes at once, and everything
-//! periodically. An agent without proxies sends nothing.
+//! periodically. An agent without proxies sends nothing. A server also reports the proxies without
+//! an agent whose streams it has held.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use model::{agent::ScopedId, mesh::proxy_status::ProxyStatus};
-use server::{ReportProxies, RpcError};
+use model::{Scope, agent::ScopedId, mesh::proxy_status::ProxyStatus};
+use proxy_config::CatalogProxy;
+use server::{ReportProxies, RpcError, Server};
+use state::{Reader, Store};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Agent;
@@ -22,12 +25,17 @@ const RETRIES: u32 = 5;
 
 /// The statuses that the leader has, without the time of the last acknowledgement, which changes
 /// too often to be worth a report.
-#[derive(Default)]
-struct Sent(BTreeMap<ScopedId, ProxyStatus>);
+struct Sent<K>(BTreeMap<K, ProxyStatus>);
 
-impl Sent {
+impl<K> Default for Sent<K> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
+
+impl<K: Clone + Ord> Sent<K> {
     /// Records the statuses as sent, and returns those that changed.
-    fn replace(&mut self, all: Vec<(ScopedId, ProxyStatus)>) -> Vec<(ScopedId, ProxyStatus)> {
+    fn replace(&mut self, all: Vec<(K, ProxyStatus)>) -> Vec<(K, ProxyStatus)> {
         let previous = std::mem::take(&mut self.0);
         let mut changed = Vec::new();
         for (id, mut status) in all {
@@ -47,6 +55,10 @@ impl Sent {
 
 /// Never returns.
 pub(super) async fn run(agent: &Agent) {
+    tokio::join!(report_local_proxies(agent), report_catalog_proxies(agent));
+}
+
+async fn report_local_proxies(agent: &Agent) {
     let configs = agent.proxy_configs();
     let mut registrations = agent.local().subscribe_to_registrations();
     let mut sent = Sent::default();
@@ -99,6 +111,65 @@ async fn send(
         let node = node.node.clone();
         let report = ReportProxies { partition, node, valid_for, proxies: proxies.collect() };
         Box::pin(agent.cluster().operate(&agent.own_caller(), report)).await?;
+    }
+    Ok(())
+}
+
+async fn report_catalog_proxies(agent: &Agent) {
+    let Some(server) = agent.server() else { return };
+    let configs = agent.proxy_configs();
+    let mut sent = Sent::default();
+    let mut repeat_at = Instant::now();
+    loop {
+        if Instant::now() >= repeat_at {
+            repeat_at = Instant::now() + jittered(MIN_INTERVAL);
+            sent = Sent::default();
+        }
+        let deadline = configs.catalog_status_deadline();
+        let all = configs.catalog_statuses(&|proxy| is_registered(&server.store(), proxy));
+        if let Err(error) = send_streams(server, sent.replace(all)).await {
+            tracing::debug!(%error, "failed to report the status of proxies without an agent; will retry");
+            sent = Sent::default();
+            sleep(jittered(MIN_INTERVAL / RETRIES)).await;
+            continue;
+        }
+        let wake_at = deadline.map_or(repeat_at, |at| at.min(repeat_at));
+        tokio::select! {
+            () = configs.catalog_status_changed() => {}
+            () = sleep_until(wake_at), if !sent.0.is_empty() => {}
+        }
+        sleep(BATCH_DELAY).await;
+    }
+}
+
+/// Compares the ID exactly, as readers of the status do, so that other spellings cannot accumulate.
+fn is_registered(store: &Store, CatalogProxy { partition, node, id }: &CatalogProxy) -> bool {
+    let scope = Scope::local(partition);
+    let found = Reader::new(store).node_with_service(&scope, node, &id.namespace, &id.id);
+    found.is_some_and(|(_, service)| *service.effective_id() == id.id)
+}
+
+async fn send_streams(
+    server: &Server,
+    statuses: Vec<(CatalogProxy, ProxyStatus)>,
+) -> Result<(), RpcError> {
+    for batch in statuses.chunks(ReportProxies::MAX_PROXIES) {
+        let mut reports: Vec<ReportProxies> = Vec::new();
+        for (CatalogProxy { partition, node, id }, status) in batch {
+            let row = (id.namespace.clone(), id.id.clone(), status.clone());
+            match reports.last_mut() {
+                Some(last) if last.partition == *partition && last.node == *node => {
+                    last.proxies.push(row)
+                }
+                _ => reports.push(ReportProxies {
+                    partition: partition.clone(),
+                    node: node.clone(),
+                    valid_for: VALID_INTERVALS * MIN_INTERVAL,
+                    proxies: vec![row],
+                }),
+            }
+        }
+        server.report_streams(reports).await?;
     }
     Ok(())
 }

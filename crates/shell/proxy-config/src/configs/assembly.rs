@@ -13,6 +13,7 @@ use mesh::{
     plan::{Plan, StreamError, Update},
     planner::PlanQuery,
 };
+use model::acl::Authorizer;
 use tokio::time::Instant;
 
 use super::feed::{Feed, FeedId, Subscriber, Topic, Value};
@@ -56,6 +57,27 @@ impl Assembly {
     /// Follows `query` instead of the previous one.
     pub(super) fn set_query(&mut self, query: PlanQuery) {
         self.plan_feed = Some(self.subscriber.subscribe(Topic::Plan(Box::new(query))));
+        self.release_unused();
+    }
+
+    /// Takes the endpoints from the feeds that are shared under these permissions or, with `None`,
+    /// from the token's own. The proxy keeps its endpoints until a new feed has a value.
+    pub(super) fn set_authorizer(&mut self, authorizer: Option<Arc<Authorizer>>) {
+        for (old, new) in self.subscriber.set_authorizer(authorizer) {
+            if let Some((_, parts)) = &mut self.current
+                && parts.remove(&old)
+            {
+                parts.insert(new);
+            }
+            let is_missing = !self.is_current(new) && self.value(new).is_none();
+            if let Some(pending) = &mut self.pending
+                && pending.parts.remove(&old)
+            {
+                pending.parts.insert(new);
+                pending.missing.remove(&old);
+                pending.missing.extend(is_missing.then_some(new));
+            }
+        }
         self.release_unused();
     }
 

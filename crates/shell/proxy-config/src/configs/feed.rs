@@ -13,7 +13,11 @@ use mesh::{
     plan::{Endpoints, EndpointsQuery, Identity, Leaf, Plan, StreamError},
     planner::{PlanQuery, ProxyRef},
 };
-use model::{Caller, Str, acl::fingerprint, intention::Service};
+use model::{
+    Caller, Str,
+    acl::{Authorizer, fingerprint},
+    intention::Service,
+};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
@@ -35,9 +39,16 @@ pub(super) enum Value {
     Leaf(Option<Arc<Leaf>>),
 }
 
-/// The fingerprint of a token, and a topic. Results are filtered by ACLs, so different tokens share
-/// no feed. On a server, they still share the query's cached result.
-type Key = (Str, Topic);
+/// The subscribers that may share a feed, whose value is filtered by ACLs.
+#[derive(Debug, PartialEq, Eq, Hash)]
+enum Audience {
+    /// The fingerprint of a token.
+    Token(Str),
+    /// The address of [`Feed::authorizer`], which cannot be reused while the feed exists.
+    Authorizer(usize),
+}
+
+type Key = (Audience, Topic);
 
 /// All feeds that have a subscriber.
 pub(super) struct Feeds {
@@ -52,6 +63,8 @@ pub(super) struct Feed {
     id: FeedId,
     key: Arc<Key>,
     pub(super) caller: Caller,
+    /// The permissions of a feed that several tokens share. `caller` is then anonymous and unused.
+    pub(super) authorizer: Option<Arc<Authorizer>>,
     /// Cancelled when the last subscriber leaves, or the agent stops.
     pub(super) stop: CancellationToken,
     value: Mutex<Option<Value>>,
@@ -75,6 +88,8 @@ pub(super) struct Subscriber {
     feeds: Arc<Feeds>,
     caller: Caller,
     token: Str,
+    /// The token's current permissions, if its endpoints may be shared with other tokens.
+    authorizer: Option<Arc<Authorizer>>,
     inbox: Arc<Inbox>,
     subscribed: BTreeMap<FeedId, Arc<Feed>>,
 }
@@ -99,7 +114,15 @@ impl Feeds {
         };
         let id = self.next_id();
         let feeds = Arc::clone(self);
-        Subscriber { id, feeds, caller, token, inbox: Arc::default(), subscribed: BTreeMap::new() }
+        Subscriber {
+            id,
+            feeds,
+            caller,
+            token,
+            authorizer: None,
+            inbox: Arc::default(),
+            subscribed: BTreeMap::new(),
+        }
     }
 
     /// Returns `true` if a proxy that is configured by flags is receiving a plan for `service`.
@@ -180,7 +203,13 @@ impl Subscriber {
     /// Subscribes to a topic, unless it is subscribed already. A new plan counts as changed;
     /// the values of its parts are read with it.
     pub(super) fn subscribe(&mut self, topic: Topic) -> FeedId {
-        let key = Arc::new((self.token.clone(), topic));
+        // A plan or a private key is always read with the proxy's own token.
+        let authorizer = self.authorizer.clone().filter(|_| matches!(topic, Topic::Endpoints(_)));
+        let (audience, caller) = match &authorizer {
+            Some(shared) => (Audience::Authorizer(Arc::as_ptr(shared).addr()), Caller::ANONYMOUS),
+            None => (Audience::Token(self.token.clone()), self.caller.clone()),
+        };
+        let key = Arc::new((audience, topic));
         let mut by_key = self.feeds.by_key.lock();
         let mut is_new = false;
         let feed = Arc::clone(by_key.entry(Arc::clone(&key)).or_insert_with(|| {
@@ -188,7 +217,8 @@ impl Subscriber {
             Arc::new(Feed {
                 id: self.feeds.next_id(),
                 key,
-                caller: self.caller.clone(),
+                caller,
+                authorizer,
                 stop: self.feeds.stopping.child_token(),
                 value: Mutex::default(),
                 is_failing: AtomicBool::new(false),
@@ -211,6 +241,24 @@ impl Subscriber {
         let id = feed.id;
         self.subscribed.insert(id, feed);
         id
+    }
+
+    /// Subscribes to the same endpoints with other permissions. Returns the ID of each replaced
+    /// feed with that of its replacement, which counts as changed.
+    pub(super) fn set_authorizer(
+        &mut self,
+        authorizer: Option<Arc<Authorizer>>,
+    ) -> Vec<(FeedId, FeedId)> {
+        self.authorizer = authorizer;
+        let mut replaced = Vec::new();
+        for (old, feed) in self.subscribed.clone() {
+            let new = self.subscribe(feed.topic().clone());
+            if new != old {
+                self.inbox.changed.lock().insert(new);
+                replaced.push((old, new));
+            }
+        }
+        replaced
     }
 
     /// Ends the subscriptions for which `is_needed` returns `false`.

@@ -178,7 +178,11 @@ impl Cursor {
         feed: &Feed,
         query: &Q,
     ) -> Result<Q::Output, RpcError> {
-        match cluster.query(&feed.caller, query, self.options).await {
+        let reading = match &feed.authorizer {
+            Some(authorizer) => cluster.query_with(authorizer, query.erased(), self.options),
+            None => cluster.query_any(&feed.caller, query.erased(), self.options),
+        };
+        match reading.await.and_then(|read| read.downcast::<Q::Output>()) {
             Ok(read) => {
                 // Stale reads stay blocked through an election.
                 let consistency = Consistency::Stale;

@@ -1,9 +1,12 @@
-//! The status of each local proxy, and the check that fails while its configuration is broken.
+//! The status of each proxy, and the check that fails while its configuration is broken.
 //!
 //! A TCP check passes as long as the proxy listens, whatever it does with the connections. A
 //! problem is therefore published as a check of its own. It outlasts the stream that found it, and
 //! is cleared when a proxy has applied a sound configuration. Only a token that has received the
 //! proxy's configuration can affect either the status or the check.
+//!
+//! A proxy of another node gets no check, because a controller owns its rows in the catalog. Its
+//! problem is only a part of its status.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +20,7 @@ use mesh::plan::{
     Update,
 };
 use model::{
-    Str,
+    CheckStatus, Str,
     agent::ScopedId,
     mesh::proxy_status::{ConfigState, LastRejection, ProxyStatus},
 };
@@ -29,7 +32,10 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use troubleshoot::proxies::upstreams::Upstream;
 
-use super::progress::Progress;
+use super::{
+    progress::Progress,
+    proxy_key::{CatalogProxy, ProxyKey},
+};
 use crate::{registry::ProxyRegistry, wall_clock::now};
 
 /// Time for which a built-in proxy may reconnect with a rotated token before its check fails. It
@@ -56,7 +62,7 @@ pub(super) struct StatusBoard {
 
 #[derive(Debug, Default)]
 struct Records {
-    by_proxy: BTreeMap<ScopedId, Record>,
+    by_proxy: BTreeMap<ProxyKey, Record>,
     /// Size at which the records of deregistered proxies are next removed.
     prune_at: usize,
 }
@@ -67,6 +73,8 @@ struct Record {
     /// The stream that may write the record while it is connected. During a hot restart of Envoy,
     /// that is the newer one.
     stream: u64,
+    /// Fingerprint of that stream's token.
+    token: Str,
     /// The connected streams. The newest one describes the proxy.
     streams: BTreeMap<u64, Box<Progress>>,
     /// Set from the rejection of the proxy's token until a stream is authorized.
@@ -87,7 +95,7 @@ struct Rotation {
 #[derive(Debug)]
 pub(super) struct Reporter {
     board: Arc<StatusBoard>,
-    proxy: ScopedId,
+    proxy: ProxyKey,
     stream: u64,
     /// Fingerprint of the stream's token.
     token: Str,
@@ -126,7 +134,8 @@ impl StatusBoard {
     }
 
     pub(super) fn get(&self, proxy: &ScopedId) -> ProxyStatus {
-        let status = self.records.lock().by_proxy.get(proxy).map(Record::describe);
+        let key = ProxyKey::Local(proxy.clone());
+        let status = self.records.lock().by_proxy.get(&key).map(Record::describe);
         ProxyStatus {
             problem: self.local.proxy_problem(proxy),
             problem_is_critical: self.local.is_proxy_broken(proxy),
@@ -135,8 +144,23 @@ impl StatusBoard {
         }
     }
 
+    pub(super) fn list_catalog_proxies(
+        &self,
+        is_registered: &dyn Fn(&CatalogProxy) -> bool,
+    ) -> Vec<(CatalogProxy, ProxyStatus)> {
+        let mut list = Vec::new();
+        self.records.lock().by_proxy.retain(|key, record| {
+            let ProxyKey::Catalog(proxy) = key else { return true };
+            let exists = !record.streams.is_empty() || is_registered(proxy);
+            list.extend(exists.then(|| (proxy.clone(), record.describe().truncated())));
+            exists
+        });
+        list
+    }
+
     pub(super) fn upstreams(&self, proxy: &ScopedId) -> Option<Vec<Upstream>> {
-        self.records.lock().by_proxy.get(proxy)?.streams.last_key_value()?.1.upstreams()
+        let key = ProxyKey::Local(proxy.clone());
+        self.records.lock().by_proxy.get(&key)?.streams.last_key_value()?.1.upstreams()
     }
 
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
@@ -148,7 +172,9 @@ impl StatusBoard {
     /// Returns `false` if the acknowledgement belongs to no connected stream of the proxy.
     pub(super) fn acknowledge(&self, proxy: &ScopedId, ack: Acknowledgement) -> bool {
         let mut records = self.records.lock();
-        let Some(record) = records.by_proxy.get_mut(proxy) else { return false };
+        let Some(record) = records.by_proxy.get_mut(&ProxyKey::Local(proxy.clone())) else {
+            return false;
+        };
         if !record.streams.values_mut().any(|stream| stream.acknowledge(&ack, Instant::now())) {
             return false;
         }
@@ -162,9 +188,30 @@ impl StatusBoard {
         true
     }
 
-    fn set_problem(&self, proxy: &ScopedId, problem: Option<Outcome>) {
+    fn is_deregistered(&self, proxy: &ProxyKey) -> bool {
+        matches!(proxy, ProxyKey::Local(id) if !self.local.has_proxy(id))
+    }
+
+    /// Returns `true` if `token` was the last to receive the proxy's configuration. For a local
+    /// proxy, that is also known after a restart.
+    fn is_proxy_token(&self, proxy: &ProxyKey, record: Option<&Record>, token: &Str) -> bool {
+        match proxy {
+            ProxyKey::Local(id) => self.local.is_proxy_token(id, token),
+            ProxyKey::Catalog(_) => record.is_some_and(|record| record.token == *token),
+        }
+    }
+
+    fn set_problem(&self, proxy: &ProxyKey, status: &mut ProxyStatus, problem: Option<Outcome>) {
         let output = problem.as_ref().map(|problem| problem.output.clone());
-        match (self.local.set_proxy_problem(proxy, problem), output) {
+        let has_changed = match proxy {
+            ProxyKey::Local(id) => self.local.set_proxy_problem(id, problem),
+            ProxyKey::Catalog(_) => {
+                status.problem_is_critical =
+                    problem.is_some_and(|it| it.status == CheckStatus::Critical);
+                std::mem::replace(&mut status.problem, output.clone()) != output
+            }
+        };
+        match (has_changed, output) {
             (true, Some(output)) => tracing::error!(%proxy, "{output}"),
             (true, None) => {
                 tracing::info!(%proxy, "the proxy's configuration works again")
@@ -179,7 +226,7 @@ impl StatusBoard {
 
     pub(super) fn reporter(
         self: &Arc<Self>,
-        proxy: ScopedId,
+        proxy: ProxyKey,
         stream: u64,
         token: Str,
         software: String,
@@ -208,7 +255,7 @@ impl Reporter {
         if !std::mem::replace(&mut self.is_authorized, true) {
             let mut records = self.board.records.lock();
             if records.by_proxy.len() >= records.prune_at {
-                records.by_proxy.retain(|proxy, _| self.board.local.has_proxy(proxy));
+                records.by_proxy.retain(|proxy, _| !self.board.is_deregistered(proxy));
                 records.prune_at = 2 * records.by_proxy.len() + 16;
             }
             let record = records.by_proxy.entry(self.proxy.clone()).or_default();
@@ -255,20 +302,34 @@ impl Reporter {
         });
         let problems = [unsigned, self.closed.clone(), failure].into_iter().flatten();
         let worst = problems.max_by_key(|problem| problem.status);
-        self.edit(|_| self.board.set_problem(&self.proxy, worst));
-        if std::mem::take(&mut self.may_start_listening) {
-            self.board.local.check_proxy_now(&self.proxy);
+        self.edit(|status| self.board.set_problem(&self.proxy, status, worst));
+        if std::mem::take(&mut self.may_start_listening)
+            && let ProxyKey::Local(id) = &self.proxy
+        {
+            self.board.local.check_proxy_now(id);
         }
+    }
+
+    pub(super) fn is_critical(&self) -> bool {
+        if let ProxyKey::Local(id) = &self.proxy {
+            return self.board.local.is_proxy_broken(id);
+        }
+        let records = self.board.records.lock();
+        records.by_proxy.get(&self.proxy).is_some_and(|record| record.status.problem_is_critical)
     }
 
     /// Records the error that ends the stream.
     pub(super) fn end(&mut self, error: &StreamError) {
         let mut records = self.board.records.lock();
         if let StreamError::NotRegistered(_) = error {
-            if !self.board.local.has_proxy(&self.proxy) {
+            if self.board.is_deregistered(&self.proxy) {
                 records.by_proxy.remove(&self.proxy);
             }
-        } else if self.board.local.is_proxy_token(&self.proxy, &self.token) {
+        } else if self.board.is_proxy_token(
+            &self.proxy,
+            records.by_proxy.get(&self.proxy),
+            &self.token,
+        ) {
             let record = records.by_proxy.entry(self.proxy.clone()).or_default();
             record.streams.remove(&self.stream);
             record.is_denied = true;
@@ -284,8 +345,9 @@ impl Reporter {
                     self.publish_after_grace(problem);
                 }
                 Some(rotation) if !rotation.has_retried => rotation.has_retried = true,
-                _ => self.board.set_problem(&self.proxy, Some(problem)),
+                _ => self.board.set_problem(&self.proxy, &mut record.status, Some(problem)),
             }
+            self.board.changed.notify_one();
         }
         self.is_authorized = false;
     }
@@ -337,9 +399,9 @@ impl Reporter {
             let mut records = board.records.lock();
             if let Some(record) = records.by_proxy.get_mut(&proxy)
                 && record.rotation.take_if(|rotation| rotation.stream == stream).is_some()
-                && board.local.is_proxy_token(&proxy, &token)
+                && board.is_proxy_token(&proxy, Some(&*record), &token)
             {
-                board.set_problem(&proxy, Some(problem));
+                board.set_problem(&proxy, &mut record.status, Some(problem));
                 board.changed.notify_one();
             }
         });
@@ -362,7 +424,10 @@ impl Reporter {
     }
 
     fn take_over(&self, record: &mut Record) {
-        self.board.local.set_proxy_token(&self.proxy, &self.token);
+        if let ProxyKey::Local(id) = &self.proxy {
+            self.board.local.set_proxy_token(id, &self.token);
+        }
+        record.token.clone_from(&self.token);
         record.stream = self.stream;
         record.is_denied = false;
         record.rotation = None;

@@ -7,8 +7,8 @@ use mesh::{
     plan::{StreamError, Update},
     planner::{Implementation, PlanQuery, ProxyRef},
 };
-use model::{Caller, agent::ScopedId, mesh::proxy_status::ConfigState};
-use server::{ReadOptions, RpcError};
+use model::{Caller, Str, agent::ScopedId, mesh::proxy_status::ConfigState};
+use server::{Identity, ReadOptions, RpcError};
 use tokio::{
     sync::watch::Receiver,
     time::{Instant, sleep_until},
@@ -17,6 +17,7 @@ use tokio::{
 use super::{
     ProxyConfigs,
     assembly::Assembly,
+    proxy_key::{CatalogProxy, ProxyKey},
     status::{Delivery, Reporter},
 };
 
@@ -27,9 +28,11 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(300);
 /// The origin of a proxy's definition.
 #[derive(Clone, Debug)]
 pub enum ProxySource {
-    /// A proxy that is registered with this agent. Only such a proxy has a status and checks.
+    /// A proxy that is registered with this agent. Only such a proxy has checks.
     Local(ScopedId),
-    /// A proxy in the catalog, or one that supplies its own definition.
+    /// A proxy of another node. It has a status if this agent is a server.
+    Catalog(CatalogProxy),
+    /// A proxy that supplies its own definition.
     Other(Box<ProxyRef>),
 }
 
@@ -39,6 +42,7 @@ pub struct ConfigWatch {
     configs: ProxyConfigs,
     source: ProxySource,
     implementation: Implementation,
+    envoy_version: Option<Str>,
     assembly: Assembly,
     /// Set if the query must be derived again from the registration and the agent's settings.
     is_query_outdated: bool,
@@ -47,6 +51,8 @@ pub struct ConfigWatch {
     config: Receiver<Arc<AgentConfig>>,
     /// A server that restarts with another default wakes no blocked read, because no index changes.
     servers_deny: Receiver<bool>,
+    /// The resolved token, on a server. Shared feeds do not check it.
+    identity: Option<Arc<Identity>>,
     reporter: Option<Reporter>,
     warn_at: Option<Instant>,
     /// Set once the configuration has been incomplete for [`SLOW_ASSEMBLY`].
@@ -63,23 +69,28 @@ impl ProxyConfigs {
         software: String,
     ) -> ConfigWatch {
         let subscriber = self.shared.feeds.subscriber(caller);
-        let reporter = match &source {
-            ProxySource::Local(id) => {
-                let stream = subscriber.id();
-                let token = subscriber.token().clone();
-                Some(self.shared.statuses.reporter(id.clone(), stream, token, software))
+        let envoy_version = software.strip_prefix("envoy ").map(Str::from);
+        let status = match &source {
+            ProxySource::Local(id) => Some((&self.shared.statuses, ProxyKey::Local(id.clone()))),
+            ProxySource::Catalog(proxy) if self.shared.is_server => {
+                Some((&self.shared.catalog_statuses, ProxyKey::Catalog(proxy.clone())))
             }
-            ProxySource::Other(_) => None,
+            ProxySource::Catalog(_) | ProxySource::Other(_) => None,
         };
+        let reporter = status.map(|(board, proxy)| {
+            board.reporter(proxy, subscriber.id(), subscriber.token().clone(), software)
+        });
         ConfigWatch {
             configs: self.clone(),
             source,
             implementation,
+            envoy_version,
             assembly: Assembly::new(subscriber),
             is_query_outdated: true,
             registration: None,
             config: self.shared.config.clone(),
             servers_deny: self.shared.servers_deny.clone(),
+            identity: None,
             reporter,
             warn_at: None,
             is_slow: false,
@@ -132,9 +143,9 @@ impl ConfigWatch {
         }
     }
 
-    /// Returns `true` if the proxy's configuration check is critical.
+    /// Returns `true` if the proxy's configuration has a critical problem.
     pub(crate) fn is_critical(&self) -> bool {
-        matches!(&self.source, ProxySource::Local(id) if self.configs.shared.local.is_proxy_broken(id))
+        self.reporter.as_ref().is_some_and(Reporter::is_critical)
     }
 
     /// Makes the status follow the acknowledgements that name `key`. Call it before
@@ -182,6 +193,7 @@ impl ConfigWatch {
                 }
                 self.is_query_outdated = false;
             }
+            self.follow_permissions();
             let now = Instant::now();
             if let Some(update) = self.assembly.collect(now)? {
                 return Ok(update);
@@ -198,7 +210,14 @@ impl ConfigWatch {
                     None => pending().await,
                 }
             };
+            let token_changed = async {
+                match &self.identity {
+                    Some(identity) => identity.changed().await,
+                    None => pending().await,
+                }
+            };
             self.is_query_outdated = tokio::select! {
+                () = token_changed => false,
                 () = self.assembly.subscriber().changed() => false,
                 () = registration_changed => true,
                 Ok(()) = self.config.changed() => true,
@@ -208,10 +227,24 @@ impl ConfigWatch {
         }
     }
 
+    /// Leaves the shared feeds whose permissions the token no longer has. A client agent shares
+    /// none, because its copy of a token may be outdated.
+    fn follow_permissions(&mut self) {
+        let shared = &self.configs.shared;
+        if !shared.is_server || self.identity.as_ref().is_some_and(|it| it.is_current()) {
+            return;
+        }
+        // The plan's feed decides whether an unknown token ends the stream.
+        self.identity = shared.cluster.identify(self.assembly.subscriber().caller()).ok();
+        self.assembly
+            .set_authorizer(self.identity.as_ref().and_then(|it| it.authorizer().cloned()));
+    }
+
     fn query(&mut self) -> Result<PlanQuery, StreamError> {
         let shared = &self.configs.shared;
         let proxy = match &self.source {
             ProxySource::Other(proxy) => ProxyRef::clone(proxy),
+            ProxySource::Catalog(proxy) => proxy.to_ref(),
             ProxySource::Local(id) => {
                 let node = shared.local.node();
                 let found = shared.local.watch_proxy(id).ok_or_else(|| {
@@ -224,7 +257,11 @@ impl ConfigWatch {
                 ProxyRef::local(node, &found.service, found.exposed_checks)
             }
         };
-        Ok(PlanQuery { implementation: self.implementation, ..self.configs.plan_query(proxy) })
+        Ok(PlanQuery {
+            implementation: self.implementation,
+            envoy_version: self.envoy_version.clone(),
+            ..self.configs.plan_query(proxy)
+        })
     }
 
     /// Logs the missing part of a configuration that stays incomplete.
@@ -235,6 +272,7 @@ impl ConfigWatch {
             (self.warn_at, self.is_slow) = (Some(now + WARNING_INTERVAL), true);
             let proxy = match &self.source {
                 ProxySource::Local(id) => id.to_string(),
+                ProxySource::Catalog(proxy) => proxy.to_string(),
                 ProxySource::Other(_) => "(not registered with this agent)".into(),
             };
             let awaited = self.assembly.awaited();

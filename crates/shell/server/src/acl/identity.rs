@@ -66,6 +66,11 @@ impl Identity {
         }
     }
 
+    /// Creates an identity without a token, whose permissions never change.
+    pub(crate) fn with_authorizer(authorizer: &Arc<Authorizer>) -> Self {
+        Self { authorizer: Some(Arc::clone(authorizer)), ..Self::unrestricted() }
+    }
+
     pub(crate) fn into_unresolved(self) -> Self {
         Self { accessor: UNRESOLVED_ACCESSOR.into(), ..self }
     }
@@ -129,7 +134,8 @@ impl Identity {
     }
 
     /// Returns the authorizer to filter results with; `None` if the caller is unrestricted.
-    pub(crate) const fn authorizer(&self) -> Option<&Arc<Authorizer>> {
+    /// Tokens with the same policies share one.
+    pub const fn authorizer(&self) -> Option<&Arc<Authorizer>> {
         self.authorizer.as_ref()
     }
 
@@ -168,7 +174,7 @@ impl Identity {
     }
 
     /// Returns `true` if the token has neither changed nor expired since it was resolved.
-    pub(crate) fn is_current(&self) -> bool {
+    pub fn is_current(&self) -> bool {
         let has_changed = self.registration.as_ref().is_some_and(Registration::has_changed);
         // The wall clock may have been stepped past the expiry since the deadline was calculated.
         let is_expired = || {

@@ -115,6 +115,18 @@ impl Table {
         .collect()
     }
 
+    /// Like [`Self::insert`], but keeps another reporter's valid row if its stream is open and this
+    /// one is not, or is newer. The clocks of two servers thus matter only in a tie.
+    pub(super) fn offer(&mut self, row: Row, now: Instant) -> bool {
+        let rank = |status: &ProxyStatus| (status.connected, status.connected_at);
+        let is_superseded = self.get(&row.key, now).is_some_and(|known| {
+            !known.is_expired
+                && known.status.server != row.status.server
+                && rank(&known.status) > rank(&row.status)
+        });
+        !is_superseded && self.insert(row, now)
+    }
+
     /// Replaces a proxy's row. Returns `false` if it only repeats a status that was still valid.
     pub(super) fn insert(&mut self, row: Row, now: Instant) -> bool {
         self.sequence += 1;
@@ -210,6 +222,34 @@ mod tests {
         assert!(follower.get(&key("node", 0), later + 6 * SECOND).unwrap().is_expired);
         leader.insert(row(7, "b"), later);
         assert_eq!(leader.rows_after(cursor, later).0.len(), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_newest_open_stream_describes_a_proxy_that_moves() {
+        let mut table = Table::default();
+        let start = rt::now();
+        for (server, connected, opened_at, seconds, expected) in [
+            (Some("a"), true, 1, 0, "a"),
+            (Some("b"), true, 2, 1, "b"),
+            (Some("a"), true, 1, 2, "b"),
+            (Some("a"), false, 9, 3, "b"),
+            (None, false, 0, 4, "b"),
+            (Some("b"), false, 2, 5, "b"),
+            (Some("a"), false, 1, 6, "b"),
+            (Some("c"), true, 0, 7, "c"),
+            (Some("a"), false, 1, 38, "a"),
+        ] {
+            let status = ProxyStatus {
+                server: server.map(String::from),
+                connected,
+                connected_at: Some(Timestamp(opened_at)),
+                ..ProxyStatus::default()
+            };
+            let now = start + SECOND * seconds;
+            table.offer(Row { status: Arc::new(status), ..row(1, "") }, now);
+            let known = table.get(&key("node", 1), now).unwrap().status;
+            assert_eq!(known.server.as_deref(), Some(expected), "after {seconds} s");
+        }
     }
 
     #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! Tests of the configuration check of a proxy whose token is rejected.
+//! Tests of the status and the check of a proxy whose token is rejected.
 
 use model::{Node, mesh::proxy_status::WithdrawnProxy};
 
@@ -64,14 +64,14 @@ fn rejected() -> StreamError {
 fn after_revocation(software: &str) -> Arc<StatusBoard> {
     let registry = Arc::new(OneProxy::default());
     let board = Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
-    let mut stream = board.reporter(id(), 1, "old".into(), software.into());
+    let mut stream = board.reporter(ProxyKey::Local(id()), 1, "old".into(), software.into());
     stream.observe(&Update::default());
     stream.end(&rejected());
     board
 }
 
 fn reconnect(board: &Arc<StatusBoard>, stream: u64, token: &str) -> Reporter {
-    board.reporter(id(), stream, token.into(), ProxyStatus::BUILT_IN.into())
+    board.reporter(ProxyKey::Local(id()), stream, token.into(), ProxyStatus::BUILT_IN.into())
 }
 
 async fn outlast_grace(board: &StatusBoard) {
@@ -106,4 +106,38 @@ async fn check_fails_after_the_grace_period_if_no_stream_is_authorized() {
     reconnect(&board, 2, "invalid").end(&rejected());
     outlast_grace(&board).await;
     assert!(board.get(&id()).problem_is_critical);
+}
+
+#[tokio::test(start_paused = true)]
+async fn proxy_of_another_node_has_a_status_but_no_check() {
+    let registry = Arc::new(OneProxy::default());
+    let board = Arc::new(StatusBoard::new(registry, TaskTracker::new(), CancellationToken::new()));
+    let open = |stream, token: &str| {
+        let proxy = ProxyKey::Catalog(CatalogProxy::new("default", "virtual", id()));
+        board.reporter(proxy, stream, token.into(), "envoy".into())
+    };
+    let status = |is_registered: bool| {
+        let (_, status) = board.list_catalog_proxies(&|_| is_registered).pop()?;
+        Some((status.state, status.problem_is_critical))
+    };
+    open(1, "other").end(&rejected());
+    assert_eq!(status(true), None);
+
+    let mut stream = open(2, "own");
+    stream.observe(&Update::default());
+    stream.set_state(ConfigState::Current);
+    open(3, "other").end(&rejected());
+    assert_eq!(status(false), Some((ConfigState::Current, false)));
+    drop(stream);
+    assert_eq!(status(true), Some((ConfigState::Disconnected, false)));
+    open(4, "own").end(&rejected());
+    assert_eq!(status(true), Some((ConfigState::Denied, true)));
+    assert_eq!(board.get(&id()), ProxyStatus::default(), "a local proxy has the same ID");
+
+    let mut stream = open(5, "new");
+    stream.observe(&Update::default());
+    stream.report(Delivery::Applied);
+    drop(stream);
+    assert_eq!(status(true), Some((ConfigState::Disconnected, false)));
+    assert_eq!([status(false), status(true)], [None, None]);
 }

@@ -204,6 +204,7 @@ async fn server_methods_reject_a_caller_without_the_secret() {
             crate::read::barrier::READ_INDEX,
             crate::archives::SETTLE,
             crate::proxy_status::CHANGES_METHOD,
+            crate::proxy_status::STREAMS_METHOD,
             crate::peers::RPC_PREFIX,
         ] {
             let result = links.rpc.call(address, Lane::Request, method, Default::default()).await;
