@@ -2,7 +2,12 @@
 //!
 //! This module admits a stream: it reads the token and the first request, which names the proxy.
 //! [`AdsStream`] then serves it.
+//!
+//! A proxy without an agent can use any server. Its stream is therefore served only by a server
+//! that is current, and ends when the server leaves, loses its leader or is overloaded.
 
+pub(crate) mod balancer;
+mod codec;
 pub(crate) mod exposure;
 mod node;
 
@@ -22,39 +27,40 @@ use futures_util::{
     future::BoxFuture,
     stream::{BoxStream, poll_fn},
 };
-use mesh::planner::{Implementation, ProxyRef};
+use mesh::planner::Implementation;
 use metrics::Metrics;
 use model::{Scope, Secret, acl::ANONYMOUS_SECRET};
-use proxy_config::{AdsStream, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource};
-use server::{ClusterClient, ReadOptions};
+use proxy_config::{AdsStream, CatalogProxy, EnvoyProxy, ProxyConfigs, ProxyRegistry, ProxySource};
+use server::{ReadOptions, Server};
 use state::query::NodeServices;
 use throttle::KeyedLogThrottle;
 use tokio::{
     sync::{mpsc, oneshot},
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{Request, Response, Status, Streaming, body::Body, server::NamedService};
-use tonic_prost::ProstCodec;
 use xds::{
     bootstrap::CREDENTIAL_KEY,
     proto::{DeltaDiscoveryRequest, DeltaDiscoveryResponse},
 };
 
-use self::node::ConnectedProxy;
+use self::{
+    balancer::{BalancedStream, Balancer, DRAIN_INTERVAL},
+    codec::AdsCodec,
+    node::ConnectedProxy,
+};
 use crate::{
-    agent_tokens::AgentTokens,
     local::Local,
     net::{
         connections::Connections,
-        grpc::{GrpcClient, limits::CallPermit},
+        grpc::admission::{Admission, GrpcCall},
     },
     xds_access::XdsAccess,
 };
 
 const DELTA_PATH: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
-const TOKEN_KEY: &str = "x-consul-token";
 /// Maximum size of a request, in bytes. After a reconnection, a request lists every resource of
 /// its type.
 const MAX_REQUEST_BYTES: usize = 4 << 20;
@@ -80,13 +86,13 @@ pub(crate) struct AdsContext {
     pub(crate) configs: ProxyConfigs,
     pub(crate) access: Arc<XdsAccess>,
     pub(crate) local: Local,
-    pub(crate) tokens: AgentTokens,
+    pub(crate) admission: Admission,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) counts: Arc<StreamCounts>,
     pub(crate) opening: Connections,
     pub(crate) is_connect_enabled: bool,
     pub(crate) has_acls: bool,
-    pub(crate) cluster: ClusterClient,
+    pub(crate) server: Option<Server>,
     /// Limits the warnings about streams, because Envoy reconnects every second or two.
     pub(crate) warnings: KeyedLogThrottle,
     /// Time after which an Envoy that has not answered a response is reported.
@@ -95,17 +101,28 @@ pub(crate) struct AdsContext {
     pub(crate) stopping: CancellationToken,
 }
 
-/// The numbers of open streams, for metrics.
+/// The numbers of open streams, for metrics and balancing.
 #[derive(Debug, Default)]
 pub(crate) struct StreamCounts {
     pub(crate) all: AtomicUsize,
     /// Streams without a token, and all streams if ACLs are disabled.
     pub(crate) unauthenticated: AtomicUsize,
+    /// Number of servers among which streams are balanced; 0 if balancing is disabled.
+    pub(crate) servers: AtomicUsize,
+    balancer: Balancer,
 }
 
 impl AdsService {
     pub(crate) fn new(context: AdsContext) -> Self {
         Self(Arc::new(context))
+    }
+
+    pub(crate) fn start_balancing(&self, is_enabled: bool) {
+        let Some(server) = self.0.server.clone().filter(|_| is_enabled) else { return };
+        let context = Arc::clone(&self.0);
+        self.0.tasks.spawn(async move {
+            context.stopping.run_until_cancelled(context.balance(&server)).await;
+        });
     }
 }
 
@@ -130,9 +147,8 @@ impl tower::Service<http::Request<Body>> for AdsService {
                 return Ok(Status::unimplemented(text).into_http());
             }
             let open = tower::service_fn(move |request| Arc::clone(&context).open(request).boxed());
-            let codec = ProstCodec::<DeltaDiscoveryResponse, DeltaDiscoveryRequest>::default();
             let mut grpc =
-                tonic::server::Grpc::new(codec).max_decoding_message_size(MAX_REQUEST_BYTES);
+                tonic::server::Grpc::new(AdsCodec).max_decoding_message_size(MAX_REQUEST_BYTES);
             Ok(grpc.streaming(open, request).await)
         })
     }
@@ -150,21 +166,9 @@ impl AdsContext {
             ));
         }
         let (metadata, extensions, mut requests) = request.into_parts();
-        let client = extensions.get::<GrpcClient>();
-        // Peers reach that endpoint, also through mesh gateways, and need no client certificate.
-        let client = client.filter(|client| !client.has_peering_certificate);
-        let client = client.ok_or_else(|| {
-            Status::failed_precondition(
-                "xDS is not served with the peering certificate; set tls.grpc.cert_file in the \
-                 agent's configuration, or use ports.grpc",
-            )
-        })?;
-        let token = metadata.get(TOKEN_KEY).map(|value| value.to_str()).transpose();
-        let token = token.map_err(|_| Status::unauthenticated("the ACL token is not ASCII"))?;
-        let token = token.filter(|token| !token.is_empty());
+        let GrpcCall { client, permit, token } = GrpcCall::admit("xDS", &metadata, &extensions)?;
         let is_unauthenticated = !self.has_acls
-            || token.is_none_or(|token| token.eq_ignore_ascii_case(ANONYMOUS_SECRET));
-        let token = token.map(|token| Secret::new(token.into()));
+            || token.as_ref().is_none_or(|it| it.expose().eq_ignore_ascii_case(ANONYMOUS_SECRET));
         let opening =
             self.opening.try_acquire(client.ip, MAX_OPENING_STREAMS).ok_or_else(|| {
                 Status::resource_exhausted(
@@ -172,8 +176,6 @@ impl AdsContext {
                 )
             })?;
         let mut first = first_request(&mut requests).await?;
-        let permit = extensions.get::<Arc<CallPermit>>().cloned();
-        let permit = permit.ok_or_else(|| Status::internal("the call has no permit"))?;
         let names = first.resource_names_subscribe.len()
             + first.resource_names_unsubscribe.len()
             + first.initial_resource_versions.len();
@@ -181,6 +183,7 @@ impl AdsContext {
         let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
             self.warn(&format!("xDS stream rejected: {}", status.message()))
         })?;
+        let balanced = self.admit_movable(&proxy.source).await?;
         if is_unauthenticated && !client.is_local && !client.is_verified {
             let credential = metadata.get(CREDENTIAL_KEY).and_then(|value| value.to_str().ok());
             let credential = credential.map(|text| Secret::new(text.to_owned()));
@@ -195,7 +198,7 @@ impl AdsContext {
             self.stopping.run_until_cancelled(timeout(REGISTRATION_TIMEOUT, registered)).await;
         }
         let watch = self.configs.watch(
-            self.tokens.caller(token),
+            self.admission.tokens.caller(token),
             proxy.source.clone(),
             Implementation::Envoy,
             proxy.software.clone(),
@@ -217,18 +220,59 @@ impl AdsContext {
             counters().for_each(|counter| _ = counter.fetch_add(1, Relaxed));
             let on_authorized = || permit.mark_authorized();
             let running = stream.run(first, &on_authorized);
-            let ended = context.stopping.run_until_cancelled(running).await;
+            let status = tokio::select! {
+                biased;
+                () = context.stopping.cancelled() => {
+                    Some(Status::unavailable("the agent is shutting down"))
+                }
+                status = context.moved(balanced.as_ref()) => Some(status),
+                status = running => status.inspect(|status| {
+                    context.warn(&format!("xDS stream of proxy {id} ended: {}", status.message()));
+                }),
+            };
             counters().for_each(|counter| _ = counter.fetch_sub(1, Relaxed));
-            if let Some(Some(status)) = &ended {
-                context.warn(&format!("xDS stream of proxy {id} ended: {}", status.message()));
-            }
-            let stopping = || Some(Status::unavailable("the agent is shutting down"));
             // The client may have disconnected.
-            let _ = end.send(ended.unwrap_or_else(stopping));
+            let _ = end.send(status);
         });
         let responses = poll_fn(move |cx| responses.poll_recv(cx)).map(|response| Ok(*response));
         let status = status.into_stream().filter_map(|status| async { status.ok()?.map(Err) });
         Ok(Response::new(responses.chain(status).boxed()))
+    }
+
+    /// Decides on a stream that another server could serve. Returns `None` for any other stream.
+    async fn admit_movable(&self, source: &ProxySource) -> Result<Option<BalancedStream>, Status> {
+        let (ProxySource::Catalog(proxy), Some(_)) = (source, &self.server) else {
+            return Ok(None);
+        };
+        self.admission.availability.check()?;
+        // The previous server may have sent newer intentions than this one has.
+        self.admission.cluster.wait_ready().await.map_err(|error| {
+            Status::unavailable(format!("this server may be outdated: {error}; try another server"))
+        })?;
+        self.counts.balancer.admit(proxy, Instant::now()).map(Some)
+    }
+
+    /// Waits until a stream belongs on another server. Envoy keeps its configuration meanwhile.
+    async fn moved(&self, stream: Option<&BalancedStream>) -> Status {
+        let Some(stream) = stream else { return std::future::pending().await };
+        tokio::select! {
+            status = self.admission.availability.ended() => status,
+            status = stream.drained() => status,
+        }
+    }
+
+    /// Never returns.
+    async fn balance(&self, server: &Server) {
+        let healthy = self.admission.availability.servers();
+        loop {
+            let servers = healthy.borrow().len().max(1);
+            self.counts.servers.store(servers, Relaxed);
+            let usage = || server.store().usage();
+            for _ in 0..self.counts.balancer.drain(servers, usage, Instant::now()) {
+                self.metrics.count("xds.server.streamDrained");
+            }
+            sleep(DRAIN_INTERVAL).await;
+        }
     }
 
     fn warn(&self, message: &str) {
@@ -264,17 +308,18 @@ impl AdsContext {
     async fn registered_address(&self, source: &ProxySource) -> Option<IpAddr> {
         let address = match source {
             ProxySource::Local(id) => self.local.service(&id.namespace, &id.id)?.address,
-            ProxySource::Other(proxy) => {
-                let ProxyRef::Registered { tenancy, node, id } = &**proxy else { return None };
+            ProxySource::Other(_) => return None,
+            ProxySource::Catalog(CatalogProxy { partition, node, id }) => {
                 let query = NodeServices {
-                    scope: Scope::local(&tenancy.partition),
-                    namespace: tenancy.namespace.clone(),
+                    scope: Scope::local(partition),
+                    namespace: id.namespace.clone(),
                     node: node.clone(),
                 };
-                let caller = self.tokens.caller(None);
-                let read = self.cluster.query(&caller, &query, ReadOptions::STALE).await.ok()?;
+                let Admission { cluster, tokens, .. } = &self.admission;
+                let caller = tokens.caller(None);
+                let read = cluster.query(&caller, &query, ReadOptions::STALE).await.ok()?;
                 let (node, services) = read.result.into_value()?;
-                let own = &services.iter().find(|service| service.id == *id)?.address;
+                let own = &services.iter().find(|service| service.id == id.id)?.address;
                 if own.is_empty() { node.address.clone() } else { own.clone() }
             }
         };

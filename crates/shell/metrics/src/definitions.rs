@@ -101,6 +101,11 @@ pub const GROUPS: &[Group] = &[
                 "xds.server.streamsUnauthenticated",
                 "Number of open xDS streams without an ACL token; all of them if ACLs are disabled",
             ),
+            gauge(
+                "xds.server.idealStreamsMax",
+                "Number of proxies without an agent above which a server moves some to others; 0 if balancing is disabled",
+            ),
+            counter("xds.server.streamDrained", "xDS streams that a server ended to balance load"),
             timer(
                 "xds.server.streamStart",
                 "Time from the opening of an xDS stream until its configuration is complete",
@@ -383,8 +388,8 @@ pub const GROUPS: &[Group] = &[
             ),
             gauge(
                 "mesh.active-signing-ca.expiry",
-                "Same value as `mesh.active-root-ca.expiry`, because the root CA signs leaf \
-                 certificates directly",
+                "Seconds until the certificate that signs leaf certificates expires: the \
+                 intermediate with Vault, and otherwise the root",
             ),
             gauge(
                 "agent.tls.cert.expiry",

@@ -8,7 +8,7 @@ use state::query;
 use tokio::runtime::Handle;
 
 use super::process::memory_bytes;
-use crate::{Agent, system::wall_clock::now};
+use crate::{Agent, ads::balancer::stream_limit, system::wall_clock::now};
 
 /// Label names and values. They are in Consul's order, because statsd metric names include the
 /// label values in that order.
@@ -115,6 +115,10 @@ fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
         Gauge::new("state.kv_entries", usage.kv_entries),
         Gauge::new("state.peerings", usage.peerings),
     ];
+    let max_streams = match agent.xds_streams().servers.load(Relaxed) {
+        0 => 0,
+        healthy => stream_limit(&usage, healthy),
+    };
     let by_kind = |name: &'static str, kinds: BTreeMap<&'static str, usize>| {
         kinds.into_iter().map(move |(kind, count)| Gauge::new(name, count).with_label("kind", kind))
     };
@@ -126,6 +130,7 @@ fn usage_gauges(agent: &Agent) -> Vec<Gauge> {
     for gauge in &mut gauges {
         gauge.labels.insert(0, ("datacenter", agent.local().node().datacenter.to_string()));
     }
+    gauges.push(Gauge::new("xds.server.idealStreamsMax", max_streams));
     gauges
 }
 
@@ -137,9 +142,10 @@ fn certificate_gauges(agent: &Agent) -> Vec<Gauge> {
         && let Ok(Some(roots)) = agent.cluster().query_stale(&Caller::Agent, &query::CaRootsGet)
         && let Some(root) = roots.roots.iter().find(|root| root.active)
     {
-        // The root certificate is also the signing certificate.
-        let names = ["mesh.active-root-ca.expiry", "mesh.active-signing-ca.expiry"];
-        gauges.extend(names.map(|name| Gauge::new(name, seconds_until(root.not_after))));
+        let signer = pki::external_ca::signing_intermediate(root);
+        let signer_end = signer.map_or(root.not_after, |signer| signer.not_after);
+        gauges.push(Gauge::new("mesh.active-root-ca.expiry", seconds_until(root.not_after)));
+        gauges.push(Gauge::new("mesh.active-signing-ca.expiry", seconds_until(signer_end)));
     }
     let end = agent.earliest_certificate_expiry();
     gauges.extend(end.map(|end| Gauge::new("agent.tls.cert.expiry", seconds_until(end))));

@@ -38,6 +38,7 @@ const NOT_EXERCISED: [&str; 26] = [
     "rpc.request",
     "rpc.request_error",
     "session_ttl.invalidate",
+    "xds.server.streamDrained",
     "xds.server.streamStart",
 ];
 
