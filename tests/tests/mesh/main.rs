@@ -11,6 +11,7 @@ mod tls_client;
 
 // One module for each topic.
 mod ads;
+mod agentless;
 mod api_gateway;
 mod bootstrap;
 mod builtin;
