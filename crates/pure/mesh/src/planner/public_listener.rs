@@ -46,12 +46,10 @@ pub(super) fn add(builder: &mut Builder<'_>, sidecar: &LocalProxy) {
 
     let service = builder.service();
     let is_custom = opaque::text(config, "envoy_public_listener_json").is_some();
-    let closed = builder.unenforced_protection(&service).or_else(|| {
-        is_custom.then(|| {
-            "envoy_public_listener_json may protect the service, and this version cannot apply \
+    let closed = is_custom.then(|| {
+        "envoy_public_listener_json may protect the service, and this version cannot apply \
              it; remove it from the proxy's config"
-                .to_owned()
-        })
+            .to_owned()
     });
     let permissive = permissive_chain(builder, proxy).filter(|_| closed.is_none());
     let mutual = FilterChain {

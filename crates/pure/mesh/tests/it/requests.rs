@@ -56,7 +56,7 @@ fn requests_match_call_table() {
 }
 
 #[test]
-fn jwt_requirement_of_entry_denies_every_call() {
+fn jwt_requirement_of_tcp_service_denies_every_call() {
     let provider = json!({
         "Kind": "jwt-provider", "Name": "sso", "Issuer": "sso",
         "JSONWebKeySet": {"Local": {"Filename": "keys.json"}},

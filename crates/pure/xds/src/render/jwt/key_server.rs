@@ -6,7 +6,7 @@ use mesh::jwt::{RemoteKeys, Roots};
 
 use crate::{
     proto::{
-        self, Address, Any, CertificateValidationContext, CommonTlsContext, DataSource,
+        self, Address, Any, CertificateValidationContext, CommonTlsContext, DataSource, Message,
         SubjectAltNameMatcher, TlsParameters, TransportSocket, UpstreamTlsContext,
         cluster::{DiscoveryType, DnsLookupFamily},
         string_matcher::MatchPattern,
@@ -14,7 +14,7 @@ use crate::{
         tls_parameters::TlsProtocol,
     },
     render::{matcher, output::Output},
-    resource::ResourceType,
+    resource::{ResourceType, Version},
 };
 
 /// Envoy has no default roots. This is the path on Debian, Ubuntu, Alpine and distroless images.
@@ -29,7 +29,10 @@ pub(super) fn render(
     remote: &RemoteKeys,
     output: &mut Output,
 ) -> proto::RemoteJwks {
-    let name = format!("jwks_cluster_{provider}");
+    // The name changes with the settings. Otherwise Envoy would fetch from the previous server
+    // until it has accepted the new cluster, which it never does if a CA file is missing.
+    let version = Version::of(&cluster("", remote).encode_to_vec()).to_string();
+    let name = format!("jwks_cluster_{provider}~{version:.8}");
     let name = output.add_shared(ResourceType::Cluster, &name, |name| cluster(name, remote));
     let backoff = proto::JwksBackoff {
         base_interval: Some(proto::duration(remote.base_backoff)),
