@@ -26,6 +26,7 @@ mod edge;
 mod faults;
 mod gateways;
 mod intentions;
+mod jwt;
 mod locality;
 mod namespaces;
 mod proxy_status;
