@@ -8,19 +8,20 @@ mod action;
 mod arguments;
 mod envoy_fields;
 mod ext_authz;
+mod lua;
 mod otel;
 mod property_override;
 mod version;
 mod wasm;
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use syntax::decoder::{Fields, Problem, is_spelling_of, read_object};
 
 pub use action::{
     Action, Change, EnvoyConfig, ExtensionError, FieldEdit, FieldValue, Filter, PatchedResource,
     Position, Server, ServerAddress, Traffic,
 };
-use arguments::{Parsed, invalid, read_choice, read_traffic};
+use arguments::{Parsed, read_choice};
 pub(crate) use version::find_malformed_constraint;
 pub use version::satisfies;
 
@@ -97,7 +98,7 @@ impl EnvoyExtension {
 
     fn read_actions(&self, fields: &mut Fields<'_, '_>) -> Parsed<Vec<Action>> {
         let actions = match &*self.name {
-            LUA => vec![read_lua(fields)?],
+            LUA => vec![lua::read(fields, self.required)?],
             WASM => vec![wasm::read(fields, self.required)?],
             "builtin/ext-authz" => vec![ext_authz::read(fields, self.required)?],
             "builtin/otel-access-logging" => vec![otel::read(fields)?],
@@ -109,17 +110,6 @@ impl EnvoyExtension {
         read_choice(fields, "ProxyType", kinds, Some("connect-proxy"))?;
         Ok(actions)
     }
-}
-
-fn read_lua(fields: &mut Fields<'_, '_>) -> Parsed<Action> {
-    let script = fields.text("Script");
-    if script.is_empty() {
-        return Err(invalid(fields, "Script", "is required"));
-    }
-    let config = json!({"default_source_code": {"inline_string": script}});
-    let http = Some(EnvoyConfig::filter("http", "lua", "Lua", config));
-    let filter = Filter { http, network: None, position: Position::Last };
-    Ok(Action::new(read_traffic(fields, "Listener", None)?, Change::Filter(Box::new(filter)), None))
 }
 
 #[cfg(test)]

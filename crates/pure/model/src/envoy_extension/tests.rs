@@ -1,6 +1,7 @@
 //! Tests of the extensions' arguments.
 
 use proptest::prelude::*;
+use serde_json::json;
 
 use super::*;
 
