@@ -25,7 +25,10 @@ pub(super) fn sidecar() -> Vec<Fault> {
             .broken(Destination, "sidecar.config", &["token was rejected", "restart it"])
             .also(Destination, "troubleshoot proxies", &["api-sidecar-proxy", "rejected token"]),
         Fault::new("an authorizing Envoy extension closes the listener", |system| {
-            let extensions = json!([{"Name": "builtin/ext-authz"}]);
+            let config = json!({"GrpcService": {"Target": {"Service": {"Name": "policy"}}}});
+            let extensions = json!([{
+                "Name": "builtin/ext-authz", "ConsulVersion": "< 1", "Arguments": {"Config": config},
+            }]);
             let defaults =
                 json!({"Kind": "service-defaults", "Name": "api", "EnvoyExtensions": extensions});
             system.add_config(Destination, defaults);

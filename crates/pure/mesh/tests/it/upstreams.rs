@@ -249,10 +249,11 @@ fn binds_unix_socket_and_warns_of_unsupported_settings() {
     assert_eq!(ports(&cluster, "db:/run/db"), Ok(vec![2, 3]));
     assert_eq!(ports(&cluster, "db?dc=dc2:"), Err(UpstreamError::OtherDatacenter));
     let warnings = [
-        "Envoy extension \"builtin/lua\" has no effect: it is not supported",
         "envoy_cluster_json of upstream \"db?dc=dc2\" has no effect: it is not supported",
         "limits of upstream \"db?dc=dc2\" has no effect: max connections cannot be negative",
         "upstream \"ledger\" is ignored: set local_bind_port or local_bind_socket_path",
+        "Envoy extension \"builtin/lua\" is skipped: a registration cannot run code; move the \
+         extension to service-defaults",
     ];
     assert_eq!(plan.warnings, warnings);
 }
