@@ -89,10 +89,11 @@ impl Vault {
             let engine = json!({"type": "pki", "config": {"max_lease_ttl": "87600h"}});
             self.write(&format!("sys/mounts/{mount}"), &engine);
         }
-        let subject = json!({"common_name": "Example Root", "ttl": "87600h"});
+        let subject =
+            json!({"common_name": "Example Root", "ttl": "87600h", "not_before_duration": "400h"});
         self.write("corporate/root/generate/internal", &subject);
         // This ends before the default IntermediateCertTTL.
-        self.create_issuer("root", "corporate", "4000h", "30s");
+        self.create_issuer("root", "corporate", "4000h", "300h");
     }
 
     /// Gives `mount` a new default issuer under `parent`, which has been valid for `age`.

@@ -27,8 +27,8 @@ impl Subcommand for CaSetConfig {
             "Update the configuration of the service mesh CA from a JSON or HCL file. The file \
              has the same fields as the output of `consul connect ca get-config`. If the change \
              rotates the root certificate, the old root cross-signs the new root, and the \
-             cross-signed certificate is valid for seven days. Peer clusters receive the new root \
-             certificate automatically.",
+             cross-signed certificate is valid for seven days, or longer if Vault signs it. Peer \
+             clusters receive the new root certificate automatically.",
             "$ consul connect ca set-config -config-file ca.json",
         ],
     };
