@@ -142,6 +142,27 @@ async fn reports_readiness_only_after_initial_state() {
 }
 
 #[tokio::test]
+async fn leads_while_vault_hangs_and_reports_its_failure() {
+    let vault = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = serde_json::json!({
+        "Address": format!("http://{}", vault.local_addr().unwrap()), "Token": "hunter2",
+        "RootPKIPath": "root", "IntermediatePKIPath": "leaves",
+    });
+    let ca = CaSettings::read_for_provider("", &config, true).unwrap();
+    let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
+    let request = vault.accept().await.unwrap();
+    wait_until("a leader is reported", || server.cluster().known_status().leader.is_some()).await;
+    drop(request);
+    let is_reported = |status: model::connect::VaultStatus| {
+        let error = status.error.unwrap_or_default();
+        !status.can_sign && error.contains("is unreachable") && !error.contains("hunter2")
+    };
+    wait_until("the failure is reported", || server.vault_status().is_some_and(is_reported)).await;
+    assert!(server.store().ca_state().is_none(), "the built-in CA is no fallback");
+    server.shutdown().await;
+}
+
+#[tokio::test]
 async fn reports_leader_despite_ca_failure() {
     let ca = CaSettings { private_key: Some(Secret::new("x".to_owned())), ..CaSettings::default() };
     let server = Server::open(ServerOptions { ca, ..options(None) }).await.unwrap();
