@@ -2,8 +2,8 @@
 //!
 //! The list is a [`Tree`] whose nodes hold the totals of their endpoints. Versions share the nodes
 //! that did not change, so an update, a comparison with an earlier version and a weighted choice
-//! each visit one path instead of every endpoint. Nodes also cache their totals and encodings for each
-//! locality, so callers in all zones share one list.
+//! each visit one path instead of every endpoint. Nodes also cache their totals and encodings for
+//! each locality, so callers in all zones share one list.
 
 use std::{
     cmp::Ordering,

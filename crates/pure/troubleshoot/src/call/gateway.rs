@@ -6,7 +6,10 @@ use mesh::{
     BindAddress, HostPort,
     plan::{Forwarding, Listener, Plan, Protocol, Route},
 };
-use model::{CheckServiceNode, Str};
+use model::{
+    CheckServiceNode, Str,
+    mesh::discovery_chain::{Chain, ChainNode},
+};
 
 use super::{route::Branch, sidecar::dialable, target::Target, upstream::Found, vantage::Vantage};
 use crate::{extensions, report::Finding};
@@ -35,6 +38,31 @@ pub fn probe_address(
             bound.port,
         )
     })
+}
+
+/// Removes what only the chain's `service-router` leads to, because an API gateway skips it.
+pub fn without_router(mut chain: Chain) -> Chain {
+    let mut pending = vec![chain.start_node.clone()];
+    let mut unused = std::mem::take(&mut chain.nodes);
+    let mut targets = Vec::new();
+    while let Some(key) = pending.pop() {
+        let Some(node) = unused.remove(&key) else { continue };
+        match &node {
+            ChainNode::Router { routes, .. } => {
+                pending.extend(routes.last().map(|default| default.next_node.clone()));
+            }
+            ChainNode::Splitter { splits, .. } => {
+                pending.extend(splits.iter().map(|split| split.next_node.clone()));
+            }
+            ChainNode::Resolver { resolver, .. } => {
+                targets.push(resolver.target.clone());
+                targets.extend(resolver.failover.iter().flat_map(|it| it.targets.clone()));
+            }
+        }
+        chain.nodes.insert(key, node);
+    }
+    chain.targets.retain(|id, _| targets.contains(id));
+    chain
 }
 
 #[derive(Clone, Copy, Debug)]

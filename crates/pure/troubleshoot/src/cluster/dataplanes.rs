@@ -1,7 +1,7 @@
 //! Summarizes the proxies without an agent. The servers configure them, and no health check shows a
 //! fault of that configuration, so they keep getting calls.
 
-use model::Timestamp;
+use model::{ServiceKind, Timestamp};
 
 use super::MAX_LISTED;
 use crate::{
@@ -20,7 +20,10 @@ pub fn findings(proxies: &[ProxyReport], now: Timestamp) -> Vec<Finding> {
         let Some(worst) = proxy.findings(now).into_iter().next() else { continue };
         match worst.status {
             Status::Unknown => unknown.push(worst.summary),
-            Status::Broken | Status::Warning if worst.code != "proxy.unsupported" => {
+            // The warnings of an API gateway are about routes that do not work.
+            Status::Broken | Status::Warning
+                if worst.code != "proxy.unsupported" || proxy.kind == ServiceKind::ApiGateway =>
+            {
                 failing.push(worst.summary);
             }
             _ => {}

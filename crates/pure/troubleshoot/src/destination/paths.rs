@@ -192,6 +192,10 @@ impl<'r> Rows<'r> {
         match status.state {
             ConfigState::Unresponsive => found(Fault::Unresponsive, None),
             ConfigState::Disconnected => found(Fault::Disconnected, None),
+            // A gateway reports the earliest of its certificates, which this call may not need.
+            _ if has_expired && self.proxy.service.kind.is_gateway() => {
+                found(Fault::ConfigWarning, None)
+            }
             _ if has_expired => found(Fault::LeafExpired, None),
             // An agent reports the other faults through a check, which a server does not add.
             _ if !has_no_agent => None,

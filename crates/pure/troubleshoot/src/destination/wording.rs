@@ -136,7 +136,7 @@ fn describe(path: &Path, fault: Fault, service: &str) -> (String, String, String
             format!("{proxy}{on_node} forwards to an address that no check is known to cover"),
         ),
         Fault::LeafExpired => (
-            format!("{hop}.leaf-expired"),
+            "sidecar.leaf-expired".into(),
             format!("{proxy}{on_node} gets calls, but its leaf certificate has expired"),
         ),
         Fault::Unreported => (

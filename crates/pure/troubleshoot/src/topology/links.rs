@@ -5,10 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::{
     MeshGatewayMode, NodeService, ProxyMode, Scope, ServiceKind, ServiceName, Str, Tenancy,
     catalog::{CompoundServiceName, Upstream},
-    config_entry::{ApiGateway, Entries, EntryKind, HttpRoute, HttpRouteRule, Subset},
+    config_entry::{
+        ApiGateway, Entries, EntryKind, HttpRoute, HttpRouteRule, Subset,
+        permissions::required_to_read,
+    },
     intention::iter_intentions,
     mesh::central_config::merge_central_config,
-    mesh::config_graph::gateway_routes,
+    mesh::config_graph::{RouteVerdict, gateway_routes},
     mesh::discovery_chain::{Chain, ChainError, ChainNode, ChainRequest, Overrides, ServiceId},
     tenancy::default_name,
 };
@@ -16,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use state::{Reader, query};
 
 use super::directory::{ServiceRef, WILDCARD};
+use crate::call::gateway::without_router;
 
 /// Kinds of the config entries that can send a service's traffic elsewhere.
 pub const ROUTING_KINDS: [&str; 3] = ["service-router", "service-splitter", "service-resolver"];
@@ -136,7 +140,7 @@ impl Links {
                 all.push(Link::new(source, destination, Origin::Linked));
             }
         }
-        all.extend(api_gateway_links(reader, partition, &mut chains));
+        all.extend(api_gateway_links(reader, partition, datacenter));
         all.retain(is_wanted);
         // The other sources declare their calls as upstreams.
         let lacks_upstreams = |source: &ServiceRef| {
@@ -153,7 +157,8 @@ impl Links {
 }
 
 /// Returns the links from the partition's API gateways to the backends of their routes.
-fn api_gateway_links(reader: &Reader<'_>, partition: &Str, chains: &mut Chains) -> Vec<Link> {
+fn api_gateway_links(reader: &Reader<'_>, partition: &Str, datacenter: &Str) -> Vec<Link> {
+    let mut chains = Chains { skips_routers: true, ..Chains::new(datacenter) };
     let local = |ServiceId { tenancy, name }: &ServiceId| {
         ServiceRef::new("", &tenancy.partition, &tenancy.namespace, name)
     };
@@ -165,17 +170,28 @@ fn api_gateway_links(reader: &Reader<'_>, partition: &Str, chains: &mut Chains) 
         if source.partition != *partition || !source.is_readable(reader) {
             continue;
         }
+        let required = required_to_read(&source.tenancy(), HttpRoute::KIND, &Str::default());
+        if reader.missing_permission(&required).is_some() {
+            reader.mark_filtered(true);
+            continue;
+        }
         for route in gateway_routes(reader, gateway) {
             let rules = HttpRoute::of(route.entry).into_iter().flat_map(|it| it.rules.iter());
             let needs_jwt = rules
                 .flat_map(HttpRouteRule::jwt_requirements)
                 .chain(route.listeners.iter().flat_map(|it| it.jwt_requirements()))
                 .any(|it| !it.providers.is_empty());
+            let problem = match RouteVerdict::stored(route.entry) {
+                Some(RouteVerdict::Rejected { message, .. }) => Some(message),
+                _ if route.listeners.is_empty() => {
+                    Some("its route entry fits no listener of the gateway".into())
+                }
+                _ => None,
+            };
             for backend in &route.services {
                 let link = Link::new(source.clone(), local(backend), Origin::Upstream);
-                if route.listeners.is_empty() {
-                    let reason = "its route entry fits no listener of the gateway";
-                    links.push(Link { origin: Origin::BrokenChain(reason.into()), ..link });
+                if let Some(reason) = &problem {
+                    links.push(Link { origin: Origin::BrokenChain(reason.clone()), ..link });
                 } else {
                     links.extend(chains.expand(reader, Link { needs_jwt, ..link }));
                 }
@@ -272,11 +288,12 @@ pub struct Chains {
     datacenter: Str,
     /// Links from each upstream to the targets of its chain.
     reach: BTreeMap<ServiceRef, Vec<Link>>,
+    skips_routers: bool,
 }
 
 impl Chains {
     pub fn new(datacenter: &Str) -> Self {
-        Self { datacenter: datacenter.clone(), reach: BTreeMap::new() }
+        Self { datacenter: datacenter.clone(), reach: BTreeMap::new(), skips_routers: false }
     }
 
     /// Returns a link to each service that can receive an upstream's traffic.
@@ -314,8 +331,10 @@ impl Chains {
             return vec![link];
         }
         let datacenter = &self.datacenter;
-        let targets =
-            self.reach.entry(upstream.key()).or_insert_with(|| reach(reader, upstream, datacenter));
+        let targets = self
+            .reach
+            .entry(upstream.key())
+            .or_insert_with(|| reach(reader, upstream, datacenter, self.skips_routers));
         let to_link = |target: &Link| Link {
             source: link.source.clone(),
             needs_jwt: link.needs_jwt,
@@ -326,7 +345,12 @@ impl Chains {
     }
 }
 
-fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Link> {
+fn reach(
+    reader: &Reader<'_>,
+    upstream: &ServiceRef,
+    datacenter: &Str,
+    skips_router: bool,
+) -> Vec<Link> {
     // Fast path: skip compiling the chain if the service is its only target.
     let tenancy = upstream.tenancy();
     let has_entry = |kind: &str| Entries::entry(reader, &tenancy, kind, &upstream.name).is_some();
@@ -336,6 +360,7 @@ fn reach(reader: &Reader<'_>, upstream: &ServiceRef, datacenter: &Str) -> Vec<Li
         return vec![Link::new(upstream.clone(), upstream.clone(), Origin::Upstream)];
     }
     let chain = match compile(reader, upstream, datacenter) {
+        Ok(chain) if skips_router => without_router(chain),
         Ok(chain) => chain,
         Err(error) => {
             let origin = Origin::BrokenChain(error.to_string().into());

@@ -489,6 +489,11 @@ fn topology_shows_the_routes_of_an_api_gateway() {
     sample.proxies.insert("edge".to_owned(), running());
     sample.write_config_entry(&json!({"Kind": "api-gateway", "Name": "edge",
         "Listeners": [{"Name": "http", "Port": 8080, "Protocol": "http"}]}));
+    sample.write_config_entry(
+        &json!({"Kind": "service-defaults", "Name": "docs", "Protocol": "http"}),
+    );
+    sample.write_config_entry(&json!({"Kind": "service-router", "Name": "db",
+        "Routes": [{"Match": {"HTTP": {"PathPrefix": "/d"}}, "Destination": {"Service": "docs"}}]}));
     let jwt = json!({"JWT": {"Providers": [{"Name": "sso"}]}});
     for (listener, filters, state) in
         [("http", json!({}), "Available"), ("http", jwt, "Unknown"), ("other", json!({}), "Broken")]
@@ -496,8 +501,9 @@ fn topology_shows_the_routes_of_an_api_gateway() {
         sample.write_config_entry(&json!({"Kind": "http-route", "Name": "all",
             "Parents": [{"Name": "edge", "SectionName": listener}],
             "Rules": [{"Filters": filters, "Services": [{"Name": "db"}]}]}));
-        let row = call(&sample.html("fra1/services/db/topology"), "edge");
+        let row = call(&sample.html("fra1/services/db/topology"), "edge → calls db");
         assert!(row.starts_with(state), "{row}");
+        assert!(!sample.html("fra1/services/edge/topology").contains("routed from db"));
     }
 }
 

@@ -279,8 +279,8 @@ fn outlier_detection(cluster: &Cluster, has_fallback: bool) -> proto::OutlierDet
     let max_percent = if has_fallback { 100 } else { 50 };
     let is_peer =
         matches!(&cluster.tls, Some(UpstreamTls::Mutual { peer, .. }) if !peer.is_local());
-    // The only endpoint in a zone gets all of its calls, and Envoy's default of 10 % would not eject
-    // it from a small cluster.
+    // The only endpoint in a zone gets all of its calls, and Envoy's default of 10 % would not
+    // eject it from a small cluster.
     let may_eject_more = is_peer || cluster.preferred_locality.is_some();
     let check = cluster.passive_health_check.clone().unwrap_or_default();
     let positive =

@@ -66,7 +66,9 @@ pub(super) async fn trace(tracer: &mut Tracer<'_>) -> Result<(), Stopped> {
     let tenancy = request.source.tenancy.clone();
     let name = request.source.name.clone();
     let query = ProxyStatusQuery { tenancy, service: Some(name) };
-    let routing = routing(tracer).await;
+    let is_gateway = matches!(&next, Next::Sidecars(rows)
+        if rows.iter().any(|row| row.service.kind == ServiceKind::ApiGateway));
+    let routing = routing(tracer, is_gateway).await;
     let rows = match next {
         Next::Sidecars(rows) => rows,
         Next::Destination { follows_chain } => {
@@ -268,7 +270,7 @@ fn own_sidecars(tracer: &Tracer<'_>, source: &Target) -> Vec<CheckServiceNode> {
     sidecars.map(row).collect()
 }
 
-async fn routing(tracer: &mut Tracer<'_>) -> Routing {
+async fn routing(tracer: &mut Tracer<'_>, is_gateway: bool) -> Routing {
     let destination = &tracer.request.destination;
     let tenancy = &destination.service.tenancy;
     let name = &destination.service.name;
@@ -289,6 +291,7 @@ async fn routing(tracer: &mut Tracer<'_>) -> Routing {
     // The plan reports a chain that the token may not read.
     match tracer.try_read(&chain).await {
         Ok(Ok(chain)) => {
+            let chain = if is_gateway { gateway::without_router(chain) } else { chain };
             routing.targets.extend(chain.targets.values().map(Target::of_chain));
             routing.protocol = Some(Protocol::from(&chain.protocol));
         }
@@ -360,7 +363,9 @@ async fn plan(
         Implementation::Envoy
     };
     let query = tracer.agent.proxy_configs().plan_query(sidecar.proxy.clone());
-    let finding = match tracer.read(&PlanQuery { implementation, ..query }).await? {
+    let version = sidecar.status.as_ref().and_then(|it| it.software.strip_prefix("envoy "));
+    let envoy_version = version.map(Into::into);
+    let finding = match tracer.read(&PlanQuery { implementation, envoy_version, ..query }).await? {
         Ok(plan) => return Ok(Some(plan)),
         Err(PlanError::Denied(_)) => Finding::needs(
             "upstream.hidden",
