@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use product_tests::agent::Agent;
+use product_tests::agent::{Agent, Role};
 use product_tests::mesh::{
     self, ClusterSpec, GatewaySpec, MeshCluster, Proxy, RunningProxy, ServiceSpec,
 };
@@ -122,8 +122,11 @@ fn a_status_does_not_pass_to_a_successor_that_another_agent_configures() {
     let web = cluster.register(ServiceSpec::client("web"));
     cluster.set_check(&web, "fail");
 
-    let server = cluster.datacenter.leader().spec.node.clone();
-    let node = std::mem::replace(&mut cluster.node, server);
+    // A server would report the stream itself.
+    cluster.datacenter.define("other", Role::Client).grpc_port = Some(ports::free_port());
+    cluster.datacenter.launch("other");
+    cluster.datacenter.leader();
+    let node = std::mem::replace(&mut cluster.node, "other".to_owned());
     let flags = ["-proxy-id", &web.proxy_id, "-node-name", &node];
     cluster.wait_for("/v1/catalog/service/web-sidecar-proxy", |rows| rows[0].is_object());
     let _envoy = cluster.start_proxy(&web.proxy_id, web.public_port, Proxy::Envoy, &flags, None);
