@@ -12,7 +12,7 @@ const TOKEN: &str = "7d1f3a52-9c0e-4b6a-8f21-5e4d3c2b1a09";
 
 /// Metrics that this test does not trigger, because they need a DNS or TLS listener, an identity
 /// provider, an expired timer, a data directory, a second agent or an Envoy.
-const NOT_EXERCISED: [&str; 26] = [
+const NOT_EXERCISED: [&str; 27] = [
     "acl.authmethod.delete",
     "acl.authmethod.upsert",
     "acl.bindingrule.delete",
