@@ -30,11 +30,11 @@ impl fmt::Debug for Any {
 
 impl DataSource {
     pub(crate) fn inline(text: impl Into<String>) -> Self {
-        Self { filename: None, inline_string: Some(text.into()) }
+        Self { inline_string: Some(text.into()), ..Self::default() }
     }
 
     pub(crate) fn file(path: &str) -> Self {
-        Self { filename: Some(path.into()), inline_string: None }
+        Self { filename: Some(path.into()), ..Self::default() }
     }
 }
 
