@@ -79,7 +79,7 @@ impl EnvoyExtension {
         &*self.name == LUA && self.argument("ProxyType").is_some_and(|kind| kind == "api-gateway")
     }
 
-    /// Returns `true` if the extension may be meant for `traffic`, also if its arguments are invalid.
+    /// Returns `true` if the extension may be meant for `traffic`, even if it is invalid.
     pub fn may_cover(&self, traffic: Traffic) -> bool {
         let listener = self.argument("ListenerType").or_else(|| self.argument("Listener"));
         match listener.map_or(Some(""), Value::as_str) {
