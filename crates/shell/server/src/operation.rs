@@ -227,10 +227,8 @@ impl Operation {
             // No ACL permission is needed: bootstrap succeeds only once, and a login carries its
             // own credential.
             Self::BootstrapAcl(_) | Self::LogIn(_) | Self::BeginOidc(_) => Required::Nothing,
-            Self::SetCa(_)
-            | Self::SetVaultCa(_)
-            | Self::RemoveServer(_)
-            | Self::TransferLeadership(_) => {
+            Self::SetVaultCa(request) => request.required_permissions(store.ca_state().as_deref()),
+            Self::SetCa(_) | Self::RemoveServer(_) | Self::TransferLeadership(_) => {
                 Permission::unnamed(Resource::Operator, Write, &Tenancy::default())
             }
         }

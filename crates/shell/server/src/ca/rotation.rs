@@ -1,6 +1,10 @@
 //! CA configuration updates and root rotation.
 
-use model::connect::{CaRoot, CaSettings, CaState, KEY_PLACEHOLDER};
+use model::{
+    Tenancy,
+    acl::{Access::Write, Permission, Required, Resource},
+    connect::{CaRoot, CaSettings, CaState, KEY_PLACEHOLDER, VaultSettings},
+};
 use pki::NewRoot;
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +24,23 @@ pub struct SetCa {
 /// release rejects it, instead of ignoring the provider and reporting success.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct SetVaultCa(pub SetCa);
+
+impl SetVaultCa {
+    /// Requires `acl:write` in addition for a new login. A login sends a file of the leader to the
+    /// given address, and that file could hold the management token.
+    pub(crate) fn required_permissions(&self, ca: Option<&CaState>) -> Required {
+        let write = |resource| Permission::unnamed(resource, Write, &Tenancy::default());
+        let login = |it: &VaultSettings| {
+            Some((it.address.clone(), it.tls_skip_verify, it.redacted().remove("AuthMethod")?))
+        };
+        let stored = ca.and_then(|ca| login(&ca.vault.as_ref()?.settings));
+        let requested = self.0.settings.vault.as_deref().and_then(login);
+        if requested.is_none() || requested == stored {
+            return write(Resource::Operator);
+        }
+        Required::All(vec![write(Resource::Operator), write(Resource::Acl)])
+    }
+}
 
 /// Replaces the generic advice of a "too large" error with advice that applies to the CA.
 pub(super) fn explain_too_large(error: RpcError, roots: usize) -> RpcError {
@@ -138,7 +159,28 @@ pub(super) fn activate_root(ca: &mut CaState, next: NewRoot, now: u64) {
 
 #[cfg(test)]
 mod tests {
+    use model::{
+        Caller,
+        acl::{Authorizer, DefaultPolicy, Rules},
+    };
+
     use super::*;
+
+    #[test]
+    fn new_vault_login_requires_acl_write() {
+        let may_set = |login_type: &str, rules: &str| {
+            let vault = VaultSettings { login_type: login_type.into(), ..VaultSettings::default() };
+            let settings = CaSettings { vault: Some(Box::new(vault)), ..CaSettings::default() };
+            let request = SetVaultCa(SetCa { settings, without_cross_signing: false, index: None });
+            let authorizer = Authorizer::new(Rules::parse(rules).unwrap(), DefaultPolicy::Deny);
+            let required = request.required_permissions(None);
+            required.is_met(&Caller::ANONYMOUS, &|permission| authorizer.allows(permission))
+        };
+        let [operator, acl] = ["operator = \"write\"", "acl = \"write\""];
+        assert!(may_set("", operator) && !may_set("", acl));
+        assert!(!may_set("jwt", operator) && !may_set("jwt", acl));
+        assert!(may_set("jwt", &format!("{operator}\n{acl}")));
+    }
 
     #[test]
     fn rotations_keep_a_bounded_chain_in_the_active_root_only() {

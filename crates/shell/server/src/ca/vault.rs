@@ -42,6 +42,8 @@ use crate::{RpcError, error::invalid_request, replica::Replica};
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Minimum time between checks, however many signatures fail.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval between test signatures, which reveal a changed policy before a certificate is due.
+const TEST_SIGNATURE_INTERVAL: Duration = Duration::from_secs(300);
 /// Delay after a failure to replace the intermediate. Each attempt generates a key in Vault.
 const REPLACE_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// Minimum time between replacements, lest two clusters that share a mount fill it with issuers.
@@ -130,7 +132,12 @@ impl VaultProvider {
         Box::pin(async move {
             let mut changes = self.replica.consensus().subscribe_to(&[TableId::Ca]);
             *self.status.lock() = VaultStatus::default();
+            let mut test_at = rt::now();
             loop {
+                if rt::now() >= test_at {
+                    test_at = rt::now() + TEST_SIGNATURE_INTERVAL;
+                    self.needs_signature.store(true, Ordering::Relaxed);
+                }
                 let uses_vault = self.check().await;
                 if uses_vault {
                     rt::sleep(MIN_CHECK_INTERVAL).await;
@@ -161,7 +168,10 @@ impl VaultProvider {
         let mut status = VaultStatus { is_checked: true, ..VaultStatus::default() };
         match Box::pin(self.renew(settings, ca.as_deref(), index, &mut status)).await {
             Ok(()) => status.can_sign = true,
-            Err(error) => {
+            Err(mut error) => {
+                if ca.is_none() {
+                    error.push_str(" (until the CA exists, its settings are connect.ca_config)");
+                }
                 let now = Timestamp::from_millis(rt::unix_millis());
                 status.failing_since = Some(previous.failing_since.unwrap_or(now));
                 // A failed renewal is the likely cause of a failed signature.
@@ -243,6 +253,7 @@ impl VaultProvider {
     }
 
     async fn initialize(&self, issuer: &VaultIssuer) -> Result<(), String> {
+        require_vault_support(&self.replica).await.map_err(|error| error.to_string())?;
         let options = self.replica.options();
         let cluster_id = options.cluster_id.clone().unwrap_or_else(|| Uuid::new_v4().to_string());
         let mut root = issuer.root(&cluster_id).await?;

@@ -36,7 +36,7 @@ fn mock(content_type: &'static str, body: String) -> String {
 
 fn jwt(key: &rcgen::KeyPair, expires: u64) -> String {
     let claims = json!({
-        "sub": ACCOUNT, "aud": "vault", "iat": 1, "nbf": 1, "exp": expires,
+        "sub": ACCOUNT, "aud": ["vault"], "iat": 1, "nbf": 1, "exp": expires,
         "kubernetes.io": {"namespace": "mesh", "serviceaccount": {"name": "server", "uid": "1"}},
     });
     let parts = [json!({"alg": "RS256"}), claims].map(|it| URL_SAFE_NO_PAD.encode(it.to_string()));

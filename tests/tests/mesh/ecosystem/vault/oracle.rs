@@ -3,6 +3,7 @@
 use product_tests::binary;
 use product_tests::mesh::{self, ClusterSpec};
 use product_tests::scratch::Scratch;
+use serde_json::json;
 
 use super::pair::{CONFIGURATION, Services, active_root, assert_hidden, cli, wait_until_synced};
 use super::server::Vault;
@@ -13,11 +14,10 @@ fn restored_snapshot_keeps_its_provider_roots_and_peering() {
     let scratch = Scratch::new("vault-restore").unwrap();
     let vault = Vault::start(&scratch);
     vault.create_mounts();
-    let hcl = vault.hcl(&vault.root_token);
-    let hcl = hcl.replace("token = ", "intermediate_cert_ttl = \"2000h\"  token = ");
     let old_scratch = Scratch::new("vault-consul").unwrap();
-    let old = ClusterSpec::new("east").with_binary(&binary::oracle()).with_hcl(&hcl);
-    let old = old.start(&old_scratch);
+    let old = ClusterSpec::new("east").with_binary(&binary::oracle()).start(&old_scratch);
+    let settings = json!({"Token": vault.root_token, "IntermediateCertTTL": "2000h"});
+    old.request("PUT", CONFIGURATION, &vault.provider(&settings));
     let west = ClusterSpec::new("west").start(&scratch);
     mesh::peer(&old, &west);
     let root = active_root(&old);
