@@ -15,6 +15,7 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -45,6 +46,8 @@ var (
 )
 
 var bidirectional = &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+
+var armOverload sync.Once
 
 const bootstrap = `{
   "node": {"id": %q, "cluster": %q, "metadata": {"node_name": %q, "namespace": %q, "partition": %q}},
@@ -133,13 +136,30 @@ func lookUp(ctx context.Context, server *grpc.ClientConn, name string) {
 
 func relay(server *grpc.ClientConn, envoy grpc.ServerStream) error {
 	method, _ := grpc.MethodFromServerStream(envoy)
+	var first emptypb.Empty
+	if err := envoy.RecvMsg(&first); err != nil {
+		return err
+	}
+	armOverload.Do(func() { go overload(server, method, &first) })
 	upstream, err := server.NewStream(envoy.Context(), bidirectional, method)
 	if err == nil {
+		// RecvMsg reports the cause of a failure to send.
+		_ = upstream.SendMsg(&first)
 		go copyMessages(upstream.SendMsg, envoy.RecvMsg)
 		err = copyMessages(envoy.SendMsg, upstream.RecvMsg)
 	}
 	log.Printf("xDS ended: %v: %s", status.Code(err), status.Convert(err).Message())
 	return err
+}
+
+// overload waits for SIGUSR1, and then opens more xDS streams than one of several servers keeps.
+func overload(server *grpc.ClientConn, method string, request *emptypb.Empty) {
+	requested := make(chan os.Signal, 1)
+	signal.Notify(requested, syscall.SIGUSR1)
+	<-requested
+	for range 50 {
+		check(must(server.NewStream(context.Background(), bidirectional, method)).SendMsg(request))
+	}
 }
 
 func copyMessages(send, receive func(any) error) error {

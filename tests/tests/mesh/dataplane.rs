@@ -247,3 +247,30 @@ fn consul_gives_the_same_responses() {
     check_bad_logins(&Servers::start(&binary::oracle(), 1, Some(Issuer::new())));
     drop(start_without_acls_and_tls(&binary::oracle()));
 }
+
+mod ecosystem {
+    use product_tests::poll;
+
+    use super::*;
+
+    /// Too slow for the gate: balancing moves only streams that are three minutes old.
+    #[test]
+    #[ignore = "run by `cargo xtask test --ecosystem`"]
+    fn no_call_fails_while_balancing_moves_a_stream() {
+        let Some(consul) = prepare() else { return };
+        let servers = Servers::start(&consul, 3, None);
+        let workloads = Workloads::start(&servers);
+        let web = &workloads.web;
+        workloads.assert_unaffected_by(|| {
+            let overloaded = web.server(&servers);
+            web.client.send_signal("USR1").unwrap();
+            let drained = || {
+                let lines = web.client.log();
+                if lines.contains("xDS ended: ResourceExhausted") { Ok(()) } else { Err(lines) }
+            };
+            poll::until(poll::WAIT_TIMEOUT, drained).unwrap();
+            workloads.wait_for_update(&servers);
+            assert_ne!(web.server(&servers), overloaded);
+        });
+    }
+}
