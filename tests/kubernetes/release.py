@@ -1,0 +1,99 @@
+"""A release of the Consul chart, and the files that the Kubernetes guide tells users to apply."""
+
+import json
+import os
+import re
+
+from cluster import Cluster
+from json_api import JsonApi
+from pod import Pod
+from system import (
+    PROJECT_ROOT,
+    TIMEOUT_SECONDS,
+    Json,
+    announce,
+    assert_equal,
+    run,
+    wait_for,
+)
+
+IMAGE = "proconsul:0.4.0"
+NAMESPACE = "consul"
+
+
+def guide_file(name: str) -> str:
+    """Returns the guide's YAML block that starts with the comment `name`."""
+    guide = (PROJECT_ROOT / "docs/guides/kubernetes.md").read_text()
+    return guide.split(f"```yaml\n# {name}\n")[1].split("```")[0]
+
+
+def consul_resource(kind: str, name: str, spec: Json) -> str:
+    version = "consul.hashicorp.com/v1alpha1"
+    resource = {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
+    return json.dumps(resource)
+
+
+class Release:
+    def __init__(self, cluster: Cluster, values: str, *flags: str) -> None:
+        self.cluster = cluster
+        self.kube = cluster.kube
+        announce(f"installing the chart in {cluster.name}")
+        chart = os.environ["CONSUL_K8S_CHART"]
+        self.helm("install", chart, "--create-namespace", "--values=-", *flags, stdin=values)
+        self.token = self._read_secret("consul-bootstrap-acl-token").get("token", "")
+        self.ca = self._read_secret("consul-ca-cert").get("tls.crt", "")
+
+    def helm(self, verb: str, *arguments: str, stdin: str = "") -> None:
+        flags = [f"--kubeconfig={self.kube.kubeconfig}", f"--namespace={NAMESPACE}"]
+        flags += ["--wait", f"--timeout={TIMEOUT_SECONDS}s"]
+        run("helm", verb, "consul", *arguments, *flags, stdin=stdin)
+
+    def _read_secret(self, name: str) -> dict[str, str]:
+        path = f"/api/v1/namespaces/{NAMESPACE}/secrets?fieldSelector=metadata.name={name}"
+        return self.kube.read_secret(NAMESPACE, name) if self.kube.api.get(path)["items"] else {}
+
+    def servers(self) -> list[Pod]:
+        servers = self.cluster.ready_pods("component", "server")
+        assert servers, f"no server is ready in {self.cluster.name}"
+        return servers
+
+    def get(self, path: str) -> Json:
+        address = self.servers()[0].sandbox.address
+        url = f"https://{address}:8501" if self.ca else f"http://{address}:8500"
+        return JsonApi(url, self.token, self.ca).get(path)
+
+    def consul(self, *arguments: str) -> str:
+        """Runs the CLI in a server's container."""
+        container = self.servers()[0].containers["consul"]
+        script = 'CONSUL_HTTP_TOKEN=$(cat) exec consul "$@"'
+        return container.execute("sh", "-c", script, "sh", *arguments, stdin=self.token)
+
+    def sync(self, manifest: str) -> None:
+        """Applies custom resources, and waits until the controller has written them to Consul."""
+        self.apply(manifest)
+        flags = ["--for=condition=Synced", f"--timeout={TIMEOUT_SECONDS}s", "--filename=-"]
+        self.kube.kubectl("wait", *flags, stdin=manifest)
+
+    def apply(self, manifest: str) -> None:
+        kinds = ", ".join(re.findall(r'(?:^kind|"kind"): "?(\w+)', manifest, re.MULTILINE))
+        wait_for(f"the webhooks to admit {kinds}", lambda: self.kube.apply(manifest))
+
+    def find_leader(self) -> Pod | None:
+        address = self.get("/v1/status/leader").split(":")[0]
+        return next((pod for pod in self.servers() if pod.sandbox.address == address), None)
+
+    def wait_for_voters(self, count: int) -> None:
+        def has_voters() -> bool:
+            pods = {f"{pod.sandbox.address}:8300" for pod in self.servers()}
+            members = self.get("/v1/operator/raft/configuration")["Servers"]
+            assert_equal({member["Address"] for member in members if member["Voter"]}, pods)
+            return assert_equal(len(pods), count)
+
+        wait_for(f"{count} voters in {self.cluster.name}", has_voters)
+
+    def assert_no_container_restarted(self) -> None:
+        """Checks the servers and dataplanes, whose restart would hide a failure to recover."""
+        for pod in self.cluster.pods.values():
+            for container in pod.containers.values():
+                if re.search("proconsul|dataplane", container.spec["image"]):
+                    assert container.starts == 1, f"a container restarted; see {container.log}"
