@@ -2,4 +2,5 @@
 //! `cargo xtask test --ecosystem` runs them.
 
 mod image;
+mod kubernetes;
 mod vault;
