@@ -183,13 +183,14 @@ impl AdsContext {
         let proxy = node::identify(first.node.take(), self.local.node()).inspect_err(|status| {
             self.warn(&format!("xDS stream rejected: {}", status.message()))
         })?;
+        // The wait for a leader must not count: after a crash, all proxies behind an address wait.
+        drop(opening);
         let balanced = self.admit_movable(&proxy.source).await?;
         if is_unauthenticated && !client.is_local && !client.is_verified {
             let credential = metadata.get(CREDENTIAL_KEY).and_then(|value| value.to_str().ok());
             let credential = credential.map(|text| Secret::new(text.to_owned()));
             Box::pin(self.admit_anonymous(client.ip.to_canonical(), &proxy, credential)).await?;
         }
-        drop(opening);
         if let ProxySource::Local(id) = &proxy.source {
             let mut changes = self.local.subscribe();
             let registered = async {

@@ -198,7 +198,7 @@ impl ProxyStatuses {
             let registered = self.registered(&partition, &node);
             rows.retain(|row| registered.contains(&row.key));
         }
-        self.insert(rows, Table::offer);
+        self.insert(rows, |table, row, now| table.offer(row, |it| self.is_down(it), now));
         Ok(())
     }
 
@@ -210,7 +210,7 @@ impl ProxyStatuses {
         rows.map(|row| ProxyKey::new(partition, node, &row.namespace, row.effective_id())).collect()
     }
 
-    fn insert(&self, rows: Vec<Row>, insert: fn(&mut Table, Row, rt::Instant) -> bool) {
+    fn insert(&self, rows: Vec<Row>, insert: impl Fn(&mut Table, Row, rt::Instant) -> bool) {
         let (mut table, now) = (self.table.lock(), rt::now());
         let mut has_changed = false;
         for row in rows {

@@ -117,12 +117,13 @@ impl Table {
 
     /// Like [`Self::insert`], but keeps another reporter's valid row if its stream is open and this
     /// one is not, or is newer. The clocks of two servers thus matter only in a tie.
-    pub(super) fn offer(&mut self, row: Row, now: Instant) -> bool {
+    pub(super) fn offer(&mut self, row: Row, is_down: impl Fn(&str) -> bool, now: Instant) -> bool {
         let rank = |status: &ProxyStatus| (status.connected, status.connected_at);
         let is_superseded = self.get(&row.key, now).is_some_and(|known| {
             !known.is_expired
                 && known.status.server != row.status.server
                 && rank(&known.status) > rank(&row.status)
+                && !known.status.server.as_deref().is_some_and(&is_down)
         });
         !is_superseded && self.insert(row, now)
     }
@@ -238,6 +239,8 @@ mod tests {
             (Some("a"), false, 1, 6, "b"),
             (Some("c"), true, 0, 7, "c"),
             (Some("a"), false, 1, 38, "a"),
+            (Some("down"), true, 5, 39, "down"),
+            (Some("b"), false, 2, 40, "b"),
         ] {
             let status = ProxyStatus {
                 server: server.map(String::from),
@@ -246,7 +249,7 @@ mod tests {
                 ..ProxyStatus::default()
             };
             let now = start + SECOND * seconds;
-            table.offer(Row { status: Arc::new(status), ..row(1, "") }, now);
+            table.offer(Row { status: Arc::new(status), ..row(1, "") }, |it| it == "down", now);
             let known = table.get(&key("node", 1), now).unwrap().status;
             assert_eq!(known.server.as_deref(), Some(expected), "after {seconds} s");
         }
