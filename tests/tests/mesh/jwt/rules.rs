@@ -86,7 +86,7 @@ pub(super) fn check(cluster: &MeshCluster, targets: &[Target], rounds: usize) {
         };
         let permissions: Vec<Permission> = (0..count).map(generate).collect();
 
-        // Only this round's rules admit the probe, so later verdicts are not those of earlier rules.
+        // Only this round's rules admit the probe, which shows that they are in effect.
         let probe = format!("/round/{round}/");
         let mut listed = vec![
             permission_json(true, &probe, &Value::Null),

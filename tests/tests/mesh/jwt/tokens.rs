@@ -12,7 +12,8 @@ use crate::call::HttpCall;
 /// A key set with a token for each algorithm, signed by Python's `cryptography`.
 const ALGORITHMS_JSON: &str = include_str!("algorithms.json");
 
-pub(super) fn check(cluster: &MeshCluster, targets: &[Target], applies_clock_skew: bool) {
+/// Consul ignores the clock skew, and admits a valid signature under another algorithm's name.
+pub(super) fn check(cluster: &MeshCluster, targets: &[Target], is_ours: bool) {
     let sso = Issuer::new("sso");
     let mut entry = sso.entry();
     entry["ClockSkewSeconds"] = json!(86_400);
@@ -39,7 +40,7 @@ pub(super) fn check(cluster: &MeshCluster, targets: &[Target], applies_clock_ske
         let tokens = table[list].as_object().unwrap().values();
         cases.extend(tokens.map(|token| (bearer("/", token.as_str().unwrap()), is_valid)));
     }
-    cases.extend(claim_cases(&sso, &partner, applies_clock_skew));
+    cases.extend(claim_cases(&sso, &partner, is_ours));
     let other = partner.sign(&json!({"aud": "api"}));
     cases.extend(location_cases(&valid, &other));
     for (call, is_admitted) in &cases {
@@ -48,15 +49,15 @@ pub(super) fn check(cluster: &MeshCluster, targets: &[Target], applies_clock_ske
     targets.iter().for_each(|target| check_forwarding(target, &valid, &other));
 }
 
-fn claim_cases(sso: &Issuer, partner: &Issuer, applies_skew: bool) -> Vec<(HttpCall, bool)> {
+fn claim_cases(sso: &Issuer, partner: &Issuer, is_ours: bool) -> Vec<(HttpCall, bool)> {
     let now = UNIX_EPOCH.elapsed().unwrap().as_secs();
     let claims = |claims: Value| bearer("/", &sso.sign(&claims));
     let header = |header: Value| bearer("/", &sso.sign_with_header(&header, &json!({})));
     let audience = |claims: Value| HttpCall::get("/").header("x-token", &partner.sign(&claims));
     vec![
         (claims(json!({"exp": now - 200_000})), false),
-        (claims(json!({"exp": now - 40_000})), applies_skew),
-        (claims(json!({"nbf": now + 40_000})), applies_skew),
+        (claims(json!({"exp": now - 40_000})), is_ours),
+        (claims(json!({"nbf": now + 40_000})), is_ours),
         (claims(json!({"nbf": now + 200_000})), false),
         (claims(json!({"exp": "4102444800"})), false),
         (claims(json!({"exp": -1})), false),
@@ -67,8 +68,8 @@ fn claim_cases(sso: &Issuer, partner: &Issuer, applies_skew: bool) -> Vec<(HttpC
         (header(json!({"alg": "EdDSA"})), true),
         (header(json!({"alg": "EdDSA", "kid": "2"})), false),
         (header(json!({"alg": "none"})), false),
-        (header(json!({"alg": "RS256"})), false),
-        (header(json!({"alg": "HS256"})), false),
+        (header(json!({"alg": "RS256"})), !is_ours),
+        (header(json!({"alg": "HS256"})), !is_ours),
         (bearer("/", &Issuer::new("sso").sign(&json!({}))), false),
         (audience(json!({"aud": ["other", "api"]})), true),
         (audience(json!({"aud": "https://api/"})), true),

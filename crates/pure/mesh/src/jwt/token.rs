@@ -7,6 +7,8 @@ use serde_json::Value;
 
 use super::{location::Token, provider::Provider};
 
+/// Maximum number of tokens that one provider verifies in a request.
+const MAX_TOKENS: usize = 8;
 /// Envoy reads times as unsigned 64-bit integers.
 const MAX_TIME: f64 = u64::MAX as f64;
 
@@ -20,6 +22,7 @@ impl Provider {
             tokens.extend(found.map(|text| Token { text: Secret::new(text), location }));
         }
         tokens.reverse();
+        tokens.truncate(MAX_TOKENS);
         tokens
     }
 

@@ -1,8 +1,8 @@
 //! The encoding of a filter chain, which fails closed for agents and proxies of 0.3.
 //!
-//! They ignore unknown fields, and keep their previous plan if they cannot decode a new one. A chain
-//! with a protection that they do not know is therefore encoded as closed, with its real forwarding
-//! in another field.
+//! They ignore unknown fields, and keep their previous plan if they cannot decode a new one. A
+//! chain with a protection that they do not know is therefore encoded as closed, with its real
+//! forwarding in another field.
 
 use model::Str;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};

@@ -152,10 +152,31 @@ fn render(provider: &Provider, marker: &str, output: &mut Output) -> proto::JwtP
 /// not on its curve, Envoy would reject the extension and keep trusting the previous keys.
 fn inline_keys(jwks: &str) -> DataSource {
     let set: Value = serde_json::from_str(jwks).unwrap_or_default();
-    let mut keys = set["keys"].as_array().cloned().unwrap_or_default();
+    let given = set["keys"].as_array().into_iter().flatten();
+    let mut keys: Vec<Value> = given.flat_map(with_algorithms).collect();
     let modulus = format!("{}w", "_".repeat(341));
     keys.push(json!({"kty": "RSA", "alg": "RS-none", "n": modulus, "e": "AQAB"}));
     DataSource::inline(json!({"keys": keys}).to_string())
+}
+
+/// Returns a copy of the key for each of its algorithms. Unless a key names one or is for RSA,
+/// Envoy accepts its signatures whichever algorithm the token names.
+fn with_algorithms(key: &Value) -> Vec<Value> {
+    let algorithms: &[&str] = match (key["kty"].as_str(), key["crv"].as_str()) {
+        _ if key["alg"].as_str().is_some_and(|name| !name.is_empty()) => return vec![key.clone()],
+        (Some("oct"), _) => &["HS256", "HS384", "HS512"],
+        (Some("OKP"), _) => &["EdDSA"],
+        (Some("EC"), Some("P-256")) => &["ES256"],
+        (Some("EC"), Some("P-384")) => &["ES384"],
+        (Some("EC"), _) => &["ES512"],
+        _ => return vec![key.clone()],
+    };
+    let copy = |algorithm: &&str| {
+        let mut copy = key.clone();
+        copy["alg"] = json!(algorithm);
+        copy
+    };
+    algorithms.iter().map(copy).collect()
 }
 
 fn optional_requirement(name: &str) -> proto::JwtRequirement {
