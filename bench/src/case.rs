@@ -40,6 +40,8 @@ pub enum Case {
     Gateways,
     /// Memory and update time with many xDS streams.
     Xds,
+    /// Memory, idle CPU and start time with many proxies that have no agent.
+    Dataplanes,
     /// Cost of single queries and writes with many instances.
     Growth,
     /// Cost of single queries and a restart with many keys.
@@ -73,7 +75,7 @@ pub enum Case {
 }
 
 impl Case {
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::Start,
         Self::Idle,
         Self::Kv,
@@ -92,6 +94,7 @@ impl Case {
         Self::SidecarCalls,
         Self::Gateways,
         Self::Xds,
+        Self::Dataplanes,
         Self::Growth,
         Self::Keys,
         Self::ConfigEntries,
@@ -143,6 +146,7 @@ impl Case {
             Self::SidecarCalls => "calls",
             Self::Gateways => "gateways",
             Self::Xds => "xds",
+            Self::Dataplanes => "dataplanes",
             Self::Growth => "growth",
             Self::Keys => "keys",
             Self::ConfigEntries => "entries",

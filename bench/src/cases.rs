@@ -5,6 +5,7 @@ mod calls;
 mod cluster;
 mod connections;
 mod cost;
+mod dataplanes;
 mod deltas;
 mod deploy;
 mod dns;
@@ -71,6 +72,7 @@ pub async fn run(case: Case, harness: &Harness, target: &Target) -> Result<Measu
             Case::SidecarCalls => calls::run(harness, target).await,
             Case::Gateways => gateways::run(harness, target).await,
             Case::Xds => xds::run(harness, target).await,
+            Case::Dataplanes => Box::pin(dataplanes::run(harness, target)).await,
             Case::Exports => exports::run(harness, target).await,
             Case::Growth => growth::run(harness, target).await,
             Case::Keys => keys::run(harness, target).await,

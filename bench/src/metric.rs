@@ -19,7 +19,7 @@ impl Metric {
     /// replicated change.
     pub fn has_baseline(&self) -> bool {
         match self.case {
-            Case::Expiry | Case::Tokens | Case::Gateways | Case::Xds => false,
+            Case::Expiry | Case::Tokens | Case::Gateways | Case::Xds | Case::Dataplanes => false,
             Case::Peering => self.id == "change",
             Case::SidecarCalls => ["rate", "p99", "stream"].contains(&self.id),
             Case::Growth | Case::Keys | Case::ConfigEntries | Case::Exports | Case::Hub => false,
@@ -327,6 +327,16 @@ pub const METRICS: &[Metric] = &[
         Goal::AtMost(1.0 / 3.0),
     ),
     metric(Case::Xds, "cpu", "1,000 xDS streams, CPU, µs per update", Goal::None),
+    metric(Case::Dataplanes, "memory", "1,000 dataplanes, memory, MB", Goal::AtMost(0.25)),
+    bounded(Case::Dataplanes, "memory_limit", "1,000 dataplanes, memory, MiB", 200.0),
+    bounded(Case::Dataplanes, "idle_cpu", "1,000 dataplanes, idle CPU, ms per second", 100.0),
+    metric(
+        Case::Dataplanes,
+        "start",
+        "1,000 dataplanes, login to a complete configuration, ms",
+        Goal::AtMost(1.0 / 3.0),
+    ),
+    informational(Case::Dataplanes, "start_cpu", "1,000 dataplanes, CPU, ms per start"),
     scaling_metric(Case::Growth, "instance", "growth, add an exported instance, CPU, µs"),
     scaling_metric(Case::Growth, "critical", "growth, critical checks, CPU, µs"),
     scaling_metric(Case::Growth, "nodes", "growth, UI node list, CPU, µs"),

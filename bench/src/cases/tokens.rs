@@ -19,7 +19,7 @@ const SMOKE_TEST_COUNT: usize = 100;
 const PATH: &str = "/v1/health/service/web?passing";
 /// ACL settings. The default token is the management token, so that the harness can prepare the
 /// server.
-const ACL_SETTINGS: &str = r#"acl {
+pub(super) const ACL_SETTINGS: &str = r#"acl {
   enabled = true
   default_policy = "deny"
   tokens { initial_management = "0b6ad1ac-5a39-4b1c-9a38-5a1b4f0cf3a1", default = "0b6ad1ac-5a39-4b1c-9a38-5a1b4f0cf3a1" }
@@ -111,7 +111,7 @@ async fn put_tokens(server: &Server, count: usize, policies: usize) -> Result<()
 }
 
 /// Sends `count` PUT requests to `path` over several connections.
-async fn put_concurrently(
+pub(super) async fn put_concurrently(
     server: &Server,
     path: &str,
     count: usize,

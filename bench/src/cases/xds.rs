@@ -25,10 +25,10 @@ const PROXIES: usize = 1_000;
 const SMOKE_TEST_PROXIES: usize = 10;
 const INSTANCES: usize = 20;
 const CHANGES: usize = 5;
-const PATH: &str =
+pub(super) const PATH: &str =
     "/envoy.service.discovery.v3.AggregatedDiscoveryService/DeltaAggregatedResources";
 /// The default limits on signatures and on Consul's updates would only add waiting.
-const SETTINGS: &str = "connect { enabled = true  ca_config { csr_max_per_second = 0 } }
+pub(super) const SETTINGS: &str = "connect { enabled = true  ca_config { csr_max_per_second = 0 } }
 xds { update_max_per_second = 1000000 }";
 
 pub(super) async fn run(harness: &Harness, target: &Target) -> Result<Measurements, String> {
@@ -107,21 +107,24 @@ struct Client {
     responses: Streaming<DeltaDiscoveryResponse>,
 }
 
-fn request(kind: ResourceType) -> DeltaDiscoveryRequest {
+pub(super) fn envoy_node(id: &str) -> Node {
+    let version = Some(SemanticVersion { major_number: 1, minor_number: 33, patch: 0 });
+    Node {
+        id: id.into(),
+        user_agent_name: "envoy".into(),
+        user_agent_build_version: Some(BuildVersion { version }),
+        ..Node::default()
+    }
+}
+
+pub(super) fn request(kind: ResourceType) -> DeltaDiscoveryRequest {
     DeltaDiscoveryRequest { type_url: kind.type_url().into(), ..Default::default() }
 }
 
 impl Client {
     async fn open(port: u16, id: &str) -> Result<Self, String> {
-        let version = Some(SemanticVersion { major_number: 1, minor_number: 33, patch: 0 });
-        let node = Node {
-            id: id.into(),
-            user_agent_name: "envoy".into(),
-            user_agent_build_version: Some(BuildVersion { version }),
-            ..Node::default()
-        };
         let (requests, mut receiver) = mpsc::channel(4);
-        let first = DeltaDiscoveryRequest { node: Some(node), ..request(Cluster) };
+        let first = DeltaDiscoveryRequest { node: Some(envoy_node(id)), ..request(Cluster) };
         requests.send(first).await.map_err(|e| e.to_string())?;
         let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}"));
         let channel = endpoint.map_err(|e| e.to_string())?.connect().await;
