@@ -264,3 +264,29 @@ fn a_mesh_gateway_learns_of_the_outage_of_an_export_after_a_delay() {
         }
     }
 }
+
+#[test]
+fn tokens_share_endpoints_only_while_their_permissions_are_equal() {
+    let fixture = Fixture::new();
+    let topic = Topic::Endpoints(query("db"));
+    let [equal, other] = ["a", "b"].map(|node| Arc::new(Authorizer::recovery(node)));
+    let [mut first, mut second] = ["first", "second"].map(|id| fixture.running_proxy(id, id, "db"));
+    first.set_authorizer(Some(Arc::clone(&equal)));
+    fixture.set_port("db", 2);
+    second.set_authorizer(Some(equal));
+    assert_eq!([fixture.collect(&mut first), fixture.collect(&mut second)], ["2", "2"]);
+    assert_eq!(fixture.running(&topic).len(), 1);
+    assert_eq!(fixture.running(&Topic::Leaf(identity("web"))).len(), 2);
+
+    // Neither the current plan nor the next gets what was read with the former permissions.
+    fixture.set_plan("first", &[("db", "web"), ("cache", "web")]);
+    assert_eq!(fixture.collect(&mut first), "");
+    fixture.set_port("db", 3);
+    fixture.set_port("cache", 4);
+    first.set_authorizer(Some(other));
+    assert_eq!([fixture.collect(&mut first), fixture.collect(&mut second)], ["", "3"]);
+    fixture.set_port("cache", 5);
+    assert_eq!(fixture.collect(&mut first), "plan 5");
+    drop(second);
+    assert_eq!(fixture.running(&topic).len(), 1);
+}
