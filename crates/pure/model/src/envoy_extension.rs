@@ -81,7 +81,7 @@ impl EnvoyExtension {
 
     /// Returns `true` if the extension may be meant for `traffic`, even if it is invalid.
     pub fn may_cover(&self, traffic: Traffic) -> bool {
-        let listener = self.argument("ListenerType").or_else(|| self.argument("Listener"));
+        let listener = self.argument(if &*self.name == LUA { "Listener" } else { "ListenerType" });
         match listener.map_or(Some(""), Value::as_str) {
             // Each patch has a direction of its own.
             _ if &*self.name == PROPERTY_OVERRIDE => true,

@@ -59,7 +59,11 @@ pub(super) fn candidates<'e, 'r: 'e>(
                 && !(other.envoy_version.is_empty() && other.consul_version.is_empty())
                 && unmet_constraint(other, envoy_version).is_none()
         };
-        if unmet.is_some() && all.iter().any(is_chosen_variant) {
+        if let Some(unmet) = &unmet
+            && all.iter().any(is_chosen_variant)
+        {
+            let name = &extension.name;
+            builder.warn(format!("Envoy extension {name:?} is replaced by another one: {unmet}"));
             continue;
         }
         let origin = if is_central(extension) { "config entry" } else { "registration" };
