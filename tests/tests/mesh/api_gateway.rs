@@ -118,8 +118,10 @@ fn routes_reach_local_backends_and_a_peer() {
     for (path, backend) in [("/v1/", "api"), ("/v2", "docs"), ("/far", "far")] {
         call::wait_for_http(http, path, backend);
     }
-    let by_host = HttpCall::get("/v1/").header("host", &format!("docs.example:{http}"));
-    mesh::wait_eq("the hostname decides", "docs", || Ok(by_host.send(http)?.body));
+    for host in ["docs.example", "docs.example:443", "Docs.example."] {
+        let request = HttpCall::get("/v1/").header("host", host);
+        mesh::wait_eq(host, "docs", || Ok(request.send(http)?.body));
+    }
     wait_for_rejection(&HttpCall::get("/other"), http, 404, &docs);
     let mut reached = BTreeSet::new();
     mesh::wait_eq("every split gets requests", 3, || {

@@ -66,6 +66,7 @@ fn add_listeners(builder: &mut Builder<'_>, proxy: &LocalProxy, closed_reason: O
     for listener in entry.listeners.iter() {
         ports.entry(listener.port).or_default().push(listener);
     }
+    let mut route_bytes = 0;
     for (port, listeners) in ports {
         // Validation ensures that the listeners of a port have the same protocol and hostname.
         let Some(first) = listeners.first() else { continue };
@@ -76,7 +77,7 @@ fn add_listeners(builder: &mut Builder<'_>, proxy: &LocalProxy, closed_reason: O
         };
         let planned = tls.and_then(|tls| {
             let forwarding = if Protocol::from(&first.protocol).is_http() {
-                http(builder, &mut backends, first, &routes)
+                http(builder, &mut backends, first, &routes, &mut route_bytes)
             } else {
                 tcp(builder, &mut backends, &listeners, &routes)
             };
@@ -125,11 +126,13 @@ fn http(
     backends: &mut Backends,
     listener: &ApiGatewayListener,
     routes: &[CheckedRoute<'_>],
+    route_bytes: &mut usize,
 ) -> Result<Forwarding, String> {
-    let mut hosts = Hosts::new(listener);
+    let mut hosts = Hosts::new(listener, *route_bytes);
     for (route, is_accepted) in routes {
         hosts.add(builder, backends, route, *is_accepted)?;
     }
+    *route_bytes = hosts.bytes;
     Ok(Forwarding::Http(Box::new(hosts.into_http(builder))))
 }
 

@@ -121,7 +121,13 @@ fn serves_the_intersection_of_hostnames() {
     let plan = plan(&cluster);
     let hosts = http(only_chain(&plan)).virtual_hosts.iter();
     let domains: Vec<String> = hosts.map(|host| host.domains.join(" ")).collect();
-    assert_eq!(domains, ["*.shop.test *.shop.test:80", "a.shop.test a.shop.test:80"]);
+    assert_eq!(
+        domains,
+        [
+            "*.shop.test *.shop.test:80",
+            "a.shop.test a.shop.test:80 a.shop.test:* a.shop.test. a.shop.test.:*"
+        ]
+    );
     assert!(warns(&plan, "http-route \"none\" is not served"));
 }
 

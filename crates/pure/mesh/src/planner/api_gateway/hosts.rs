@@ -21,7 +21,7 @@ use crate::{
     request::route_problem,
 };
 
-/// Maximum size of a port's routes, as counted by [`size`]. Each rule is repeated for each of its
+/// Maximum size of a plan's routes, as counted by [`size`]. Each rule is repeated for each of its
 /// matches and hostnames, so a small entry could otherwise exhaust a server's memory.
 const MAX_ROUTE_BYTES: usize = 32 << 20;
 
@@ -31,12 +31,13 @@ pub(super) struct Hosts<'e> {
     /// Routes by lowercase hostname.
     routes: BTreeMap<String, Vec<Route>>,
     providers: BTreeMap<Str, Provider>,
-    bytes: usize,
+    /// Size of the routes, including those of the earlier ports.
+    pub(super) bytes: usize,
 }
 
 impl<'e> Hosts<'e> {
-    pub(super) const fn new(listener: &'e ApiGatewayListener) -> Self {
-        Self { listener, routes: BTreeMap::new(), providers: BTreeMap::new(), bytes: 0 }
+    pub(super) const fn new(listener: &'e ApiGatewayListener, bytes: usize) -> Self {
+        Self { listener, routes: BTreeMap::new(), providers: BTreeMap::new(), bytes }
     }
 
     /// Adds the rules of a route that attaches to the port. Fails if they exceed the limit.
@@ -135,7 +136,7 @@ impl<'e> Hosts<'e> {
             return Ok(());
         }
         Err(format!(
-            "its routes exceed {} MiB at {subject}; use fewer hostnames, matches or backends",
+            "the gateway's routes exceed {} MiB at {subject}; use fewer hostnames or matches",
             MAX_ROUTE_BYTES >> 20
         ))
     }
@@ -145,11 +146,9 @@ impl<'e> Hosts<'e> {
         let virtual_hosts = self.routes.into_iter().map(|(hostname, mut routes)| {
             // The sort is stable, so ties go to the older entry, and then to its earlier rule.
             routes.sort_by_key(|route| Reverse(precedence(&route.matching)));
-            // Clients may include the listener's port in `Host`, so match both forms.
-            let with_port = (hostname != "*").then(|| format!("{hostname}:{port}"));
             VirtualHost {
                 name: hostname.as_str().into(),
-                domains: std::iter::once(hostname).chain(with_port).map(Str::from).collect(),
+                domains: domains(&hostname, port),
                 routes,
                 request_headers: HeaderModifiers::default(),
                 response_headers: HeaderModifiers::default(),
@@ -164,6 +163,19 @@ impl<'e> Hosts<'e> {
             ..Http::new(Protocol::Http, port.to_string().into(), Str::default(), Vec::new())
         }
     }
+}
+
+/// Returns the spellings of a hostname in `Host`, so that none falls to the routes for any host.
+/// A load balancer in front of the gateway may have another port.
+fn domains(hostname: &str, port: i64) -> Vec<Str> {
+    let own_port = format!(":{port}");
+    let suffixes = match hostname {
+        "*" => vec![""],
+        // Envoy allows one wildcard in a domain, and tries a leading one before a trailing one.
+        _ if hostname.starts_with('*') => vec!["", own_port.as_str()],
+        _ => vec!["", own_port.as_str(), ":*", ".", ".:*"],
+    };
+    suffixes.into_iter().map(|suffix| format!("{hostname}{suffix}").into()).collect()
 }
 
 /// Ranks a match. The first three keys are Consul's; the others break its ties in favour of the
