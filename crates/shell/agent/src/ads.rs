@@ -215,7 +215,7 @@ impl AdsContext {
             AdsStream::new(envoy, watch, requests, sender, metrics, opened_at, self.ack_timeout);
         let context = Arc::clone(&self);
         self.tasks.spawn(async move {
-            let StreamCounts { all, unauthenticated } = &*context.counts;
+            let StreamCounts { all, unauthenticated, .. } = &*context.counts;
             let counters =
                 || [all].into_iter().chain(is_unauthenticated.then_some(unauthenticated));
             counters().for_each(|counter| _ = counter.fetch_add(1, Relaxed));
