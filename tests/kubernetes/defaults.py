@@ -43,6 +43,7 @@ def run_scenario(directory: Path, is_oracle: bool) -> None:
     if not is_oracle:
         # Under default allow, Consul admits a call without a JWT.
         check_jwt_rule(release, web)
+        release.assert_no_configuration_warning()
     release.assert_no_container_restarted()
 
 

@@ -55,6 +55,8 @@ def run_scenario(directory: Path, is_oracle: bool) -> None:
     wait_for("the peering's deletion", lambda: assert_equal(west.get("/v1/peerings"), []))
     for release in (east, west):
         release.assert_no_container_restarted()
+        if not is_oracle:
+            release.assert_no_configuration_warning()
 
 
 def install(cluster: Cluster) -> Release:

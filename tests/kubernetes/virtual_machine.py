@@ -37,6 +37,7 @@ class VirtualMachine:
         definition = {"Name": service, "Port": 8080, "Connect": connect}
         self.api.send("PUT", "/v1/agent/service/register", definition)
         envoy = [f"-envoy-binary={os.environ['ENVOY_BINARY']}", "-ignore-envoy-compatibility"]
+        envoy += ["-grpc-addr=127.0.0.1:8502"]
         self._start("connect", "envoy", f"-sidecar-for={service}", *envoy)
 
     def call_upstream(self) -> str:
