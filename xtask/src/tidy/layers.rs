@@ -175,7 +175,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("fuzz-libfuzzer", &["fuzz"]),
     ("sim", &["syntax", "model", "state", "mesh", "metrics", "pki", "raft", "rpc", "server"]),
-    ("bench", &["model", "pki", "rpc", "xds", "product-tests"]),
+    ("bench", &["model", "pki", "rpc", "wire", "xds", "product-tests"]),
     ("chaos", &["product-tests"]),
     ("xtask", &["product-tests"]),
 ];

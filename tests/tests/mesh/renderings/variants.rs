@@ -99,6 +99,8 @@ fn routes() -> Vec<Route> {
         {"SourceIP": true},
     ]);
     let everything = Route {
+        failure: None,
+        jwt: Default::default(),
         matching: from_value(matching).unwrap(),
         clusters: vec![target("ring", 7500), target("maglev", 2500), target("least", 0)],
         prefix_rewrite: "/b".into(),
