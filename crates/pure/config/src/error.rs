@@ -95,8 +95,6 @@ pub enum ConfigError {
         "specified NodeID is invalid: {value:?} is not a UUID such as 11111111-2222-3333-4444-555555555555"
     )]
     NodeId { value: String },
-    #[error("locality is invalid: {0}")]
-    Locality(&'static str),
     /// `node_meta` violates the catalog's rules.
     #[error("node_meta invalid: {0}")]
     NodeMeta(NodeMetaError),

@@ -65,6 +65,8 @@ pub enum Warning {
     NodeNameNotInDns { name: String },
     /// The node name is longer than a DNS label.
     NodeNameTooLong { name: String },
+    /// `locality` lacks a region, or has an invalid name.
+    InvalidLocality,
     /// `bootstrap_expect` is even, which tolerates no more failures than one server fewer.
     EvenBootstrapExpect { servers: u32 },
     /// `bootstrap` and `retry_join` are both set.
@@ -176,6 +178,10 @@ impl fmt::Display for Warning {
                 f,
                 "Node name {name:?} will not be discoverable via DNS due to it being too long. \
                  Valid lengths are between 1 and 63 bytes."
+            ),
+            Self::InvalidLocality => f.write_str(
+                "locality has no effect: set locality.region, and use at most 255 bytes and no \
+                 control characters in the region and the zone",
             ),
             Self::EvenBootstrapExpect { servers } => write!(
                 f,

@@ -59,7 +59,7 @@ impl NodeConfig {
             Some(id) if is_uuid(id) => NodeId::Configured(id.to_lowercase()),
             Some(id) => return Err(ConfigError::NodeId { value: id.to_owned() }),
         };
-        let locality = read_locality(settings)?;
+        let locality = read_locality(settings, warnings);
         Ok(Self {
             name,
             id,
@@ -73,16 +73,14 @@ impl NodeConfig {
     }
 }
 
-fn read_locality(settings: &Settings) -> Result<Option<Locality>, ConfigError> {
+/// An invalid locality is only a warning, because earlier releases started with it.
+fn read_locality(settings: &Settings, warnings: &mut Vec<Warning>) -> Option<Locality> {
     let region = settings.text("locality.region").unwrap_or_default();
     let zone = settings.text("locality.zone").unwrap_or_default();
-    match (region, zone) {
-        ("", "") => Ok(None),
-        ("", _) => Err(ConfigError::Locality("zone cannot be set without region")),
-        _ => Locality::checked(region, zone).map(Some).ok_or(ConfigError::Locality(
-            "use at most 255 bytes and no control characters in a region or zone",
-        )),
-    }
+    let locality = Locality::checked(region, zone);
+    let is_set = !region.is_empty() || !zone.is_empty();
+    warnings.extend((is_set && locality.is_none()).then_some(Warning::InvalidLocality));
+    locality
 }
 
 /// Returns a warning if the node name is not usable as a DNS label.

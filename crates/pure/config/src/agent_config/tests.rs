@@ -166,6 +166,8 @@ fn loads_settings_added_by_harness_tests() {
     let config = client_config(hcl);
     assert_eq!(config.node.datacenter, "dc2");
     assert_eq!(config.node.partition, "ap1");
+    assert_eq!(config.node.locality, model::catalog::Locality::checked("r", "z"));
+    assert_eq!(client_config(r#"locality { zone = "z" }"#).node.locality, None);
     assert_eq!(addr_strings(&config.listeners.http), ["unix:///tmp/x.sock", "127.0.0.1:8500"]);
 }
 
