@@ -117,6 +117,9 @@ const NO_SERVER_CREDENTIAL: &str = "with ACLs, a new server with this configurat
 const REMOTE_SCRIPTS: &str = "using enable-script-checks without ACLs and without \
     allow_write_http_from is DANGEROUS, use enable-local-script-checks instead";
 
+const INVALID_LOCALITY: &str = "locality has no effect: set locality.region, and use at most 255 \
+                                bytes and no control characters in the region and the zone";
+
 impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -179,10 +182,7 @@ impl fmt::Display for Warning {
                 "Node name {name:?} will not be discoverable via DNS due to it being too long. \
                  Valid lengths are between 1 and 63 bytes."
             ),
-            Self::InvalidLocality => f.write_str(
-                "locality has no effect: set locality.region, and use at most 255 bytes and no \
-                 control characters in the region and the zone",
-            ),
+            Self::InvalidLocality => f.write_str(INVALID_LOCALITY),
             Self::EvenBootstrapExpect { servers } => write!(
                 f,
                 "bootstrap_expect = {servers}: a cluster of {servers} servers tolerates no more \
