@@ -42,6 +42,6 @@ fn consul_gives_the_same_verdicts_except_for_listed_differences() {
         targets.extend(is_ours.then(|| Target::with_sidecar(&cluster, Proxy::BuiltIn)));
         let _web = start_caller(&cluster, "", Proxy::Envoy, false, &mut targets);
         tokens::check(&cluster, &targets, is_ours);
-        rules::check(&cluster, &targets, 60);
+        rules::check(&cluster, &targets, 20);
     }
 }
