@@ -168,7 +168,14 @@ impl Command {
             }
             _ => None,
         };
-        if preference.is_some_and(|it| !it.mode.is_empty()) {
+        let has_failover_mode = match self {
+            Self::ConfigPut { entry: ConfigEntry::ServiceResolver(entry), .. } => {
+                let mut policies = entry.failover.values().filter_map(|it| it.policy.as_ref());
+                policies.any(|policy| !policy.mode.is_empty())
+            }
+            _ => false,
+        };
+        if has_failover_mode || preference.is_some_and(|it| !it.mode.is_empty()) {
             return LOCALITY_VERSION;
         }
         if matches!(self, Self::ConfigPut { entry, .. } if entry.has_gateway_jwt_providers()) {

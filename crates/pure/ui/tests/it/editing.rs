@@ -84,7 +84,8 @@ fn private_key_is_not_in_the_page_or_its_data() {
     }));
     for path in ["fra1/config", "fra1/config/inline-certificate/shop"] {
         let data = serde_json::to_string(&sample.data(path)).unwrap();
-        assert!(data.contains("has no effect") && !data.contains(PRIVATE_KEY_BODY), "{data}");
+        assert!(data.contains(r#""name":"shop","modify_index""#), "{data}");
+        assert!(!data.contains(PRIVATE_KEY_BODY), "{data}");
     }
     assert!(sample.html("fra1/config/inline-certificate/shop").contains("cHVibGlj"));
 }

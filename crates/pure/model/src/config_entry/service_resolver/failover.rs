@@ -67,10 +67,8 @@ impl Failover {
                 "{prefix}: one of Service, ServiceSubset, Namespace, Targets, SamenessGroup, or Datacenters is required"
             ));
         }
-        if self.policy.as_ref().is_some_and(|policy| !policy.mode.is_empty()) {
-            return reject(format!(
-                "{prefix}: Setting failover policies requires Consul Enterprise"
-            ));
+        if let Some(Err(error)) = self.policy.as_ref().map(FailoverPolicy::validate) {
+            return reject(format!("{prefix}: {error}"));
         }
         if entry.lacks_subset(&self.service, &self.service_subset) {
             let subset = &*self.service_subset;

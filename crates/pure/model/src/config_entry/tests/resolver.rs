@@ -89,8 +89,8 @@ fn rejects_invalid_failover() {
     assert_eq!(failover(json!({})), empty_error);
     assert_eq!(failover(json!({"Policy": {"Mode": "sequential"}})), empty_error);
     assert_eq!(
-        failover(json!({"Service": "x", "Policy": {"Mode": "sequential"}})),
-        ": Setting failover policies requires Consul Enterprise"
+        failover(json!({"Service": "x", "Policy": {"Mode": "x"}})),
+        ": Failover-policy mode must be one of '', 'sequential', or 'order-by-locality'"
     );
     assert_eq!(
         failover(json!({"SamenessGroup": "x", "Datacenters": ["dc2"]})),
