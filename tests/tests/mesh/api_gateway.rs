@@ -273,9 +273,21 @@ fn gateway_without_an_agent_selects_certificates_and_verifies_jwts() {
 
     east.delete_config("jwt-provider", "sso");
     wait_for_rejection(&signed("/admin", "admin"), http, 503, &api);
+    edge.assert_no_rejections();
+
+    // A missing file is reported, and a retry loads it although Envoy's watch sees no rename.
+    let path = scratch.path("late/key.pem");
+    east.write_config(&json!({
+        "Kind": "file-system-certificate", "Name": "files", "Certificate": path, "PrivateKey": path,
+    }));
+    east.wait_for("/v1/connect/proxy-status", |all| all.to_string().contains("proxy.rejected"));
+    let late = Issued::new("late.example");
+    std::fs::create_dir(scratch.path("late")).unwrap();
+    std::fs::write(path, late.certificate.pem() + &late.key).unwrap();
+    late.wait_until_served(https, "late.example");
+
     east.delete_config("inline-certificate", "b.example");
     mesh::wait_eq("the port is closed", true, || Ok(client.connect(https, "a.example").is_err()));
     let text = marker();
     assert!(HttpCall::get(&format!("/{text}")).send(https).is_err() && !api.has_received(&text));
-    edge.assert_no_rejections();
 }

@@ -48,7 +48,9 @@ fn message(source: &CertificateSource) -> Result<TlsCertificate, &'static str> {
             (DataSource::file(chain), DataSource::file(key))
         }
     };
-    Ok(TlsCertificate { certificate_chain: Some(chain), private_key: Some(key) })
+    // `session::certificate` replaces the password, so that Envoy loads every retry.
+    let password = Some(DataSource::inline("unused"));
+    Ok(TlsCertificate { certificate_chain: Some(chain), private_key: Some(key), password })
 }
 
 /// Checks what Envoy requires beyond a matching key, which the leader has verified.

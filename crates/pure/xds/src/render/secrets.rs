@@ -77,6 +77,7 @@ impl Secrets {
         let certificate = TlsCertificate {
             certificate_chain: Some(DataSource::inline(&leaf.chain_pem)),
             private_key: Some(DataSource::inline(leaf.key_pem.expose())),
+            password: None,
         };
         let tls_certificate = Some(certificate);
         let secret = Secret { name: name.to_string(), tls_certificate, validation_context: None };

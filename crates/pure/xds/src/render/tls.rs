@@ -83,6 +83,7 @@ fn files(ca: &str, cert: &str, key: &str, sni: &str) -> Result<CommonTlsContext,
     let certificate = (!cert.is_empty()).then(|| TlsCertificate {
         certificate_chain: Some(DataSource::file(cert)),
         private_key: Some(DataSource::file(key)),
+        password: None,
     });
     let kinds = [SanType::Uri, SanType::Dns, SanType::Email, SanType::IpAddress];
     let names = kinds.into_iter().filter(|_| !sni.is_empty()).map(|kind| san(kind, sni, false));
