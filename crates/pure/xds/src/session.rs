@@ -21,6 +21,7 @@
 //! Each wait is limited, so an Envoy that never acknowledges still receives every change.
 //! All times are durations since the start of the stream.
 
+mod certificate;
 mod subscription;
 
 use std::time::Duration;
@@ -222,7 +223,10 @@ impl Session {
         }
         Some(DeltaDiscoveryResponse {
             system_version_info: String::new(),
-            resources: upserts.iter().map(|resource| resource.to_proto(kind)).collect(),
+            resources: upserts
+                .iter()
+                .map(|it| certificate::to_unique_proto(it, kind, nonce, now))
+                .collect(),
             type_url: kind.type_url().to_owned(),
             nonce: format!("{nonce:08x}"),
             removed_resources: removals.iter().map(ToString::to_string).collect(),
