@@ -8,7 +8,7 @@ from cluster import Cluster
 from container import Container
 from control_plane import ISSUER
 from release import IMAGE, Release, consul_resource
-from system import announce, wait_for
+from system import announce
 from workload import DENIED, deploy, expect_no_failed_call, wait_for_response
 
 API_RESPONSE = "api in solo 200"
@@ -26,8 +26,7 @@ def run_scenario(directory: Path, is_oracle: bool) -> None:
     if not is_oracle:
         resolver = {"prioritizeByLocality": {"mode": "failover"}}
         release.sync(consul_resource("ServiceResolver", "api", resolver))
-        trace = ["troubleshoot", "call", "web", "api"]
-        print(wait_for("a successful trace", lambda: release.consul(*trace)))
+        release.wait_for_trace("web", "api")
 
     address = web.execute("getent", "hosts", "api").split()[0]
     with expect_no_failed_call(API_RESPONSE, web, f"http://{address}", is_oracle):

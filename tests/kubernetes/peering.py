@@ -42,6 +42,7 @@ def run_scenario(directory: Path, is_oracle: bool) -> None:
             server.crash()
         east.cluster.delete_pods(servers)
         east.wait_for_voters(SERVERS)
+        upgrade_release(west)
         check_changes_propagate(east, web)
     if not is_oracle:
         check_diagnosis(east, west)
@@ -85,9 +86,7 @@ def export_and_allow(east: Release, api: Container, web: Container) -> None:
 
 
 def check_diagnosis(east: Release, west: Release) -> None:
-    """The commands exit with 0 only if everything was checked and works."""
-    trace = ["troubleshoot", "call", "web", "peer:east/api"]
-    print(wait_for("a successful trace", lambda: west.consul(*trace)))
+    west.wait_for_trace("web", "peer:east/api")
     print(wait_for("doctor in east", lambda: east.consul("doctor")))
     print(wait_for("doctor in west", lambda: west.consul("doctor")))
 
@@ -99,6 +98,15 @@ def kill_leader(release: Release) -> None:
     wait_for("another leader", lambda: release.find_leader() not in (None, leader))
     release.cluster.delete_pods([leader])
     release.wait_for_voters(SERVERS)
+
+
+def upgrade_release(release: Release) -> None:
+    """Changes a setting, so that each server leaves and returns, and server-acl-init runs again."""
+    announce(f"upgrading the release in {release.cluster.name}")
+    servers = release.servers()
+    release.helm("upgrade", "--reuse-values", "--set=server.logLevel=info")
+    release.wait_for_voters(SERVERS)
+    assert_equal([pod.containers["consul"].exit_code() for pod in servers], [0] * SERVERS)
 
 
 def check_changes_propagate(east: Release, web: Container) -> None:

@@ -38,15 +38,14 @@ class Release:
         self.cluster = cluster
         self.kube = cluster.kube
         announce(f"installing the chart in {cluster.name}")
-        chart = os.environ["CONSUL_K8S_CHART"]
-        self.helm("install", chart, "--create-namespace", "--values=-", *flags, stdin=values)
+        self.helm("install", "--create-namespace", "--values=-", *flags, stdin=values)
         self.token = self._read_secret("consul-bootstrap-acl-token").get("token", "")
         self.ca = self._read_secret("consul-ca-cert").get("tls.crt", "")
 
     def helm(self, verb: str, *arguments: str, stdin: str = "") -> None:
         flags = [f"--kubeconfig={self.kube.kubeconfig}", f"--namespace={NAMESPACE}"]
         flags += ["--wait", f"--timeout={TIMEOUT_SECONDS}s"]
-        run("helm", verb, "consul", *arguments, *flags, stdin=stdin)
+        run("helm", verb, "consul", os.environ["CONSUL_K8S_CHART"], *arguments, *flags, stdin=stdin)
 
     def _read_secret(self, name: str) -> dict[str, str]:
         path = f"/api/v1/namespaces/{NAMESPACE}/secrets?fieldSelector=metadata.name={name}"
@@ -62,11 +61,22 @@ class Release:
         url = f"https://{address}:8501" if self.ca else f"http://{address}:8500"
         return JsonApi(url, self.token, self.ca).get(path)
 
-    def consul(self, *arguments: str) -> str:
-        """Runs the CLI in a server's container."""
+    def consul(self, *arguments: str, exit_code: int = 0) -> str:
+        """Runs the CLI in a server's container, and asserts its exit code."""
         container = self.servers()[0].containers["consul"]
-        script = 'CONSUL_HTTP_TOKEN=$(cat) exec consul "$@"'
+        script = f'CONSUL_HTTP_TOKEN=$(cat) consul "$@"; [ $? = {exit_code} ]'
         return container.execute("sh", "-c", script, "sh", *arguments, stdin=self.token)
+
+    def wait_for_trace(self, source: str, destination: str) -> None:
+        """Waits until every hop works, except the two that a server cannot see."""
+
+        def passes() -> bool:
+            command = ["troubleshoot", "call", "-format=json", source, destination]
+            findings = json.loads(self.consul(*command, exit_code=3))["Findings"]
+            codes = {each["Code"] for each in findings if each["Status"].lower() != "ok"}
+            return assert_equal(codes, {"upstream.transparent", "reach.other-node"})
+
+        wait_for(f"the trace from {source} to {destination}", passes)
 
     def sync(self, manifest: str) -> None:
         """Applies custom resources, and waits until the controller has written them to Consul."""
