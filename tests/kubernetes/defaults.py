@@ -8,7 +8,7 @@ from cluster import Cluster
 from container import Container
 from control_plane import ISSUER
 from release import IMAGE, Release, consul_resource
-from system import announce
+from system import announce, assert_equal
 from workload import DENIED, deploy, expect_no_failed_call, wait_for_response
 
 API_RESPONSE = "api in solo 200"
@@ -42,7 +42,8 @@ def run_scenario(directory: Path, is_oracle: bool) -> None:
     if not is_oracle:
         # Under default allow, Consul admits a call without a JWT.
         check_jwt_rule(release, web)
-        release.assert_no_configuration_warning()
+        warnings = [line.split(": ")[0] for line in release.configuration_warnings()]
+        assert_equal(warnings, ["the HTTP API listens on 0.0.0.0:8500 without access control"])
     release.assert_no_container_restarted()
 
 

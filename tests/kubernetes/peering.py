@@ -57,7 +57,7 @@ def run_scenario(directory: Path, is_oracle: bool) -> None:
     for release in (east, west):
         release.assert_no_container_restarted()
         if not is_oracle:
-            release.assert_no_configuration_warning()
+            assert_equal(release.configuration_warnings(), [])
 
 
 def install(cluster: Cluster) -> Release:

@@ -101,12 +101,12 @@ class Release:
 
         wait_for(f"{count} voters in {self.cluster.name}", has_voters)
 
-    def assert_no_configuration_warning(self) -> None:
+    def configuration_warnings(self) -> list[str]:
         script = "consul validate /consul/config /consul/extra-config 2>&1"
         server = self.servers()[0].containers["consul"]
         # `validate` prints the warnings that a server logs, and also upgrade notices.
-        for line in server.execute("sh", "-c", script).splitlines():
-            assert line not in server.log.read_text(), f"the server warned: {line}"
+        lines = server.execute("sh", "-c", script).splitlines()
+        return [line for line in lines if line in server.log.read_text()]
 
     def assert_no_container_restarted(self) -> None:
         """Checks the servers and dataplanes, whose restart would hide a failure to recover."""
