@@ -228,11 +228,11 @@ fn warns_about_entries_without_effect() {
     let warning = |text: &str| decode_hcl(text).unwrap().no_effect_warning();
     assert_eq!(warning(SPLITTER), None);
     for text in [REMOTE_JWT_PROVIDER, LOCAL_JWT_PROVIDER].into_iter().chain(super::gateways::ALL) {
-        let entry = decode_hcl(text).unwrap();
-        let has_effect = matches!(entry.kind(), "ingress-gateway" | "terminating-gateway");
         let is_ignored = warning(text).is_some_and(|text| text.contains("has no effect"));
-        assert_eq!(is_ignored, !has_effect, "{}", entry.kind());
+        assert!(!is_ignored, "{text}");
     }
+    let route = json!({"Kind": "http-route", "Name": "r", "Rules": [{"Filters": {"JWT": {}}}]});
+    assert!(valid_entry(route).no_effect_warning().unwrap().contains("add Providers"));
     let others = ["mesh", "proxy-defaults", "exported-services"];
     assert!(
         others.iter().all(|kind| valid_entry(json!({"Kind": kind})).no_effect_warning().is_none())
