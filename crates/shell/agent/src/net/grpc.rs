@@ -1,6 +1,7 @@
 //! The gRPC listeners, which serve xDS and the server's routes over plaintext or TLS HTTP/2.
 
 pub(crate) mod admission;
+mod authority;
 pub(crate) mod availability;
 pub(crate) mod limits;
 
@@ -26,7 +27,10 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{body::Body, service::Routes};
 use tower::ServiceExt;
 
-use self::limits::{Connection, Limits, Metered};
+use self::{
+    authority::AuthorityFilter,
+    limits::{Connection, Limits, Metered},
+};
 use super::{listeners::Listener, rewound::Rewound};
 use crate::{ConnectionPermit, Connections, PrefaceTimeout, system::open_files};
 
@@ -244,6 +248,7 @@ impl Grpc {
             let call = connection.begin_call();
             call.serve(request.map(Body::new), move |request| routes.oneshot(request))
         });
+        let stream = AuthorityFilter::new(stream);
         let stream = PrefaceTimeout::new(HANDSHAKE_TIMEOUT, stream, Some(permit));
         let connection = builder.serve_connection(TokioIo::new(stream), service);
         let mut connection = std::pin::pin!(connection);

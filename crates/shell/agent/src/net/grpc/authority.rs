@@ -1,0 +1,206 @@
+//! Admits requests whose `:authority` is empty.
+//!
+//! `consul-dataplane` and the Kubernetes controllers send one unless they have a TLS server name.
+//! `h2` resets such a stream, but accepts a request without the field. Go encodes it as one byte
+//! that refers to HPACK's static table, after the other pseudo-headers. Replacing that byte with
+//! another static field changes neither the frame's length nor the dynamic table.
+
+use std::{
+    io::{self, IoSlice},
+    pin::Pin,
+    task::{Context, Poll, ready},
+};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+const PREFACE_BYTES: usize = 24;
+const FRAME_HEADER_BYTES: usize = 9;
+const HEADERS_FRAME: u8 = 1;
+/// Flags that put other data before the header block. Go's gRPC client sets neither.
+const PADDED_OR_PRIORITY: u8 = 0x08 | 0x20;
+const EMPTY_AUTHORITY: u8 = 0x81;
+/// `accept-encoding: gzip, deflate`, which has no meaning in gRPC.
+const REPLACEMENT: u8 = 0x90;
+
+/// A position in a header block (RFC 7541 section 6).
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    Field,
+    /// In the continuation of an index or of a table size.
+    Integer,
+    ValueLength,
+    /// In a value, of which this many bytes remain.
+    Value(u8),
+    /// Nothing more is replaced in this frame.
+    Done,
+}
+
+impl Position {
+    /// Follows the encodings that pseudo-headers have, and gives up at any other.
+    const fn after(self, byte: u8) -> Self {
+        match self {
+            Self::Field => match byte {
+                0x3f | 0xff => Self::Integer,
+                // A table size, or an indexed field.
+                0x20..=0x3e | 0x80..=0xfe => Self::Field,
+                // A literal value for one of the static table's pseudo-headers.
+                0x01..=0x07 | 0x41..=0x47 => Self::ValueLength,
+                _ => Self::Done,
+            },
+            Self::Integer if byte >= 0x80 => Self::Integer,
+            Self::Integer | Self::Value(0 | 1) => Self::Field,
+            Self::ValueLength => match byte & 0x7f {
+                0 => Self::Field,
+                // No method has a path this long.
+                0x7f => Self::Done,
+                length => Self::Value(length),
+            },
+            Self::Value(remaining) => Self::Value(remaining - 1),
+            Self::Done => Self::Done,
+        }
+    }
+}
+
+/// The server's end of an HTTP/2 connection, which replaces each empty `:authority` that it reads.
+pub(super) struct AuthorityFilter<S> {
+    stream: S,
+    /// The received part of the next frame's header.
+    header: Vec<u8>,
+    /// Remaining bytes of the preface or of the current frame.
+    remaining: usize,
+    position: Position,
+}
+
+impl<S> AuthorityFilter<S> {
+    pub(super) fn new(stream: S) -> Self {
+        let header = Vec::with_capacity(FRAME_HEADER_BYTES);
+        Self { stream, header, remaining: PREFACE_BYTES, position: Position::Done }
+    }
+
+    fn rewrite(&mut self, bytes: &mut [u8]) {
+        let length = bytes.len();
+        let mut offset = 0;
+        while let Some(byte) = bytes.get_mut(offset) {
+            if self.remaining == 0 {
+                self.read_header(*byte);
+                offset += 1;
+                continue;
+            }
+            if self.position == Position::Field && *byte == EMPTY_AUTHORITY {
+                *byte = REPLACEMENT;
+            }
+            self.position = self.position.after(*byte);
+            let is_done = self.position == Position::Done;
+            let count = if is_done { self.remaining.min(length - offset) } else { 1 };
+            self.remaining -= count;
+            offset += count;
+        }
+    }
+
+    fn read_header(&mut self, byte: u8) {
+        self.header.push(byte);
+        let [high, middle, low, kind, flags, _, _, _, _] = self.header[..] else { return };
+        self.header.clear();
+        self.remaining = (usize::from(high) << 16) | (usize::from(middle) << 8) | usize::from(low);
+        let starts_block = kind == HEADERS_FRAME && flags & PADDED_OR_PRIORITY == 0;
+        self.position = if starts_block { Position::Field } else { Position::Done };
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for AuthorityFilter<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buffer.filled().len();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        self.rewrite(buffer.filled_mut().get_mut(before..).unwrap_or_default());
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for AuthorityFilter<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    /// Returns a connection's bytes. `0x81` also appears wherever it is not a field.
+    fn connection(authority: u8) -> Vec<u8> {
+        let frames: [(u8, u8, &[u8]); 7] = [
+            (4, 0, &[]),
+            (HEADERS_FRAME, 4, &[0x83, 0x86, 0x45, 0x81, 0x81, authority, 0x5f, 0x81, 0x81]),
+            (0, 0, &[0x81; 300]),
+            (HEADERS_FRAME, 4, &[0x3f, 0x81, 0x1f, 0x83, 0x86, 0xff, 0x81, 0x01, authority]),
+            (HEADERS_FRAME, 0x24, &[0x81, 0x81, 0x81, 0x81, 0x81, 0x83]),
+            (HEADERS_FRAME, 0, &[0x83, 0x04, 0x03, 0x81, 0x81]),
+            (9, 4, &[0x81]),
+        ];
+        let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+        for (kind, flags, payload) in frames {
+            let [high, low] = u16::try_from(payload.len()).unwrap().to_be_bytes();
+            bytes.extend([0, high, low, kind, flags, 0, 0, 0, 0x81]);
+            bytes.extend_from_slice(payload);
+        }
+        bytes
+    }
+
+    fn filtered(mut bytes: Vec<u8>, read_size: usize) -> Vec<u8> {
+        let mut filter = AuthorityFilter::new(());
+        for chunk in bytes.chunks_mut(read_size) {
+            filter.rewrite(chunk);
+        }
+        bytes
+    }
+
+    #[test]
+    fn replaces_only_the_empty_authority() {
+        for read_size in 1..500 {
+            assert_eq!(filtered(connection(EMPTY_AUTHORITY), read_size), connection(REPLACEMENT));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn any_block_gives_one_result_however_it_is_split(
+            block in prop::collection::vec(any::<u8>(), 0..80),
+            length in 0..60_u8,
+        ) {
+            let mut bytes = vec![0_u8; PREFACE_BYTES];
+            bytes.extend([0, 0, length, HEADERS_FRAME, 4, 0, 0, 0, 1]);
+            bytes.extend(block);
+            prop_assert_eq!(filtered(bytes.clone(), 1), filtered(bytes, 999));
+        }
+    }
+}
