@@ -55,6 +55,7 @@ const bootstrap = `{
     "address": {"socket_address": {"address": "127.0.0.1", "port_value": %d}},
     "access_log": [%s]
   },
+  "layered_runtime": {"layers": [{"name": "base", "static_layer": {"re2.max_program_size.error_level": 1048576}}]},
   "static_resources": {"clusters": [{
     "name": "relay",
     "http2_protocol_options": {},
