@@ -22,6 +22,7 @@
 //! All times are durations since the start of the stream.
 
 mod certificate;
+mod extension;
 mod subscription;
 
 use std::time::Duration;
@@ -221,12 +222,16 @@ impl Session {
                 children.resend(name, resources);
             }
         }
+        let mut offered: Vec<_> =
+            upserts.iter().map(|it| certificate::to_unique_proto(it, kind, nonce, now)).collect();
+        if kind == ResourceType::Extension {
+            for resource in &mut offered {
+                extension::make_unique(resource, nonce, now);
+            }
+        }
         Some(DeltaDiscoveryResponse {
             system_version_info: String::new(),
-            resources: upserts
-                .iter()
-                .map(|it| certificate::to_unique_proto(it, kind, nonce, now))
-                .collect(),
+            resources: offered,
             type_url: kind.type_url().to_owned(),
             nonce: format!("{nonce:08x}"),
             removed_resources: removals.iter().map(ToString::to_string).collect(),
