@@ -146,6 +146,11 @@ fn faulty_key_set_admits_no_token_and_recovers() {
     apply(&new.entry(), true);
     targets.iter().for_each(|target| target.proxy.assert_no_rejections());
     apply(&provider(&json!({"Local": {"Filename": scratch.path("keys.json")}})), false);
+    // Otherwise the file could exist before Envoy first looks for it.
+    mesh::wait_eq("Envoy also rejects a retry", true, || {
+        let stats = targets[0].proxy.stats()?;
+        Ok(stats.iter().any(|(name, count)| name.ends_with(".update_rejected") && *count >= 2))
+    });
     scratch.write("keys.json", &new.jwks()).unwrap();
     wait_for_verdict(&targets, &call, true);
 
