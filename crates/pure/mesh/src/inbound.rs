@@ -29,8 +29,8 @@ pub fn rules_for(reader: &Reader<'_>, service: &Service) -> Vec<Rule> {
     rules(entries.iter().map(|entry| &**entry), service)
 }
 
-/// Returns the JWT providers that the `rules` of `service` name, or the reason that its proxies must
-/// admit no caller.
+/// Returns the JWT providers that the `rules` of `service` name, or the reason that its proxies
+/// must admit no caller.
 pub(crate) fn jwt_providers_for(
     reader: &Reader<'_>,
     service: &Service,
