@@ -54,7 +54,7 @@ const BARRIERS: [Barrier; 9] = [
         "08 alpha GET /v1/peerings (2)",
         Cluster::Beta,
         "/v1/peering/cluster-01",
-        Condition::Contains(r#""State":"TERMINATED""#),
+        Condition::Lacks("BEGIN CERTIFICATE", r#""State":"TERMINATED""#),
     ),
     barrier(
         "08 alpha $ consul peering delete",
