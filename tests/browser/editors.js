@@ -210,13 +210,13 @@ for (const cluster of [first, aclCluster]) {
 }
 
 pageTest(first, "a large integer and a hidden private key survive an edit, and the server's warning is shown", async (page) => {
-  await raw(first, "/v1/config", '{"Kind": "proxy-defaults", "Name": "global", "Config": {"seed": 9007199254740993, "mode": "old"}}');
+  await raw(first, "/v1/config", '{"Kind": "proxy-defaults", "Name": "global", "Config": {"seed": 9007199254740993, "mode": "old", "xds_fetch_timeout_ms": 1}}');
   await visit(page, first.page("config/proxy-defaults/global"));
   const field = page.getByLabel("Entry as JSON");
   await field.fill((await field.inputValue()).replace('"old"', '"new"'));
   await click(page, "Review changes");
   await click(page, "Save changes");
-  await expect(page.getByText("Saved the config entry")).isVisible();
+  await expect(page.getByText("Saved with a warning:")).isVisible();
   const stored = await raw(first, "/v1/config/proxy-defaults/global");
   assert.ok(stored.includes("9007199254740993") && stored.includes('"new"'), stored);
   await first.request("DELETE", "/v1/config/proxy-defaults/global");
@@ -227,7 +227,7 @@ pageTest(first, "a large integer and a hidden private key survive an edit, and t
   await typeEntry(page, { ...JSON.parse(await field.inputValue()), Meta: { owner: "web" } });
   await click(page, "Review changes");
   await click(page, "Save changes");
-  await expect(page.getByText("Saved with a warning:")).isVisible();
+  await expect(page.getByText("Saved the config entry")).isVisible();
   assert.ok(!(await page.content()).includes("PRIVATE KEY"));
   const { PrivateKey, Meta } = await first.request("GET", "/v1/config/inline-certificate/shop");
   assert.deepEqual({ PrivateKey, Meta }, { PrivateKey: PrivateKeyPEM, Meta: { owner: "web" } });
