@@ -141,8 +141,9 @@ fn no_call_fails_while_servers_die_move_restart_and_leave() {
 #[test]
 fn only_a_valid_login_gets_and_keeps_a_configuration() {
     let Some(consul) = prepare() else { return };
-    let servers = Servers::start(&consul, 1, Some(Issuer::new()));
+    let mut servers = Servers::start(&consul, 1, Some(Issuer::new()));
     check_bad_logins(&servers);
+    check_unreachable_key_set(&servers);
     check_peering_certificate(&servers);
 
     let mut workloads = Workloads::start(&servers);
@@ -158,6 +159,17 @@ fn only_a_valid_login_gets_and_keeps_a_configuration() {
     wait_for_log(&workloads.db.client, "xDS ended: Unauthenticated");
     call::wait_for_tcp_denial(workloads.upstream, &workloads.backend);
     workloads.db.restart_client(&servers);
+    call::wait_for_tcp(workloads.upstream, "db");
+
+    // The token is deleted while the client has no stream.
+    workloads.db.client.send_signal("STOP").unwrap();
+    servers.stop(0, "KILL");
+    servers.launch_all();
+    servers.request("DELETE", &format!("/v1/acl/token/{}", workloads.db.accessor()), "");
+    workloads.db.client.send_signal("CONT").unwrap();
+    call::wait_for_tcp_denial(workloads.upstream, &workloads.backend);
+    workloads.db.restart_client(&servers);
+    workloads.wait_for_update(&servers);
     call::wait_for_tcp(workloads.upstream, "db");
 
     let accessor = workloads.web.accessor();
@@ -194,6 +206,23 @@ fn check_bad_logins(servers: &Servers) {
     servers.bind("value.service == unbound");
     // The same client now gets as far as its missing registration.
     wait_for_log(&client, "code = NotFound desc = node not found");
+}
+
+fn check_unreachable_key_set(servers: &Servers) {
+    let issuer = servers.issuer.as_ref().unwrap();
+    let path = format!("/v1/acl/auth-method/{AUTH_METHOD}");
+    let mut method = issuer.auth_method();
+    method["Config"]["JWTValidationPubKeys"] = json!([]);
+    method["Config"]["JWKSURL"] = json!(format!("http://127.0.0.1:{}/keys", ports::free_port()));
+    servers.put(&path, &method);
+    let tokens = login_tokens(servers).len();
+    let command = pod::client_command(servers, "web", Some(&issuer.sign(&claims("web"))));
+    let client = servers.scratch.spawn("no-keys", command).unwrap();
+    wait_for_log(&client, "code = Unauthenticated");
+    wait_for_log(&client, "fetching keys");
+    assert_eq!(login_tokens(servers).len(), tokens);
+    servers.put(&path, &issuer.auth_method());
+    wait_for_log(&client, "login succeeded");
 }
 
 fn check_peering_certificate(servers: &Servers) {

@@ -36,6 +36,11 @@ pub struct Usage {
 }
 
 impl Store {
+    /// Returns `true` if the catalog has a proxy or gateway. Takes constant time.
+    pub fn has_proxies(&self) -> bool {
+        self.services_by_kind.rows.iter().next().is_some()
+    }
+
     /// Computes the usage counts by scanning every service instance.
     pub fn usage(&self) -> Usage {
         let mut usage = Usage {

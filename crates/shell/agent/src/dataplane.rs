@@ -103,7 +103,8 @@ impl Dataplane {
             }
             FEATURES => {
                 self.limit(Rpc::Read(FEATURES))?;
-                servers::features(admission, &caller).await?.encode_to_vec()
+                let has_proxies = server.store().has_proxies();
+                servers::features(admission, &caller, has_proxies).await?.encode_to_vec()
             }
             WATCH_SERVERS => {
                 self.limit(Rpc::Read(WATCH_SERVERS))?;

@@ -7,7 +7,7 @@ use model::{Caller, acl::ANONYMOUS_ACCESSOR};
 use rand::seq::SliceRandom;
 use server::Identity;
 use tokio::sync::watch::Receiver;
-use tonic::Status;
+use tonic::{Code, Status};
 use wire::{
     Message,
     dataplane::{
@@ -31,10 +31,17 @@ const MAX_WATCHES_PER_CLIENT: usize = 16_384;
 pub(super) async fn features(
     admission: &Admission,
     caller: &Caller,
+    has_proxies: bool,
 ) -> Result<GetSupportedDataplaneFeaturesResponse, Status> {
     // After a failure the client drops its connection, and with it DNS, which needs no leader.
     admission.availability.check_stale()?;
-    require_token(admission, caller).await?;
+    match admission.identify(caller).await {
+        // The features are public. A dataplane whose token was deleted must keep its connection,
+        // because only its xDS stream can make Envoy deny callers. A cluster without proxies may
+        // have lost its data, and must not end all calls before its restore.
+        Err(status) if has_proxies && status.code() == Code::Unauthenticated => {}
+        identity => drop(reject_anonymous(identity?)?),
+    }
     let features = [
         (DataplaneFeatures::WatchServers, true),
         (DataplaneFeatures::EdgeCertificateManagement, true),
@@ -111,7 +118,10 @@ pub(super) fn is_anonymous(identity: &Identity) -> bool {
 }
 
 async fn require_token(admission: &Admission, caller: &Caller) -> Result<Arc<Identity>, Status> {
-    let identity = admission.identify(caller).await?;
+    reject_anonymous(admission.identify(caller).await?)
+}
+
+fn reject_anonymous(identity: Arc<Identity>) -> Result<Arc<Identity>, Status> {
     if is_anonymous(&identity) {
         return Err(Status::unauthenticated(
             "An ACL token must be provided (via the `x-consul-token` metadata field) to call this \
