@@ -96,6 +96,13 @@ impl Renderer {
         if has_difference { self.render_all() } else { Changes::new() }
     }
 
+    /// Refers to Envoy's existing secret for each leaf certificate that `first` does not mention.
+    /// If Envoy has none, the connections that need it fail.
+    pub fn keep_omitted_leaves(&mut self, first: &Update) {
+        let identities = first.plan.iter().flat_map(|plan| plan.identities());
+        self.inputs.leaves.extend(identities.map(|identity| (identity.clone(), None)));
+    }
+
     /// Applies an update. If it has no plan, only the resources that use its endpoints and
     /// certificates are rendered again, unless a leaf certificate appears or disappears.
     pub fn apply(&mut self, update: &Update) -> Changes {

@@ -112,6 +112,9 @@ impl AdsStream {
         on_authorized: &(dyn Fn() + Sync),
     ) -> BoxFuture<'_, End> {
         Box::pin(async move {
+            if !first.initial_resource_versions.is_empty() {
+                self.watch.resume();
+            }
             // No request is answered before the configuration is complete, because an empty
             // response would remove Envoy's listeners.
             let verdict = tokio::select! {
@@ -120,6 +123,7 @@ impl AdsStream {
             };
             let error = match verdict {
                 Ok(update) => {
+                    self.renderer.keep_omitted_leaves(&update);
                     self.apply(&update);
                     drop(update);
                     on_authorized();

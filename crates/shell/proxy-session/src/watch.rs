@@ -41,6 +41,8 @@ pub(crate) struct ConfigWatch<'c> {
     position: (u64, u64),
     /// `true` if the token was accepted until the last stream ended.
     has_update: bool,
+    /// `true` once any stream has delivered a configuration, with its leaf certificates.
+    is_configured: bool,
     /// Delay before the next attempt.
     backoff: Duration,
     last_error: LastError,
@@ -63,6 +65,7 @@ impl<'c> ConfigWatch<'c> {
             codec: DeltaCodec::default(),
             position,
             has_update: false,
+            is_configured: false,
             backoff,
             last_error,
             counters,
@@ -86,6 +89,7 @@ impl<'c> ConfigWatch<'c> {
                 Ok(Message::Update(update)) => {
                     (self.has_update, self.backoff) = (true, Duration::ZERO);
                     self.position.1 += 1;
+                    self.is_configured = true;
                     if self.last_error.clear() {
                         tracing::info!("reconnected to the agent; following its configuration");
                     }
@@ -164,6 +168,7 @@ impl<'c> ConfigWatch<'c> {
         };
         // An agent of 0.3.0 ignores the parameter, and sends whole lists.
         let request = request.query("deltas", "1");
+        let request = if self.is_configured { request.query("resumed", "1") } else { request };
         let opening = self.client.with_current_token(|client| client.open_stream(&request));
         let stream = timeout(SILENCE_TIMEOUT, opening).await;
         self.stream = Some(stream.map_err(|_| self.interrupted("timed out"))??);

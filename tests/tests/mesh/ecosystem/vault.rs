@@ -89,6 +89,7 @@ fn sealed_vault_blocks_only_signing_even_after_a_restart() {
     assert_eq!(east.request("PUT", "/v1/kv/key", &json!(1)), true);
     wait_until_synced(&west, "east");
     services.iter().for_each(Services::wait_for_calls);
+    services[0].check_intentions(&east, "west", &services[1]);
     let error = sign(&east).unwrap_err();
     assert!(error.contains("is sealed; unseal it"), "{error}");
     wait_for_finding(&east, "is sealed; unseal it");

@@ -11,8 +11,8 @@ use model::Str;
 #[derive(Debug, Default)]
 pub(super) struct Inputs {
     pub(super) endpoints: BTreeMap<EndpointsQuery, Arc<Endpoints>>,
-    /// Omits the leaves that could not be obtained.
-    pub(super) leaves: BTreeMap<Identity, Arc<Leaf>>,
+    /// Omits the leaves that could not be obtained. `None` is one that only Envoy has.
+    pub(super) leaves: BTreeMap<Identity, Option<Arc<Leaf>>>,
     /// The members of failover clusters that have a later member.
     pub(super) with_fallback: BTreeSet<Str>,
     pub(super) denies_all: bool,
@@ -25,7 +25,9 @@ impl Inputs {
         let mut has_leaf_set_changed = false;
         for (identity, leaf) in &update.leaves {
             has_leaf_set_changed |= match leaf {
-                Some(leaf) => self.leaves.insert(identity.clone(), Arc::clone(leaf)).is_none(),
+                Some(leaf) => {
+                    self.leaves.insert(identity.clone(), Some(Arc::clone(leaf))).is_none()
+                }
                 None => self.leaves.remove(identity).is_some(),
             };
         }

@@ -70,7 +70,8 @@ impl Secrets {
     }
 
     pub(super) fn render_leaf(&self, identity: &Identity, inputs: &Inputs, output: &mut Output) {
-        let (Some(name), Some(leaf)) = (self.leaves.get(identity), inputs.leaves.get(identity))
+        let (Some(name), Some(Some(leaf))) =
+            (self.leaves.get(identity), inputs.leaves.get(identity))
         else {
             return;
         };

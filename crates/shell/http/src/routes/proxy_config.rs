@@ -172,6 +172,9 @@ async fn stream_reply(call: &Call, source: ProxySource) -> Result<Reply, HttpErr
     if let Some(key) = call.number_param("stream")?.filter(|_| can_acknowledge(call)) {
         watch.expect_acknowledgements(key);
     }
+    if call.params.get("resumed") == "1" {
+        watch.resume();
+    }
     let stopping = agent.stopping().clone();
     let codec = (call.params.get("deltas") == "1").then(DeltaCodec::default);
     let mut stream = ConfigStream { watch, stopping, delivery: Delivery::Applied, codec };

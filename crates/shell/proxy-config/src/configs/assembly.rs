@@ -2,6 +2,9 @@
 //!
 //! A new plan is held back until all of its endpoints and leaf certificates have a value. Until
 //! then, the proxy keeps receiving the changes for its current plan.
+//!
+//! A proxy that reconnects already has certificates. It keeps them until the CA signs new ones, so
+//! that an outage of the CA does not hold back its intentions.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,6 +36,10 @@ pub(super) struct Assembly {
     pending: Option<Pending>,
     /// The feeds whose change waits for [`OUTAGE_DELAY`], with the end of the wait.
     delayed: BTreeMap<FeedId, Instant>,
+    /// `true` if the proxy runs the configuration of an earlier stream.
+    pub(super) is_resumed: bool,
+    /// The leaf certificates of the current plan that the proxy has only from that stream.
+    kept_leaves: BTreeSet<FeedId>,
 }
 
 #[derive(Debug)]
@@ -47,7 +54,15 @@ struct Pending {
 
 impl Assembly {
     pub(super) const fn new(subscriber: Subscriber) -> Self {
-        Self { subscriber, plan_feed: None, current: None, pending: None, delayed: BTreeMap::new() }
+        Self {
+            subscriber,
+            plan_feed: None,
+            current: None,
+            pending: None,
+            delayed: BTreeMap::new(),
+            is_resumed: false,
+            kept_leaves: BTreeSet::new(),
+        }
     }
 
     pub(super) const fn subscriber(&self) -> &Subscriber {
@@ -100,23 +115,31 @@ impl Assembly {
             }
         }
         if self.is_due(now)
-            && let Some(Pending { plan, parts, .. }) = self.pending.take()
+            && let Some(Pending { plan, parts, missing, .. }) = self.pending.take()
         {
+            if self.current.is_none() {
+                self.kept_leaves = missing;
+            }
+            self.kept_leaves.retain(|id| parts.contains(id));
             changed.extend(parts.iter().filter(|id| !self.is_current(**id)));
             update.plan = Some(Arc::clone(&plan));
             self.current = Some((plan, parts));
             self.release_unused();
         }
-        let delivered = changed.into_iter().filter(|id| self.is_current(*id));
-        for feed in delivered.filter_map(|id| self.subscriber.feed(id)) {
+        changed.retain(|id| self.is_current(*id));
+        for id in changed {
+            let Some(feed) = self.subscriber.feed(id) else { continue };
             match (feed.topic(), feed.value()) {
                 (Topic::Endpoints(query), Some(Value::Endpoints(endpoints))) => {
                     update.endpoints.push((query.clone(), endpoints));
                 }
                 (Topic::Leaf(subject), Some(Value::Leaf(leaf))) => {
+                    self.kept_leaves.remove(&id);
                     update.leaves.push((subject.clone(), leaf));
                 }
-                (Topic::Leaf(subject), None) => update.leaves.push((subject.clone(), None)),
+                (Topic::Leaf(subject), None) if !self.kept_leaves.contains(&id) => {
+                    update.leaves.push((subject.clone(), None));
+                }
                 _ => {}
             }
         }
@@ -127,7 +150,7 @@ impl Assembly {
 
     /// Returns the time at which [`Self::collect`] may deliver an update without a further change.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
-        let pending = self.pending.as_ref().filter(|_| self.current.is_some());
+        let pending = self.pending.as_ref().filter(|_| self.is_resumed || self.current.is_some());
         let plan = pending.map(|pending| pending.since + LEAF_TIMEOUT);
         self.delayed.values().copied().chain(plan).filter(|at| *at > now).min()
     }
@@ -162,12 +185,14 @@ impl Assembly {
     /// Returns `true` while the proxy waits for a plan or for one of its parts.
     pub(super) fn is_incomplete(&self) -> bool {
         self.pending.is_some()
+            || !self.kept_leaves.is_empty()
             || !matches!(self.plan_feed.and_then(|id| self.value(id)), Some(Value::Plan(Ok(_))))
     }
 
     /// Describes what an incomplete configuration waits for.
     pub(super) fn awaited(&self) -> String {
         let missing = self.pending.as_ref().and_then(|pending| pending.missing.first());
+        let missing = missing.or_else(|| self.kept_leaves.first());
         match missing.and_then(|id| self.subscriber.feed(*id)).map(Feed::topic) {
             Some(Topic::Leaf(subject)) => format!("the certificate of {subject}"),
             Some(Topic::Endpoints(_)) => "the endpoints of a cluster".into(),
@@ -198,11 +223,12 @@ impl Assembly {
             self.subscriber.feed(*id).is_some_and(|feed| matches!(feed.topic(), Topic::Leaf(_)))
         };
         let only_adds_leaves = |(_, parts): &(Arc<Plan>, BTreeSet<FeedId>)| {
-            pending.missing.iter().all(is_leaf) && !parts.difference(&pending.parts).any(is_leaf)
+            !parts.difference(&pending.parts).any(is_leaf)
         };
         pending.missing.is_empty()
             || now >= pending.since + LEAF_TIMEOUT
-                && self.current.as_ref().is_some_and(only_adds_leaves)
+                && pending.missing.iter().all(is_leaf)
+                && self.current.as_ref().map_or(self.is_resumed, only_adds_leaves)
     }
 
     fn is_current(&self, id: FeedId) -> bool {

@@ -156,6 +156,12 @@ impl ConfigWatch {
         }
     }
 
+    /// States that the proxy has leaf certificates from an earlier stream. The first update may
+    /// then omit those that the CA has yet to sign. Call it before [`Self::next`].
+    pub const fn resume(&mut self) {
+        self.assembly.is_resumed = true;
+    }
+
     pub(crate) fn set_state(&mut self, state: ConfigState) {
         if let Some(reporter) = &mut self.reporter {
             reporter.set_state(state);
@@ -276,7 +282,7 @@ impl ConfigWatch {
                 ProxySource::Other(_) => "(not registered with this agent)".into(),
             };
             let awaited = self.assembly.awaited();
-            tracing::warn!(%proxy, "the proxy's configuration is still waiting for {awaited}; check that the cluster has a leader");
+            tracing::warn!(%proxy, "the proxy's configuration is still waiting for {awaited}; run consul doctor to check the leader and the CA");
         }
     }
 }

@@ -18,7 +18,7 @@ pub(super) struct Services {
     upstreams: Vec<(u16, String)>,
     sidecars: Vec<RunningProxy>,
     _gateway: RunningProxy,
-    _backends: [TcpBackend; 2],
+    backends: [TcpBackend; 2],
 }
 
 impl Services {
@@ -38,11 +38,23 @@ impl Services {
             sidecars.push(cluster.start_sidecar(&service, proxy));
         }
         cluster.export(&names, peer);
-        Self { upstreams, sidecars, _gateway: gateway, _backends: backends }
+        Self { upstreams, sidecars, _gateway: gateway, backends }
     }
 
     pub(super) fn wait_for_calls(&self) {
         self.upstreams.iter().for_each(|(port, name)| call::wait_for_tcp(*port, name));
+    }
+
+    /// Asserts that each sidecar has a stream, and applies a denial of `callers` and its removal.
+    pub(super) fn check_intentions(&self, cluster: &MeshCluster, peer: &str, callers: &Self) {
+        for (index, (name, _)) in SERVICES.into_iter().enumerate() {
+            let status = format!("/v1/agent/connect/proxy-status/{name}-sidecar-proxy");
+            cluster.wait_for(&status, |status| status["Connected"] == true);
+            cluster.allow(name, &[&format!("{peer}/builtin")]);
+            call::wait_for_tcp_denial(callers.upstreams[index].0, &self.backends[index]);
+            cluster.allow(name, &[&format!("{peer}/envoy"), &format!("{peer}/builtin")]);
+        }
+        callers.wait_for_calls();
     }
 
     /// Starts calls to every upstream, each on a new connection.

@@ -290,3 +290,19 @@ fn tokens_share_endpoints_only_while_their_permissions_are_equal() {
     drop(second);
     assert_eq!(fixture.running(&topic).len(), 1);
 }
+
+#[test]
+fn only_a_resumed_proxy_gets_plans_before_its_certificate() {
+    let mut fixture = Fixture::new();
+    let [mut new, mut resumed] = ["a", "b"].map(|token| fixture.proxy("web", token));
+    resumed.is_resumed = true;
+    fixture.set_plan("web", &[("db", "web")]);
+    assert_eq!([fixture.collect(&mut new), fixture.collect(&mut resumed)], ["", ""]);
+    fixture.set_port("db", 1);
+    fixture.now = resumed.deadline(fixture.now).unwrap();
+    assert_eq!([fixture.collect(&mut new), fixture.collect(&mut resumed)], ["", "plan 1"]);
+    assert!(resumed.is_incomplete() && resumed.awaited().contains("certificate"));
+    fixture.sign("web");
+    assert_eq!([fixture.collect(&mut new), fixture.collect(&mut resumed)], ["plan 1 web", "web"]);
+    assert!(!resumed.is_incomplete());
+}
