@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
-use product_tests::mesh::{self, ClusterSpec, Proxy};
+use product_tests::mesh::{self, ClusterSpec, MeshCluster, Proxy};
 use product_tests::ports;
 use product_tests::scratch::Scratch;
 use serde_json::{Value, json};
@@ -83,6 +83,31 @@ fn wait_for_distrust(target: &Target, call: &HttpCall, server: &Mutex<ServerStat
     });
 }
 
+/// The caller's pooled connection to Envoy predates the filter that removes the payload header.
+fn check_first_rule(cluster: &MeshCluster, envoy: &Target, issuer: &Issuer) {
+    let caller = &envoy.callers[0];
+    let mut entry = issuer.entry();
+    entry["Forwarding"] = json!({"HeaderName": "X-Claims"});
+    cluster.write_config(&entry);
+    envoy.set_rules(cluster, &Value::Null, &[]);
+    envoy.wait_for_caller(caller, &HttpCall::get("/"), true);
+    let permissions = [
+        json!({"Action": "allow", "HTTP": {"PathExact": "/a"}, "JWT": {"Providers": [{"Name": "sso"}]}}),
+        json!({"Action": "allow", "HTTP": {"PathPrefix": "/"}}),
+    ];
+    envoy.set_rules(cluster, &Value::Null, &permissions);
+    mesh::wait_eq("Envoy has the rule", true, || {
+        Ok(envoy.proxy.admin("/config_dump")?.contains("jwt_payload_sso"))
+    });
+    let forged = HttpCall::get("/").header("x-claims", "forged");
+    let received = mesh::wait("a request arrives", || {
+        envoy.send(caller, &forged)?.ok_or_else(|| "denied".to_owned())
+    });
+    assert_eq!(received.headers.get("x-claims"), None);
+    envoy.set_rules(cluster, &Value::Null, &permissions[..1]);
+    envoy.wait_for_caller(caller, &HttpCall::get("/"), false);
+}
+
 #[test]
 fn faulty_key_set_admits_no_token_and_recovers() {
     let scratch = Scratch::new("jwt-keys").unwrap();
@@ -96,6 +121,7 @@ fn faulty_key_set_admits_no_token_and_recovers() {
         cluster.write_config(entry);
         wait_for_verdict(&targets, &call, is_admitted);
     };
+    check_first_rule(&cluster, &targets[0], &new);
     let plain_server = HttpBackend::start(&new.jwks());
     cluster.write_config(&remote("http://127.0.0.1", plain_server.port, None));
     let jwt = json!({"Providers": [{"Name": "sso"}]});
@@ -107,6 +133,10 @@ fn faulty_key_set_admits_no_token_and_recovers() {
     wait_for_verdict(&targets, &call, false);
     mesh::wait_eq("the built-in proxy logs the cause", true, || {
         Ok(targets[1].proxy.log().contains("admits no token: cannot load keys from 127.0.0.1"))
+    });
+    mesh::wait_eq("Envoy responds with the cause", "Jwks remote fetch is failed", || {
+        let mut headers = call.send(targets[0].callers[0].port)?.headers;
+        Ok(headers.remove("x-consul-jwt-error-sso").unwrap_or_default())
     });
 
     // The server withdraws a key, stops responding, and recovers.

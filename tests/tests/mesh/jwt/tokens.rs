@@ -12,7 +12,7 @@ use crate::call::HttpCall;
 /// A key set with a token for each algorithm, signed by Python's `cryptography`.
 const ALGORITHMS_JSON: &str = include_str!("algorithms.json");
 
-/// Consul ignores the clock skew, and admits a valid signature under another algorithm's name.
+/// Consul ignores the clock skew and `crit`, and admits a signature under another algorithm's name.
 pub(super) fn check(cluster: &MeshCluster, targets: &[Target], is_ours: bool) {
     let sso = Issuer::new("sso");
     let mut entry = sso.entry();
@@ -67,6 +67,7 @@ fn claim_cases(sso: &Issuer, partner: &Issuer, is_ours: bool) -> Vec<(HttpCall, 
         (claims(json!({"sub": 7})), false),
         (header(json!({"alg": "EdDSA"})), true),
         (header(json!({"alg": "EdDSA", "kid": "2"})), false),
+        (header(json!({"alg": "EdDSA", "crit": ["x"], "x": 1})), !is_ours),
         (header(json!({"alg": "none"})), false),
         (header(json!({"alg": "RS256"})), !is_ours),
         (header(json!({"alg": "HS256"})), !is_ours),

@@ -81,6 +81,7 @@ impl AccessLogs {
         let log = self.logger.iter().filter(|_| self.logs_listeners).map(|logger| AccessLog {
             name: "Consul Listener Log".into(),
             filter: Some(proto::AccessLogFilter {
+                status_code_filter: None,
                 response_flag_filter: response_flag_filter.clone(),
             }),
             typed_config: Some(logger.clone()),

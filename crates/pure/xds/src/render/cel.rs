@@ -7,16 +7,34 @@ use crate::proto::{Call, Constant, Expression, Selection, Variable, expression::
 
 pub(super) const AND: &str = "_&&_";
 pub(super) const OR: &str = "_||_";
-pub(super) const EQUALS: &str = "_==_";
-pub(super) const DIFFERS: &str = "_!=_";
 
-/// Returns `metadata.filter_metadata[PATH[0]][PATH[1]]... OPERATOR "value"`.
-pub(super) fn compare_metadata(path: &[&str], operator: &str, value: &str) -> Expression {
-    let operand = Some(Box::new(wrap(Kind::IdentExpr(Variable { name: "metadata".into() }))));
-    let all = Selection { operand, field: "filter_metadata".into() };
-    let all = wrap(Kind::SelectExpr(Box::new(all)));
-    let found = path.iter().fold(all, |map, key| call("_[_]", map, constant(key)));
-    call(operator, found, constant(value))
+/// Returns `metadata.filter_metadata[PATH[0]][PATH[1]]... == "value"`.
+pub(super) fn metadata_equals(path: &[&str], value: &str) -> Expression {
+    call("_==_", metadata(path), constant(value))
+}
+
+/// Returns the condition that the metadata has a map at `path`, and that the map lacks `key`.
+pub(super) fn metadata_lacks(path: &[&str], key: &str) -> Expression {
+    lacks(metadata(path), key)
+}
+
+pub(super) fn request_lacks_header(name: &str) -> Expression {
+    lacks(attribute("request", "headers"), &name.to_ascii_lowercase())
+}
+
+fn lacks(map: Expression, key: &str) -> Expression {
+    let args = vec![call("@in", constant(key), map)];
+    wrap(Kind::CallExpr(Call { function: "!_".into(), args }))
+}
+
+fn metadata(path: &[&str]) -> Expression {
+    let all = attribute("metadata", "filter_metadata");
+    path.iter().fold(all, |map, key| call("_[_]", map, constant(key)))
+}
+
+fn attribute(variable: &str, field: &str) -> Expression {
+    let operand = Some(Box::new(wrap(Kind::IdentExpr(Variable { name: variable.into() }))));
+    wrap(Kind::SelectExpr(Box::new(Selection { operand, field: field.into() })))
 }
 
 /// Joins operands as a balanced tree, because protobuf limits the depth. Returns `None` for none.

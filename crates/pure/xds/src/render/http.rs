@@ -23,6 +23,7 @@ pub(super) fn filter(
     http: &Http,
     stat_prefix: String,
     rbac: Vec<Filter>,
+    local_reply_config: Option<proto::LocalReplyConfig>,
     logs: &AccessLogs,
     output: &mut Output,
 ) -> Filter {
@@ -34,6 +35,7 @@ pub(super) fn filter(
         }),
         tracing: Some(tracing::render(http.tracing_json.as_deref(), output)),
         http2_protocol_options: (http.protocol != Protocol::Http).then_some(Empty {}),
+        local_reply_config,
         access_log: logs.of_filter(),
         upgrade_configs: vec![proto::UpgradeConfig { upgrade_type: "websocket".into() }],
         ..Default::default()

@@ -3,9 +3,10 @@
 //! The filter rejects nothing. It stores the claims of a valid token as dynamic metadata, so a
 //! condition fails whenever the filter is absent, outdated or without keys.
 
+pub(super) mod failure;
 mod key_server;
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, iter::once};
 
 use mesh::jwt::{Keys, Location, Provider};
 use model::{
@@ -14,6 +15,7 @@ use model::{
 };
 use serde_json::{Value, json};
 
+use self::failure::METADATA_NAMESPACE;
 use super::{cel, output::Output};
 use crate::{
     proto::{
@@ -24,12 +26,11 @@ use crate::{
 };
 
 const FILTER_TYPE: &str = "envoy.extensions.filters.http.jwt_authn.v3.JwtAuthentication";
-const METADATA_NAMESPACE: &str = "envoy.filters.http.jwt_authn";
 
 /// Adds the providers as an extension, with the clusters of their key servers. Returns the filter
 /// that applies its current version.
 pub(super) fn filter(name: &str, providers: &[Provider], output: &mut Output) -> Filter {
-    let marker = version_marker(providers).unwrap_or_default();
+    let marker = version_marker(providers);
     let named = providers.iter().map(|it| (it.name.to_string(), render(it, &marker, output)));
     let config = pack(named.collect());
     let name = output.add_shared(ResourceType::Extension, &format!("jwt/{name}"), |name| {
@@ -46,8 +47,7 @@ pub(super) fn filter(name: &str, providers: &[Provider], output: &mut Output) ->
 /// Returns the configuration that applies until Envoy has accepted the extension. It verifies no
 /// token, but removes the payload headers, which a caller could otherwise forge.
 fn fallback(providers: &[Provider]) -> Any {
-    let headers: BTreeSet<&str> =
-        providers.iter().filter_map(|it| it.payload_header.as_deref()).collect();
+    let headers = payload_headers(providers);
     let remover = |header: &str| proto::JwtProvider {
         local_jwks: Some(inline_keys("{}")),
         forward_payload_header: header.into(),
@@ -82,10 +82,29 @@ pub(super) fn condition(
         let each = requirement.providers.iter().filter_map(|it| claims_match(it, providers));
         cel::join(cel::OR, each.collect())
     };
-    let met = cel::join(cel::AND, requirements.iter().filter_map(any_provider).collect())?;
-    let is_current = version_marker(providers)
-        .map(|key| cel::compare_metadata(&[METADATA_NAMESPACE, &key, "alg"], cel::DIFFERS, ""));
-    cel::join(cel::AND, is_current.into_iter().chain([met]).collect())
+    cel::join(cel::AND, requirements.iter().filter_map(any_provider).collect())
+}
+
+/// Returns the condition that each payload header of a request comes from a verified token. A
+/// connection that is older than the chain's [`filter`] gets new intentions, but nothing removes
+/// the caller's own header there.
+pub(super) fn payloads_are_verified(providers: &[Provider]) -> Option<Expression> {
+    let is_genuine = |header: &str| {
+        let writers = providers.iter().filter(|it| it.payload_header.as_deref() == Some(header));
+        let verified = writers.map(|it| is_verified(&it.name, providers));
+        cel::join(cel::OR, once(cel::request_lacks_header(header)).chain(verified).collect())
+    };
+    cel::join(cel::AND, payload_headers(providers).into_iter().filter_map(is_genuine).collect())
+}
+
+fn payload_headers(providers: &[Provider]) -> BTreeSet<&str> {
+    providers.iter().filter_map(|it| it.payload_header.as_deref()).collect()
+}
+
+/// Envoy ignores `crit`, although RFC 7515 makes a token with an unknown extension invalid.
+fn is_verified(provider: &str, providers: &[Provider]) -> Expression {
+    let key = header_key(provider, &version_marker(providers));
+    cel::metadata_lacks(&[METADATA_NAMESPACE, &key], "crit")
 }
 
 fn claims_match(required: &JwtProvider, providers: &[Provider]) -> Option<Expression> {
@@ -93,11 +112,11 @@ fn claims_match(required: &JwtProvider, providers: &[Provider]) -> Option<Expres
     let equals = |claim: &[Str], value: &str| {
         let mut path = vec![METADATA_NAMESPACE, key.as_str()];
         path.extend(claim.iter().map(|segment| &**segment));
-        cel::compare_metadata(&path, cel::EQUALS, value)
+        cel::metadata_equals(&path, value)
     };
     // No verified token has an empty issuer, so an unknown provider matches nothing.
     let issuer = providers.iter().find(|it| it.name == required.name).map_or("", |it| &*it.issuer);
-    let mut all = vec![equals(&["iss".into()], issuer)];
+    let mut all = vec![equals(&["iss".into()], issuer), is_verified(&required.name, providers)];
     all.extend(required.verify_claims.iter().map(|claim| equals(&claim.path, &claim.value)));
     cel::join(cel::AND, all)
 }
@@ -107,12 +126,18 @@ fn payload_key(provider: &str) -> String {
     format!("jwt_payload_{provider}")
 }
 
-/// Returns a metadata key that only this version of the filter sets, if Envoy may reject it for a
-/// missing file. Envoy then keeps the previous version, whose tokens must no longer be admitted.
-fn version_marker(providers: &[Provider]) -> Option<String> {
-    providers.iter().any(|provider| matches!(provider.keys, Keys::File(_))).then(|| {
-        format!("jwt_header_{}", Version::of(&serde_json::to_vec(providers).unwrap_or_default()))
-    })
+fn header_key(provider: &str, version_marker: &str) -> String {
+    format!("jwt_header_{provider}{version_marker}")
+}
+
+/// Returns a suffix for keys that only this version of the filter sets, if Envoy may reject it for
+/// a missing file. Envoy then keeps the previous version, whose tokens must no longer be admitted.
+fn version_marker(providers: &[Provider]) -> String {
+    if providers.iter().any(|provider| matches!(provider.keys, Keys::File(_))) {
+        format!("~{}", Version::of(&serde_json::to_vec(providers).unwrap_or_default()))
+    } else {
+        String::new()
+    }
 }
 
 fn render(provider: &Provider, marker: &str, output: &mut Output) -> proto::JwtProvider {
@@ -123,8 +148,8 @@ fn render(provider: &Provider, marker: &str, output: &mut Output) -> proto::JwtP
         forward_payload_header: provider.payload_header.as_deref().unwrap_or_default().into(),
         pad_forward_payload_header: provider.pads_payload,
         payload_in_metadata: payload_key(&provider.name),
-        header_in_metadata: marker.into(),
-        failed_status_in_metadata: format!("jwt_failure_{}", provider.name),
+        header_in_metadata: header_key(&provider.name, marker),
+        failed_status_in_metadata: failure::key(&provider.name),
         clock_skew_seconds: provider.clock_skew_seconds,
         ..Default::default()
     };

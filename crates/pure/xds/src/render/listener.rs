@@ -159,7 +159,18 @@ impl<'a> ListenerRenderer<'a> {
                 let (mut rbac, metadata) = self.authorization(chain, Layer::Http);
                 rbac.extend(route_jwt::filters(settings, self.output));
                 route::render(settings, self.output);
-                filters.push(http::filter(settings, stat_prefix, rbac, &self.logs, self.output));
+                let reply = chain
+                    .authorization
+                    .as_ref()
+                    .and_then(|it| jwt::failure::local_reply(&it.jwt_providers));
+                filters.push(http::filter(
+                    settings,
+                    stat_prefix,
+                    rbac,
+                    reply,
+                    &self.logs,
+                    self.output,
+                ));
                 (socket, metadata)
             }
         };

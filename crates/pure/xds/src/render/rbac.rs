@@ -20,7 +20,7 @@ use self::{
     caller::{Callers, Pattern},
     grants::Grant,
 };
-use super::{jwt, output::Output};
+use super::{cel, jwt, output::Output};
 use crate::{
     proto::{
         Any, ConfigSource, ExtensionConfigSource, Filter, HttpRbac, Message, NetworkRbac,
@@ -187,6 +187,14 @@ pub(super) fn rules(
     principals.append(&mut allowed_with_exceptions);
     if !principals.is_empty() {
         policies.insert("consul-intentions-layer4".into(), policy(permission::any(), principals));
+    }
+    if layer == Layer::Http
+        && let Some(guard) = jwt::payloads_are_verified(&authorization.jwt_providers)
+    {
+        for Policy { condition, .. } in policies.values_mut() {
+            let all = condition.take().into_iter().chain([guard.clone()]);
+            *condition = cel::join(cel::AND, all.collect());
+        }
     }
     (Rbac { policies }, grants)
 }

@@ -15,7 +15,7 @@ pub(super) const HTTP_FILTER_TYPE: &str = "envoy.extensions.filters.http.rbac.v3
 const NAME: &str = "envoy.filters.http.rbac";
 
 pub(super) fn filter() -> Filter {
-    let is_allowed = cel::compare_metadata(&[NAME, "shadow_engine_result"], cel::EQUALS, "allowed");
+    let is_allowed = cel::metadata_equals(&[NAME, "shadow_engine_result"], "allowed");
     let policy = Policy {
         permissions: vec![permission::any()],
         principals: vec![Principal { identifier: Some(Identifier::Any(true)) }],
