@@ -26,7 +26,7 @@ use self::{
     servers::Servers,
 };
 use crate::{
-    backend::TcpBackend,
+    backend::{HttpBackend, TcpBackend},
     call::{self, TcpConnection},
 };
 
@@ -213,16 +213,20 @@ fn check_unreachable_key_set(servers: &Servers) {
     let path = format!("/v1/acl/auth-method/{AUTH_METHOD}");
     let mut method = issuer.auth_method();
     method["Config"]["JWTValidationPubKeys"] = json!([]);
-    method["Config"]["JWKSURL"] = json!(format!("http://127.0.0.1:{}/keys", ports::free_port()));
+    let key_server = HttpBackend::start(&issuer.jwks());
+    let port = key_server.port;
+    method["Config"]["JWKSURL"] = json!(format!("http://127.0.0.1:{port}/keys"));
     servers.put(&path, &method);
+    drop(key_server);
     let tokens = login_tokens(servers).len();
     let command = pod::client_command(servers, "web", Some(&issuer.sign(&claims("web"))));
     let client = servers.scratch.spawn("no-keys", command).unwrap();
     wait_for_log(&client, "code = Unauthenticated");
-    wait_for_log(&client, "fetching keys");
+    wait_for_log(&client, "Connection refused");
     assert_eq!(login_tokens(servers).len(), tokens);
-    servers.put(&path, &issuer.auth_method());
+    let _key_server = HttpBackend::start_on(&issuer.jwks(), port);
     wait_for_log(&client, "login succeeded");
+    servers.put(&path, &issuer.auth_method());
 }
 
 fn check_peering_certificate(servers: &Servers) {

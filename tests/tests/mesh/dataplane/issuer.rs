@@ -26,6 +26,11 @@ impl Issuer {
         }})
     }
 
+    pub(super) fn jwks(&self) -> String {
+        let x = URL_SAFE_NO_PAD.encode(self.0.public_key_raw());
+        json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}).to_string()
+    }
+
     pub(super) fn sign(&self, claims: &Value) -> String {
         self.sign_as("EdDSA", claims)
     }
