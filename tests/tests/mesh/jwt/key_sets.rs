@@ -108,6 +108,18 @@ fn check_first_rule(cluster: &MeshCluster, envoy: &Target, issuer: &Issuer) {
     envoy.wait_for_caller(caller, &HttpCall::get("/"), false);
 }
 
+/// Keeps calls arriving at the target's sidecar while its own registration is critical.
+fn register_without_checks(cluster: &MeshCluster, target: &Target) {
+    let name = format!("{}-sidecar-proxy", target.name);
+    let port = cluster.get(&format!("/v1/agent/service/{name}"))["Port"].take();
+    let service = json!({
+        "Kind": "connect-proxy", "Service": name, "Port": port,
+        "Proxy": {"DestinationServiceName": target.name},
+    });
+    let row = json!({"Node": "unchecked", "Address": "127.0.0.1", "Service": service});
+    cluster.request("PUT", "/v1/catalog/register", &row);
+}
+
 #[test]
 fn faulty_key_set_admits_no_token_and_recovers() {
     let scratch = Scratch::new("jwt-keys").unwrap();
@@ -175,6 +187,7 @@ fn faulty_key_set_admits_no_token_and_recovers() {
     apply(&provider_entry("sso", &keys.to_string()), false);
     apply(&new.entry(), true);
     targets.iter().for_each(|target| target.proxy.assert_no_rejections());
+    register_without_checks(&cluster, &targets[0]);
     apply(&provider(&json!({"Local": {"Filename": scratch.path("keys.json")}})), false);
     // Otherwise the file could exist before Envoy first looks for it.
     mesh::wait_eq("Envoy also rejects a retry", true, || {
