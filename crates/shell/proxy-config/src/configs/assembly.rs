@@ -189,6 +189,11 @@ impl Assembly {
             || !matches!(self.plan_feed.and_then(|id| self.value(id)), Some(Value::Plan(Ok(_))))
     }
 
+    /// Returns `true` if a part of the delivered configuration may be outdated or missing.
+    pub(super) fn is_stalled(&self) -> bool {
+        !self.kept_leaves.is_empty() || self.subscriber.has_failing_feed()
+    }
+
     /// Describes what an incomplete configuration waits for.
     pub(super) fn awaited(&self) -> String {
         let missing = self.pending.as_ref().and_then(|pending| pending.missing.first());

@@ -206,7 +206,7 @@ impl ConfigWatch {
             }
             self.warn_if_slow(now);
             if let Some(reporter) = &mut self.reporter {
-                reporter.set_stalled(self.is_slow || self.assembly.subscriber().has_failing_feed());
+                reporter.set_stalled(self.is_slow || self.assembly.is_stalled());
             }
             let warn_at = self.warn_at.filter(|at| *at > now);
             let deadline = self.assembly.deadline(now).into_iter().chain(warn_at).min();

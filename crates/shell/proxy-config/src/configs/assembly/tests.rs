@@ -301,8 +301,9 @@ fn only_a_resumed_proxy_gets_plans_before_its_certificate() {
     fixture.set_port("db", 1);
     fixture.now = resumed.deadline(fixture.now).unwrap();
     assert_eq!([fixture.collect(&mut new), fixture.collect(&mut resumed)], ["", "plan 1"]);
+    assert!(resumed.is_stalled());
     assert!(resumed.is_incomplete() && resumed.awaited().contains("certificate"));
     fixture.sign("web");
     assert_eq!([fixture.collect(&mut new), fixture.collect(&mut resumed)], ["plan 1 web", "web"]);
-    assert!(!resumed.is_incomplete());
+    assert!(!resumed.is_incomplete() && !resumed.is_stalled());
 }
