@@ -112,4 +112,4 @@ pub use source::ArchiveSource;
 pub use store::Store;
 pub use table::TableId;
 pub use tracker::{Dependency, Reader, Touched};
-pub use usage::{Usage, has_proxies};
+pub use usage::Usage;

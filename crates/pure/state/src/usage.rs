@@ -35,11 +35,6 @@ pub struct Usage {
     pub peerings: usize,
 }
 
-/// Returns `true` if the catalog has a proxy or gateway. Unlike [`Store::usage`], it scans nothing.
-pub fn has_proxies(store: &Store) -> bool {
-    store.services_by_kind.rows.iter().next().is_some()
-}
-
 impl Store {
     /// Computes the usage counts by scanning every service instance.
     pub fn usage(&self) -> Usage {

@@ -103,7 +103,7 @@ impl Dataplane {
             }
             FEATURES => {
                 self.limit(Rpc::Read(FEATURES))?;
-                let has_proxies = state::has_proxies(&server.store());
+                let has_proxies = state::query::has_proxies(&server.store());
                 servers::features(admission, &caller, has_proxies).await?.encode_to_vec()
             }
             WATCH_SERVERS => {
