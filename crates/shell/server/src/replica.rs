@@ -295,7 +295,8 @@ impl Replica {
     /// Returns the time of this server's last election.
     pub(crate) fn leader_since(&self) -> Timestamp {
         match self.shared.leader_since.load(Ordering::Relaxed) {
-            0 => Timestamp(0),
+            // A request can arrive before the leader's task has recorded the election.
+            0 => self.now(),
             since => {
                 Timestamp::from_millis(since.saturating_add_signed(self.clock().wall_offset()))
             }
