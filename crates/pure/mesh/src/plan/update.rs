@@ -11,7 +11,8 @@ use super::{Endpoints, EndpointsDelta, EndpointsQuery, Identity, Plan};
 ///
 /// The first update has a plan. An update with a plan also has the endpoints and leaves that the
 /// previous plan did not name, so the receiver's state is complete after each update. The receiver
-/// forgets those that the new plan does not name.
+/// forgets those that the new plan does not name. A proxy that resumes an earlier stream keeps its
+/// leaves until an update mentions them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Update {
     pub plan: Option<Arc<Plan>>,

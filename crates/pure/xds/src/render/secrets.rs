@@ -28,7 +28,7 @@ const SPIFFE_VALIDATOR: &str =
 const MAX_SUBJECT_BYTES: usize = 8 << 10;
 
 /// The names of the secrets that are available. No resource may refer to a missing secret, because
-/// Envoy would wait for it.
+/// Envoy would wait for it. A leaf that Envoy keeps from an earlier stream counts as available.
 #[derive(Debug, Default)]
 pub(super) struct Secrets {
     leaves: BTreeMap<Identity, Str>,
