@@ -1,0 +1,1 @@
+//! Consul's msgpack structures, as its snapshots and its RPC protocol hold them.

@@ -1,0 +1,1 @@
+//! Serves Consul's client agents by translating their RPC protocol to `ClusterClient`.

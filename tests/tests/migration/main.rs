@@ -1,0 +1,1 @@
+//! Tests of the migration from Consul and back, and of Consul's agents on Proconsul's servers.
