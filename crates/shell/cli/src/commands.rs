@@ -20,6 +20,7 @@ pub(crate) mod logout;
 pub(crate) mod maint;
 pub(crate) mod members;
 pub(crate) mod membership;
+pub(crate) mod migrate;
 pub(crate) mod monitor;
 pub(crate) mod operator;
 pub(crate) mod peering;

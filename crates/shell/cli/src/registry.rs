@@ -20,6 +20,7 @@ use crate::commands::logout::Logout;
 use crate::commands::maint::Maint;
 use crate::commands::members::Members;
 use crate::commands::membership::{ForceLeave, Join};
+use crate::commands::migrate;
 use crate::commands::monitor::Monitor;
 use crate::commands::operator;
 use crate::commands::peering;
@@ -124,6 +125,7 @@ pub(crate) static ENTRIES: &[CommandEntry] = &[
     CommandEntry::command::<Logout>(),
     CommandEntry::command::<Maint>(),
     CommandEntry::command::<Members>(),
+    CommandEntry::group(migrate::GROUP),
     CommandEntry::command::<Monitor>(),
     CommandEntry::group(Namespace::GROUP),
     CommandEntry::command::<tenancy::Create<Namespace>>(),

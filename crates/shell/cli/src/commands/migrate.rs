@@ -1,0 +1,17 @@
+//! `consul migrate`: replaces the servers of a Consul cluster, and rolls the replacement back.
+
+use crate::help::HelpPage;
+
+pub(crate) const GROUP: HelpPage = HelpPage {
+    path: "migrate",
+    synopsis: "Replace the servers of a Consul cluster, or roll back",
+    usage: &["<subcommand> [options] [args]"],
+    about: &[
+        "Replace the servers of a running Consul cluster with Proconsul, one at a time and without \
+         losing an acknowledged write. Client agents, proxies and peers keep running. With ACLs, \
+         the commands need acl:write and operator:write.",
+        "$ consul migrate check",
+        "$ consul migrate run -exec ./to-proconsul",
+        "$ consul migrate rollback -exec ./to-consul",
+    ],
+};
