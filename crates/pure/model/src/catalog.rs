@@ -6,6 +6,7 @@
 //! API.
 
 mod check;
+mod encoding_hints;
 mod locality;
 mod meta;
 mod node;
@@ -25,6 +26,7 @@ pub use check::{
     CheckStatus, HealthCheck, NODE_MAINTENANCE, SERF_HEALTH, SERVICE_MAINTENANCE_PREFIX,
     StoredStatus,
 };
+pub use encoding_hints::EncodingHints;
 pub use locality::{Locality, Proximity};
 pub use meta::{MetaError, validate_meta, validate_meta_filter};
 pub use node::Node;

@@ -15,6 +15,9 @@ pub const IMPORT_PATCHES_VERSION: u32 = 8;
 /// First version that stores a peer's locality, and whose servers plan routes by locality.
 pub(crate) const LOCALITY_VERSION: u32 = 8;
 
+/// First version that stores the encoding hints of services and checks.
+pub(crate) const ENCODING_HINTS_VERSION: u32 = 8;
+
 /// First version that stores the JWT providers of API gateways and their routes.
 const GATEWAY_JWT_VERSION: u32 = 8;
 

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use super::encoding_hints::{EncodingHints, hide_hints_from_json};
 use crate::{NodeName, PeerName, ServiceName, Str, shape, string_enum::string_enum};
 
 /// ID of the check that reports whether a node's agent is alive.
@@ -102,7 +103,7 @@ impl PartialEq<CheckStatus> for StoredStatus {
 
 /// A health check row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", remote = "Self")]
 pub struct HealthCheck {
     pub node: NodeName,
     /// Check ID, unique per node.
@@ -150,6 +151,8 @@ pub struct HealthCheck {
     /// Namespace of the check. Omitted from JSON if it is `default`.
     #[serde(default = "shape::default_name", skip_serializing_if = "shape::is_default_name")]
     pub namespace: Str,
+    #[serde(default, skip_serializing_if = "EncodingHints::is_none")]
+    pub encoding_hints: EncodingHints,
     /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
@@ -157,6 +160,8 @@ pub struct HealthCheck {
     #[serde(default)]
     pub modify_index: u64,
 }
+
+hide_hints_from_json!(HealthCheck);
 
 impl HealthCheck {
     /// Returns the check ID, falling back to the name.
@@ -184,6 +189,7 @@ impl HealthCheck {
             definition: Map::new(),
             partition: shape::default_name(),
             namespace: shape::default_name(),
+            encoding_hints: EncodingHints::NONE,
             create_index: 0,
             modify_index: 0,
         }

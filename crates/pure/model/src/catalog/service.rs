@@ -7,6 +7,7 @@ use syntax::decoder::Fields;
 
 use super::{
     Locality,
+    encoding_hints::{EncodingHints, hide_hints_from_json},
     ports::{ServicePort, port_or_default},
     proxy::{Connect, ConnectProxy},
 };
@@ -84,7 +85,7 @@ impl Default for Weights {
 
 /// A service instance in the catalog. The node name is stored in the row's key, not in this struct.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
+#[serde(rename_all = "PascalCase", remote = "Self")]
 pub struct NodeService {
     #[serde(default, skip_serializing_if = "ServiceKind::is_empty")]
     pub kind: ServiceKind,
@@ -144,6 +145,8 @@ pub struct NodeService {
     /// The peer that the instance was imported from. Serialized even when empty.
     #[serde(default)]
     pub peer_name: PeerName,
+    #[serde(default, skip_serializing_if = "EncodingHints::is_none")]
+    pub encoding_hints: EncodingHints,
     /// Raft index at creation.
     #[serde(default)]
     pub create_index: u64,
@@ -151,6 +154,8 @@ pub struct NodeService {
     #[serde(default)]
     pub modify_index: u64,
 }
+
+hide_hints_from_json!(NodeService);
 
 impl NodeService {
     /// Returns the instance ID, falling back to the service name.
@@ -196,6 +201,7 @@ impl NodeService {
             partition: shape::default_name(),
             namespace: shape::default_name(),
             peer_name: PeerName::local(),
+            encoding_hints: EncodingHints::NONE,
             create_index: 0,
             modify_index: 0,
         }

@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CheckStatus, Connect, ConnectProxy, HealthCheck, Locality, Node, NodeService, ServiceAddress,
-    ServicePort, Weights,
+    CheckStatus, Connect, ConnectProxy, EncodingHints, HealthCheck, Locality, Node, NodeService,
+    ServiceAddress, ServicePort, Weights,
 };
 use crate::{NodeName, Nullable, PeerName, ServiceKind, ServiceName, Str, shape};
 
@@ -30,6 +30,19 @@ impl CheckServiceNode {
             .map(|check| check.status.or_critical())
             .max()
             .unwrap_or(CheckStatus::Passing)
+    }
+
+    /// Returns the row as a release that does not know [`EncodingHints`] decodes it.
+    #[must_use]
+    pub fn without_encoding_hints(&self) -> Self {
+        let mut row = self.clone();
+        if !row.service.encoding_hints.is_none() {
+            Arc::make_mut(&mut row.service).encoding_hints = EncodingHints::NONE;
+        }
+        for check in row.checks.iter_mut().filter(|check| !check.encoding_hints.is_none()) {
+            Arc::make_mut(check).encoding_hints = EncodingHints::NONE;
+        }
+        row
     }
 
     /// Returns the address and port that proxies dial. Those of a peer prefer WAN addresses.
@@ -194,6 +207,19 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn encoding_hints_are_stored_but_absent_from_json() {
+        let json = json!({"Node": {"Node": "n"}, "Service": {}, "Checks": [{"Node": "n", "CheckID": "c"}]});
+        let plain: CheckServiceNode = serde_json::from_value(json).unwrap();
+        let mut row = plain.clone();
+        Arc::make_mut(&mut row.service).encoding_hints = EncodingHints::new(vec![1]);
+        Arc::make_mut(&mut row.checks[0]).encoding_hints = EncodingHints::new(vec![2]);
+        assert_eq!(json!(row), json!(plain));
+        let stored = rmp_serde::to_vec_named(&row).unwrap();
+        assert_eq!(rmp_serde::from_slice::<CheckServiceNode>(&stored).unwrap(), row);
+        assert_eq!(row.without_encoding_hints(), plain);
+    }
 
     #[test]
     fn approximate_size_covers_every_string() {

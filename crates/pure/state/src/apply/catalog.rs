@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{
     CheckStatus, HealthCheck, Node, NodeService, Scope,
-    catalog::{Deregistration, Registration, SERF_HEALTH},
+    catalog::{Deregistration, EncodingHints, Registration, SERF_HEALTH},
 };
 
 use super::{
@@ -15,6 +15,7 @@ use super::{
 };
 use crate::{
     ApplyError, Key, Reply, Store,
+    apply_version::ENCODING_HINTS_VERSION,
     keys::{
         IndexKeys, check_key, check_key_from_instance_index, index_keys, instance_checks_prefix,
         mesh_destination, node_key, service_key,
@@ -147,6 +148,9 @@ pub(super) fn put_service(
     node: &str,
     mut service: NodeService,
 ) {
+    if tx.store.apply_version < ENCODING_HINTS_VERSION {
+        service.encoding_hints = EncodingHints::NONE;
+    }
     service.fill_default_port();
     virtual_addresses::tag_virtual_addresses(tx, scope, &mut service);
     let key = service_key(scope, node, &service.namespace, &service.id);
@@ -233,8 +237,11 @@ pub(super) fn put_check(
     tx: &mut Transaction<'_>,
     scope: &Scope,
     node: &str,
-    check: HealthCheck,
+    mut check: HealthCheck,
 ) -> Result<(), ApplyError> {
+    if tx.store.apply_version < ENCODING_HINTS_VERSION {
+        check.encoding_hints = EncodingHints::NONE;
+    }
     if let Some(check) = checks::write(tx, scope, node, check)?.filter(|check| is_critical(check)) {
         session::invalidate_check_sessions(tx, scope, node, &check);
     }

@@ -36,8 +36,10 @@ impl Row {
 
     fn digest(&self) -> u64 {
         *self.hash.get_or_init(|| {
+            // Client agents of an earlier release drop the hints and must get the same digest.
+            let instance = self.instance.without_encoding_hints();
             // Encoding a row into memory cannot fail.
-            let bytes = msgpack::write(Vec::with_capacity(1_024), &self.instance);
+            let bytes = msgpack::write(Vec::with_capacity(1_024), &instance);
             let hash: [u8; 32] = Sha256::digest(bytes.unwrap_or_default()).into();
             hash.first_chunk().copied().map_or(0, u64::from_be_bytes)
         })
