@@ -1,7 +1,7 @@
 //! Result filtering: `?filter=`, `?node-meta=` and `?passing`.
 
 pub(crate) mod fields;
-mod run;
+pub(crate) mod run;
 
 use std::collections::BTreeMap;
 

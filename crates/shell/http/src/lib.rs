@@ -41,6 +41,7 @@ mod uri;
 mod watch_source;
 mod web;
 
+pub mod catalog_logic;
 pub mod parsers;
 
 pub use api::HttpApi;

@@ -32,13 +32,22 @@ impl DistanceSorter<'_> {
             NodesByDistance { tenancy: self.tenancy.clone(), from: self.node.clone(), nodes };
         let request = self.call.read_options()?.non_blocking().stale();
         let (groups, _) = Box::pin(self.call.query(&query, request)).await?.into_parts();
-        let ranked =
-            |(rank, group): (usize, Vec<NodeName>)| group.into_iter().map(move |node| (node, rank));
-        let ranks: BTreeMap<NodeName, usize> =
-            groups.into_iter().enumerate().flat_map(ranked).collect();
-        rows.sort_by_cached_key(|row| ranks.get(node(row)).copied().unwrap_or(usize::MAX));
+        sort_by_distance(rows, groups, node);
         Ok(())
     }
+}
+
+/// Sorts rows in the order of `groups`, the result of a [`NodesByDistance`] query.
+pub fn sort_by_distance<T>(
+    rows: &mut [T],
+    groups: Vec<Vec<NodeName>>,
+    node: impl Fn(&T) -> &NodeName,
+) {
+    let ranked =
+        |(rank, group): (usize, Vec<NodeName>)| group.into_iter().map(move |node| (node, rank));
+    let ranks: BTreeMap<NodeName, usize> =
+        groups.into_iter().enumerate().flat_map(ranked).collect();
+    rows.sort_by_cached_key(|row| ranks.get(node(row)).copied().unwrap_or(usize::MAX));
 }
 
 impl Call {

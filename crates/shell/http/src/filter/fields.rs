@@ -17,7 +17,7 @@ const STRING_LIST: Kind = List(&String);
 const STRING_MAP: Kind = Map(&String);
 
 /// Selectors for `/v1/config/service-defaults`, the only kind of config entry that can be filtered.
-pub(crate) const SERVICE_DEFAULTS: &[Field] = &[
+pub const SERVICE_DEFAULTS: &[Field] = &[
     field("Kind", String),
     field("Name", String),
     field("Protocol", String),
@@ -39,7 +39,7 @@ pub(crate) const SERVICE_DEFAULTS: &[Field] = &[
 pub(crate) const AGENT_SERVICE: &[Field] = NODE_SERVICE;
 
 /// Selectors for `/v1/catalog/service/…`, `/v1/catalog/connect/…` and `/v1/catalog/services`.
-pub(crate) const SERVICE_NODE: &[Field] = &[
+pub const SERVICE_NODE: &[Field] = &[
     field("ID", String),
     field("Node", String),
     field("Address", String),
@@ -67,7 +67,7 @@ pub(crate) const SERVICE_NODE: &[Field] = &[
 const SERVICE_CHECK: &[Field] = &[field("ID", String), field("Namespace", String)];
 
 /// Selectors for `/v1/session/…`.
-pub(crate) const SESSION: &[Field] = &[
+pub const SESSION: &[Field] = &[
     field("ID", String),
     field("Name", String),
     field("Node", String),
@@ -97,7 +97,7 @@ pub(crate) const MEMBER: &[Field] = &[
 ];
 
 /// Selectors for `/v1/connect/intentions`.
-pub(crate) const INTENTION: &[Field] = &[
+pub const INTENTION: &[Field] = &[
     field("ID", String),
     field("Description", String),
     field("SourceNS", String),

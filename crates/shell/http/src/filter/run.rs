@@ -86,7 +86,7 @@ enum EvalError {
 }
 
 /// Returns the rows that match `expression`, preserving their order.
-pub(super) async fn filter_rows<T: Serialize + Send + 'static>(
+pub(crate) async fn filter_rows<T: Serialize + Send + 'static>(
     expression: &str,
     fields: &'static [Field],
     rows: Vec<T>,

@@ -118,7 +118,8 @@ async fn matching_instances(
     call.apply_filter(instances, SERVICE_NODE).await
 }
 
-fn tags_by_name(instances: &[ServiceNode]) -> BTreeMap<ServiceName, Vec<Str>> {
+/// Returns each service name with the sorted tags of its instances.
+pub fn tags_by_name(instances: &[ServiceNode]) -> BTreeMap<ServiceName, Vec<Str>> {
     let mut names: BTreeMap<ServiceName, BTreeSet<Str>> = BTreeMap::new();
     for instance in instances {
         let tags = names.entry(instance.service_name.clone()).or_default();

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use model::{
-    GatewayService, Scope, Tenancy,
+    CheckServiceNode, GatewayService, Scope, Str, Tenancy,
     acl::{Access, Names, Permission, Resource},
     intention::{Intention as StoredIntention, Service, iter_intentions, sort_intentions},
 };
+use server::Identity;
 use state::query;
 
 use super::ui_rows::with_meta_headers;
@@ -34,14 +35,7 @@ pub(super) async fn service_rows(call: Call) -> Result<Reply, HttpError> {
     let instances = query::InstanceList { scope: Scope::local(&partition), namespace: wildcard };
     let ((mut gateways, instances), meta) =
         call.read(&(gateway_services_query(&call)?, instances)).await?.into_parts();
-    // Services without instances are shown only to callers who can read all nodes.
-    let (resource, tenancy) = (Resource::Node, Tenancy::of_partition(&partition));
-    let all_nodes = Permission { resource, access: Access::Read, names: Names::Every, tenancy };
-    if !call.identity()?.allows(&all_nodes) {
-        let visible: BTreeSet<_> =
-            instances.iter().map(|row| (&row.service.namespace, &row.service.service)).collect();
-        gateways.retain(|link| visible.contains(&(&link.service.namespace, &link.service.name)));
-    }
+    retain_visible_links(&mut gateways, &instances, &*call.identity()?, &partition);
     let dns = &call.api.agent().config().dns;
     let domains = [Some(&dns.domain), dns.alt_domain.as_ref()].into_iter().flatten();
     let domains = domains.map(|domain| format!("{}.{domain}", call.datacenter()));
@@ -76,4 +70,20 @@ fn gateway_services_query(call: &Call) -> Result<query::GatewayServices, HttpErr
 fn to_destination(row: GatewayService) -> Service {
     let (partition, namespace) = (row.service.partition, row.service.namespace);
     Service { name: row.service.name, tenancy: Tenancy { partition, namespace } }
+}
+
+/// Removes the links to services without visible instances, unless the caller can read all nodes.
+pub fn retain_visible_links(
+    links: &mut Vec<GatewayService>,
+    instances: &[CheckServiceNode],
+    identity: &Identity,
+    partition: &Str,
+) {
+    let (resource, tenancy) = (Resource::Node, Tenancy::of_partition(partition));
+    let all_nodes = Permission { resource, access: Access::Read, names: Names::Every, tenancy };
+    if !identity.allows(&all_nodes) {
+        let visible: BTreeSet<_> =
+            instances.iter().map(|row| (&row.service.namespace, &row.service.service)).collect();
+        links.retain(|link| visible.contains(&(&link.service.namespace, &link.service.name)));
+    }
 }

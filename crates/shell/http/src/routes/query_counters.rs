@@ -7,10 +7,10 @@ use crate::call::Call;
 pub(super) type Counters = [&'static str; 2];
 
 /// The counters of `/v1/health/ingress`.
-pub(super) const INGRESS_COUNTERS: Counters = ["health.ingress.query", "health.ingress.not-found"];
+pub const INGRESS_COUNTERS: Counters = ["health.ingress.query", "health.ingress.not-found"];
 
 /// Returns the counter names for a lookup in `/v1/health`.
-pub(super) const fn health_counters(connect: bool) -> Counters {
+pub const fn health_counters(connect: bool) -> Counters {
     if connect {
         ["health.connect.query", "health.connect.not-found"]
     } else {
@@ -19,7 +19,7 @@ pub(super) const fn health_counters(connect: bool) -> Counters {
 }
 
 /// Returns the counter names for a lookup in `/v1/catalog`.
-pub(super) const fn catalog_counters(connect: bool) -> Counters {
+pub const fn catalog_counters(connect: bool) -> Counters {
     if connect {
         ["catalog.connect.query", "catalog.connect.not-found"]
     } else {
@@ -27,8 +27,13 @@ pub(super) const fn catalog_counters(connect: bool) -> Counters {
     }
 }
 
-pub(super) fn record_lookup(call: &Call, [query, not_found]: Counters, instances: usize) {
-    let metrics = call.api.agent().metrics();
+pub(super) fn record_lookup(call: &Call, counters: Counters, instances: usize) {
+    count_lookup(call.api.agent(), counters, instances);
+}
+
+/// Counts a lookup that found this number of instances.
+pub fn count_lookup(agent: &agent::Agent, [query, not_found]: Counters, instances: usize) {
+    let metrics = agent.metrics();
     metrics.count(query);
     if instances == 0 {
         metrics.count(not_found);

@@ -1,18 +1,20 @@
 //! `/v1/internal/ui/service-topology/NAME?kind=`: the upstreams and downstreams of a service.
 
+use agent::Agent;
 use model::{
-    CheckServiceNode, ConfigEntry, Protocol, Scope, ServiceKind, Str, Tenancy,
+    CheckServiceNode, ConfigEntry, Protocol, Scope, ServiceKind, Tenancy,
     intention::sorted_by_precedence, mesh::discovery_chain,
 };
 use server::TopologyQuery;
-use state::query::{self, CatalogTables};
+use state::query::{self, CatalogTables, Query};
 
-use super::{
-    intentions::default_policy,
-    ui_rows::{self, with_meta_headers},
-};
+use super::ui_rows::with_meta_headers;
 use crate::{
-    call::Call, error::HttpError, response::reply::Reply, shape::ui_topology::TopologyInputs,
+    call::Call,
+    error::HttpError,
+    intention_policy::effective_default,
+    response::reply::Reply,
+    shape::ui_topology::{ServiceTopology, TopologyInputs},
 };
 
 /// Returns a service's upstreams and downstreams. With `?peer=`, returns the local downstreams of
@@ -27,31 +29,44 @@ pub(super) async fn service(call: Call) -> Result<Reply, HttpError> {
         kind => return Err(HttpError::bad_request(format!("Unsupported service kind {kind:?}"))),
     }
     let (request, tenancy) = (call.read_options()?, call.tenancy()?);
-    let read = call.query(&topology_query(&call, &tenancy, &name), request).await?;
-    let (((intentions, service, global), (gateways, local, catalogs)), meta) = read.into_parts();
+    let read = call.query(&topology_query(&tenancy, &name, call.peer()), request).await?;
+    let (rows, meta) = read.into_parts();
+    let (mut topology, _) = service_topology(call.api.agent(), rows, &tenancy, &name, call.peer());
+    topology.filtered_by_acls = meta.filtered_by_acls;
+    with_meta_headers(&call, call.json(&topology)?, &meta).await
+}
+
+/// Computes a topology from the result of [`topology_query`]. Also returns all instances.
+pub fn service_topology(
+    agent: &Agent,
+    rows: <TopologyQuery as Query>::Output,
+    tenancy: &Tenancy,
+    name: &str,
+    peer: &str,
+) -> (ServiceTopology, Vec<CheckServiceNode>) {
+    let ((intentions, service, global), (gateways, local, catalogs)) = rows;
     let instances: Vec<_> = local.into_iter().flatten().chain(catalogs.instances).collect();
     let gateways = gateways.unwrap_or_default();
-    let protocol = match call.peer() {
+    let protocol = match peer {
         "" => local_protocol(service.as_deref(), global.as_deref()),
-        peer => imported_protocol(&instances, &name, &tenancy.namespace, peer),
+        peer => imported_protocol(&instances, name, &tenancy.namespace, peer),
     };
     let inputs = TopologyInputs {
         instances: &instances,
         intentions: &sorted_by_precedence(intentions.iter().map(|entry| &**entry)),
-        default_allows: default_policy(&call).allows(),
+        default_allows: effective_default(agent).allows(),
         gateways: &gateways,
-        datacenter: call.datacenter(),
+        datacenter: &agent.local().node().datacenter,
         partition: &tenancy.partition,
     };
-    let mut topology = inputs.topology([&name, &tenancy.namespace, call.peer()], protocol);
-    topology.filtered_by_acls = meta.filtered_by_acls;
-    with_meta_headers(&call, call.json(&topology)?, &meta).await
+    let topology = inputs.topology([name, &tenancy.namespace, peer], protocol);
+    (topology, instances)
 }
 
 /// Builds a combined query for the intentions, the config entries that set the service's protocol,
 /// and the service instances. Downstreams are always local, so local instances are read even with
 /// `?peer=`.
-fn topology_query(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
+pub fn topology_query(tenancy: &Tenancy, name: &str, peer: &str) -> TopologyQuery {
     let entry = |tenancy: &Tenancy, kind: &str, name: &str| query::ConfigEntryGet {
         tenancy: tenancy.clone(),
         kind: kind.into(),
@@ -61,19 +76,24 @@ fn topology_query(call: &Call, tenancy: &Tenancy, name: &Str) -> TopologyQuery {
     let partition = &tenancy.partition;
     let wildcard = Tenancy::all_namespaces(partition);
     let global = entry(&Tenancy::of_partition(partition), "proxy-defaults", "global");
-    let service = match call.peer() {
+    let service = match peer {
         "" => entry(tenancy, "service-defaults", name),
         // An imported service carries its own protocol, so skip `service-defaults`. A local entry
         // with the same name, and its ACL check, would apply to a different service.
         _ => global.clone(),
     };
-    let is_local = call.peer().is_empty();
+    let is_local = peer.is_empty();
     let gateways = is_local.then(|| query::AllGatewayServices { partition: partition.clone() });
     let local = (!is_local).then(|| query::InstanceList {
         scope: Scope::local(partition),
         namespace: wildcard.namespace.clone(),
     });
-    let catalogs = ui_rows::catalog_query(call, &wildcard, CatalogTables::Instances);
+    let catalogs = query::CatalogDump {
+        partition: partition.clone(),
+        peer: peer.into(),
+        namespace: wildcard.namespace.clone(),
+        tables: CatalogTables::Instances,
+    };
     (
         (query::IntentionList { tenancy: wildcard, keep_groups: false }, service, global),
         (gateways, local, catalogs),

@@ -15,7 +15,7 @@ use crate::response::meta::Meta;
 /// not read it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct PreparedQueryView<'q> {
+pub struct PreparedQueryView<'q> {
     #[serde(rename = "ID")]
     id: &'q str,
     name: &'q str,
@@ -45,6 +45,17 @@ impl<'q> From<&'q PreparedQuery> for PreparedQueryView<'q> {
             create_index: query.create_index,
             modify_index: query.modify_index,
         }
+    }
+}
+
+impl<'q> PreparedQueryView<'q> {
+    /// Returns the view of a query whose template has been rendered.
+    pub fn explained(query: &'q PreparedQuery) -> Self {
+        let mut view = Self::from(query);
+        if query.template.remove_empty_tags {
+            replace_null_with_empty(&mut view.service, "Tags");
+        }
+        view
     }
 }
 
@@ -80,11 +91,7 @@ pub(crate) struct ExplainResponse<'q> {
 
 impl<'q> ExplainResponse<'q> {
     pub(crate) fn new(query: &'q PreparedQuery, meta: &Meta) -> Self {
-        let mut view = PreparedQueryView::from(query);
-        if query.template.remove_empty_tags {
-            replace_null_with_empty(&mut view.service, "Tags");
-        }
-        Self { query: view, meta: meta.into() }
+        Self { query: PreparedQueryView::explained(query), meta: meta.into() }
     }
 }
 

@@ -15,7 +15,7 @@ use crate::filter::fields::{HEALTH_CHECK, NODE_SERVICE};
 const STRING: Kind = Kind::String;
 
 /// Filterable fields of a `/v1/internal/ui/nodes` row.
-pub(crate) const NODE_ROW: &[Field] = &[
+pub const NODE_ROW: &[Field] = &[
     Field::new("ID", STRING),
     Field::new("Node", STRING),
     Field::new("Partition", STRING),
@@ -29,15 +29,15 @@ pub(crate) const NODE_ROW: &[Field] = &[
 
 /// A local or imported node with its service instances and checks.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeRow {
-    node: Arc<Node>,
-    services: Vec<Arc<NodeService>>,
-    checks: Vec<Arc<HealthCheck>>,
+pub struct NodeRow {
+    pub node: Arc<Node>,
+    pub services: Vec<Arc<NodeService>>,
+    pub checks: Vec<Arc<HealthCheck>>,
 }
 
 impl NodeRow {
     /// Builds a row. Instances and checks are sorted by ID.
-    pub(crate) fn new(
+    pub fn new(
         node: Arc<Node>,
         mut services: Vec<Arc<NodeService>>,
         mut checks: Vec<Arc<HealthCheck>>,
@@ -49,7 +49,7 @@ impl NodeRow {
 }
 
 /// Groups instances and checks by node, preserving the order of `nodes`.
-pub(crate) fn group_by_node(
+pub fn group_by_node(
     nodes: Vec<Arc<Node>>,
     instances: Vec<CheckServiceNode>,
     checks: Vec<Arc<HealthCheck>>,

@@ -10,7 +10,7 @@ use super::ui_service::parse_status;
 /// Counts of nodes, services and checks by health status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct CatalogOverview {
+pub struct CatalogOverview {
     /// Status counts of all nodes, as a single row.
     nodes: Vec<StatusCounts>,
     /// Status counts per service, sorted by name.
@@ -43,7 +43,7 @@ impl StatusCounts {
 
 impl CatalogOverview {
     /// Computes the counts. Each node and instance takes the status of its worst check.
-    pub(crate) fn new(
+    pub fn new(
         nodes: &[Arc<Node>],
         instances: &[CheckServiceNode],
         checks: &[Arc<HealthCheck>],

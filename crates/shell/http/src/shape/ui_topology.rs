@@ -15,11 +15,11 @@ use super::ui_service::{ServiceRow, is_proxy, summarize_services};
 /// The upstreams and downstreams of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct ServiceTopology {
-    protocol: Protocol,
-    transparent_proxy: bool,
-    upstreams: Vec<Link>,
-    downstreams: Vec<Link>,
+pub struct ServiceTopology {
+    pub protocol: Protocol,
+    pub transparent_proxy: bool,
+    pub upstreams: Vec<Link>,
+    pub downstreams: Vec<Link>,
     #[serde(rename = "FilteredByACLs")]
     pub(crate) filtered_by_acls: bool,
 }
@@ -27,19 +27,27 @@ pub(crate) struct ServiceTopology {
 /// An upstream or downstream service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Link {
+pub struct Link {
     #[serde(flatten)]
     service: ServiceRow,
-    source: &'static str,
+    pub source: &'static str,
     /// The intention decision for the connection. Absent if the destination is imported, because
     /// the peer's intentions apply in that case.
     #[serde(skip_serializing_if = "Option::is_none")]
-    intention: Option<Decision>,
+    pub intention: Option<Decision>,
 }
 
+impl Link {
+    /// Returns the name, namespace and peer of the linked service.
+    pub fn service(&self) -> [&str; 3] {
+        service_key(&self.service)
+    }
+}
+
+/// The effect of the intentions on a connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Decision {
+pub struct Decision {
     default_allow: bool,
     allowed: bool,
     has_permissions: bool,

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use syntax::decoder::Fields;
 
 /// Reads one check. An empty partition or namespace defaults to that of the request.
-pub(crate) fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
+pub fn read(fields: &mut Fields<'_, '_>) -> HealthCheck {
     fields.ignore(&["PeerName", "CreateIndex", "ModifyIndex"]);
     let mut check = HealthCheck::new(fields.text("Node").into(), fields.text("CheckID"));
     check.name = fields.text("Name");

@@ -7,7 +7,7 @@ use model::{
 use syntax::{decoder::Fields, lazy_pattern::LazyPattern};
 
 /// Reads a query. An empty partition defaults to that of the request.
-pub(crate) fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {
+pub fn read(fields: &mut Fields<'_, '_>) -> PreparedQuery {
     fields.ignore(&["CreateIndex", "ModifyIndex"]);
     let mut empty_fields = Vec::new();
     PreparedQuery {
