@@ -13,6 +13,7 @@ mod chaos;
 mod clients;
 mod demo;
 mod docs;
+mod fleet;
 mod gate;
 mod manual;
 mod package;
@@ -60,6 +61,9 @@ Usage: cargo xtask <command>
                Run two peered clusters under churn and check for leaks
   chaos [--minutes=30] [--seed=N] [--binary=PATH]
                Kill, pause and partition the agents of two peered clusters in network namespaces
+  fleet [--servers=3] [--rounds=1] [--preload]
+               Migrate a fleet of CONSUL_ORACLE under load and roll it back, in network namespaces.
+               --preload adds 50,000 keys and 10,000 instances, and uses an optimized build
   bench NAME=PATH [NAME=PATH …] [--cases=kv,dns] [--rounds=5] [--seconds=3]
                Benchmark consul binaries side by side (docs/reference/benchmarks.md)
   profile CASE NAME=PATH [--seconds=3]
@@ -89,6 +93,7 @@ fn main() -> ExitCode {
         Some("sim") => sim::run(rest),
         Some("soak") => soak::run(rest),
         Some("chaos") => chaos::run(rest),
+        Some("fleet") => fleet::run(rest),
         Some("bench") => bench::run(rest),
         Some("profile") => bench::profile(rest),
         Some("package") => package::run(rest),

@@ -1,1 +1,2 @@
 //! Tests of the migration from Consul and back, and of Consul's agents on Proconsul's servers.
+mod fleet;

@@ -1,0 +1,115 @@
+//! Migrates a Consul fleet under load and rolls it back, with the commands of
+//! docs/start/migrating.md. `cargo xtask fleet` runs this test.
+//!
+//! ```text
+//! east, 10.1.0.0/24                                        west, 10.2.0.0/24
+//!   server1 … serverN
+//!   client1: web, a lock, auto_encrypt
+//!   client2: api, a lock, a gateway ──── 10.9.0.0/24 ────  peer: a server, a gateway, shop
+//!   client3: batch; replaced and returned
+//! ```
+//!
+//! Each host is a network namespace. Both clusters use TLS, gossip encryption, default-deny ACLs,
+//! default timers and Envoy. `tests/fleet/start.sh` starts them, and `tests/fleet/bin/` has the
+//! substitutes for `ssh`, `sudo`, `apt-get` and `systemctl` that the guide's commands run.
+
+mod hosts;
+mod load;
+mod promises;
+
+use product_tests::binary::{self, Build};
+use product_tests::{namespace, poll};
+use serde_json::json;
+
+use hosts::{Api, CLIENT, Hosts, TIMEOUT};
+use promises::{Promises, equal, field};
+
+const CHECK: &str = "Check the cluster";
+const HOOKS: &str = "Write the restart scripts";
+const MIGRATE: &str = "Replace the servers";
+const MIGRATE_SINGLE: &str = "Replace a single server";
+const VERIFY: &str = "Verify the result";
+const REPLACE_CLIENT: &str = "Replace the client agents";
+const RETURN_CLIENT: &str = "Return the client agents";
+const ROLL_BACK: &str = "Return the servers";
+
+#[test]
+fn guide_has_the_sections_that_the_fleet_runs() {
+    for heading in
+        [CHECK, HOOKS, MIGRATE, MIGRATE_SINGLE, VERIFY, REPLACE_CLIENT, RETURN_CLIENT, ROLL_BACK]
+    {
+        let mut shell = std::process::Command::new("sh");
+        shell.args(["-n", "-c", &hosts::guide_commands(heading)]);
+        assert!(shell.status().unwrap().success(), "{heading}");
+    }
+}
+
+#[test]
+#[ignore = "takes minutes and needs Consul; run `cargo xtask fleet`"]
+fn migrates_and_rolls_back_under_load() {
+    namespace::isolate_unprivileged(|| {
+        let hosts = Hosts::start();
+        let mut promises = Promises::start(&hosts);
+        promises.verify("start", &binary::oracle());
+        let outcome = follow_guide(&hosts, &mut promises);
+        promises.require("the guide's commands succeed", outcome);
+        assert!(promises.violations.is_empty(), "\n{}", promises.violations.join("\n"));
+    });
+}
+
+fn follow_guide(hosts: &Hosts, promises: &mut Promises<'_>) -> Result<(), String> {
+    let is_single = hosts.servers == 1;
+    let is_first_leading = CLIENT.get("status/leader")? == "10.1.0.1:8300";
+    let operator = if is_first_leading && !is_single { "server2" } else { "server1" };
+    let version = field(CLIENT, "agent/self", "/Config/Version")?;
+    let check = hosts.follow_guide(CHECK, operator);
+    if is_single && version.as_str().is_some_and(|version| version.starts_with("1.14.")) {
+        return fails_with(check, "1.15");
+    }
+    check?;
+    hosts.follow_guide(HOOKS, operator)?;
+    if is_single {
+        hosts.follow_guide(MIGRATE_SINGLE, operator)?;
+    } else {
+        // The hook fails at the second server, so the guide's command has to resume.
+        let script = "./proconsul migrate run -exec 'mkdir once && ./to-proconsul'";
+        fails_with(hosts.run("Run with a failing hook", operator, script), "File exists")?;
+        hosts.follow_guide(MIGRATE, operator)?;
+    }
+    promises.verify("cutover", &binary::path(Build::Plain)?);
+    promises.require("the result is verified", hosts.follow_guide(VERIFY, operator).map(drop));
+
+    promises.require("a client agent is replaced", replace_client(hosts));
+    let early = hosts.run("Roll back too early", operator, &hosts::guide_commands(ROLL_BACK));
+    promises.require("the rollback waits for client agents", fails_with(early, "client3"));
+    hosts.follow_guide(RETURN_CLIENT, "client3")?;
+    sync_client("returned")?;
+    hosts.follow_guide(ROLL_BACK, operator)?;
+    promises.verify("rollback", &binary::oracle());
+    Ok(())
+}
+
+fn replace_client(hosts: &Hosts) -> Result<(), String> {
+    let check = |name: &str| field(CLIENT, "health/checks/batch", &format!("/0/{name}"));
+    poll::until(TIMEOUT, || equal(check("Status"), json!("passing")))?;
+    let created = check("CreateIndex")?;
+    hosts.follow_guide(REPLACE_CLIENT, "client3")?;
+    sync_client("replaced")?;
+    equal(Ok(hosts.runs("client3", &binary::path(Build::Plain)?)), true)?;
+    equal(check("Status"), json!("passing"))?;
+    equal(check("CreateIndex"), created)
+}
+
+/// Waits until a new service of client3 is in the catalog.
+fn sync_client(name: &str) -> Result<(), String> {
+    let service = json!({"Name": name});
+    poll::until(TIMEOUT, || Api("10.1.0.13:8500").put("agent/service/register", &service))?;
+    poll::until(TIMEOUT, || field(CLIENT, &format!("catalog/service/{name}"), "/0").map(drop))
+}
+
+fn fails_with(outcome: Result<String, String>, text: &str) -> Result<(), String> {
+    match outcome {
+        Err(output) if output.contains(text) => Ok(()),
+        Ok(output) | Err(output) => Err(format!("expected a failure with {text:?}:\n{output}")),
+    }
+}
