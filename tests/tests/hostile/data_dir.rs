@@ -255,11 +255,13 @@ fn warns_about_and_skips_damaged_service_files() {
     let body = r#"{"Name": "second", "Port": 2}"#;
     subject.agent.request_json("PUT", "/v1/agent/service/register", body).unwrap();
     let services = subject.scratch.path("subject-data").join("services");
-    fs::write(services.join("second.json"), b"{\"half\": ").unwrap();
+    // The SHA-256 hash of the ID.
+    let second = "16367aacb67a4a017c8da8ab95682ccb390863780f7114dda0a0e0c55644c7c4";
+    fs::write(services.join(second), b"{\"half\": ").unwrap();
     fs::write(services.join("noise.json"), [0xff; 100]).unwrap();
     let subject = subject.kill_and_restart();
     let log = subject.agent.process.log();
-    for name in ["second.json", "noise.json"] {
+    for name in [second, "noise.json"] {
         assert!(
             log.lines().any(|line| line.contains("WARN") && line.contains(name)),
             "{name}:\n{log}"

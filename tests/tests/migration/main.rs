@@ -1,2 +1,5 @@
 //! Tests of the migration from Consul and back, and of Consul's agents on Proconsul's servers.
 mod fleet;
+
+mod aliases;
+mod client_swap;

@@ -36,7 +36,7 @@ use std::time::Duration;
 
 use model::AutopilotConfig;
 use model::acl::{AclSettings, DefaultPolicy};
-use model::peering::PeeringEnabled;
+use model::peering::{DatacenterAliases, PeeringEnabled};
 
 use crate::environment::Environment;
 use crate::error::ConfigError;
@@ -107,6 +107,7 @@ pub struct AgentConfig {
     pub acl: AclSettings,
     /// `peering.enabled`: enables cluster peering.
     pub peering: PeeringEnabled,
+    pub datacenter_aliases: DatacenterAliases,
     /// `connect`: the service mesh and its CA.
     pub connect: ConnectConfig,
     /// `default_intention_policy`: decision when no intention matches; `None` if unset.
@@ -223,6 +224,7 @@ impl AgentConfig {
             agent_tokens: AgentTokenConfig::build(&settings),
             acl,
             peering: connect::read_peering_enabled(&settings),
+            datacenter_aliases: connect::read_datacenter_aliases(&settings)?,
             connect: ConnectConfig::build(&settings)?,
             default_intention_policy: IntentionPolicy::build(&settings)?,
             ui: UiConfig::build(&settings, &mut warnings)?,

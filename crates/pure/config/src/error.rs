@@ -13,6 +13,8 @@ pub use self::tls::TlsSettingError;
 /// An error that prevents startup or a reload. The caller prints it after `==> `.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
+    #[error("peering.datacenter_aliases: {0}")]
+    DatacenterAlias(String),
     /// The configuration enables security settings that this version cannot enforce. Lists all such
     /// settings.
     #[error("these security settings are not supported by this version; remove them to start without that protection: {}", format_errors(.0))]

@@ -19,7 +19,7 @@ pub(crate) use alias::MAX_CNAME_DEPTH;
 
 use crate::{
     DomainName, Draft, Rcode, Record, RecordData, RecordType, Zone,
-    location::Location,
+    location::{Cluster, Location},
     lookup::Catalog,
     name::{self, ParsedName},
     truncate::Capacity,
@@ -119,7 +119,15 @@ impl Answerer<'_> {
     fn parse_lookup(&self, question: &Question<'_>) -> Option<ParsedName> {
         let labels: Option<Vec<&str>> =
             question.labels.iter().map(|label| str::from_utf8(label).ok()).collect();
-        name::parse(&labels?, question.kind == RecordType::Srv)
+        let mut lookup = name::parse(&labels?, question.kind == RecordType::Srv)?;
+        if let ParsedName::Service { location, .. } | ParsedName::Node { location, .. } =
+            &mut lookup
+            && let Cluster::Datacenter(datacenter) = &location.cluster
+            && let Some(peer) = self.zone.aliases().peer(datacenter)
+        {
+            location.cluster = Cluster::Peer(peer.to_string());
+        }
+        Some(lookup)
     }
 
     fn dispatch(&self, question: &Question<'_>, lookup: &ParsedName) -> Draft {

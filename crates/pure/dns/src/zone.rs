@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use config::DnsConfig;
-use model::{Str, Tenancy};
+use model::{Str, Tenancy, peering::DatacenterAliases};
 
 use crate::{Authority, DomainName, Record, RecordData};
 
@@ -25,6 +25,7 @@ pub struct InvalidDomain {
 pub struct Zone {
     pub(crate) config: Arc<DnsConfig>,
     pub(crate) datacenter: String,
+    aliases: DatacenterAliases,
     /// The partition of names that specify none.
     pub(crate) partition: String,
     /// The namespace of names that specify none.
@@ -76,12 +77,22 @@ impl Zone {
             },
             arpa: parse("arpa", "arpa.")?,
             datacenter: datacenter.to_owned(),
+            aliases: DatacenterAliases::default(),
             partition: partition.to_owned(),
             namespace: model::tenancy::default_name(),
             has_next_resolver: false,
             translate_wan,
             config,
         })
+    }
+
+    #[must_use]
+    pub fn with_aliases(self, aliases: DatacenterAliases) -> Self {
+        Self { aliases, ..self }
+    }
+
+    pub const fn aliases(&self) -> &DatacenterAliases {
+        &self.aliases
     }
 
     /// Returns the zone for a workload in `tenancy` that sends all its lookups here first.

@@ -8,6 +8,7 @@
 //! [`StreamStatus`] and [`LiveStatus`], and computes the `ACTIVE` and `FAILING` states, when a
 //! peering is read.
 
+mod aliases;
 mod diagnosis;
 mod dialer_cluster;
 mod finding;
@@ -23,6 +24,7 @@ use std::{collections::BTreeMap, fmt};
 
 use serde::{Deserialize, Serialize};
 
+pub use aliases::DatacenterAliases;
 pub use diagnosis::{Diagnosis, ServiceHealth, Step, Verdict};
 pub use dialer_cluster::DialerCluster;
 pub use finding::{

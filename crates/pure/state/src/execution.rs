@@ -8,6 +8,7 @@ use model::{
     acl::{Authorizer, Required},
     config_entry::{Entries, GroupMember},
     coordinate::Distances,
+    peering::DatacenterAliases,
     prepared_query::{NEAR_AGENT, NEAR_IP, PreparedQueryService},
     shuffle::SplitMix64,
 };
@@ -41,6 +42,9 @@ pub struct ExecuteRequest {
     /// passed to an [`ExecutionWatch`].
     #[serde(default)]
     pub tracks_all_targets: bool,
+    /// The aliases of the agent that received the request.
+    #[serde(default, skip_serializing_if = "DatacenterAliases::is_empty")]
+    pub aliases: DatacenterAliases,
 }
 
 impl ExecuteRequest {
@@ -50,6 +54,7 @@ impl ExecuteRequest {
             partition: self.partition.clone(),
             query: self.query.clone(),
             connect: self.connect,
+            aliases: self.aliases.clone(),
         }
     }
 }
@@ -61,6 +66,8 @@ pub struct ExecutionWatch {
     partition: Str,
     query: Str,
     connect: bool,
+    #[serde(default, skip_serializing_if = "DatacenterAliases::is_empty")]
+    aliases: DatacenterAliases,
 }
 
 impl Query for ExecutionWatch {
@@ -69,7 +76,7 @@ impl Query for ExecutionWatch {
     /// Reads every target, because the one that an execution selects depends on the caller's ACLs.
     fn run(&self, reader: &Reader<'_>, _: &dyn LeaderView) {
         let Ok(query) = reader.resolve_prepared_query(&self.partition, &self.query) else { return };
-        for target in query_targets(reader, &query) {
+        for target in query_targets(reader, &query, (!self.connect).then_some(&self.aliases)) {
             reader.is_disconnected(&target.scope);
             reader.query_unfiltered(&target.lookup(&query.service, self.connect));
         }
@@ -199,7 +206,8 @@ impl Reader<'_> {
         is_healthy: &dyn Fn(&Scope) -> bool,
     ) -> Result<Executed, QueryLookupError> {
         let query = self.resolve_prepared_query(&execution.partition, &execution.query)?;
-        let mut failover_targets = query_targets(self, &query);
+        let aliases = (!execution.connect).then_some(&execution.aliases);
+        let mut failover_targets = query_targets(self, &query, aliases);
         failover_targets
             .sort_by_key(|target| !target.scope.is_local() && !is_healthy(&target.scope));
         let mut failovers = 0;
@@ -238,7 +246,7 @@ impl Reader<'_> {
     ) -> Result<Vec<ServiceQuery>, QueryLookupError> {
         let query = self.resolve_prepared_query(partition, name)?;
         let lookup = |target: Target| target.lookup(&query.service, true);
-        Ok(query_targets(self, &query).into_iter().map(lookup).collect())
+        Ok(query_targets(self, &query, None).into_iter().map(lookup).collect())
     }
 
     /// Returns the criteria of a prepared query, for [`matches_criteria`].
@@ -299,8 +307,14 @@ fn find_node_by_address(reader: &Reader<'_>, scope: &Scope, address: IpAddr) -> 
     nodes.iter().find(|node| matches_address(&node.address)).map(|node| node.node.clone())
 }
 
-fn query_targets(reader: &Reader<'_>, query: &PreparedQuery) -> Vec<Target> {
-    group_targets(reader, query).unwrap_or_else(|| failover_targets(query))
+/// `aliases` is `None` for a mesh lookup.
+fn query_targets(
+    reader: &Reader<'_>,
+    query: &PreparedQuery,
+    aliases: Option<&DatacenterAliases>,
+) -> Vec<Target> {
+    let aliases = aliases.filter(|_| !query.service.connect);
+    group_targets(reader, query).unwrap_or_else(|| failover_targets(query, aliases))
 }
 
 /// Returns the members of the query's sameness group, or `None` if it has none or it is missing.
@@ -321,8 +335,8 @@ fn group_targets(reader: &Reader<'_>, query: &PreparedQuery) -> Option<Vec<Targe
 }
 
 /// Returns the query's primary target, followed by its failover targets in order. Targets in other
-/// datacenters are skipped, because Proconsul does not support WAN federation.
-fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
+/// datacenters are skipped unless they have an alias.
+fn failover_targets(query: &PreparedQuery, aliases: Option<&DatacenterAliases>) -> Vec<Target> {
     let scope = |partition: &Str, peer: &PeerName| {
         let partition = if partition.is_empty() { &query.partition } else { partition };
         Scope::peer(&partition.to_lowercase(), peer)
@@ -333,10 +347,24 @@ fn failover_targets(query: &PreparedQuery) -> Vec<Target> {
         namespace: service.namespace(),
         is_primary: true,
     };
-    let targets = service.failover.targets.iter().filter(|target| target.datacenter.is_empty());
-    let others = targets.map(|target| Target {
-        scope: scope(&target.partition, &target.peer),
-        namespace: target.namespace(),
+    let failover = &service.failover;
+    let listed = failover.targets.iter().filter_map(|target| {
+        let peer = match &*target.datacenter {
+            "" => &target.peer,
+            datacenter => aliases?.peer(datacenter)?,
+        };
+        Some((scope(&target.partition, peer), target.namespace()))
+    });
+    // Peers have no network coordinates, so the first aliases count as the nearest.
+    let nearest = aliases.into_iter().flat_map(DatacenterAliases::peers);
+    let nearest = nearest.take(usize::try_from(failover.nearest_n).unwrap_or_default());
+    let named = failover.datacenters.iter().filter_map(|datacenter| aliases?.peer(datacenter));
+    let mut seen = BTreeSet::new();
+    let aliased = nearest.chain(named).filter(|peer| seen.insert(*peer));
+    let aliased = aliased.map(|peer| (scope(&service.partition, peer), service.namespace()));
+    let others = listed.chain(aliased).map(|(scope, namespace)| Target {
+        scope,
+        namespace,
         is_primary: false,
     });
     std::iter::once(first).chain(others).collect()

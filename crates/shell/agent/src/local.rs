@@ -44,6 +44,7 @@ mod report;
 mod restart_state;
 
 mod blocked;
+mod consul_statuses;
 mod open;
 mod partial;
 mod run;

@@ -27,6 +27,7 @@ use crate::{
     error::HttpError,
     request::{
         body::{MAX_JSON_BYTES, ReceivedBody, receive},
+        datacenter_alias,
         tenancy::RequestedTenancy,
         token,
         upload::Upload,
@@ -164,6 +165,8 @@ impl HttpApi {
         self.check_rate_limit(endpoint, &parts.method, path_suffix)?;
         let path_suffix = path::decode_suffix(path_suffix)?;
         let params = Params::parse(parts.uri.query().unwrap_or_default())?;
+        let aliases = &self.agent().startup_config().datacenter_aliases;
+        let params = datacenter_alias::resolve(params, endpoint.path, aliases)?;
         let requested_tenancy = RequestedTenancy::parse(&params, &parts.headers)?;
         let token = token::find(&params, &parts.headers).map(|token| {
             if token.in_query {

@@ -3,6 +3,7 @@
 pub(crate) mod body;
 pub(crate) mod body_budget;
 pub(crate) mod client_address;
+pub(crate) mod datacenter_alias;
 pub(crate) mod decode;
 pub(crate) mod read_options;
 pub(crate) mod scope;

@@ -2,7 +2,10 @@
 
 use std::net::IpAddr;
 
-use model::{connect::CaSettings, peering::PeeringEnabled};
+use model::{
+    connect::CaSettings,
+    peering::{DatacenterAliases, PeeringEnabled},
+};
 use serde_json::{Map, Value};
 
 use crate::error::ConfigError;
@@ -58,6 +61,14 @@ pub(super) fn read_peering_enabled(settings: &Settings) -> PeeringEnabled {
         Some(true) => PeeringEnabled::On,
         Some(false) => PeeringEnabled::Off,
     }
+}
+
+pub(super) fn read_datacenter_aliases(
+    settings: &Settings,
+) -> Result<DatacenterAliases, ConfigError> {
+    let local = settings.text("datacenter").unwrap_or_default();
+    DatacenterAliases::new(settings.map("peering.datacenter_aliases"), local)
+        .map_err(ConfigError::DatacenterAlias)
 }
 
 impl IntentionPolicy {

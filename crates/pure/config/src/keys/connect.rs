@@ -15,6 +15,12 @@ pub(super) const KEYS: &[Key] = &[
     )
     .dev("true"),
     key(
+        "peering.datacenter_aliases",
+        StringMap,
+        "Maps names of formerly federated datacenters to peers, for catalog and health reads, DNS \
+         and prepared query failover.",
+    ),
+    key(
         "peering.test_allow_peer_registrations",
         Bool,
         "Allows tests to register imported services.",

@@ -92,6 +92,7 @@ fn peering_listeners(config: &AgentConfig) -> Vec<SocketAddr> {
 pub(super) fn dns_settings(config: &AgentConfig) -> dns::Settings {
     dns::Settings {
         config: Arc::new(config.dns.clone()),
+        aliases: config.datacenter_aliases.clone(),
         datacenter: config.node.datacenter.clone(),
         node: config.node.name.as_str().into(),
         partition: config.node.partition.clone(),

@@ -36,6 +36,7 @@ impl Agent {
             // Keep the current partition until a restart: services are registered in it, so reads
             // must use it too.
             next.node.partition.clone_from(&self.config().node.partition);
+            next.datacenter_aliases.clone_from(&self.startup_config().datacenter_aliases);
             let definitions = FileDefinitions::read(&next)?;
             let FileDefinitions { services, checks, config_entries, .. } = definitions;
             let warnings = warnings.iter().chain(&definitions.warnings).map(ToString::to_string);

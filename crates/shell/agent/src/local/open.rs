@@ -6,6 +6,7 @@ use model::{CheckStatus, agent::ScopedId};
 
 use super::{
     Local, Settings, StoreError,
+    consul_statuses::follows_consul,
     registry::{NewCheck, ServiceEntry},
     registry_files::{LoadedRegistry, RegistryFiles},
     report::unix_now,
@@ -41,6 +42,10 @@ impl Local {
         if let Some(data_dir) = &shared.settings.data_dir {
             let saved = RestartState::load(data_dir, unix_now());
             shared.with_registry(|state| saved.restore(state, &mut disk));
+            disk.follows_consul = follows_consul(data_dir);
+            if disk.follows_consul {
+                disk.last_statuses.clear();
+            }
         }
         shared.restore(&mut disk, services, checks);
         Ok(Self::from_parts(shared, disk))
@@ -86,7 +91,8 @@ impl Shared {
     }
 
     /// Converts a persisted check into a check to register. Its status is reset to critical,
-    /// because the current state of its target is unknown; `restart_state` has the exception.
+    /// because the current state of its target is unknown; `restart_state` and `consul_statuses`
+    /// have the exceptions.
     pub(super) fn restore_check(&self, check: StoredCheck) -> NewCheck {
         let StoredCheck { mut row, definition, source, token } = check;
         row.node = self.node.node.clone();

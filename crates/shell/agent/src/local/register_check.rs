@@ -148,7 +148,13 @@ impl Shared {
                 definition.as_ref().is_some_and(|it| may_keep_status(it, *since))
             });
             let (last_status, unconfirmed_since) = saved.unzip();
-            let is_restored = last_status.is_some();
+            let is_probe = |d: &CheckDefinition| {
+                !is_ttl(d) && d.kind() != Some(model::agent::CheckKind::Alias)
+            };
+            let awaits_catalog = disk.follows_consul && definition.as_ref().is_some_and(is_probe);
+            let unconfirmed_since =
+                unconfirmed_since.or_else(|| awaits_catalog.then(super::report::unix_now));
+            let is_restored = unconfirmed_since.is_some();
             let report = report.or_else(|| Some((last_status?, Str::default())));
             let generation = state.put_check(check, report, change_time);
             if let Some(entry) = state.checks.get_mut(&id) {

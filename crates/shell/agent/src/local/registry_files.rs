@@ -18,6 +18,7 @@ use std::{
 
 use model::agent::ScopedId;
 
+use self::file_name::NAMESPACES_DIR;
 pub(super) use self::file_name::file_name;
 pub(super) use self::load::LoadedRegistry;
 use super::stored::{StoredCheck, StoredService, StoredState};
@@ -73,8 +74,12 @@ impl RegistryFiles {
         let store =
             Self { services: data_dir.join("services"), states: checks.join("state"), checks };
         for directory in [&store.services, &store.checks, &store.states] {
-            let created = DirBuilder::new().recursive(true).mode(DIR_MODE).create(directory);
-            created.map_err(|reason| store_error("create", directory, reason))?;
+            let nested = directory.join(NAMESPACES_DIR);
+            if !nested.is_dir() {
+                let created = DirBuilder::new().recursive(true).mode(DIR_MODE).create(&nested);
+                created.map_err(|reason| store_error("create", directory, reason))?;
+                sync_directory(directory)?;
+            }
         }
         Ok(store)
     }

@@ -33,7 +33,7 @@ use super::{
     shared::Disk,
 };
 
-const FILE_NAME: &str = "mesh-state.json";
+pub(super) const FILE_NAME: &str = "mesh-state.json";
 /// Maximum age of the file at which check statuses are restored, in seconds.
 const MAX_AGE_SECONDS: i64 = 120;
 /// Interval at which the file is rewritten, which keeps its age close to that of the agent's stop
@@ -285,6 +285,7 @@ impl Local {
         let _ = self
             .run_change(|shared, disk| {
                 disk.last_statuses.clear();
+                disk.follows_consul = false;
                 let change_time = shared.change_time();
                 shared.with_registry(|state| {
                     for (proxy, problem) in std::mem::take(&mut disk.proxy_problems) {

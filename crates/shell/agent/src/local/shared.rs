@@ -59,6 +59,8 @@ pub(super) struct Disk {
     /// Statuses from before a short restart, for checks that have not been re-registered yet.
     /// Each has the time since which it is unconfirmed, in Unix seconds.
     pub(super) last_statuses: BTreeMap<ScopedId, (StoredStatus, i64)>,
+    /// `true` while the first start after Consul restores its checks.
+    pub(super) follows_consul: bool,
     /// Problems of proxies from before the restart.
     pub(super) proxy_problems: Vec<(ScopedId, Outcome)>,
 }

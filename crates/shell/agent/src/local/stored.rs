@@ -1,4 +1,4 @@
-//! Formats of the registry's files. They match Consul's, so that its data directories can be read.
+//! Formats of the registry's files. They match Consul's, so that either program can read them.
 //! They hold ACL tokens and check headers, so they are readable only by the agent's user.
 
 use model::{
@@ -133,11 +133,23 @@ impl StoredService {
     }
 }
 
+/// Omits a default partition and namespace: Consul drops a check that has either field, and would
+/// report its service as healthy.
+fn encode_definition(definition: &CheckDefinition) -> Value {
+    let mut stored = definition.to_stored();
+    if let Some(fields) = stored.as_object_mut() {
+        fields.retain(|name, value| {
+            !matches!(&**name, "Partition" | "Namespace") || value != DEFAULT
+        });
+    }
+    stored
+}
+
 impl StoredCheck {
     pub(super) fn encode(&self) -> serde_json::Result<Vec<u8>> {
         serde_json::to_vec_pretty(&CheckFile {
             check: &self.row,
-            chk_type: self.definition.as_ref().map(CheckDefinition::to_stored),
+            chk_type: self.definition.as_ref().map(encode_definition),
             source: self.source.as_str().to_owned(),
             token: self.token.as_ref().map(|token| token.expose().clone()),
         })
@@ -227,6 +239,17 @@ mod tests {
             check.definition,
             Some(CheckDefinition::decode(&json!({"TTL": "15s"})).unwrap())
         );
+    }
+
+    #[test]
+    fn omits_the_default_tenancy_from_check_definitions() {
+        let encode = |name: &str| {
+            let fields = json!({"Name": "default", "Partition": name, "Namespace": name});
+            (encode_definition(&CheckDefinition::decode(&fields).unwrap()), fields)
+        };
+        assert_eq!(encode("default").0, json!({"Name": "default"}));
+        let (stored, fields) = encode("team");
+        assert_eq!(stored, fields);
     }
 
     #[test]

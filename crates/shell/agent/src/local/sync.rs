@@ -22,6 +22,7 @@ use super::{
     blocked::{Blocked, Fallback},
     central::with_central_config,
     changes::Changes,
+    consul_statuses,
     diff::{diff, node_command},
     partial::{needs_central_config, take_commands, writes_only_service_checks},
     registry::Registry,
@@ -289,6 +290,7 @@ async fn sync_by_comparison(
 ) -> Result<u64, SyncError> {
     if !progress.is_node_registered {
         register_node(local, catalog, progress).await?;
+        consul_statuses::adopt(local, catalog).await?;
         progress.is_node_registered = true;
     }
     let node = &local.shared.node;

@@ -58,6 +58,11 @@ fn status<'a>(
 
 /// Replays the requests of the recorded Consul walkthrough and compares the sidecar's
 /// `/v1/agent/checks` output.
+fn stored_path(dir: &TestDir, kind: &str, namespace: &str, id: &str) -> std::path::PathBuf {
+    let id = model::agent::ScopedId::new(namespace, id);
+    dir.path().join(kind).join(crate::local::registry_files::file_name(&id))
+}
+
 #[tokio::test]
 async fn matches_consul_walkthrough() {
     let local = open_in_memory();
@@ -160,7 +165,7 @@ async fn corrupt_file_affects_only_its_service() {
         register(&local, json!({"Name": name, "Check": {"TTL": "1m"}})).await.unwrap();
     }
     drop(local);
-    fs::write(dir.path().join("services/web.json"), b"{\"Service\": {").unwrap();
+    fs::write(stored_path(&dir, "services", DEFAULT, "web"), b"{\"Service\": {").unwrap();
     let local = open(&dir);
     assert_eq!(ids(&local.services(DEFAULT)), ["db"]);
     assert_eq!(ids(&local.checks(DEFAULT)), ["service:db"]);
@@ -170,7 +175,7 @@ async fn corrupt_file_affects_only_its_service() {
 async fn a_full_disk_changes_nothing() {
     let dir = TestDir::new();
     let local = open(&dir);
-    fs::create_dir(dir.path().join("services/web.json.tmp")).unwrap();
+    fs::create_dir(stored_path(&dir, "services", DEFAULT, "web").with_extension("tmp")).unwrap();
     let error = register(&local, json!({"Name": "web", "Check": {"TTL": "1m"}})).await.unwrap_err();
     assert!(error.to_string().starts_with("cannot write "), "{error}");
     assert!(local.services(DEFAULT).is_empty() && local.checks(DEFAULT).is_empty());

@@ -50,6 +50,7 @@ pub(crate) struct Settings {
     pub(crate) config: Arc<DnsConfig>,
     /// Name of the local datacenter, in lower case.
     pub(crate) datacenter: String,
+    pub(crate) aliases: model::peering::DatacenterAliases,
     /// This node's name.
     pub(crate) node: Str,
     /// The agent's partition, in lower case. It applies to DNS names that do not specify a
@@ -141,8 +142,8 @@ fn serve_from_source(
 }
 
 fn zone(settings: Settings) -> Result<Zone, InvalidDomain> {
-    let Settings { config, datacenter, partition, translate_wan, .. } = settings;
-    Zone::new(config, &datacenter, &partition, translate_wan)
+    let Settings { config, datacenter, aliases, partition, translate_wan, .. } = settings;
+    Ok(Zone::new(config, &datacenter, &partition, translate_wan)?.with_aliases(aliases))
 }
 
 impl DnsServer {
@@ -303,6 +304,7 @@ impl Shared {
                 address: Some(request.subnet.unwrap_or(origin.address)),
                 seed: context.seed,
                 tracks_all_targets: false,
+                aliases: zone.aliases().clone(),
             };
             reads.execute(&execution)?.ok()
         };

@@ -116,6 +116,7 @@ async fn execute(call: &Call, name: &str) -> Result<Reply, HttpError> {
         address: call.client_address(),
         seed: rand::random(),
         tracks_all_targets: true,
+        aliases: call.api.agent().startup_config().datacenter_aliases.clone(),
     };
     let mut request = call.read_options()?;
     let cached = request.cached.then(|| {

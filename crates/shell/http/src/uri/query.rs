@@ -35,6 +35,13 @@ impl Params {
         Ok(Self(pairs))
     }
 
+    /// Replaces all parameters named in `old` with one pair.
+    pub(crate) fn replace(mut self, old: &[&str], name: &str, value: &str) -> Self {
+        self.0.retain(|(key, _)| !old.contains(&key.as_str()));
+        self.0.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
     /// Returns all pairs in order.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))

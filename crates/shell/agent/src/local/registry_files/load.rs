@@ -8,7 +8,10 @@ use std::{
 
 use model::agent::ScopedId;
 
-use super::{RegistryFiles, StoreError, TEMP_EXTENSION, file_name, remove_if_exists, store_error};
+use super::{
+    NAMESPACES_DIR, RegistryFiles, StoreError, TEMP_EXTENSION, file_name, map_encode_error,
+    remove_if_exists, replace_file, store_error,
+};
 use crate::local::stored::{DecodeError, StoredCheck, StoredService, StoredState};
 
 /// The services, checks and TTL states loaded from the data directory.
@@ -38,7 +41,7 @@ impl fmt::Display for DamagedFile {
 impl RegistryFiles {
     /// Reads all files; `now` is the Unix time in seconds. Removes expired TTL states and leftover
     /// temporary files. Renames files whose name does not match their ID, such as those written by
-    /// Consul.
+    /// releases before 0.4.0.
     ///
     /// # Errors
     /// Fails if a directory cannot be listed or cleaned up.
@@ -54,10 +57,12 @@ impl RegistryFiles {
             }
         }
         for (path, check) in read_all(&self.checks, StoredCheck::decode, &mut damaged)? {
-            if self.normalize_name(
-                &path,
-                &self.checks.join(file_name(&ScopedId::from_check(&check.row))),
-            )? {
+            let canonical = self.checks.join(file_name(&ScopedId::from_check(&check.row)));
+            if path != canonical {
+                // Those releases also wrote fields that Consul rejects.
+                replace_file(&path, &map_encode_error(&path, check.encode())?)?;
+            }
+            if self.normalize_name(&path, &canonical)? {
                 loaded.checks.push(check);
             }
         }
@@ -95,7 +100,8 @@ fn read_all<T>(
 ) -> Result<Vec<(PathBuf, T)>, StoreError> {
     let list_error = |reason| store_error("list", directory, reason);
     let mut paths = Vec::new();
-    for entry in fs::read_dir(directory).map_err(list_error)? {
+    let nested = fs::read_dir(directory.join(NAMESPACES_DIR)).map_err(list_error)?;
+    for entry in fs::read_dir(directory).map_err(list_error)?.chain(nested) {
         let entry = entry.map_err(list_error)?;
         if entry.file_type().is_ok_and(|kind| kind.is_file()) {
             paths.push(entry.path());

@@ -36,6 +36,10 @@ fn stored_state(id: &str, expires: i64) -> StoredState {
     }
 }
 
+fn name(id: &str) -> String {
+    file_name(&ScopedId::in_default_namespace(id))
+}
+
 fn loaded_ids(loaded: &LoadedRegistry) -> (Vec<&str>, Vec<&str>) {
     (
         loaded.services.iter().map(|service| &*service.row.id).collect(),
@@ -71,7 +75,7 @@ fn files_are_owner_only() {
     let store = RegistryFiles::open(dir.path()).unwrap();
     store.commit(&[Change::PutService(service("web"))]).unwrap();
     let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
-    assert_eq!(mode(&store.services.join("web.json")), 0o600);
+    assert_eq!(mode(&store.services.join(name("web"))), 0o600);
     assert_eq!(mode(&store.states), 0o700);
 }
 
@@ -102,20 +106,20 @@ fn removes_temp_files_and_expired_states() {
     let loaded = store.load(10).unwrap();
     assert!(loaded.states.is_empty() && loaded.damaged.is_empty());
     assert!(!store.services.join("web.json.tmp").exists());
-    assert!(!store.states.join("old.json").exists());
+    assert!(!store.states.join(name("old")).exists());
 }
 
 #[test]
-fn migrates_consul_file_names_once() {
+fn migrates_released_file_names_once() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
-    let hashed = store.services.join("2c26b46b68ffc68ff99b453c1d304134");
-    fs::write(&hashed, service("foo").encode().unwrap()).unwrap();
+    let released = store.services.join("foo.json");
+    fs::write(&released, service("foo").encode().unwrap()).unwrap();
     assert_eq!(loaded_ids(&store.load(0).unwrap()).0, ["foo"]);
-    assert!(store.services.join("foo.json").exists() && !hashed.exists());
-    fs::write(&hashed, service("foo").encode().unwrap()).unwrap();
+    assert!(store.services.join(name("foo")).exists() && !released.exists());
+    fs::write(&released, service("foo").encode().unwrap()).unwrap();
     assert_eq!(loaded_ids(&store.load(0).unwrap()).0, ["foo"]);
-    assert!(!hashed.exists());
+    assert!(!released.exists());
 }
 
 #[test]
@@ -123,14 +127,14 @@ fn failed_commit_changes_nothing() {
     let dir = TestDir::new();
     let store = RegistryFiles::open(dir.path()).unwrap();
     // A directory at the temporary path makes the write fail, even for root.
-    fs::create_dir(store.services.join("web.json.tmp")).unwrap();
+    fs::create_dir(store.services.join(name("web") + ".tmp")).unwrap();
     let error = store.commit(&[Change::PutCheck(check("c")), Change::PutService(service("web"))]);
     let text = error.unwrap_err().to_string();
-    assert!(text.starts_with("cannot write ") && text.contains("web.json.tmp"), "{text}");
+    assert!(text.starts_with("cannot write ") && text.contains(&name("web")), "{text}");
     assert_eq!(
         fs::read_dir(&store.checks).unwrap().count(),
-        1,
-        "only the state directory must remain"
+        2,
+        "only the subdirectories must remain"
     );
 }
 

@@ -63,10 +63,11 @@ async fn persists_each_namespace_in_separate_file() {
     local.update_ttl("team", "service:web", CheckStatus::Warning, "slow").await.unwrap();
     let services = local.services(ALL_NAMESPACES);
     drop(local);
-    let file = |name: &str| fs::read_to_string(dir.path().join(name)).unwrap();
-    assert!(!file("services/web.json").contains("\"Namespace\""));
-    assert!(file("services/team.web.json").contains("\"Namespace\": \"team\""));
-    assert!(file("checks/team.service%3Aweb.json").contains("\"Namespace\": \"team\""));
+    let file =
+        |kind, namespace, id| fs::read_to_string(stored_path(&dir, kind, namespace, id)).unwrap();
+    assert!(!file("services", DEFAULT, "web").contains("\"Namespace\""));
+    assert!(file("services", "team", "web").contains("\"Namespace\": \"team\""));
+    assert!(file("checks", "team", "service:web").contains("\"Namespace\": \"team\""));
     let local = open(&dir);
     assert_eq!(local.services(ALL_NAMESPACES), services);
     let status = |namespace| {
@@ -106,7 +107,7 @@ async fn deregisters_node_check_stored_with_namespace() {
     let local = open(&dir);
     register_check(&local, json!({"Name": "mem", "TTL": "1h"})).await.unwrap();
     drop(local);
-    let path = dir.path().join("checks/mem.json");
+    let path = stored_path(&dir, "checks", DEFAULT, "mem");
     let mut stored: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
     stored["Check"]["Namespace"] = json!("team");
     fs::write(&path, stored.to_string()).unwrap();

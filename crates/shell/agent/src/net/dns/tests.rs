@@ -43,6 +43,7 @@ fn settings(recursors: &[SocketAddr]) -> Settings {
             soa: Soa { refresh: 1, retry: 1, expire: 1, min_ttl: 0 },
         }),
         datacenter: "dc1".into(),
+        aliases: model::peering::DatacenterAliases::default(),
         node: "n1".into(),
         partition: "default".into(),
         translate_wan: false,

@@ -242,6 +242,7 @@ fn check_remaining_queries(checker: &mut RoundTripChecker) {
         address: Some([10, 0, 0, 1].into()),
         seed: 7,
         tracks_all_targets: true,
+        aliases: model::peering::DatacenterAliases::default(),
     });
     checker.check(execution.watch());
 }

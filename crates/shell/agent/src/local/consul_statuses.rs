@@ -1,0 +1,45 @@
+//! Check statuses at the first start after Consul, which saves only those of TTL checks.
+//!
+//! The other checks would begin critical and take working instances away from their callers. They
+//! run at once instead, and have the catalog's status until their first result.
+
+use std::{fs, path::Path};
+
+use checks::Outcome;
+use model::agent::ScopedId;
+
+use super::{Catalog, Local, registry::CheckEntry, restart_state};
+
+/// Returns `true` if Consul has used the data directory since this program last did.
+pub(super) fn follows_consul(data_dir: &Path) -> bool {
+    let modified = |name| fs::metadata(data_dir.join(name)).and_then(|file| file.modified()).ok();
+    modified("serf/local.snapshot") > modified(restart_state::FILE_NAME)
+}
+
+/// A status from `restart_state` is never critical, so this excludes ordinary restarts.
+fn lacks_status(entry: &CheckEntry) -> bool {
+    entry.unconfirmed_since.is_some()
+        && entry.ttl.is_none()
+        && entry.row.status == model::CheckStatus::Critical
+}
+
+/// Copies the catalog's status to the checks that have had no result since Consul ran them.
+pub(super) async fn adopt(local: &Local, catalog: &impl Catalog) -> Result<(), String> {
+    let shared = &local.shared;
+    if !shared.with_registry(|state| state.checks.values().any(lacks_status)) {
+        return Ok(());
+    }
+    let rows = catalog.node_rows(&shared.node.node).await?;
+    let change_time = shared.change_time();
+    shared.with_registry(|state| {
+        for row in &rows.checks {
+            let id = ScopedId::from_check(row);
+            let entry = state.checks.get(&id).filter(|entry| lacks_status(entry));
+            let Some((entry, status)) = entry.zip(row.status.known()) else { continue };
+            let since = entry.unconfirmed_since;
+            state.set_status(&id, Outcome { status, output: row.output.to_string() }, change_time);
+            state.checks.entry(id).and_modify(|entry| entry.unconfirmed_since = since);
+        }
+    });
+    Ok(())
+}
