@@ -1,1 +1,26 @@
 //! Serves Consul's client agents by translating their RPC protocol to `ClusterClient`.
+//!
+//! `rpc::Acceptor` completes TLS and passes on each connection whose first byte is one of Consul's.
+//! `transport` splits it into requests, and `dispatch` finds each one's handler in the `METHODS` or
+//! `GRPC_METHODS` table of a module. A handler decodes its `Call`, uses the cluster client with the
+//! caller's token, and encodes a `Reply` (docs/internals/consul-agents.md).
+//!
+//! Invariants:
+//!
+//! - The crate has no rules of its own: validation, defaults and authorization happen below it.
+//! - A certificate admits a connection and grants no permission. Every caller is `Caller::Client`.
+//! - A server that is not active answers every call with `No cluster leader`, or holds it.
+
+#![recursion_limit = "256"]
+
+// The interface of handlers.
+mod call;
+mod error;
+mod method;
+mod reply;
+
+// Handlers.
+mod auto_config;
+mod discovery;
+mod service_mesh;
+mod status;

@@ -10,11 +10,11 @@ use crate::uri::{path::PathError, percent::EscapeError, query::QueryError};
 
 /// An error response: a status and a plain-text message, which Consul's clients display verbatim.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct HttpError {
+pub struct HttpError {
     /// A 4xx or 5xx status code.
-    pub(crate) status: StatusCode,
+    pub status: StatusCode,
     /// The error message. Must not contain a secret.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl HttpError {

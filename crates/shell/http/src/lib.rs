@@ -45,6 +45,7 @@ pub mod catalog_logic;
 pub mod parsers;
 
 pub use api::HttpApi;
+pub use error::HttpError;
 pub use response::reply::ReplyBody;
 pub use routes::endpoints;
 pub use shape::metrics::metrics_dump;
